@@ -5,6 +5,7 @@ mod ending;
 mod plot;
 mod report;
 mod sakura;
+mod schedule;
 mod tamper;
 mod watch;
 
@@ -15,15 +16,15 @@ use clap::Subcommand;
 /// Exercises on a cluster of its own: load, failures, and whether everything is still right.
 #[derive(Debug, Subcommand)]
 pub enum DrillCommand {
-    /// The e-money experiment of Sakura Internet and Tech Bureau (2015), with its failures.
-    #[command(after_help = "Example:\n  kanjo drill sakura --accounts 108000 --outage 10\n  \
+    /// The e-money experiment of Sakura Internet and Tech Bureau (2016), with its failures.
+    #[command(after_help = "Example:\n  kanjo drill sakura --accounts 108000 --duration 60s\n  \
         kanjo drill sakura --report docs/reports/sakura.md\n  \
-        kanjo drill sakura --only one --report killed.md\n\n\
+        kanjo drill sakura --only one --unpaced --report killed.md\n\n\
         Starts three nodes and a witness. N accounts hold 1 … N; each pays its whole balance, signed\n\
-        by its own key: first spread over all nodes, then once more all to one. In the middle two of\n\
-        the three nodes are stopped, the first time as planned, the second time killed, and come\n\
-        back. At the end what was received must be 1 + 2 + … + N, all nodes must hold the same, and\n\
-        the whole ledger is verified.")]
+        by its own key: first spread over all nodes, then, on a new cluster, all to one. In the middle two\n\
+        of the three nodes are stopped, the first time as planned, the second time killed, and come\n\
+        back. Each time what was received must be 1 + 2 + … + N, all nodes must hold the same, and\n\
+        the whole ledger is verified. At full size: about an hour on two cores, and 67 GiB of disk.")]
     Sakura(sakura::SakuraArgs),
     /// Change every kind of byte in a stopped node's data and in a proof, and see what notices.
     #[command(after_help = tamper::HELP)]

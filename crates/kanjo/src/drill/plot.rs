@@ -28,9 +28,9 @@ fn round_up(number: u64) -> u64 {
     }
 }
 
-fn panel(out: &mut String, title: &str, top: u64, values: &[u64]) {
+/// `last` is the second at the right edge.
+fn panel(out: &mut String, title: &str, top: u64, last: u64, values: &[u64]) {
     let most = round_up(values.iter().copied().max().unwrap_or(1).max(1));
-    let last = (values.len() as u64).saturating_sub(1).max(1);
     // Writing to a string can't fail.
     let _ = write!(out, "<text class=\"t\" x=\"{LEFT}\" y=\"{}\">{title}</text>", top - 8);
     for part in 0..=2 {
@@ -60,27 +60,29 @@ pub fn svg(title: &str, seconds: &[Second], events: &[Event]) -> String {
          aria-label=\"{title}\"><style>{STYLE}</style>\
          <rect width=\"{width}\" height=\"{height}\" fill=\"#fff\"/>"
     );
-    let payments: Vec<u64> = seconds.iter().map(|second| second.payments).collect();
-    panel(&mut out, "payments a second", first, &payments);
-    let latency: Vec<u64> = seconds.iter().map(|second| second.p99_us / 1_000).collect();
-    panel(&mut out, "final after, p99, ms", second, &latency);
+    // Nodes may be back only after the last payment.
     let last = (seconds.len() as u64).saturating_sub(1).max(1);
+    let last = events.iter().map(|event| event.at.as_secs()).fold(last, u64::max);
+    let payments: Vec<u64> = seconds.iter().map(|second| second.payments).collect();
+    panel(&mut out, "payments a second", first, last, &payments);
+    let latency: Vec<u64> = seconds.iter().map(|second| second.p99_us / 1_000).collect();
+    panel(&mut out, "final after, p99, ms", second, last, &latency);
     for (number, event) in (1u64..).zip(events) {
-        let x = LEFT + WIDE * event.at.as_secs().min(last) / last;
+        let x = LEFT + WIDE * event.at.as_secs() / last;
         let _ = write!(
             out,
             "<line class=\"e\" x1=\"{x}\" y1=\"{first}\" x2=\"{x}\" y2=\"{}\"/>\
              <text x=\"{}\" y=\"{}\">{number}</text>",
             second + HIGH,
             x + 3,
-            first + 10
+            // Numbers of events that are close together stand one below the other.
+            first + 12 + 13 * ((number - 1) % 3)
         );
     }
-    let end = seconds.len();
     let _ = writeln!(
         out,
         "<text x=\"{LEFT}\" y=\"{0}\">0 s</text>\
-         <text x=\"{1}\" y=\"{0}\" text-anchor=\"end\">{end} s</text></svg>",
+         <text x=\"{1}\" y=\"{0}\" text-anchor=\"end\">{last} s</text></svg>",
         second + HIGH + 18,
         LEFT + WIDE
     );
@@ -102,5 +104,10 @@ mod tests {
         let points = format!("{LEFT},{bottom} {},{top} {},", LEFT + WIDE / 2, LEFT + WIDE);
         assert!(drawn.contains(&points), "{drawn}");
         assert_eq!(drawn.matches("class=\"e\"").count(), 1);
+
+        let late = [Event { at: Duration::from_secs(4), what: "it is back".to_owned() }];
+        let drawn = svg("a run", &seconds, &late);
+        assert!(drawn.contains(&format!(" {},{top} ", LEFT + WIDE / 4)), "{drawn}");
+        assert!(drawn.contains(">4 s<"), "{drawn}");
     }
 }

@@ -3,6 +3,7 @@
 use super::ending::Findings;
 use super::plot;
 use super::sakura::Outage;
+use super::schedule::Schedule;
 use super::watch::{Event, Second};
 use crate::fail::{Done, Fail};
 use crate::figures::{bytes, ms_of_us, per_second, seconds};
@@ -24,8 +25,10 @@ fn shown(rate: Option<u64>) -> String {
 pub struct Pass {
     /// Were the nodes stopped as planned, or killed?
     pub planned: bool,
-    /// For accounts or refunds, and signatures.
+    /// For accounts and signatures.
     pub setup: Duration,
+    /// Did payments wait until the accounts were in checkpoints?
+    pub waited_for_copies: bool,
     /// What the load came to.
     pub outcome: Outcome,
     /// When two nodes were gone.
@@ -40,8 +43,12 @@ pub struct Pass {
     pub expected: u128,
     /// The tables that all nodes have alike.
     pub tables: TableRoots,
-    /// The newest blocks.
+    /// The last blocks before the outage.
     pub blocks: Vec<BlockSummary>,
+    /// What the files of all members take on disk.
+    pub disk_bytes: u64,
+    /// `kanjo verify` found nothing wrong.
+    pub verified: bool,
 }
 
 impl Pass {
@@ -53,8 +60,16 @@ impl Pass {
         }
     }
 
+    fn is_exact(&self) -> bool {
+        self.received.iter().all(|sum| *sum == self.expected)
+    }
+
     fn is_right(&self) -> bool {
-        self.outcome.failed == 0 && self.received.iter().all(|sum| *sum == self.expected)
+        self.outcome.failed == 0 && self.is_exact() && self.verified
+    }
+
+    fn gone_for(&self) -> Duration {
+        self.outage.to.saturating_sub(self.outage.from)
     }
 
     /// Payments a second on average between two moments.
@@ -67,10 +82,9 @@ impl Pass {
 
     /// Averages before the outage, in it, and after it; nothing for a time in which all was paid.
     fn rates(&self) -> [Option<u64>; 3] {
-        let Outage { from, to, .. } = self.outage;
+        let Outage { began, from, to, .. } = self.outage;
         // The last second is not a whole one.
         let end = Duration::from_secs(self.seconds.len().saturating_sub(1) as u64);
-        let began = self.events.first().map_or(from, |event| event.at);
         let spans = [(Duration::ZERO, began), (from, to.min(end)), (to, end)];
         spans.map(|(from, to)| (from.as_secs() < to.as_secs()).then(|| self.rate(from, to)))
     }
@@ -80,6 +94,10 @@ impl Pass {
         let whole = self.seconds.len().saturating_sub(2);
         let whole = self.seconds.iter().skip(1).take(whole);
         whole.map(|second| second.payments).min().unwrap_or_default()
+    }
+
+    fn most(&self) -> u64 {
+        self.seconds.iter().map(|second| second.payments).max().unwrap_or_default()
     }
 
     fn average(&self) -> u64 {
@@ -128,13 +146,17 @@ impl Pass {
             "seconds": seconds(self.outcome.elapsed),
             "per_second": self.average(),
             "per_second_least": self.least(),
+            "per_second_most": self.most(),
             "per_second_before_degraded_after": [before, degraded, after],
             "p50_ms": ms_of_us(self.outcome.latency_at(0.5)),
             "p99_ms": ms_of_us(self.outcome.latency_at(0.99)),
+            "gone_seconds": seconds(self.gone_for()),
             "back_after_seconds": seconds(self.outage.back_after),
             "received": self.received.iter().map(u128::to_string).collect::<Vec<_>>(),
             "expected": self.expected.to_string(),
             "state_root": self.tables.state_root,
+            "disk_bytes": self.disk_bytes,
+            "verified": self.verified,
             "events": events.collect::<Vec<_>>(),
             "payments_by_second": series(|second| second.payments),
             "p99_us_by_second": series(|second| second.p99_us),
@@ -142,38 +164,30 @@ impl Pass {
     }
 }
 
-/// All passes, and what was found afterwards.
+/// All passes.
 pub struct Report {
-    /// N.
-    pub accounts: u64,
-    /// Seconds that the outages were to take.
-    pub outage: u64,
+    /// What was asked for.
+    pub schedule: Schedule,
     /// The pass that was asked for, if not both were.
-    pub only: Option<String>,
-    /// Payments per second, if they were limited.
-    pub rate: Option<u64>,
+    pub only: Option<&'static str>,
+    /// Requests that could be in flight.
+    pub connections: u64,
     /// All payments, once in each.
     pub passes: Vec<Pass>,
-    /// What the files of all members take on disk.
-    pub disk_bytes: u64,
-    /// `kanjo verify` found nothing wrong.
-    pub verified: bool,
 }
 
 impl Findings for Report {
     fn is_right(&self) -> bool {
-        self.verified && self.passes.iter().all(Pass::is_right)
+        self.passes.iter().all(Pass::is_right)
     }
 
     fn to_json(&self) -> Value {
         json!({
-            "accounts": self.accounts,
-            "outage_seconds": self.outage,
+            "accounts": self.schedule.accounts,
+            "outage_seconds": self.schedule.outage_s,
             "only": self.only,
-            "rate": self.rate,
+            "rate": self.schedule.rate,
             "passes": self.passes.iter().map(Pass::to_json).collect::<Vec<_>>(),
-            "disk_bytes": self.disk_bytes,
-            "verified": self.verified,
             "ok": self.is_right(),
         })
     }
@@ -202,83 +216,98 @@ impl Findings for Report {
     }
 }
 
+// Writing to a string can't fail.
 impl Report {
     fn markdown(&self, pictures: &[String]) -> String {
-        let mut out = String::from("# The e-money experiment, repeated\n\n");
-        let accounts = grouped(self.accounts);
-        let only = self.only.as_ref().map_or_else(String::new, |only| format!(" --only {only}"));
-        let rate = self.rate.map_or_else(String::new, |rate| format!(" --rate {rate}"));
-        // Writing to a string can't fail.
-        let _ = write!(
-            out,
-            "Written by `kanjo drill sakura --accounts {} --outage {}{only}{rate}`. Three nodes, a witness, their sentinels and the load\n\
-             shared one machine with {} cores. {accounts} accounts with 1 … {accounts} smallest units paid all they had,\n\
-             each payment signed by its account's key; in the middle two of the three nodes were gone.\n\n\
-             | | original (2015) |",
-            self.accounts,
-            self.outage,
-            crate::load::cores()
+        let (accounts, options) = (grouped(self.schedule.accounts), self.schedule.options());
+        let only = self.only.map_or_else(String::new, |only| format!(" --only {only}"));
+        let (connections, cores) = (self.connections, crate::load::cores());
+        let pace = match self.schedule.rate {
+            Some(rate) => format!(
+                "{} payments a second were due: the averages say whether the cluster kept up, not how much more it can do.\n\
+                 The time until a payment is final counts from when it was due.",
+                grouped(rate)
+            ),
+            None => "Payments were sent as fast as answers came.".to_owned(),
+        };
+        let mut out = format!(
+            "# The e-money experiment, repeated\n\n\
+             Written by `kanjo drill sakura {options} --connections {connections}{only}`.\n\n\
+             Three nodes, a witness, their sentinels and the load shared one machine with {cores} cores; the original's three nodes\n\
+             had 24. In each pass, on a new ledger, {accounts} accounts with 1 … {accounts} smallest units paid all they had,\n\
+             each payment signed by its account's key; in the middle two of the three nodes were gone.\n\n{pace}\n\n"
         );
-        for pass in &self.passes {
-            let _ = write!(out, " {} |", pass.title());
+        self.beside_the_original(&mut out);
+        for (pass, picture) in self.passes.iter().zip(pictures) {
+            pass.section(picture, &mut out);
         }
-        out.push_str("\n|---|---|");
-        self.passes.iter().for_each(|_| out.push_str("---|"));
-        out.push('\n');
-        let mut row = |title: &str, original: &str, cell: &dyn Fn(&Pass) -> String| {
+        out
+    }
+
+    fn beside_the_original(&self, out: &mut String) {
+        let mut row = |title: &str, original: &str, aim: &str, cell: &dyn Fn(&Pass) -> String| {
             let cells = self.passes.iter().map(cell).collect::<Vec<_>>().join(" | ");
-            let _ = writeln!(out, "| {title} | {original} | {cells} |");
+            let _ = writeln!(out, "| {title} | {original} | {aim} | {cells} |");
         };
         let rate =
             |place: usize| move |pass: &Pass| shown(pass.rates().get(place).copied().flatten());
-        row("payments a second, average", "3,085.77", &|pass| grouped(pass.average()));
-        row("– in the slowest second", "", &|pass| grouped(pass.least()));
-        row("– before the outage", "", &rate(0));
-        row("– with one node left", "did not fall", &rate(1));
-        row("– after the outage", "", &rate(2));
-        row("final after, p99 (ms)", "blocks of 15 s", &|pass| {
-            ms_of_us(pass.outcome.latency_at(0.99)).to_string()
+        let ms = |quantile| move |pass: &Pass| grouped(pass.outcome.latency_at(quantile) / 1_000);
+        let word = |is_so: bool, word: &str| if is_so { word } else { "**wrong**" }.to_owned();
+        row("", "original (2016)", "aim at full size", &|pass| pass.title().to_owned());
+        row("---", "---", "---", &|_| "---".to_owned());
+        row("payments a second, average", "3,085.77", "≥ 20,000", &|pass| {
+            grouped(pass.average())
         });
-        row("two nodes gone for (s)", "360", &|pass| {
-            seconds(pass.outage.to.saturating_sub(pass.outage.from)).to_string()
-        });
-        row("resynchronised after (s)", "about 180", &|pass| {
+        row("– at the peak", "4,142", "", &|pass| grouped(pass.most()));
+        row("– in the slowest second", "", "≥ 4,142", &|pass| grouped(pass.least()));
+        row("– before the outage", "", "", &rate(0));
+        row("– with one node left", "did not fall", "no less", &rate(1));
+        row("– after the outage", "", "", &rate(2));
+        row("final after, p50 (ms)", "blocks of 15 s", "", &ms(0.5));
+        row("– p99", "", "", &ms(0.99));
+        row("two nodes gone for (s)", "360", "360", &|pass| seconds(pass.gone_for()).to_string());
+        row("resynchronised after (s)", "about 180", "< 180", &|pass| {
             seconds(pass.outage.back_after).to_string()
         });
-        row("payments failed", "0", &|pass| grouped(pass.outcome.failed));
-        row("received", "58,320,005,400,000", &|pass| {
+        row("– of these, while payments went on", "", "", &|pass| {
+            let went_on = pass.outcome.elapsed.saturating_sub(pass.outage.to);
+            seconds(went_on.min(pass.outage.back_after)).to_string()
+        });
+        row("payments failed", "0", "0", &|pass| grouped(pass.outcome.failed));
+        row("received", "58,320,005,400,000", "the same", &|pass| {
             grouped(pass.received.first().copied().unwrap_or_default())
         });
-        row("– 1 + 2 + … + N on every node", "exact", &|pass| {
-            if pass.is_right() { "exact".to_owned() } else { "**wrong**".to_owned() }
+        row("– 1 + 2 + … + N on every node", "exact", "", &|pass| {
+            word(pass.is_exact(), "exact")
         });
-        let verified = if self.verified { "nothing wrong" } else { "**something wrong**" };
+        // A pass whose nodes differ ends the drill with an error, and without a report.
+        row("tables of all nodes", "identical", "", &|_| "identical".to_owned());
+        row("the whole ledger, by `kanjo verify`", "", "", &|pass| word(pass.verified, "right"));
+        row("files of all members", "", "", &|pass| bytes(pass.disk_bytes));
+    }
+}
+
+impl Pass {
+    /// Its picture, its events, and the table of blocks (mission C6).
+    fn section(&self, picture: &str, out: &mut String) {
+        let (title, setup) = (self.title(), self.setup.as_secs());
+        let copies = if self.waited_for_copies { " and got into checkpoints," } else { "" };
         let _ = write!(
             out,
-            "\nThe tables of all nodes were compared after each pass and were identical. `kanjo verify` recomputed the whole\n\
-             ledger afterwards and found {verified}. The files of all members took {}.\n",
-            bytes(self.disk_bytes)
+            "\n## {title}\n\n\
+             In {setup} s before the clock started, accounts were opened{copies} and payments signed.\n\n\
+             ![payments a second and latency]({picture})\n\n"
         );
-        for (pass, picture) in self.passes.iter().zip(pictures) {
-            let _ = write!(
-                out,
-                "\n## {}\n\n![payments a second and latency]({picture})\n\n",
-                pass.title()
-            );
-            for (number, event) in (1..).zip(&pass.events) {
-                let _ = writeln!(out, "{number}. {} s: {}", event.at.as_secs(), event.what);
-            }
-            out.push_str(
-                "\n| height | time | producer | transactions | fees |\n|---|---|---|---|---|\n",
-            );
-            for block in &pass.blocks {
-                let fees: u128 = block.fees.iter().map(|fee| fee.amount.0).sum();
-                let (height, transactions) = (grouped(block.height), grouped(block.transactions));
-                let (time, producer) = (utc(block.time_ms), &block.producer_name);
-                let _ =
-                    writeln!(out, "| {height} | {time} | {producer} | {transactions} | {fees} |");
-            }
+        for (number, event) in (1..).zip(&self.events) {
+            let _ = writeln!(out, "{number}. {} s: {}", event.at.as_secs(), event.what);
         }
-        out
+        out.push_str("\nThe last blocks before the outage:\n\n");
+        out.push_str("| height | time | producer | transactions | fees |\n|---|---|---|---|---|\n");
+        for block in &self.blocks {
+            let fees: u128 = block.fees.iter().map(|fee| fee.amount.0).sum();
+            let (height, transactions) = (grouped(block.height), grouped(block.transactions));
+            let (time, producer) = (utc(block.time_ms), &block.producer_name);
+            let _ = writeln!(out, "| {height} | {time} | {producer} | {transactions} | {fees} |");
+        }
     }
 }

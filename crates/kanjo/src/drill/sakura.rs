@@ -2,16 +2,18 @@
 //! while nodes come and go.
 //!
 //! ```text
-//!  accounts, signatures ─▶ pass 1, to all nodes in turn ─▶ refunds ─▶ pass 2, all to node-1
-//!                            │ when a third is paid, or earlier:        │
-//!                            ├ two nodes stop as planned                ├ are killed, one by one
-//!                            ├ all traffic goes to node-1               ├ …
-//!                            └ both start, and resynchronise            └ …
-//!  after each: received = 1 + … + N on every node, tables identical; at the end kanjo verify
+//!  pass 1, to all nodes in turn            pass 2, all to node-1
+//!    ├ a new cluster, accounts, signatures   ├ the same
+//!    ├ two nodes stop as planned             ├ they are killed, one by one
+//!    ├ all traffic goes to node-1            ├ …
+//!    ├ both start, and resynchronise         ├ …
+//!    └ received = 1 + … + N on every node, tables identical, kanjo verify
 //! ```
+//! Each pass has a ledger of its own, so both begin alike, and one at a time is on the disk.
 
 use super::ending::{finish, patient, verify};
 use super::report::{Pass, Report};
+use super::schedule::{ACCOUNTS, Schedule, ScheduleArgs};
 use super::watch::Watch;
 use crate::bench::accounts::{self, Bench, Shape};
 use crate::bench::growth::disk_bytes;
@@ -21,10 +23,10 @@ use crate::bench::{bar, prepare, say};
 use crate::context::Context;
 use crate::fail::{Done, Fail};
 use crate::figures::bytes;
-use crate::load::{self, Pace, Sending};
+use crate::load::{self, Outcome, Pace, Sending, Source};
 use crate::text::grouped;
 use clap::{Args, ValueEnum};
-use kanjo_client::Client;
+use kanjo_client::{Client, Page};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -39,8 +41,8 @@ const FRAME: u64 = 1_000;
 const RECEIVERS: u64 = 1_000;
 /// More accounts than this have their payments in a file rather than in memory.
 const IN_MEMORY_MAX: u64 = 2_000_000;
-/// Seconds that planned stops of two nodes take with the original's accounts, under load.
-const STOPS: u64 = 55;
+/// Blocks in the report (mission C6).
+const BLOCKS_SHOWN: usize = 10;
 /// Longest wait for a member to be out of the quorum after it was killed, and to be back.
 const EJECTED_MAX: Duration = Duration::from_secs(120);
 const BACK_MAX: Duration = Duration::from_secs(1_800);
@@ -51,11 +53,9 @@ const ANSWER_MAX: Duration = Duration::from_secs(600);
 /// How often it is looked.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// Bytes on disk that an account takes on all members together, with its first payment and with
-/// another: logs, two checkpoints, the index, and signed payments in a file. Measured, and rounded
-/// up.
-const DISK_FIRST: u64 = 6_600;
-const DISK_NEXT: u64 = 2_400;
+/// Bytes on disk that an account and its payment take on all members together: logs, two
+/// checkpoints, the index, and signed payments in a file. Measured, and rounded up.
+const DISK_BYTES: u64 = 6_600;
 
 /// A pass of the experiment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -66,25 +66,27 @@ enum Which {
     One,
 }
 
+impl Which {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Spread => "spread",
+            Self::One => "one",
+        }
+    }
+}
+
 /// Options of `kanjo drill sakura`.
 #[derive(Debug, Args)]
 pub struct SakuraArgs {
     /// Accounts, with balances of 1 … N smallest units.
-    #[arg(long, value_name = "N", default_value_t = 10_800_000,
+    #[arg(long, value_name = "N", default_value_t = ACCOUNTS,
         value_parser = clap::value_parser!(u64).range(10_000..=100_000_000))]
     accounts: u64,
-    /// Seconds for which two of the three nodes are gone; shorter when nearly all is paid. It
-    /// begins when a third is paid, or earlier when a --rate leaves room for all of it.
-    #[arg(long, value_name = "S", default_value_t = 360,
-        value_parser = clap::value_parser!(u64).range(1..=86_400))]
-    outage: u64,
-    /// One pass alone, which takes about two thirds of the disk; both, one after the other, when
-    /// left out.
+    #[command(flatten)]
+    schedule: ScheduleArgs,
+    /// One pass alone; both, one after the other, when left out.
     #[arg(long, value_name = "PASS")]
     only: Option<Which>,
-    /// Payments per second; as fast as answers come when left out.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
-    rate: Option<u64>,
     /// Connections, each with one request in flight.
     #[arg(long, value_name = "N", default_value_t = 12,
         value_parser = clap::value_parser!(u64).range(1..=256))]
@@ -92,7 +94,7 @@ pub struct SakuraArgs {
     /// Write the report to FILE (Markdown), and a picture of each pass beside it.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
-    /// Directory for the cluster, kept afterwards; a temporary one when left out.
+    /// Keep the clusters, in DIR/spread and DIR/one; otherwise each is removed after its pass.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// The program of the sentinels; the one beside this program unless told otherwise.
@@ -104,132 +106,202 @@ pub struct SakuraArgs {
 pub fn run(ctx: &Context, args: &SakuraArgs) -> Done {
     let temporary = tempfile::tempdir().map_err(|error| Fail::new("file", error))?;
     crate::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
-    let dir = args.data.clone().unwrap_or_else(|| temporary.path().join("cluster"));
-    let (accounts, payments) = (args.accounts, args.accounts);
-    let (times, legs) = (1, None);
-    let shape = Shape { accounts, payments, times, legs, frame: FRAME, receivers: RECEIVERS };
-    let operator = accounts::operator()?;
-    let plan = accounts::plan(&operator)?;
-    let sentinel = args.sentinel.as_ref();
-    let limits = patient(ANSWER_MAX);
-    let (mut members, genesis) = Members::start(plan, &dir, NODES, WITNESSES, sentinel, limits)?;
-    let mut bench = Bench::new(&genesis, operator, &shape)?;
-    let which = args.only.map_or_else(|| vec![Which::Spread, Which::One], |only| vec![only]);
-    if let Some(free) = kanjo_node::data::disk_free(&dir) {
-        enough_disk(accounts, which.len() as u64, free)?;
+    let top = args.data.as_deref().unwrap_or(temporary.path());
+    std::fs::create_dir_all(top).map_err(|error| Fail::file(top, error))?;
+    let all = args.only.map_or_else(|| vec![Which::Spread, Which::One], |only| vec![only]);
+    let dirs: Vec<PathBuf> = all.iter().map(|which| top.join(which.name())).collect();
+    if let Some(taken) = dirs.iter().find(|dir| dir.exists()) {
+        let message = format!("{} is there already", taken.display());
+        return Err(Fail::new("already_there", message).next("choose another --data"));
     }
+    if let Some(free) = kanjo_node::data::disk_free(top) {
+        let at_once = if args.data.is_some() { all.len() as u64 } else { 1 };
+        enough_disk(args.accounts, at_once, free)?;
+    }
+    let schedule = Schedule::new(args.accounts, &args.schedule);
     let mut passes = Vec::new();
-    for (round, which) in (0..).zip(which) {
-        bench.round = round;
-        let pass = pass(ctx, args, &bench, &mut members, &dir, which == Which::Spread)?;
+    for (which, dir) in all.into_iter().zip(dirs) {
+        let pass = Drill { ctx, args, schedule, planned: which == Which::Spread }.pass(&dir)?;
         if !ctx.json {
             pass.tell();
         }
         passes.push(pass);
+        if args.data.is_none() {
+            std::fs::remove_dir_all(&dir).map_err(|error| Fail::file(&dir, error))?;
+        }
     }
-    let dirs = members.dirs();
-    members.stop()?;
-    let disk_bytes = disk_bytes(&dir).map_err(|error| Fail::file(&dir, error))?;
-    let verified = verify(ctx, &dirs)?;
-    let (outage, rate) = (args.outage, args.rate);
-    let only = args.only.and_then(|only| only.to_possible_value());
-    let only = only.map(|only| only.get_name().to_owned());
-    let report = Report { accounts, outage, only, rate, passes, disk_bytes, verified };
+    let (only, connections) = (args.only.map(Which::name), args.connections);
+    let report = Report { schedule, only, connections, passes };
     finish(ctx, &report, args.report.as_deref(), "not everything is as it should be: see above")
 }
 
-/// A full disk would end the run after an hour.
-fn enough_disk(accounts: u64, passes: u64, free: u64) -> Done {
-    let needed = accounts * (DISK_FIRST + DISK_NEXT * passes.saturating_sub(1));
+/// A full disk would end the run after half an hour.
+fn enough_disk(accounts: u64, clusters: u64, free: u64) -> Done {
+    let needed = accounts * DISK_BYTES * clusters;
     if free >= needed {
         return Ok(());
     }
     let (needed, free) = (bytes(needed), bytes(free));
     let message = format!("{} accounts need {needed} of disk; {free} are free", grouped(accounts));
-    let next = "take another disk with --data DIR, fewer --accounts, or one pass: --only spread";
+    let next = "take fewer --accounts, or another disk: TMPDIR=DIR, or --data DIR to keep all";
     Err(Fail::new("disk", message).next(next))
 }
 
-fn pass(
-    ctx: &Context,
-    args: &SakuraArgs,
-    bench: &Bench,
-    members: &mut Members,
-    dir: &Path,
+/// One pass.
+struct Drill<'a> {
+    ctx: &'a Context,
+    args: &'a SakuraArgs,
+    schedule: Schedule,
+    /// Payments go to all nodes, and two stop as planned; otherwise to one, and two are killed.
     planned: bool,
-) -> Done<Pass> {
-    let all = bench.shape.payments;
-    let file = dir.join(format!("payments-{}", bench.round + 1));
-    let file = (all > IN_MEMORY_MAX).then_some(file);
-    let title = if bench.round == 0 { "Accounts" } else { "Refunds" };
-    let (start, made) = (Instant::now(), bar(ctx, title, all));
-    let first = Client::with_limits(&members.addresses_from(0), patient(ANSWER_MAX))?;
-    let prepared = prepare::run(bench, &first, file.as_deref(), &made);
-    made.finish_and_clear();
-    let requests = prepared?.requests;
-    if !planned && file.is_some() {
-        wait_for_copies(ctx, members, &first)?;
-    }
-    let setup = start.elapsed();
-    say(ctx, &made, &format!("  {title} ready after {} s; payments begin", setup.as_secs()));
+}
 
-    let spread = if planned { usize::try_from(NODES).unwrap_or(1) } else { 1 };
-    let clients = (0..spread).map(|place| {
-        let addresses = members.addresses_from(place);
-        // Everything to one node: no other is asked, ever.
-        let one = addresses.split(',').next().unwrap_or_default();
-        Client::with_limits(if planned { &addresses } else { one }, patient(ANSWER_MAX))
-    });
-    let clients = clients.collect::<Result<Vec<Client>, _>>()?;
-    // Accounts are made in groups that give somewhat smaller requests than could be.
-    let each = requests.request(0)?.map_or(FRAME, |first| first.payments);
-    let pace = args.rate.map(|rate| Pace { rate, each });
-    let connections = usize::try_from(args.connections).unwrap_or(1);
-    let sending = Sending { clients: &clients, connections, pace };
-    let (watch, paid) = (Watch::new(), bar(ctx, "Payments", all));
-    let (heights, is_over) = (members.heights()?, AtomicBool::new(false));
-    let (outcome, outage) = std::thread::scope(|scope| {
-        scope.spawn(|| watch.follow(ctx, &paid, &heights, &is_over));
-        let load = scope.spawn(|| {
-            load::run(&sending, &*requests, &|answered| {
-                watch.answered(answered);
-                paid.set_position(answered.total);
-            })
+impl Drill<'_> {
+    /// From a new cluster in `dir` to its verified ledger.
+    fn pass(&self, dir: &Path) -> Done<Pass> {
+        let Self { ctx, args, planned, .. } = *self;
+        let (accounts, payments, times, legs) = (args.accounts, args.accounts, 1, None);
+        let shape = Shape { accounts, payments, times, legs, frame: FRAME, receivers: RECEIVERS };
+        let operator = accounts::operator()?;
+        let plan = accounts::plan(&operator)?;
+        let (sentinel, limits) = (args.sentinel.as_ref(), patient(ANSWER_MAX));
+        let (mut members, genesis) = Members::start(plan, dir, NODES, WITNESSES, sentinel, limits)?;
+        let bench = Bench::new(&genesis, operator, &shape)?;
+
+        let file = (payments > IN_MEMORY_MAX).then(|| dir.join("payments"));
+        let (start, made) = (Instant::now(), bar(ctx, "Accounts", accounts));
+        let first = Client::with_limits(&members.addresses_from(0), limits)?;
+        let prepared = prepare::run(&bench, &first, file.as_deref(), &made);
+        made.finish_and_clear();
+        let requests = prepared?.requests;
+        let waited_for_copies = !planned && file.is_some();
+        if waited_for_copies {
+            wait_for_copies(ctx, &members, &first)?;
+        }
+        let setup = start.elapsed();
+        say(ctx, &made, &format!("  Accounts ready after {} s; payments begin", setup.as_secs()));
+
+        let watch = Watch::new();
+        let (outcome, outage) = self.pay(&mut members, &*requests, &watch)?;
+        let (seconds, events) = watch.finish();
+        drop(requests);
+        if let Some(file) = file {
+            std::fs::remove_file(&file).map_err(|error| Fail::file(&file, error))?;
+        }
+
+        let tables = members.compare()?;
+        let received = members.executors().into_iter().map(|it| prepare::received(&bench, &it));
+        let received = received.collect::<Done<_>>()?;
+        let page = Page { before: Some(outage.height_before + 1), limit: Some(BLOCKS_SHOWN) };
+        let blocks = first.blocks(page)?.blocks;
+        let dirs = members.dirs();
+        members.stop()?;
+        Ok(Pass {
+            planned,
+            setup,
+            waited_for_copies,
+            outcome,
+            outage,
+            seconds,
+            events,
+            received,
+            expected: shape.sum(),
+            tables,
+            blocks,
+            disk_bytes: disk_bytes(dir).map_err(|error| Fail::file(dir, error))?,
+            verified: verify(ctx, &dirs)?,
+        })
+    }
+
+    /// Sends all payments, while nodes go and come back.
+    fn pay(
+        &self,
+        members: &mut Members,
+        requests: &dyn Source,
+        watch: &Watch,
+    ) -> Done<(Outcome, Outage)> {
+        let Self { ctx, args, schedule, planned } = *self;
+        let spread = if planned { usize::try_from(NODES).unwrap_or(1) } else { 1 };
+        let clients = (0..spread).map(|place| {
+            let addresses = members.addresses_from(place);
+            // Everything to one node: no other is asked, ever.
+            let one = addresses.split(',').next().unwrap_or_default();
+            Client::with_limits(if planned { &addresses } else { one }, patient(ANSWER_MAX))
         });
-        let note = |what: String| {
+        let clients = clients.collect::<Result<Vec<Client>, _>>()?;
+        // Accounts are made in groups that give somewhat smaller requests than could be.
+        let each = requests.request(0)?.map_or(FRAME, |first| first.payments);
+        let pace = schedule.rate.map(|rate| Pace { rate, each });
+        let connections = usize::try_from(args.connections).unwrap_or(1);
+        let sending = Sending { clients: &clients, connections, pace };
+        let paid = bar(ctx, "Payments", schedule.accounts);
+        let (heights, is_over) = (members.heights()?, AtomicBool::new(false));
+        let note = |what: &str| {
             say(ctx, &paid, &format!("  {:>5} s  {what}", watch.elapsed().as_secs()));
             watch.note(what);
         };
-        let outage = outage(args, members, &watch, &note, all, planned);
-        let outcome = load.join().unwrap_or_else(|_| Err(Fail::new("load", "a thread panicked")));
-        is_over.store(true, Ordering::Relaxed);
-        (outcome, outage)
-    });
-    paid.finish_and_clear();
-    let (outcome, outage) = (outcome?, outage?);
-    let tables = members.compare()?;
-    let mut received = Vec::new();
-    for client in members.executors() {
-        received.push(prepare::received(bench, &client)?);
+        let (outcome, outage) = std::thread::scope(|scope| {
+            scope.spawn(|| watch.follow(ctx, &paid, &heights, &is_over));
+            let load = scope.spawn(|| {
+                let outcome = load::run(&sending, requests, &|answered| {
+                    watch.answered(answered);
+                    paid.set_position(answered.total);
+                });
+                outcome.inspect(|_| note("the last payment is answered"))
+            });
+            let outage = self.outage(members, watch, &note, &|| load.is_finished());
+            let outcome = load.join().unwrap_or_else(|_| Err(Fail::new("load", "it panicked")));
+            is_over.store(true, Ordering::Relaxed);
+            (outcome, outage)
+        });
+        paid.finish_and_clear();
+        Ok((outcome?, outage?))
     }
-    if let Some(file) = file {
-        std::fs::remove_file(&file).map_err(|error| Fail::file(&file, error))?;
+
+    /// Takes two nodes away and brings them back. Nobody waits for payments of a load that has
+    /// ended, as one does that fails.
+    fn outage(
+        &self,
+        members: &mut Members,
+        watch: &Watch,
+        note: &dyn Fn(&str),
+        has_ended: &dyn Fn() -> bool,
+    ) -> Done<Outage> {
+        let Self { schedule, planned, .. } = *self;
+        wait(Duration::MAX, || has_ended() || watch.total() >= schedule.paid_before(planned));
+        let first = Client::with_limits(&members.addresses_from(0), patient(ANSWER_MAX))?;
+        let (began, height_before) = (watch.elapsed(), first.status()?.height);
+        let names = members.names();
+        for place in GO {
+            let name = names.get(place).cloned().unwrap_or_default();
+            let role = if members.leader()? == name { ", the leader," } else { "" };
+            members.halt(place, planned)?;
+            note(&format!(
+                "{name}{role} {}",
+                if planned { "stopped as planned" } else { "killed" }
+            ));
+            // Of four voters it takes three. Two are enough once the first is out of the quorum.
+            let is_first = GO.first() == Some(&place);
+            if is_first && !wait(EJECTED_MAX, || members.is_out(place).unwrap_or(false)) {
+                let message = format!("{name} was still in the quorum after 2 minutes");
+                return Err(Fail::new("quorum", message));
+            }
+        }
+        let from = watch.elapsed();
+        note("one node left, with the witness");
+        let length = Duration::from_secs(schedule.outage_s);
+        wait(length, || has_ended() || schedule.is_nearly_all(watch.total()));
+        let to = watch.elapsed();
+        note("both are started again");
+        members.resume(&GO)?;
+        note("both have read their data, and catch up");
+        if !wait(BACK_MAX, || GO.iter().all(|place| members.is_back(*place))) {
+            return Err(Fail::new("resynchronise", "the nodes were not back after 30 minutes"));
+        }
+        note("both resynchronised and in the quorum");
+        let back_after = watch.elapsed().saturating_sub(to);
+        Ok(Outage { began, height_before, from, to, back_after })
     }
-    let (seconds, events) = watch.finish();
-    let expected = bench.shape.sum();
-    let blocks = first.blocks(kanjo_client::Page { before: None, limit: Some(10) })?.blocks;
-    Ok(Pass {
-        planned,
-        setup,
-        outcome,
-        outage,
-        seconds,
-        events,
-        received,
-        expected,
-        tables,
-        blocks,
-    })
 }
 
 /// Waits until each node has the accounts in its checkpoints, as a ledger has whose accounts were
@@ -252,9 +324,13 @@ fn wait_for_copies(ctx: &Context, members: &Members, first: &Client) -> Done {
 /// What the outage came to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Outage {
-    /// When both nodes were gone, and when they were started again, from the start of the pass.
+    /// When the first node was told to go; like the others, from the first payment on.
+    pub began: Duration,
+    /// The newest final block then.
+    pub height_before: u64,
+    /// When both were gone.
     pub from: Duration,
-    /// See `from`.
+    /// When they were started again.
     pub to: Duration,
     /// From then until both voted again and were as far as the others.
     pub back_after: Duration,
@@ -269,77 +345,4 @@ fn wait(most: Duration, mut is_so: impl FnMut() -> bool) -> bool {
         std::thread::sleep(LOOK_EVERY);
     }
     true
-}
-
-/// Payments after which nodes go: a third of all. At a rate that leaves room for an outage of its
-/// whole length, that is put in the middle, with the time that planned stops take.
-fn paid_before(all: u64, rate: Option<u64>, outage: u64, planned: bool) -> u64 {
-    let gone = outage + if planned { STOPS } else { 0 };
-    let meanwhile = rate.map_or(0, |rate| rate.saturating_mul(gone));
-    all.checked_sub(meanwhile).map_or(all / 3, |rest| (rest / 2).min(all / 3))
-}
-
-/// Is so much paid that nodes must come back, if others are to pay meanwhile? At a given rate
-/// little more is paid until then.
-fn is_nearly_all(paid: u64, all: u64, rate: Option<u64>) -> bool {
-    let left = if rate.is_some() { 16 } else { 8 };
-    (all - paid.min(all)) * left <= all
-}
-
-fn outage(
-    args: &SakuraArgs,
-    members: &mut Members,
-    watch: &Watch,
-    note: &impl Fn(String),
-    all: u64,
-    planned: bool,
-) -> Done<Outage> {
-    // A load that fails ends, and then nothing more is paid.
-    wait(BACK_MAX, || watch.total() >= paid_before(all, args.rate, args.outage, planned));
-    let names = members.names();
-    let name = |place: usize| names.get(place).cloned().unwrap_or_default();
-    for place in GO {
-        members.halt(place, planned)?;
-        note(format!("{} {}", name(place), if planned { "stopped as planned" } else { "killed" }));
-        // Of four voters it takes three. Two are enough once the first is out of the quorum.
-        let is_first = GO.first() == Some(&place);
-        if is_first && !wait(EJECTED_MAX, || members.is_out(place).unwrap_or(false)) {
-            let message = format!("{} was still in the quorum after 2 minutes", name(place));
-            return Err(Fail::new("quorum", message));
-        }
-    }
-    let from = watch.elapsed();
-    note("one node left, with the witness".to_owned());
-    wait(Duration::from_secs(args.outage), || is_nearly_all(watch.total(), all, args.rate));
-    let to = watch.elapsed();
-    note("both are started again".to_owned());
-    members.resume(&GO)?;
-    if !wait(BACK_MAX, || GO.iter().all(|place| members.is_back(*place))) {
-        return Err(Fail::new("resynchronise", "the nodes were not back after 30 minutes"));
-    }
-    note("both resynchronised and in the quorum".to_owned());
-    Ok(Outage { from, to, back_after: watch.elapsed().saturating_sub(to) })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_outage_of_six_minutes_is_not_cut_short() {
-        let all = 10_800_000;
-        for planned in [false, true] {
-            assert_eq!(paid_before(all, None, 360, planned), all / 3);
-            assert_eq!(paid_before(all, Some(5_000), 360, planned), all / 3);
-            assert_eq!(paid_before(all, Some(1_000_000), 360, planned), all / 3);
-            // It ends at the same distance from the end, before nearly all is paid.
-            let rate = Some(20_500);
-            let before = paid_before(all, rate, 360, planned);
-            let after = before + 20_500 * if planned { 360 + STOPS } else { 360 };
-            assert_eq!(all - after, before);
-            assert!(!is_nearly_all(after, all, rate));
-        }
-        assert!(is_nearly_all(all / 8 * 7, all, None) && !is_nearly_all(all / 8 * 6, all, None));
-        assert!(is_nearly_all(all + 1, all, Some(1)));
-    }
 }
