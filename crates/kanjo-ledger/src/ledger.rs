@@ -5,7 +5,8 @@ use crate::relations::RelationIndex;
 use crate::replay::{ReplaySnapshot, ReplayWindow};
 use crate::rows::{At, StandingRow, StateRow, TokenRow, UserRow, WalletRow};
 use crate::scratch::Scratch;
-use crate::spill::Spill;
+use crate::spill::saved::{Reading, Saved};
+use crate::spill::{Spill, Spilled};
 use crate::table::{Leaves, Put, Ready, Row, Slot, Table};
 use crate::undo::Undo;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -21,6 +22,7 @@ use kanjo_types::transaction::LEDGER;
 use kanjo_types::{Access, Amount, ChainId, Genesis, Hash, TokenId, UserId};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 
 /// The block under way.
@@ -59,6 +61,23 @@ pub struct AccountRows {
     wallets: Chunked<WalletRow>,
 }
 
+/// The same, read from a checkpoint: where there are many, most stay there.
+pub struct SavedAccounts {
+    users: Spilled<UserRow>,
+    wallets: Spilled<WalletRow>,
+}
+
+impl SavedAccounts {
+    /// Reads what was written as [`AccountRows`]; `source` reads from `file`.
+    ///
+    /// # Errors
+    /// Of the source, and for bytes that are no such rows.
+    pub fn read(source: &mut Reading<'_>, file: &Arc<dyn Saved>) -> io::Result<Self> {
+        let users = Spilled::saved(source, file)?;
+        Ok(Self { users, wallets: Spilled::saved(source, file)? })
+    }
+}
+
 /// What payments change in a partition, and the rest.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct OtherRows {
@@ -80,16 +99,42 @@ pub struct ReadyPartition {
     replay: ReplaySnapshot,
 }
 
+// Not generic, for the same reason as `Reading`.
+impl AccountRows {
+    /// Writes their canonical bytes.
+    ///
+    /// # Errors
+    /// Of `out`.
+    #[inline(never)]
+    pub fn write(&self, out: &mut BufWriter<&mut dyn Write>) -> io::Result<()> {
+        self.serialize(out)
+    }
+}
+
+impl OtherRows {
+    /// As [`AccountRows::write`].
+    ///
+    /// # Errors
+    /// Of `out`.
+    #[inline(never)]
+    pub fn write(&self, out: &mut BufWriter<&mut dyn Write>) -> io::Result<()> {
+        self.serialize(out)
+    }
+
+    /// Reads what was written.
+    ///
+    /// # Errors
+    /// Of the source, and for bytes that are no such rows.
+    #[inline(never)]
+    pub fn read(source: &mut Reading<'_>) -> io::Result<Self> {
+        Self::deserialize_reader(source)
+    }
+}
+
 impl From<PartitionSnapshot> for ReadyPartition {
     fn from(PartitionSnapshot { accounts, others }: PartitionSnapshot) -> Self {
-        Self {
-            users: Ready::new(accounts.users),
-            wallets: Ready::new(accounts.wallets),
-            tokens: Ready::new(others.tokens),
-            states: Ready::new(others.states),
-            standing: others.standing.into_iter().map(Ready::new).collect(),
-            replay: others.replay,
-        }
+        let (users, wallets) = (accounts.users.into(), accounts.wallets.into());
+        Self::new(SavedAccounts { users, wallets }, others)
     }
 }
 
@@ -97,6 +142,19 @@ impl From<PartitionSnapshot> for ReadyPartition {
 pub const ACCOUNT_TABLES: [record::Table; 2] = [record::Table::Users, record::Table::Wallets];
 
 impl ReadyPartition {
+    /// Of the two parts of a copy.
+    #[must_use]
+    pub fn new(accounts: SavedAccounts, others: OtherRows) -> Self {
+        Self {
+            users: Ready::of(accounts.users),
+            wallets: Ready::of(accounts.wallets),
+            tokens: Ready::new(others.tokens),
+            states: Ready::new(others.states),
+            standing: others.standing.into_iter().map(Ready::new).collect(),
+            replay: others.replay,
+        }
+    }
+
     /// Trees of [`ACCOUNT_TABLES`], before their rows leave memory when the partition is
     /// [loaded](Ledger::load): here none is read back. `floors` are what is known of them, in that
     /// order; where one is missing or does not fit, all leaves are hashed.

@@ -67,7 +67,7 @@ pub use admission::{
 pub use genesis::genesis_rows;
 pub use ledger::{
     ACCOUNT_TABLES, AccountRows, BlockContext, BlockEffects, Ledger, OtherRows, PartitionSnapshot,
-    ReadyPartition,
+    ReadyPartition, SavedAccounts,
 };
 pub use membership::NoticeError;
 pub use relations::Trouble;

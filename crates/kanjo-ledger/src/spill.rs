@@ -8,18 +8,21 @@
 //! ```
 //! Such a row is written once, and read when its user pays, for checkpoints, and when a neighbour
 //! in the state trees is new. So a ledger of millions of accounts keeps their keys in memory, and
-//! the rows in a file that belongs to this process alone: after a restart they come from
-//! checkpoints and log, as all others do.
+//! the rows in a file that belongs to this process alone. After a restart they come from
+//! checkpoints and log, as all others do, and most stay in the checkpoints ([`saved`]).
 //!
 //! # Invariants
 //! - What is read is what was written, or the reader panics: nothing is executed on other rows.
 //! - The last piece is in memory.
 //! - Whether a row is in memory changes no answer.
 
+pub mod saved;
+
 use crate::table::{Row, Rows, TOGETHER_MAX};
 use hashbrown::DefaultHashBuilder;
 use kanjo_proof::chunked::{Chunked, PIECE};
 use kanjo_types::Hash;
+use saved::SavedPiece;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -81,9 +84,15 @@ impl Drop for Room {
     }
 }
 
+/// Where the rows of a piece are that is not in memory.
+enum Place {
+    Room(Room),
+    Saved(SavedPiece),
+}
+
 enum Piece<R: Row> {
     Here(Vec<R>),
-    Away { keys: Vec<R::Key>, room: Room },
+    Away { keys: Vec<R::Key>, place: Place },
 }
 
 impl<R: Row> Piece<R> {
@@ -199,33 +208,65 @@ impl<R: Row> Spilled<R> {
 
     /// Puts away all pieces but the last, when there are many.
     fn put_away(&mut self) {
-        let Some(spill) = self.spill.clone() else { return };
-        if self.pieces.len() <= PIECES_IN_MEMORY {
+        if self.spill.is_none() || self.pieces.len() <= PIECES_IN_MEMORY {
             return;
         }
+        self.remember_reads();
+        for number in 0..self.pieces.len() - 1 {
+            // Without room they stay, and it is tried again with the next piece.
+            if self.put_piece_away(number).is_err() {
+                return;
+            }
+        }
+    }
+
+    fn put_piece_away(&mut self, number: usize) -> io::Result<()> {
+        let (Some(spill), Some(Piece::Here(rows))) = (&self.spill, self.pieces.get(number)) else {
+            return Ok(());
+        };
+        let mut bytes = Vec::with_capacity(rows.len() * R::SPILLED_BYTES);
+        let mut kept = Vec::new();
+        for (at, row) in (number * PIECE..).zip(rows) {
+            if self.append(at, row, &mut bytes).is_none() {
+                kept.push((at, row.clone()));
+            }
+        }
+        let keys = rows.iter().map(R::key).collect();
+        let at = spill.put(&bytes)?;
+        let place = Place::Room(Room { spill: Arc::clone(spill), at, bytes: bytes.len() });
+        self.kept.extend(kept);
+        if let Some(piece) = self.pieces.get_mut(number) {
+            *piece = Piece::Away { keys, place };
+        }
+        Ok(())
+    }
+
+    /// Takes a piece out of a checkpoint, since one of its rows is to change.
+    fn take_out(&mut self, number: usize) {
+        let saved = match self.pieces.get(number) {
+            Some(Piece::Away { place: Place::Saved(saved), .. }) => saved,
+            _ => return,
+        };
+        let rows = saved.rows(&self.hasher);
+        if let Some(piece) = self.pieces.get_mut(number) {
+            *piece = Piece::Here(rows);
+        }
+        self.forget_reads();
+        // Without room the rows stay in memory.
+        let _ = self.put_piece_away(number);
+    }
+
+    fn remember_reads(&mut self) {
         assert!(R::SPILLED_BYTES <= ROW_BYTES_MAX, "rows are read into a buffer of this size");
         if self.recent.is_empty() {
             self.recent.resize_with(RECENT, Mutex::default);
             self.blocks.resize_with(BLOCKS, Mutex::default);
         }
-        for number in 0..self.pieces.len() - 1 {
-            let Some(Piece::Here(rows)) = self.pieces.get(number) else { continue };
-            let mut bytes = Vec::with_capacity(rows.len() * R::SPILLED_BYTES);
-            let mut kept = Vec::new();
-            for (at, row) in (number * PIECE..).zip(rows) {
-                if self.append(at, row, &mut bytes).is_none() {
-                    kept.push((at, row.clone()));
-                }
-            }
-            let keys = rows.iter().map(R::key).collect();
-            // Without room they stay, and it is tried again with the next piece.
-            let Ok(at) = spill.put(&bytes) else { return };
-            let room = Room { spill: Arc::clone(&spill), at, bytes: bytes.len() };
-            self.kept.extend(kept);
-            if let Some(piece) = self.pieces.get_mut(number) {
-                *piece = Piece::Away { keys, room };
-            }
-        }
+    }
+
+    fn forget_reads(&mut self) {
+        self.recent.iter_mut().for_each(|recent| *recent = Mutex::default());
+        self.blocks.iter_mut().for_each(|block| *block = Mutex::default());
     }
 
     /// Are any rows outside of memory?
@@ -242,11 +283,15 @@ impl<R: Row> Spilled<R> {
     }
 
     /// A row from outside of memory, or from a block that was read lately.
-    fn fetched(&self, at: usize, room: &Room) -> R {
-        let (number, start) = (at / BLOCK_ROWS, at % BLOCK_ROWS * R::SPILLED_BYTES);
-        let row = |block: &Block| {
-            let bytes = block.bytes.get(start..start + R::SPILLED_BYTES);
-            self.decoded(at, bytes.unwrap_or_default())
+    fn fetched(&self, at: usize, place: &Place) -> R {
+        let (number, first) = (at / BLOCK_ROWS, at % BLOCK_ROWS);
+        let row = |block: &Block| match place {
+            Place::Saved(saved) => saved.row(&block.bytes, first),
+            Place::Room(_) => {
+                let start = first * R::SPILLED_BYTES;
+                let bytes = block.bytes.get(start..start + R::SPILLED_BYTES);
+                self.decoded(at, bytes.unwrap_or_default())
+            }
         };
         let known = self.block(number);
         if let Some(block) = known.as_deref().and_then(Option::as_deref)
@@ -257,9 +302,16 @@ impl<R: Row> Spilled<R> {
         // Nobody waits for a read.
         drop(known);
         let mut block = Box::new(Block { number, bytes: [0; BLOCK_ROWS * ROW_BYTES_MAX] });
-        let offset = (at % PIECE - at % BLOCK_ROWS) * R::SPILLED_BYTES;
-        let bytes = block.bytes.get_mut(..BLOCK_ROWS * R::SPILLED_BYTES);
-        Self::read(room, offset, bytes.unwrap_or_default());
+        let before = at % PIECE - first;
+        match place {
+            Place::Saved(saved) => {
+                saved.read_block(&self.hasher, before / BLOCK_ROWS, &mut block.bytes);
+            }
+            Place::Room(room) => {
+                let bytes = block.bytes.get_mut(..BLOCK_ROWS * R::SPILLED_BYTES);
+                Self::read(room, before * R::SPILLED_BYTES, bytes.unwrap_or_default());
+            }
+        }
         let row = row(&block);
         if let Some(mut known) = self.block(number) {
             *known = Some(block);
@@ -267,7 +319,7 @@ impl<R: Row> Spilled<R> {
         row
     }
 
-    fn away(&self, at: usize, room: &Room) -> Cow<'_, R> {
+    fn away(&self, at: usize, place: &Place) -> Cow<'_, R> {
         if let Some(row) = self.kept.get(&at) {
             return Cow::Borrowed(row);
         }
@@ -278,7 +330,7 @@ impl<R: Row> Spilled<R> {
             return Cow::Owned(row.clone());
         }
         drop(recent);
-        let row = self.fetched(at, room);
+        let row = self.fetched(at, place);
         if let Some(mut recent) = self.recent(at) {
             *recent = Some((at, row.clone()));
         }
@@ -288,14 +340,19 @@ impl<R: Row> Spilled<R> {
     /// Hashes of neighbouring rows of one piece.
     fn neighbours(&self, at: Range<usize>) -> SmallVec<[Hash; TOGETHER_MAX]> {
         let first = at.start % PIECE;
-        let (keys, room) = match self.pieces.get(at.start / PIECE) {
-            Some(Piece::Away { keys, room }) => (keys, room),
+        let (count, room) = match self.pieces.get(at.start / PIECE) {
+            Some(Piece::Away { keys, place: Place::Room(room) }) => {
+                (at.len().min(keys.len() - first), room)
+            }
+            // What is away is a full piece, which these are part of.
+            Some(Piece::Away { place, .. }) => {
+                return at.map(|at| self.fetched(at, place).hash()).collect();
+            }
             Some(Piece::Here(rows)) => {
                 return rows.iter().skip(first).take(at.len()).map(R::hash).collect();
             }
             None => return SmallVec::new(),
         };
-        let count = at.len().min(keys.len() - first);
         let mut bytes = [0; TOGETHER_MAX * ROW_BYTES_MAX];
         let bytes = bytes.get_mut(..count * R::SPILLED_BYTES).unwrap_or_default();
         Self::read(room, first * R::SPILLED_BYTES, bytes);
@@ -306,7 +363,10 @@ impl<R: Row> Spilled<R> {
     fn whole(&self, number: usize) -> Option<Cow<'_, [R]>> {
         let room = match self.pieces.get(number)? {
             Piece::Here(rows) => return Some(Cow::Borrowed(rows)),
-            Piece::Away { room, .. } => room,
+            Piece::Away { place: Place::Saved(saved), .. } => {
+                return Some(Cow::Owned(saved.rows(&self.hasher)));
+            }
+            Piece::Away { place: Place::Room(room), .. } => room,
         };
         let mut bytes = vec![0; room.bytes];
         Self::read(room, 0, &mut bytes);
@@ -325,7 +385,7 @@ impl<R: Row> Rows<R> for Spilled<R> {
     fn get(&self, at: usize) -> Option<Cow<'_, R>> {
         match self.pieces.get(at / PIECE)? {
             Piece::Here(rows) => rows.get(at % PIECE).map(Cow::Borrowed),
-            Piece::Away { keys, room } => (at % PIECE < keys.len()).then(|| self.away(at, room)),
+            Piece::Away { keys, place } => (at % PIECE < keys.len()).then(|| self.away(at, place)),
         }
     }
 
@@ -344,6 +404,7 @@ impl<R: Row> Rows<R> for Spilled<R> {
     }
 
     fn replace(&mut self, at: usize, row: R) -> Option<R> {
+        self.take_out(at / PIECE);
         if let Piece::Here(rows) = self.pieces.get_mut(at / PIECE)? {
             return rows.get_mut(at % PIECE).map(|place| std::mem::replace(place, row));
         }
@@ -356,7 +417,8 @@ impl<R: Row> Rows<R> for Spilled<R> {
         }
         let mut bytes = Vec::with_capacity(R::SPILLED_BYTES);
         let encoded = self.append(at, &row, &mut bytes);
-        let Piece::Away { room, .. } = self.pieces.get(at / PIECE)? else { return None };
+        let piece = self.pieces.get(at / PIECE)?;
+        let Piece::Away { place: Place::Room(room), .. } = piece else { return None };
         let offset = (at % PIECE * R::SPILLED_BYTES) as u64;
         let written = encoded.map(|()| room.spill.write(room.at + offset, &bytes));
         match written {
@@ -392,8 +454,7 @@ impl<R: Row> Rows<R> for Spilled<R> {
             {
                 *piece = Piece::Here(rows);
                 drop(self.kept.split_off(&(number * PIECE)));
-                self.recent.iter_mut().for_each(|recent| *recent = Mutex::default());
-                self.blocks.iter_mut().for_each(|block| *block = Mutex::default());
+                self.forget_reads();
             }
         }
         row
@@ -405,7 +466,7 @@ impl<R: Row> Rows<R> for Spilled<R> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::rows::{At, UserRow};
     use kanjo_types::signature::Hint;
@@ -414,7 +475,7 @@ mod tests {
 
     /// Bytes in memory that can be out of order.
     #[derive(Default)]
-    struct Bytes {
+    pub struct Bytes {
         all: Mutex<Vec<u8>>,
         free: Mutex<Vec<u64>>,
         fails: AtomicBool,
@@ -453,7 +514,7 @@ mod tests {
     }
 
     /// Every hundredth user has more keys than there is room for.
-    fn row(number: usize) -> UserRow {
+    pub fn row(number: usize) -> UserRow {
         let key = |last: u8| {
             let mut key = [number as u8; 32];
             key[30] = (number >> 8) as u8;
@@ -485,7 +546,7 @@ mod tests {
         (rows, all)
     }
 
-    fn check(rows: &Spilled<UserRow>, all: &[UserRow]) {
+    pub fn check(rows: &Spilled<UserRow>, all: &[UserRow]) {
         assert_eq!(rows.count(), all.len());
         for at in (7..all.len() + 8).step_by(8) {
             let hashes = all.iter().skip(at).take(8).map(Row::hash);

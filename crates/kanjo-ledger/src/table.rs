@@ -256,7 +256,13 @@ impl<R: Row> Ready<R> {
     /// Rows in slot order. Keys must be distinct.
     #[must_use]
     pub fn new(rows: Chunked<R>) -> Self {
-        Self(Partition::from_rows(rows.into()))
+        Self::of(rows.into())
+    }
+
+    /// The same, wherever they are.
+    #[must_use]
+    pub fn of(rows: R::Rows) -> Self {
+        Self(Partition::from_rows(rows))
     }
 
     /// As [`Table::leaves`].

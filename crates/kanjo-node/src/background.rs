@@ -6,9 +6,9 @@ use crate::metrics::{Stage, ThreadClock};
 use crate::priority::come_after_others;
 use crate::shared::{Health, Shared, ToSequencer};
 use crate::subjects;
-use borsh::{BorshDeserialize, BorshSerialize};
+use borsh::BorshSerialize;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
-use kanjo_ledger::{ACCOUNT_TABLES, Ledger, OtherRows, PartitionSnapshot};
+use kanjo_ledger::{ACCOUNT_TABLES, AccountRows, Ledger, OtherRows, PartitionSnapshot};
 use kanjo_proof::{Floor, StateTree};
 use kanjo_store::checkpoint::{CheckpointError, CheckpointStore};
 use kanjo_store::index::IndexEntry;
@@ -18,7 +18,7 @@ use kanjo_types::record::PARTITIONS;
 use kanjo_types::stored::{Entry, Row};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::io::{self, BufWriter, Write as _};
+use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -98,14 +98,6 @@ pub(crate) fn copy(shared: &Shared, ledger: &Ledger, partition: u16, height: u64
         Some(_) => shared.bases.copy(ledger, partition, height),
         None => Copied::State(ledger.snapshot(partition), 0),
     }
-}
-
-/// What a whole checkpoint file of an executor holds, before its [floors](PartitionCopy::floors).
-#[derive(BorshSerialize, BorshDeserialize)]
-pub(crate) struct CheckpointPayload {
-    /// Transactions in all blocks up to the checkpoint's height.
-    pub transactions: u64,
-    pub snapshot: PartitionSnapshot,
 }
 
 /// Facts of a block for the index.
@@ -209,6 +201,10 @@ fn index_all(shared: &Shared, blocks: &Receiver<ToIndex>, cpu: &ThreadClock) -> 
             give_way(shared, since);
         }
         cpu.lap();
+        if over && shared.is_rewinding() {
+            // It stays open, with what it has gathered.
+            return Ok(());
+        }
         if over {
             return shared.index.flush().map_err(|error| error.to_string());
         }
@@ -269,11 +265,11 @@ fn write(
     partition: u16,
     height: u64,
     base: Option<u64>,
-    payload: &impl BorshSerialize,
+    payload: impl Fn(&mut BufWriter<&mut dyn Write>) -> io::Result<()>,
 ) -> Result<(), CheckpointError> {
     store.write(partition, height, base, &mut |out| {
         let mut out = BufWriter::with_capacity(64 << 10, out);
-        payload.serialize(&mut out)?;
+        payload(&mut out)?;
         out.flush()
     })
 }
@@ -297,19 +293,25 @@ pub(crate) fn run_checkpointer(
     while let Ok(copy) = copies.recv() {
         let start = Instant::now();
         let PartitionCopy { partition, height, transactions, content, floors, under_way } = copy;
+        // Users and wallets are left out of one that builds on another.
+        let write_rows = |base, accounts: Option<&AccountRows>, others: &OtherRows| {
+            write(store, partition, height, base, |out| {
+                transactions.serialize(out)?;
+                accounts.map_or(Ok(()), |accounts| accounts.write(out))?;
+                others.write(out)?;
+                floors.serialize(out)
+            })
+        };
         let written = match content {
-            Copied::State(snapshot, changes) => {
-                let payload = CheckpointPayload { transactions, snapshot };
-                write(store, partition, height, None, &(payload, floors))
+            Copied::State(PartitionSnapshot { accounts, others }, changes) => {
+                write_rows(None, Some(&accounts), &others)
                     .map(|()| shared.bases.note(partition, changes, height))
             }
-            Copied::Newer(rows, base) => {
-                write(store, partition, height, Some(base), &(transactions, rows, floors))
-            }
+            Copied::Newer(others, base) => write_rows(Some(base), None, &others),
             Copied::Members(membership) => {
                 let membership = (*membership).clone();
                 let memory = witness::Memory { transactions, membership };
-                write(store, partition, height, None, &memory)
+                write(store, partition, height, None, |out| memory.serialize(out))
             }
         };
         if let Err(error) = written {

@@ -27,6 +27,7 @@ use kanjo_proof::state::StateTree;
 use kanjo_proof::trust::SignedHeader;
 use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::disk::{Disk, RealDisk};
+use kanjo_store::index::Index;
 use kanjo_store::log::Preparer;
 use kanjo_types::membership::Membership;
 use kanjo_types::record::PARTITIONS;
@@ -83,6 +84,8 @@ pub enum StopError {
 pub struct RunningNode {
     shared: Arc<Shared>,
     address: SocketAddr,
+    /// Where the HTTP API listens, for a node that [rewinds](Ended::Rewind).
+    listener: Option<TcpListener>,
     intake: Arc<Intake>,
     sequencer: Sender<ToSequencer>,
     http: Option<http::Server>,
@@ -146,6 +149,9 @@ pub struct StateLeft {
     pub(crate) ledger: Ledger,
     pub(crate) trees: StateTree,
     pub(crate) tip: Tip,
+    pub(crate) index: Arc<Index>,
+    /// Whoever connects meanwhile waits; taken by the next start.
+    pub(crate) listener: Option<TcpListener>,
 }
 
 /// Blocks that may wait between two stages.
@@ -280,7 +286,7 @@ impl Assembly {
             health: watch::Sender::new(Health::Running),
             history: RwLock::new(history),
             log: blocks,
-            index: Arc::new(index),
+            index,
             blocks: broadcast::Sender::new(STREAM_QUEUE),
             metrics: Metrics::default(),
             in_flight: AtomicUsize::new(0),
@@ -397,6 +403,8 @@ impl Assembly {
         let address = listener
             .local_addr()
             .map_err(|source| StartError::Listen { address: self.shared.config.listen, source })?;
+        let kept = member.is_some().then(|| listener.try_clone()).transpose();
+        let kept = kept.map_err(StartError::Thread)?;
         let (shared, intake) = (self.shared.clone(), self.intake.clone());
         let http = http::serve(listener, shared, intake, self.sequencer.clone())
             .map_err(StartError::Thread)?;
@@ -404,6 +412,7 @@ impl Assembly {
         Ok(RunningNode {
             shared: self.shared,
             address,
+            listener: kept,
             intake: self.intake,
             sequencer: self.sequencer,
             http: Some(http),
@@ -556,14 +565,14 @@ impl RunningNode {
     ///
     /// # Errors
     /// As for [`RunningNode::stop`].
-    pub fn stop_to_rewind(self) -> Result<Option<StateLeft>, StopError> {
-        let shared = self.shared.clone();
+    pub fn stop_to_rewind(mut self) -> Result<Option<StateLeft>, StopError> {
+        let (shared, listener) = (self.shared.clone(), self.listener.take());
         self.stop()?;
         let trees = shared.left_trees.lock().take();
         Ok(trees.map(|trees| {
             let nothing = Ledger::new(&shared.genesis);
             let ledger = std::mem::replace(&mut *shared.ledger.write(), nothing);
-            StateLeft { ledger, trees, tip: shared.tip() }
+            StateLeft { ledger, trees, tip: shared.tip(), index: shared.index.clone(), listener }
         }))
     }
 
@@ -589,6 +598,8 @@ impl RunningNode {
     /// # Errors
     /// [`StopError`] when it had failed before or a thread panicked.
     pub fn stop(mut self) -> Result<(), StopError> {
+        // Who connects from here on is told that nobody listens.
+        drop(self.listener.take());
         // A failure that came before stays visible.
         let was_running = self.shared.health.send_if_modified(|health| {
             let running = matches!(health, Health::Running | Health::StorageFull);

@@ -1,7 +1,7 @@
 //! Opening a data directory: checkpoints, the rest of the log, trees, and the check against the
 //! last header.
 
-use crate::background::{Bases, CheckpointPayload};
+use crate::background::Bases;
 use crate::blocks::{Blocks, ClusterLogs, Recent};
 use crate::cluster::witness::{self, Known};
 use crate::config::Config;
@@ -17,14 +17,15 @@ use crate::spill::SpillFile;
 use borsh::BorshDeserialize;
 use kanjo_ledger::block::genesis_block;
 use kanjo_ledger::spill::Spill;
-use kanjo_ledger::{AccountRows, Ledger, OtherRows, PartitionSnapshot, ReadyPartition};
+use kanjo_ledger::spill::saved::{Reading, Saved};
+use kanjo_ledger::{Ledger, OtherRows, ReadyPartition, SavedAccounts};
 use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::StateTree;
 use kanjo_proof::trust::SignedHeader;
 use kanjo_proof::{BuiltTree, Floor};
 use kanjo_store::BlockRef;
-use kanjo_store::checkpoint::{Checkpoint, CheckpointError, CheckpointStore, Part, Payload};
-use kanjo_store::disk::Disk;
+use kanjo_store::checkpoint::{Checkpoint, CheckpointError, CheckpointStore, Part, Payload, Place};
+use kanjo_store::disk::{Disk, DiskFile};
 use kanjo_store::index::{Index, IndexError};
 use kanjo_store::log::{AppendError, BlockLog, LogOptions, OpenError, ReadError};
 use kanjo_types::membership::Membership;
@@ -33,7 +34,7 @@ use kanjo_types::signature::learn_keys;
 use kanjo_types::stored::{Block, encode_block};
 use kanjo_types::{Access, Certificate, ChainId, Genesis, Hash};
 use std::collections::BTreeMap;
-use std::io::{self, BufRead as _};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -121,7 +122,7 @@ pub(crate) struct Opened {
     pub trees: StateTree,
     pub history: AppendTree,
     pub blocks: Blocks,
-    pub index: Index,
+    pub index: Arc<Index>,
     pub checkpoints: CheckpointStore,
     pub bases: Bases,
     pub tip: Tip,
@@ -206,7 +207,11 @@ pub(crate) fn open_member(
     let mut genesis_log = open_log(config, &disk, chain, &data::genesis_log_path(dir))?;
     let spill = SpillFile::within(Arc::clone(&disk), dir, "rows.tmp");
     let checkpoints = CheckpointStore::open(disk, &data::checkpoints_path(dir), chain.0.0)?;
-    let index = open_index(&data::index_path(dir))?;
+    let index = match &left {
+        // It knows final blocks only, and none of those is taken back.
+        Some(left) => Arc::clone(&left.index),
+        None => open_index(&data::index_path(dir))?,
+    };
     check_nothing_lost(certificates.next_height(), &checkpoints, index.indexed_height())?;
     if log.next_height() < certificates.next_height() {
         return Err(OpenLedgerError::LostBlocks {
@@ -250,7 +255,7 @@ fn append_block(log: &mut BlockLog, block: &Block) -> Result<(), OpenLedgerError
 fn restored(
     genesis: Genesis,
     blocks: Blocks,
-    index: Index,
+    index: Arc<Index>,
     checkpoints: CheckpointStore,
     kind: OpenedAs,
     spill: &Arc<dyn Spill>,
@@ -269,7 +274,7 @@ fn opened(
     genesis: Genesis,
     restored: Restored,
     blocks: Blocks,
-    index: Index,
+    index: Arc<Index>,
     checkpoints: CheckpointStore,
     kind: OpenedAs,
 ) -> Result<Opened, OpenLedgerError> {
@@ -302,7 +307,7 @@ fn opened(
 /// that can't be taken back, or does not give what the last certified header says: then the disk is
 /// read.
 fn taken_back(left: StateLeft, blocks: &Blocks) -> Option<Restored> {
-    let StateLeft { mut ledger, mut trees, tip } = left;
+    let StateLeft { mut ledger, mut trees, tip, .. } = left;
     let height = blocks.next_height().checked_sub(1)?;
     if tip.height != height {
         tracing::info!(in_memory = tip.height, on_disk = height, "reading the ledger from disk");
@@ -339,7 +344,7 @@ fn restore_history(blocks: &Blocks, last: &SignedHeader) -> Result<AppendTree, O
     Ok(history)
 }
 
-fn open_index(path: &Path) -> Result<Index, OpenLedgerError> {
+fn open_index(path: &Path) -> Result<Arc<Index>, OpenLedgerError> {
     // The index has a thread that merges its runs, with the priority of the one that opens it.
     let opened = behind_others(|| {
         Index::open(path).or_else(|error| {
@@ -347,7 +352,7 @@ fn open_index(path: &Path) -> Result<Index, OpenLedgerError> {
             Index::rebuild(path)
         })
     });
-    Ok(opened?)
+    Ok(Arc::new(opened?))
 }
 
 /// Checkpoints and index are written behind finality, so neither can know a block that the log does
@@ -390,14 +395,36 @@ struct Found {
 
 /// Of a checkpoint, or of the one that it builds on: transactions up to its height, rows, and what
 /// spares hashing the trees of users and wallets.
-type Parts = (u64, AccountRows, Option<OtherRows>, Vec<Floor>);
+type Parts = (u64, SavedAccounts, Option<OtherRows>, Vec<Floor>);
 
 /// What follows the rows of a checkpoint; nothing in those of earlier builds.
-fn floors(payload: &mut Payload<'_>) -> io::Result<Vec<Floor>> {
-    if payload.fill_buf()?.is_empty() {
+fn floors(payload: &mut Reading<'_>) -> io::Result<Vec<Floor>> {
+    if payload.ahead(1)?.is_empty() {
         return Ok(Vec::new());
     }
-    BorshDeserialize::deserialize_reader(payload)
+    let floors = BorshDeserialize::deserialize_reader(payload)?;
+    // The store can't tell: more is read from it than is taken.
+    let is_all = payload.ahead(1)?.is_empty();
+    is_all.then_some(floors).ok_or_else(|| io::Error::other("bytes are left over"))
+}
+
+/// Rows that stay in a checkpoint.
+struct InCheckpoint(Arc<dyn DiskFile>);
+
+impl Saved for InCheckpoint {
+    fn read(&self, at: u64, bytes: &mut [u8]) -> io::Result<()> {
+        self.0.read_exact_at(bytes, at)
+    }
+}
+
+/// What stands first in a whole checkpoint.
+fn accounts(
+    payload: &mut Reading<'_>,
+    file: Arc<dyn DiskFile>,
+) -> io::Result<(u64, SavedAccounts)> {
+    let transactions = u64::deserialize_reader(payload)?;
+    let file: Arc<dyn Saved> = Arc::new(InCheckpoint(file));
+    Ok((transactions, SavedAccounts::read(payload, &file)?))
 }
 
 /// The newest good checkpoint of a partition that is not above the end of the log.
@@ -407,18 +434,22 @@ fn read_checkpoint(
     tip_height: u64,
 ) -> Result<Option<Found>, CheckpointError> {
     let take = |payload: &mut Payload<'_>, part: Part<Parts>| match part {
-        Part::Whole => {
-            let CheckpointPayload { transactions, snapshot } =
-                BorshDeserialize::deserialize_reader(payload)?;
-            Ok((transactions, snapshot.accounts, Some(snapshot.others), floors(payload)?))
+        Part::Whole(Place { file, at }) => {
+            let mut payload = Reading::new(payload, at);
+            let (transactions, accounts) = accounts(&mut payload, file)?;
+            let others = OtherRows::read(&mut payload)?;
+            Ok((transactions, accounts, Some(others), floors(&mut payload)?))
         }
-        Part::Base => {
-            let (transactions, accounts) = BorshDeserialize::deserialize_reader(payload)?;
+        Part::Base(Place { file, at }) => {
+            let (transactions, accounts) = accounts(&mut Reading::new(payload, at), file)?;
             Ok((transactions, accounts, None, Vec::new()))
         }
         Part::Newer((_, accounts, ..)) => {
-            let (transactions, others) = BorshDeserialize::deserialize_reader(payload)?;
-            Ok((transactions, accounts, Some(others), floors(payload)?))
+            // Nothing stays in this file, so places in it don't matter.
+            let mut payload = Reading::new(payload, 0);
+            let transactions = u64::deserialize_reader(&mut payload)?;
+            let others = OtherRows::read(&mut payload)?;
+            Ok((transactions, accounts, Some(others), floors(&mut payload)?))
         }
     };
     let loaded = store.read_at_most(partition, tip_height, take)?;
@@ -427,8 +458,7 @@ fn read_checkpoint(
     }
     Ok(loaded.checkpoint.and_then(|Checkpoint { height, base, payload, .. }| {
         let (transactions, accounts, others, floors) = payload;
-        let snapshot = PartitionSnapshot { accounts, others: others? };
-        let ready = ReadyPartition::from(snapshot);
+        let ready = ReadyPartition::new(accounts, others?);
         let trees = ready.trees(partition, floors);
         Some(Found { height, whole: base.unwrap_or(height), transactions, ready, trees })
     }))

@@ -115,13 +115,21 @@ pub struct CheckpointError {
 /// Checkpoints of a partition, each with the height of the one that it builds on.
 type Heights = BTreeMap<u64, Option<u64>>;
 
+/// Where a payload is found again. The file is never changed, and stays there as long as this is
+/// held, even when the checkpoint is removed.
+pub struct Place {
+    /// The checkpoint's file.
+    pub file: Arc<dyn DiskFile>,
+    /// Where in it the payload begins.
+    pub at: u64,
+}
+
 /// Which part of a partition's state is read.
-#[derive(Debug)]
 pub enum Part<T> {
     /// All of it.
-    Whole,
+    Whole(Place),
     /// What a newer checkpoint lacks; what that one has may be left unread.
-    Base,
+    Base(Place),
     /// The rest, after this came of the base.
     Newer(T),
 }
@@ -469,14 +477,13 @@ impl CheckpointStore {
         base: Option<u64>,
         take: impl Fn(&mut Payload<'_>, Part<T>) -> io::Result<T>,
     ) -> Result<Checkpoint<T>, Rejected> {
-        let part = match base {
-            Some(base) => {
-                let take = |payload: &mut Payload<'_>| take(payload, Part::Base);
-                Part::Newer(self.read_file(partition, base, None, true, take)?.payload)
-            }
-            None => Part::Whole,
+        let Some(base) = base else {
+            let take = |payload: &mut Payload<'_>, place| take(payload, Part::Whole(place));
+            return self.read_file(partition, height, None, false, take);
         };
-        self.read_file(partition, height, base, false, |payload| take(payload, part))
+        let take_base = |payload: &mut Payload<'_>, place| take(payload, Part::Base(place));
+        let part = Part::Newer(self.read_file(partition, base, None, true, take_base)?.payload);
+        self.read_file(partition, height, Some(base), false, |payload, _| take(payload, part))
     }
 
     fn read_file<T>(
@@ -485,7 +492,7 @@ impl CheckpointStore {
         height: u64,
         base: Option<u64>,
         is_base: bool,
-        take: impl FnOnce(&mut Payload<'_>) -> io::Result<T>,
+        take: impl FnOnce(&mut Payload<'_>, Place) -> io::Result<T>,
     ) -> Result<Checkpoint<T>, Rejected> {
         let path = self.path(partition, height, base);
         let reject =
@@ -493,6 +500,10 @@ impl CheckpointStore {
         let failed = |error: io::Error| reject(DecodeError::Read(error.to_string()));
         let file = self.disk.open(&path).map_err(failed)?;
         let length = file.byte_len().map_err(failed)?;
+        // Before the payload of one that builds on another stands the height of that.
+        let at = (HEADER_BYTES + base.map_or(0, |base| base.to_le_bytes().len())) as u64;
+        let place = Place { file: Arc::clone(&file), at };
+        let take = |payload: &mut Payload<'_>| take(payload, place);
         let found = read(&mut FromStart { file, at: 0 }, length, is_base, take);
         let (chain_id, checkpoint) = found.map_err(reject)?;
         let foreign = |what, found: String, expected: String| {

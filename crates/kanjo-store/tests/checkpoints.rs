@@ -199,9 +199,9 @@ fn read_on(store: &CheckpointStore) -> (u64, Vec<u64>) {
         payload.read_exact(&mut height[..7])?;
         let mut all = match part {
             // The rest of it is left.
-            Part::Base => return Ok(vec![u64::from_le_bytes(height)]),
+            Part::Base(_) => return Ok(vec![u64::from_le_bytes(height)]),
             Part::Newer(base) => base,
-            Part::Whole => Vec::new(),
+            Part::Whole(_) => Vec::new(),
         };
         payload.read_exact(&mut height[7..])?;
         all.push(u64::from_le_bytes(height));

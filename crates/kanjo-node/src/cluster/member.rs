@@ -224,7 +224,8 @@ pub fn start_member(
     left: &mut Option<StateLeft>,
 ) -> Result<RunningNode, StartError> {
     let dir = config.data.clone();
-    let listener = crate::node::bind(config.listen)?;
+    let kept = left.as_mut().and_then(|left| left.listener.take());
+    let listener = kept.map_or_else(|| crate::node::bind(config.listen), Ok)?;
     let recent = Arc::new(RwLock::default());
     let vote_key = signer.vote_key();
     let is_witness = |genesis: &Genesis| {

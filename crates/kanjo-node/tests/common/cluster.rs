@@ -267,7 +267,10 @@ impl Cluster {
                     eprintln!("node-{} rewinds: {reason}", n + 1);
                     self.members[n].void.extend(void);
                     let left = self.members[n].node.take().expect("running").stop_to_rewind();
-                    self.start_with(n, left.ok().flatten());
+                    let left = left.ok().flatten();
+                    let waits = std::net::TcpStream::connect(self.members[n].api).is_ok();
+                    assert!(waits || left.is_none(), "who connects during a rewind is not refused");
+                    self.start_with(n, left);
                 }
                 Some(Ended::Failed(reason)) => panic!("node-{} failed: {reason}", n + 1),
             }
