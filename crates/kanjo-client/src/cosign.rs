@@ -269,7 +269,7 @@ impl Cosigning {
         if found < needed {
             return Err(CosignError::Missing { found, needed });
         }
-        Ok(SignedTransaction { body: self.body, signatures: self.signatures })
+        Ok(SignedTransaction { body: self.body, signatures: self.signatures.into() })
     }
 }
 

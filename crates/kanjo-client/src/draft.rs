@@ -101,7 +101,7 @@ impl Draft {
             author: self.author,
             valid_until_ms: self.now_ms.unwrap_or_else(now_ms).saturating_add(valid_for_ms),
             salt,
-            operations: self.operations,
+            operations: self.operations.into(),
         }
     }
 

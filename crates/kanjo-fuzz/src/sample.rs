@@ -232,7 +232,7 @@ fn put_reversal(
         Row { record, hash, previous_at, named: false }
     });
     // As after a restart: rows that a block says were made are taken in without executing it.
-    let alone = Entry { raw: Bytes::new(), rows: made.to_vec(), ..by.clone() };
+    let alone = Entry { raw: Bytes::new(), rows: made.to_vec().into(), ..by.clone() };
     let block = Block {
         header: header.clone(),
         certificate: Certificate::no_votes(),
@@ -244,7 +244,7 @@ fn put_reversal(
         let leaves = ledger.leaves(table, key.partition());
         trees.load_partition(table, key.partition(), leaves);
     }
-    by.rows.splice(0..0, made);
+    by.rows.insert_many(0, made);
     Some(())
 }
 
@@ -264,7 +264,7 @@ fn execute(genesis: &Genesis, ledger: &mut Ledger, context: BlockContext) -> Opt
             author: genesis.user_id("alice")?,
             valid_until_ms: context.time_ms + 1_000,
             salt: u64::from(position),
-            operations,
+            operations: operations.into(),
         };
         let prepared = prepare_value(&body.sign(&key), genesis.chain_id()).ok()?;
         let keys = ledger.author_keys(prepared.transaction());

@@ -14,6 +14,7 @@ use kanjo_types::transaction::{
 };
 use kanjo_types::{Access, ChainId, Hash, Operation, PublicKey, TransactionId, UserId, codec};
 use smallvec::SmallVec;
+use std::ops::Range;
 
 /// A transaction that is well formed and for this ledger; its signatures are not checked yet.
 #[derive(Debug, Clone)]
@@ -486,39 +487,33 @@ fn verify_by(
 ) -> Vec<Result<Verified, Box<Unfit>>> {
     let (mut checks, mut hints) =
         (Vec::with_capacity(items.len()), Vec::with_capacity(items.len()));
-    let mut list = |(prepared, keys): (Prepared, Option<AuthorKeys>)| {
-        let listed = keys.ok_or_else(unknown_author).and_then(|keys| {
-            checks_of(&keys.access, prepared.id, &prepared.transaction.signatures, &mut checks)?;
-            hints.extend(keys.hint());
-            hints.resize(checks.len(), Hint::default());
-            Ok((keys.signers, keys.places))
+    // Transactions are large: they stay where they are until their answers are there.
+    let list = |(prepared, keys): &(Prepared, Option<AuthorKeys>)| {
+        let (keys, start) = (keys.as_ref().ok_or_else(unknown_author)?, checks.len());
+        checks_of(&keys.access, prepared.id, &prepared.transaction.signatures, &mut checks)?;
+        hints.extend(keys.hint());
+        hints.resize(checks.len(), Hint::default());
+        Ok(start..checks.len())
+    };
+    let listed: Vec<Result<Range<usize>, Refused>> = items.iter().map(list).collect();
+    let good = are_good(&checks, &hints);
+    assert_eq!(good.len(), checks.len(), "every signature was answered");
+    let conclude = |((prepared, keys), listed): ((_, Option<_>), Result<Range<usize>, _>)| {
+        let keys = listed.and_then(|mut own| {
+            if let Some(position) = own.position(|at| good.get(at) != Some(&true)) {
+                return Err(bad_signature(position));
+            }
+            check_proofs(&prepared)?;
+            keys.ok_or_else(unknown_author)
         });
-        match listed {
-            Ok((signers, places)) => Ok((prepared, signers, places)),
+        match keys {
+            Ok(AuthorKeys { signers, places, .. }) => {
+                Ok(Verified { prepared, signers, places, headers: Vec::new() })
+            }
             Err(refused) => Err(Box::new(Unfit { refused, prepared })),
         }
     };
-    let listed: Vec<Result<(Prepared, Signers, Places), Box<Unfit>>> =
-        items.into_iter().map(&mut list).collect();
-    let mut good = are_good(&checks, &hints).into_iter();
-    listed
-        .into_iter()
-        .map(|item| {
-            let (prepared, signers, places) = item?;
-            let count = prepared.transaction.signatures.len();
-            let answers: Vec<bool> = good.by_ref().take(count).collect();
-            assert_eq!(answers.len(), count, "every signature was answered");
-            match answers.iter().position(|good| !good) {
-                Some(position) => {
-                    Err(Box::new(Unfit { refused: bad_signature(position), prepared }))
-                }
-                None => match check_proofs(&prepared) {
-                    Ok(()) => Ok(Verified { prepared, signers, places, headers: Vec::new() }),
-                    Err(refused) => Err(Box::new(Unfit { refused, prepared })),
-                },
-            }
-        })
-        .collect()
+    items.into_iter().zip(listed).map(conclude).collect()
 }
 
 /// Only those who signed make others look at proofs.

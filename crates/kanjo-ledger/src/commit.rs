@@ -5,7 +5,7 @@ use crate::scratch::{Scratch, StateDraft, Touched};
 use crate::table::{Row as _, Slot};
 use kanjo_types::record::{Record, RowKey, Table, UserRecord, WalletRecord, WalletStateRecord};
 use kanjo_types::stored::{Location, Row, hash_rows};
-use kanjo_types::{Hash, TokenId, UserId, WalletId};
+use kanjo_types::{Few, Hash, TokenId, UserId, WalletId};
 use smallvec::SmallVec;
 
 fn row(record: Record, previous_at: Location) -> Row {
@@ -22,10 +22,15 @@ pub(crate) struct StatePlace {
 impl Ledger {
     /// Makes the new versions and takes them into the tables. `named` says of each drafted wallet
     /// state whether it is the next that the operations name.
-    pub(crate) fn commit(&mut self, at: Location, transaction: Hash, named: &[bool]) -> Vec<Row> {
+    pub(crate) fn commit(
+        &mut self,
+        at: Location,
+        transaction: Hash,
+        named: &[bool],
+    ) -> Few<[Row; 2]> {
         let scratch = std::mem::take(&mut self.scratch);
         let count = scratch.order.len() + scratch.states.iter().count();
-        let mut rows = Vec::with_capacity(count);
+        let mut rows = Few::with_capacity(count);
         for touched in &scratch.order {
             let made = match touched {
                 Touched::User(id) => self.user_row(*id, &scratch, transaction),

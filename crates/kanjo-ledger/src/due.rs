@@ -112,9 +112,9 @@ impl Ledger {
             author: LEDGER,
             valid_until_ms: block.time_ms,
             salt,
-            operations: vec![operation],
+            operations: vec![operation].into(),
         };
-        SignedTransaction { body, signatures: Vec::new() }
+        SignedTransaction { body, signatures: Vec::new().into() }
     }
 
     /// Makes what is on the scratch pad so, by a transaction of the ledger itself.

@@ -14,7 +14,7 @@ use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::record::{Record, Spent, StateExtra, TransactionRecord};
 use kanjo_types::stored::{Entry, Location, Named, spent_states};
 use kanjo_types::transaction::Refused;
-use kanjo_types::{Hash, Operation, TransactionId, UserId, WalletId};
+use kanjo_types::{Few, Hash, Operation, TransactionId, UserId, WalletId};
 
 /// Of each drafted wallet state: is it the next that the operations name?
 type NamedRows = smallvec::SmallVec<[bool; 2]>;
@@ -60,7 +60,7 @@ impl<'a> Taken<'a> {
         &self,
         block: BlockContext,
         position: u32,
-        spent: Vec<Spent>,
+        spent: Few<[Spent; 1]>,
     ) -> TransactionRecord {
         TransactionRecord {
             id: self.id,
@@ -181,7 +181,7 @@ impl Ledger {
         let rows = if failure.is_none() {
             self.commit(Location { height: block.height, position }, hash, &named)
         } else {
-            Vec::new()
+            Few::default()
         };
         let (result, failed_operation) = result_of(failure);
         Ok(Entry { raw: taken.raw.clone(), record, hash, result, failed_operation, rows })
@@ -239,7 +239,7 @@ impl Ledger {
 
     /// The spent states, and for each drafted state whether it is the next that the operations
     /// name.
-    pub(crate) fn spent(&self, operations: &[Operation]) -> (Vec<Spent>, NamedRows) {
+    pub(crate) fn spent(&self, operations: &[Operation]) -> (Few<[Spent; 1]>, NamedRows) {
         if let Some(plain) = self.spent_by_payment(operations) {
             return plain;
         }
@@ -258,7 +258,7 @@ impl Ledger {
     }
 
     /// The same for one payment that touched nothing but its two wallets: no list but the answer.
-    fn spent_by_payment(&self, operations: &[Operation]) -> Option<(Vec<Spent>, NamedRows)> {
+    fn spent_by_payment(&self, operations: &[Operation]) -> Option<(Few<[Spent; 1]>, NamedRows)> {
         let [Operation::Transfer { token, from, to, .. }] = operations else { return None };
         let mut drafts = self.scratch.states.iter();
         let (payer, payee) = (drafts.next()?, drafts.next()?);

@@ -136,12 +136,13 @@ impl Looked {
 /// # Errors
 /// [`Difference::Transaction`] for a transaction that can't be in a block.
 pub fn check_all(blocks: Vec<Looked>) -> Result<Vec<Vec<Ready>>, Difference> {
-    let count = blocks.iter().map(|block| block.sent.len()).sum();
-    let mut sent = Vec::with_capacity(count);
+    let count: usize = blocks.iter().map(|block| block.sent.len()).sum();
+    let mut sent = Vec::new();
     let mut places = Vec::with_capacity(blocks.len());
     for block in blocks {
         if sent.is_empty() {
             sent = block.sent;
+            sent.reserve_exact(count - sent.len());
         } else {
             sent.extend(block.sent);
         }
@@ -177,8 +178,8 @@ pub fn ready(
     raws: Vec<Bytes>,
     look_up: impl FnOnce(&mut [(Prepared, Option<AuthorKeys>)]),
 ) -> Result<Vec<Ready>, Difference> {
-    let checked = check_all(vec![Looked::new(chain, raws, look_up)?])?;
-    Ok(checked.into_iter().flatten().collect())
+    let Looked { own, sent } = Looked::new(chain, raws, look_up)?;
+    in_order(own, &mut verify(sent).into_iter())
 }
 
 /// The transactions of a block as they stand in it.

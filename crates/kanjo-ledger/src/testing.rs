@@ -124,7 +124,7 @@ impl Bench {
             author: self.user(signers[0]),
             valid_until_ms: self.time_ms + 60_000,
             salt: self.salt,
-            operations: all,
+            operations: all.into(),
         };
         let digest = body.id().0;
         let names = signers[..1].iter().copied().chain(parties.iter().map(|(_, name)| *name));

@@ -20,7 +20,7 @@ use crate::table::{Row as _, Slot};
 use kanjo_types::record::{Record, TransactionRecord};
 use kanjo_types::stored::{Entry, Location};
 use kanjo_types::transaction::Refused;
-use kanjo_types::{Hash, Operation, WalletId};
+use kanjo_types::{Few, Hash, Operation, WalletId};
 use smallvec::SmallVec;
 
 /// Most payments that go together: their hashes fill the widest vector units.
@@ -110,11 +110,10 @@ impl Ledger {
         places: &mut Places,
     ) -> Entry {
         let taken = Taken::sent(transaction, attempt.author_record);
-        let (mut spent, mut rows) = (Vec::new(), Vec::new());
+        let (mut spent, mut rows) = (Few::default(), Few::<[_; 2]>::default());
         if attempt.failure.is_none() {
             let (spends, named) = self.spent(taken.operations);
             spent = spends;
-            rows.reserve_exact(2);
             for ((key, draft), named) in self.scratch.states.iter().zip(named) {
                 let wallet_slot = self.scratch.wallet_slots.get(&key.0).copied();
                 let (row, place) = self.state_row(*key, draft, wallet_slot, Hash::ZERO, named);

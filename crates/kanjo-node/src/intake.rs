@@ -254,7 +254,6 @@ fn check_time_and_id(ledger: &Ledger, now_ms: u64, item: &Prepared) -> Result<()
 }
 
 /// What several jobs have in common: a batch of signatures.
-#[derive(Default)]
 struct Batch {
     to_verify: Vec<(Prepared, Option<AuthorKeys>)>,
     /// The record of the keys of each.
@@ -330,7 +329,9 @@ pub(crate) fn check(shared: &Shared, jobs: Vec<Job>, late: Option<&Late>) -> Vec
         })
         .collect();
     let now_ms = shared.clock.now_ms();
-    let mut batch = Batch::default();
+    let count = prepared.iter().map(|(job, _)| job.raws.len()).sum();
+    let mut batch =
+        Batch { to_verify: Vec::with_capacity(count), records: Vec::with_capacity(count) };
     let looked_up: Vec<(Job, Option<Vec<Place>>)> = {
         let ledger = shared.ledger.read();
         let look_up = |(job, items): (Job, Option<_>)| {
@@ -356,11 +357,12 @@ pub(crate) fn check(shared: &Shared, jobs: Vec<Job>, late: Option<&Late>) -> Vec
     let finish = |(job, places): (Job, Option<Vec<Place>>)| match (places, late) {
         (Some(places), _) => {
             let Job { ticket, submission, first, .. } = job;
-            let items = places.into_iter().filter_map(|refused| match refused {
+            let mut items = Vec::with_capacity(places.len());
+            items.extend(places.into_iter().filter_map(|refused| match refused {
                 Some(refused) => Some(Item::Refused(refused)),
                 None => verified.next(),
-            });
-            Checked { ticket, submission, first, items: Some(items.collect()) }
+            }));
+            Checked { ticket, submission, first, items: Some(items) }
         }
         (None, Some(late)) => late.take(shared, job),
         (None, None) => unreachable!("only what has another place is put off"),

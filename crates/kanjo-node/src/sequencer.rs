@@ -482,6 +482,9 @@ impl Sequencer {
         let context = self.context();
         let mut items = checked.items.unwrap_or_default().into_iter();
         let mut outcomes = Vec::with_capacity(items.len());
+        let before = self.open.entries.len();
+        // Entries are large, and a list that grows moves them.
+        self.open.entries.reserve(items.len());
         let mut ledger = self.shared.ledger.write();
         let (mut checked_again, mut taken) = (0, 0);
         while !items.as_slice().is_empty() {
@@ -525,6 +528,7 @@ impl Sequencer {
         }
         let outcomes = (checked.first..).zip(outcomes).collect();
         drop(ledger);
+        checked.submission.detach(self.open.entries.get_mut(before..).unwrap_or_default());
         // A refusal too is answered only when all that came before it is final: "already used" must
         // be true.
         self.open.replies.push(Reply { submission: checked.submission, outcomes });

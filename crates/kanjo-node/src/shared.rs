@@ -11,6 +11,7 @@ use crate::proofs::ProofQuery;
 use crate::sequencer::Replay;
 use crate::tables::TableQuery;
 use crate::view::ToView;
+use bytes::{Bytes, BytesMut};
 use crossbeam_channel::Sender;
 use kanjo_api::{BlockSummary, SubmitOutcome};
 use kanjo_ledger::Ledger;
@@ -201,6 +202,8 @@ impl Shared {
 
 /// One submit request under way: an outcome for each of its transactions.
 pub(crate) struct Submission {
+    /// Of all its frames. Transactions are parts of the request, and each keeps all of it.
+    bytes: usize,
     outcomes: Mutex<Vec<Option<SubmitOutcome>>>,
     remaining: AtomicUsize,
     done: Mutex<Option<oneshot::Sender<Vec<SubmitOutcome>>>>,
@@ -211,13 +214,18 @@ pub(crate) struct Submission {
     _room: Option<OwnedSemaphorePermit>,
 }
 
+/// Recorded transactions keep a request in memory that is at most so many times as large as they.
+const KEPT_TIMES_MAX: usize = 4;
+
 impl Submission {
     pub(crate) fn new(
-        count: usize,
+        raws: &[Bytes],
         room: Option<OwnedSemaphorePermit>,
     ) -> (Arc<Self>, oneshot::Receiver<Vec<SubmitOutcome>>) {
         let (sender, receiver) = oneshot::channel();
+        let count = raws.len();
         let submission = Self {
+            bytes: raws.iter().map(|raw| size_of::<u32>() + raw.len()).sum(),
             outcomes: Mutex::new(vec![None; count]),
             remaining: AtomicUsize::new(count),
             done: Mutex::new(Some(sender)),
@@ -225,6 +233,21 @@ impl Submission {
             _room: room,
         };
         (Arc::new(submission), receiver)
+    }
+
+    /// Gives what was recorded of a job a buffer of its own, unless it is a good part of the
+    /// request. Entries stay longer than the request's room is taken: one payment among megabytes
+    /// of refused ones must not keep those in memory.
+    pub(crate) fn detach(&self, entries: &mut [Entry]) {
+        let recorded: usize = entries.iter().map(|entry| entry.raw.len()).sum();
+        if recorded * KEPT_TIMES_MAX >= self.bytes {
+            return;
+        }
+        let mut own = BytesMut::with_capacity(recorded);
+        for entry in entries {
+            own.extend_from_slice(&entry.raw);
+            entry.raw = own.split().freeze();
+        }
     }
 
     /// Sets outcomes; the last one answers the request.
@@ -296,5 +319,32 @@ pub(crate) fn recorded(entry: &Entry) -> SubmitOutcome {
         position: entry.record.position,
         result: entry.result,
         failed_operation: entry.failed_operation,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kanjo_types::{Few, ResultCode, codec};
+
+    #[test]
+    fn one_payment_does_not_keep_a_request_of_refused_ones_in_memory() {
+        for (recorded, is_copied) in [(2, true), (60, false)] {
+            let request: Bytes = (0..100).flat_map(|number| [number; 200]).collect();
+            let raws: Vec<Bytes> = request.chunks(200).map(|raw| request.slice_ref(raw)).collect();
+            let (submission, _) = Submission::new(&raws, None);
+            let entry = |raw| Entry {
+                raw,
+                record: codec::from_bytes(&[0; 120]).expect("a record that spends nothing"),
+                hash: Hash::ZERO,
+                result: ResultCode::Ok,
+                failed_operation: None,
+                rows: Few::default(),
+            };
+            let mut entries: Vec<Entry> = raws.into_iter().take(recorded).map(entry).collect();
+            submission.detach(&mut entries);
+            assert_eq!(request.is_unique(), is_copied);
+            assert!(entries.iter().zip(request.chunks(200)).all(|(entry, raw)| entry.raw == raw));
+        }
     }
 }

@@ -222,7 +222,7 @@ fn signed_with(world: &World, change: impl Fn(&mut TransactionBody)) -> SignedTr
 }
 
 fn with_operation(world: &World, operation: Operation) -> SignedTransaction {
-    signed_with(world, |body| body.operations = vec![operation.clone()])
+    signed_with(world, |body| body.operations = vec![operation.clone()].into())
 }
 
 fn with_transfer(
@@ -268,7 +268,7 @@ fn refused_contents(world: &World) -> Vec<Refused> {
         (signed_with(world, |b| b.chain.0.0[0] ^= 1), R::WrongChain, "chain"),
         (signed_with(world, |b| b.operations.clear()), R::NoOperations, "operations"),
         (
-            signed_with(world, |b| b.operations.clone_from(&too_many)),
+            signed_with(world, |b| b.operations = too_many.clone().into()),
             R::TooManyOperations,
             "operations",
         ),
@@ -311,7 +311,8 @@ fn refused_signatures(world: &World) -> Vec<Refused> {
     let flipped = |signed: &mut SignedTransaction| signed.signatures[0].signature[9] ^= 4;
     let changed = |signed: &mut SignedTransaction| signed.body.salt ^= 1;
     let unsigned = |signed: &mut SignedTransaction| signed.signatures.clear();
-    let twice = |signed: &mut SignedTransaction| signed.signatures = vec![signed.signatures[0]; 2];
+    let twice =
+        |signed: &mut SignedTransaction| signed.signatures = vec![signed.signatures[0]; 2].into();
     let other_key = |signed: &mut SignedTransaction| signed.signatures[0].key = 1;
     vec![
         (until(0), R::Expired, 422, field),

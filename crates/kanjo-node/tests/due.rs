@@ -268,7 +268,7 @@ fn the_audit_accepts_due_work_and_names_what_was_left_out_moved_or_forged() {
 fn forge_another(forgery: &mut Forgery) {
     let entry = &mut forgery.blocks[AT].entries[0];
     let (mut signed, _): (SignedTransaction, _) = decode_signed(&entry.raw).expect("a transaction");
-    signed.body.operations = vec![Operation::ExpirePending { pending: PendingId([9; 16]) }];
+    signed.body.operations = vec![Operation::ExpirePending { pending: PendingId([9; 16]) }].into();
     entry.raw = codec::to_bytes(&signed).into();
     entry.record.id = signed.body.id();
     entry.hash = Record::Transaction(entry.record.clone()).hash();

@@ -266,7 +266,7 @@ fn a_party_made_or_with_new_keys_in_the_same_request_counts_at_its_turn() {
         let body = world.draft(0).at(NOON).operations(operations).body().expect("a body");
         let id = body.id().0;
         let sign = |position, seed| KeySignature { key: position, signature: key(seed).sign(&id) };
-        SignedTransaction { signatures: vec![sign(0, 0), sign(1, with)], body }
+        SignedTransaction { signatures: vec![sign(0, 0), sign(1, with)].into(), body }
     };
     let by_newcomer = |with: u64, operation| {
         Draft::new(world.chain, newcomer)

@@ -31,6 +31,10 @@ const TOGETHER_BYTES_MAX: usize = 1_024;
 #[must_use]
 pub fn digests(prefix: &[u8], inputs: &[&[u8]]) -> Vec<Digest> {
     let is_short = |input: &&[u8]| input.len() <= TOGETHER_BYTES_MAX;
+    if inputs.iter().all(is_short) {
+        let singly = || inputs.iter().map(|input| digest(prefix, input)).collect();
+        return together(prefix, inputs).unwrap_or_else(singly);
+    }
     let short: Vec<&[u8]> = inputs.iter().copied().filter(is_short).collect();
     let mut together = together(prefix, &short).into_iter().flatten();
     let digest_of = |input: &&[u8]| {

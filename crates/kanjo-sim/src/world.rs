@@ -132,7 +132,14 @@ pub fn signed(
 ) -> Option<SignedTransaction> {
     let author: UserId = genesis.user_id(name)?;
     let chain = genesis.chain_id();
-    let body = TransactionBody { version: 1, chain, author, valid_until_ms, salt, operations };
+    let body = TransactionBody {
+        version: 1,
+        chain,
+        author,
+        valid_until_ms,
+        salt,
+        operations: operations.into(),
+    };
     Some(body.sign(&user_key(name)?))
 }
 

@@ -7,6 +7,7 @@ use crate::codec;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest, Sha256};
+use smallvec::SmallVec;
 use std::fmt;
 use std::str::FromStr;
 
@@ -135,6 +136,21 @@ pub fn digest(tag: Tag, parts: &[&[u8]]) -> Hash {
     Hash(hasher.finalize().into())
 }
 
+/// Room for the record of a payment, or of a wallet state.
+const SHORT_BYTES: usize = 256;
+
+/// [`digest`] of the canonical bytes of a value. A short one takes nothing from the heap.
+#[must_use]
+pub fn digest_of<T: BorshSerialize>(tag: Tag, value: &T) -> Hash {
+    let mut bytes = [0; SHORT_BYTES];
+    let mut free = bytes.as_mut_slice();
+    let length = value.serialize(&mut free).ok().map(|()| SHORT_BYTES - free.len());
+    match length.and_then(|length| bytes.get(..length)) {
+        Some(bytes) => digest(tag, &[bytes]),
+        None => digest(tag, &[&codec::to_bytes(value)]),
+    }
+}
+
 /// Values that are encoded before they are hashed: so many stay in the processor's caches.
 const ENCODED_MAX: usize = 256;
 
@@ -154,7 +170,8 @@ pub fn digests(tag: Tag, inputs: &[&[u8]]) -> Vec<Hash> {
 #[must_use]
 pub fn digests_of<T: BorshSerialize>(tag: Tag, values: impl Iterator<Item = T>) -> Vec<Hash> {
     let mut values = values.peekable();
-    let (mut out, mut bytes, mut ends) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut out, mut bytes) = (Vec::new(), Vec::with_capacity(32 * SHORT_BYTES));
+    let mut ends = SmallVec::<[usize; ENCODED_MAX]>::new();
     while values.peek().is_some() {
         bytes.clear();
         ends.clear();
@@ -164,7 +181,7 @@ pub fn digests_of<T: BorshSerialize>(tag: Tag, values: impl Iterator<Item = T>) 
         }
         let starts = std::iter::once(0).chain(ends.iter().copied());
         let ranges = starts.zip(ends.iter().copied());
-        let inputs: Vec<&[u8]> =
+        let inputs: SmallVec<[&[u8]; 32]> =
             ranges.map(|(start, end)| bytes.get(start..end).unwrap_or_default()).collect();
         out.extend(digests(tag, &inputs));
     }
@@ -174,6 +191,15 @@ pub fn digests_of<T: BorshSerialize>(tag: Tag, values: impl Iterator<Item = T>) 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn short_and_long_values_are_hashed_alike() {
+        for length in 0..2 * SHORT_BYTES {
+            let value = vec![7u8; length];
+            let expected = digest(TAG_RECORD, &[&codec::to_bytes(&value)]);
+            assert_eq!(digest_of(TAG_RECORD, &value), expected, "{length}");
+        }
+    }
 
     #[test]
     fn values_are_hashed_by_their_canonical_bytes() {

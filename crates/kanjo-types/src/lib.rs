@@ -29,6 +29,7 @@ pub mod amount;
 pub mod block;
 pub mod codec;
 pub mod expression;
+mod few;
 pub mod genesis;
 pub mod hash;
 pub mod id;
@@ -52,6 +53,7 @@ pub mod transaction;
 pub use access::{Access, KeySignature, PublicKey};
 pub use amount::Amount;
 pub use block::{Certificate, Header, Receipt, SupplyChange, Vote};
+pub use few::Few;
 pub use genesis::Genesis;
 pub use hash::Hash;
 pub use id::{

@@ -8,7 +8,7 @@
 
 use crate::access::Access;
 use crate::amount::Amount;
-use crate::codec;
+use crate::few::Few;
 use crate::hash::{self, Hash, TAG_ITEM, TAG_RECORD};
 use crate::id::{NettingId, RelationId, TokenId, TransactionId, UserId, WalletId};
 use crate::membership::Membership;
@@ -424,7 +424,7 @@ pub struct TransactionRecord {
     /// Spent states: those that the operations pay from, in the order in which they first do, then
     /// those that the rules of money change, in the order of their rows
     /// ([`crate::stored::spent_states`]). Empty for a failed transaction.
-    pub spent: Vec<Spent>,
+    pub spent: Few<[Spent; 1]>,
 }
 
 /// A version of a row of any table.
@@ -523,7 +523,7 @@ impl Record {
     /// The record's hash: `SHA-256("kanjo/record/1" ‖ canonical bytes)`.
     #[must_use]
     pub fn hash(&self) -> Hash {
-        hash::digest(TAG_RECORD, &[&codec::to_bytes(self)])
+        hash::digest_of(TAG_RECORD, self)
     }
 
     /// [`Record::hash`] of many records.

@@ -25,6 +25,7 @@
 use crate::amount::Amount;
 use crate::block::{Certificate, Header, Receipt};
 use crate::codec::{self, Compact, DecodeError};
+use crate::few::Few;
 use crate::hash::{self, Hash, TAG_TRANSACTION, TAG_WITNESS};
 use crate::id::{ChainId, TokenId, TransactionId, WalletId};
 use crate::outcome::ResultCode;
@@ -82,7 +83,7 @@ pub struct Entry {
     pub failed_operation: Option<u32>,
     /// New versions: records of all other tables in the order in which the operations first touch
     /// them, then wallet states in the order in which they are first touched.
-    pub rows: Vec<Row>,
+    pub rows: Few<[Row; 2]>,
 }
 
 impl Entry {
@@ -126,15 +127,18 @@ pub fn genesis_receipt(chain: ChainId, rows: usize, rows_root: Hash) -> Receipt 
     }
 }
 
+/// Keys of wallet states.
+pub type StateKeys = Few<[(WalletId, TokenId); 2]>;
+
 /// Distinct wallet states that `operations` touch, in the order of first touch.
 #[must_use]
-pub fn touched_states(operations: &[Operation]) -> Vec<(WalletId, TokenId)> {
+pub fn touched_states(operations: &[Operation]) -> StateKeys {
     distinct(operations.iter().flat_map(|operation| operation.touches().into_iter().flatten()))
 }
 
 /// Distinct wallet states that `operations` pay from, in the order of first payment.
 #[must_use]
-pub fn paying_states(operations: &[Operation]) -> Vec<(WalletId, TokenId)> {
+pub fn paying_states(operations: &[Operation]) -> StateKeys {
     distinct(operations.iter().filter_map(|operation| match operation {
         Operation::Redeem { token, from, .. } | Operation::Transfer { token, from, .. } => {
             Some((*from, *token))
@@ -145,7 +149,7 @@ pub fn paying_states(operations: &[Operation]) -> Vec<(WalletId, TokenId)> {
 
 /// Walks wallet states in the order of their rows and says which are named by the operations.
 pub struct Named {
-    touched: std::iter::Peekable<std::vec::IntoIter<(WalletId, TokenId)>>,
+    touched: std::iter::Peekable<<StateKeys as IntoIterator>::IntoIter>,
 }
 
 impl Named {
@@ -172,15 +176,15 @@ impl Named {
 pub fn spent_states(
     operations: &[Operation],
     rows: impl Iterator<Item = ((WalletId, TokenId), bool)>,
-) -> Vec<(WalletId, TokenId)> {
+) -> StateKeys {
     let paying = paying_states(operations);
     // Keys of rows are distinct, so only those that operations pay from can come twice.
     let others = rows.filter_map(|(key, is_short)| (!is_short).then_some(key));
     distinct(paying.into_iter().chain(others))
 }
 
-fn distinct(keys: impl Iterator<Item = (WalletId, TokenId)>) -> Vec<(WalletId, TokenId)> {
-    let mut found: Vec<(WalletId, TokenId)> = Vec::with_capacity(2);
+fn distinct(keys: impl Iterator<Item = (WalletId, TokenId)>) -> StateKeys {
+    let mut found = StateKeys::default();
     let mut seen = std::collections::HashSet::new();
     for key in keys {
         // A plain payment has two keys; a set only pays off for batches.
@@ -199,6 +203,8 @@ fn distinct(keys: impl Iterator<Item = (WalletId, TokenId)>) -> Vec<(WalletId, T
     found
 }
 
+/// No entry is shorter: it has an author, a time, a salt and the hash of a record.
+const ENTRY_BYTES_MIN: usize = 64;
 const CHAIN_START: usize = 1;
 const CHAIN_END: usize = 33;
 
@@ -392,8 +398,8 @@ fn read_block(input: &mut &[u8], chain: ChainId) -> Reading<Block> {
             header.transactions
         )));
     }
-    let mut entries = Vec::with_capacity(count.min(65_536));
-    let mut bodies = Vec::with_capacity(count.min(65_536));
+    let mut entries = Vec::with_capacity(count.min(input.len() / ENTRY_BYTES_MIN));
+    let mut bodies = Vec::with_capacity(count.min(input.len() / ENTRY_BYTES_MIN));
     for position in 0..header.transactions {
         let (entry, body) = read_entry(input, chain, &header, position)?;
         entries.push(entry);
@@ -432,11 +438,11 @@ fn read_entry(
     let author_record = take_value::<Hash>(input)?;
     let spent_count = take_count(input)?;
     let spent_transactions =
-        (0..spent_count).map(|_| take_value::<Hash>(input)).collect::<Reading<Vec<Hash>>>()?;
+        (0..spent_count).map(|_| take_value::<Hash>(input)).collect::<Reading<Few<[Hash; 1]>>>()?;
     let row_count = take_count(input)?;
     let operations = &transaction.body.operations;
     let mut named = Named::new(operations);
-    let mut rows = Vec::with_capacity(row_count.min(65_536));
+    let mut rows = Few::with_capacity(row_count.min(65_536));
     for _ in 0..row_count {
         rows.push(read_row(input, Some(&mut named))?);
     }
@@ -489,21 +495,31 @@ pub fn hash_rows(rows: &mut [Row]) {
 
 /// The bytes of a transaction, with its chain id put back.
 fn read_raw(input: &mut &[u8], chain: ChainId) -> Reading<Bytes> {
+    let mut raw = Vec::new();
+    read_raw_into(input, chain, &mut raw)?;
+    Ok(Bytes::from(raw))
+}
+
+/// The same, appended to `out`.
+fn read_raw_into(input: &mut &[u8], chain: ChainId, out: &mut Vec<u8>) -> Reading<()> {
     let length = take_count(input)?;
     if length == 0 {
-        return plain::read(input, chain).map(Bytes::from);
+        return plain::read(input, chain, out);
     }
     let stripped = take(input, length)?;
     let (version, rest) =
         stripped.split_at_checked(CHAIN_START).ok_or_else(|| invalid("an empty transaction"))?;
-    let mut raw = Vec::with_capacity(length + 32);
-    raw.extend_from_slice(version);
-    raw.extend_from_slice(&chain.0.0);
-    raw.extend_from_slice(rest);
-    if plain::is_plain(&raw) {
+    let start = out.len();
+    append_parts([version, &chain.0.0, rest], out);
+    if out.get(start..).is_some_and(plain::is_plain) {
         return Err(invalid("a plain payment in full; it has a shorter form"));
     }
-    Ok(Bytes::from(raw))
+    Ok(())
+}
+
+fn append_parts<const N: usize>(parts: [&[u8]; N], out: &mut Vec<u8>) {
+    out.reserve(parts.iter().map(|part| part.len()).sum());
+    parts.iter().for_each(|part| out.extend_from_slice(part));
 }
 
 /// Passes over the bytes of a transaction.
@@ -618,22 +634,22 @@ fn restore_spent(
     operations: &[Operation],
     rows: &[Row],
     transactions: &[Hash],
-) -> Reading<Vec<Spent>> {
-    let mut previous = std::collections::HashMap::with_capacity(rows.len());
-    let mut kept = Vec::with_capacity(rows.len());
-    for row in rows {
-        if let Record::WalletState(state) = &row.record {
-            let key = (state.wallet, state.token);
-            kept.push((key, is_short(row, state)));
-            if state.version > 1 {
-                previous.insert(key, state.previous);
-            }
-        }
-    }
-    let states: Vec<Hash> = spent_states(operations, kept.into_iter())
-        .into_iter()
-        .filter_map(|key| previous.get(&key).copied())
-        .collect();
+) -> Reading<Few<[Spent; 1]>> {
+    let all = rows.iter().filter_map(|row| match &row.record {
+        Record::WalletState(state) => Some(((state.wallet, state.token), row, state)),
+        _ => None,
+    });
+    let later = all.clone().filter(|(_, _, state)| state.version > 1);
+    let mut previous: Few<[_; 2]> = later.map(|(key, _, state)| (key, &state.previous)).collect();
+    previous.sort_by_key(|(key, _)| *key);
+    let previous_of = |key| {
+        let behind = previous.partition_point(|(other, _)| *other <= key);
+        let (other, hash) = previous.get(behind.checked_sub(1)?)?;
+        (*other == key).then_some(**hash)
+    };
+    let kept = all.map(|(key, row, state)| (key, is_short(row, state)));
+    let states: Few<[Hash; 1]> =
+        spent_states(operations, kept).into_iter().filter_map(previous_of).collect();
     if states.len() != transactions.len() {
         return Err(invalid(format!(
             "{} spent states, {} links to earlier transactions",

@@ -3,6 +3,7 @@
 use crate::access::{Access, KeySignature};
 use crate::amount::Amount;
 use crate::codec;
+use crate::few::Few;
 use crate::hash::{self, Hash, TAG_TRANSACTION, TAG_WITNESS};
 use crate::id::{
     ActId, BundleId, ChainId, ClaimId, NettingId, PendingId, RelationId, ScheduleId, TokenId,
@@ -446,7 +447,7 @@ pub struct TransactionBody {
     /// Tells otherwise equal transactions apart; draw it at random.
     pub salt: u64,
     /// 1 … [`OPERATIONS_MAX`] operations; all are done, or none.
-    pub operations: Vec<Operation>,
+    pub operations: Few<[Operation; 1]>,
 }
 
 /// A body with its author's signatures.
@@ -458,7 +459,7 @@ pub struct SignedTransaction {
     /// Exactly as many as the author's threshold, by ascending key position. With parties, key
     /// positions are counted through: the author's keys first, then those of each party, and each
     /// signer needs its own threshold. None when the author is [`LEDGER`].
-    pub signatures: Vec<KeySignature>,
+    pub signatures: Few<[KeySignature; 1]>,
 }
 
 /// A refusal, with the field that caused it.
@@ -517,7 +518,10 @@ impl TransactionBody {
     #[must_use]
     pub fn sign(self, key: &SecretKey) -> SignedTransaction {
         let signature = key.sign(&self.id().0);
-        SignedTransaction { body: self, signatures: vec![KeySignature { key: 0, signature }] }
+        SignedTransaction {
+            body: self,
+            signatures: vec![KeySignature { key: 0, signature }].into(),
+        }
     }
 
     /// Checks everything that needs no ledger: version, counts, amounts, texts, keys.

@@ -32,7 +32,7 @@ fn body(version: u8, operations: Vec<Operation>) -> TransactionBody {
         author: UserId([0xaa; 16]),
         valid_until_ms: 1_800_000_000_000,
         salt: 7,
-        operations,
+        operations: operations.into(),
     }
 }
 
@@ -396,7 +396,7 @@ proptest! {
         body.version = 1;
         let alone = |operation: &Operation| {
             let operations = vec![operation.clone()];
-            TransactionBody { operations, ..body.clone() }.check_shape()
+            TransactionBody { operations: operations.into(), ..body.clone() }.check_shape()
         };
         // Parties that are good alone still have to come first.
         let good = |(at, operation): (usize, &Operation)| {

@@ -492,7 +492,8 @@ fn links_to_earlier_transactions_must_match_the_spent_states() {
         let mut changed = block.clone();
         let spent = &mut changed.entries[0].record.spent;
         if add {
-            spent.push(spent[0])
+            let first = spent[0];
+            spent.push(first)
         } else {
             spent.clear()
         }

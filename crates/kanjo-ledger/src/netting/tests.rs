@@ -260,10 +260,12 @@ fn proofs_that_do_not_hold_are_refused_before_their_turn() {
             author: world.bench.user("ann"),
             valid_until_ms: 0,
             salt: 0,
-            operations: vec![operation],
+            operations: vec![operation].into(),
         };
         let signatures = vec![KeySignature { key: 0, signature: [0; 64] }];
-        check_proofs(&SignedTransaction { body, signatures }).err().map(|refused| refused.refusal)
+        check_proofs(&SignedTransaction { body, signatures: signatures.into() })
+            .err()
+            .map(|refused| refused.refusal)
     };
     let invalid = Some(Refusal::InvalidNetting);
     assert_eq!(refused(world.settle("ann", &settlement)), None);

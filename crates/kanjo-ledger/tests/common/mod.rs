@@ -425,7 +425,14 @@ pub fn body(
     salt: u64,
     operations: Vec<Operation>,
 ) -> TransactionBody {
-    TransactionBody { version: 1, chain, author, valid_until_ms, salt, operations }
+    TransactionBody {
+        version: 1,
+        chain,
+        author,
+        valid_until_ms,
+        salt,
+        operations: operations.into(),
+    }
 }
 
 /// Evidence of a recorded transaction from the blocks of the chain.
@@ -435,7 +442,7 @@ pub fn evidence_of(chain: &Chain, id: TransactionId) -> Option<Evidence> {
         chain.blocks.iter().find_map(|block| find(block).map(|position| (block, position)))?;
     evidence::make(&block.header, &block.entries, u32::try_from(position).ok()?, |row| {
         let before = &chain.blocks[usize::try_from(row.previous_at.height).ok()?];
-        let rows = match before.header.height {
+        let rows: &[Row] = match before.header.height {
             0 => &before.genesis_rows,
             _ => &before.entries[usize::try_from(row.previous_at.position).ok()?].rows,
         };

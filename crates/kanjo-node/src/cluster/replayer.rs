@@ -202,9 +202,7 @@ impl Replayer {
             ready(shared.chain, raws, |batch| shared.ledger.read().look_up(batch))
         };
         let checked: Result<Vec<_>, _> = jobs.each(parts, work).into_iter().collect();
-        let mut checked = checked?.into_iter().flatten();
-        let of_blocks = counts.into_iter().map(|count| checked.by_ref().take(count).collect());
-        let of_blocks: Vec<Vec<Ready>> = of_blocks.collect();
+        let of_blocks = regrouped(checked?, &counts);
         let cluster = &self.others.cluster;
         if cluster.is_somebody_away() {
             let large = of_blocks.iter().filter(|block| block.len() >= TRANSACTIONS_MIN);
@@ -215,6 +213,21 @@ impl Replayer {
         }
         Ok(of_blocks)
     }
+}
+
+/// The items of `parts` in lists of these lengths. Items are large: a part that is such a list
+/// already stays where it is.
+fn regrouped<T>(parts: Vec<Vec<T>>, counts: &[usize]) -> Vec<Vec<T>> {
+    if parts.iter().map(Vec::len).eq(counts.iter().copied()) {
+        return parts;
+    }
+    let mut items = parts.into_iter().flatten();
+    let list = |count: &usize| {
+        let mut list = Vec::with_capacity(*count);
+        list.extend(items.by_ref().take(*count));
+        list
+    };
+    counts.iter().map(list).collect()
 }
 
 /// Does jobs until no more can come.

@@ -136,7 +136,7 @@ fn check_health(api: &Api, headers: &HeaderMap) -> Result<(), ApiError> {
 
 async fn submit_frames(
     api: &Api,
-    body: &[u8],
+    body: &Bytes,
     room: Option<OwnedSemaphorePermit>,
 ) -> Result<SubmitAnswer, ApiError> {
     let ranges = frames::split(body).map_err(|error| match error {
@@ -148,10 +148,7 @@ async fn submit_frames(
             Refused::new(Refusal::TooLarge, format!("frame at byte {offset}"))
         }
     })?;
-    // Copies, because a slice would keep the whole request in memory as long as one transaction of
-    // it.
-    let slices = ranges.into_iter().filter_map(|range| body.get(range));
-    let raws: Vec<Bytes> = slices.map(Bytes::copy_from_slice).collect();
+    let raws: Vec<Bytes> = ranges.into_iter().map(|range| body.slice(range)).collect();
     if raws.is_empty() {
         return Ok(SubmitAnswer { outcomes: Vec::new() });
     }
@@ -163,7 +160,7 @@ async fn run(
     raws: Vec<Bytes>,
     room: Option<OwnedSemaphorePermit>,
 ) -> Result<Vec<SubmitOutcome>, ApiError> {
-    let (submission, outcomes) = Submission::new(raws.len(), room);
+    let (submission, outcomes) = Submission::new(&raws, room);
     api.intake
         .submit(&submission, raws)
         .map_err(|refusal| ApiError::from(Refused::new(refusal, "node")))?;

@@ -216,7 +216,7 @@ impl Ledger {
                 position: position as u32,
                 time_ms: self.genesis.time_ms + height,
                 author_record: Hash::ZERO,
-                spent: vec![],
+                spent: vec![].into(),
             };
             let hash = Record::Transaction(record.clone()).hash();
             let made = make(hash);
@@ -246,7 +246,8 @@ impl Ledger {
                 token: TokenId(1),
                 to: WalletId(spread(2)),
                 amount: Amount(u128::from(number) + 1),
-            }],
+            }]
+            .into(),
         };
         body.sign(&key(1))
     }

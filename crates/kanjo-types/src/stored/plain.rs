@@ -6,7 +6,7 @@
 //! ```
 //! It stands for one transfer with one signature, by the author's first key.
 
-use super::{Compact, Reading, invalid, take, take_count, take_value};
+use super::{Compact, Reading, append_parts, invalid, take, take_count, take_value};
 use crate::codec;
 use crate::id::ChainId;
 use crate::transaction::BODY_VERSION;
@@ -38,8 +38,8 @@ pub(super) fn is_plain(raw: &[u8]) -> bool {
     Plain::of(raw).is_some()
 }
 
-/// Reads the short form and gives back the canonical bytes.
-pub(super) fn read(input: &mut &[u8], chain: ChainId) -> Reading<Vec<u8>> {
+/// Reads the short form and appends the canonical bytes.
+pub(super) fn read(input: &mut &[u8], chain: ChainId, out: &mut Vec<u8>) -> Reading<()> {
     let plain = Plain::read(input)?;
     let length = u32::try_from(plain.reference.len()).map_err(|_| invalid("a long reference"))?;
     let parts: [&[u8]; 11] = [
@@ -55,7 +55,8 @@ pub(super) fn read(input: &mut &[u8], chain: ChainId) -> Reading<Vec<u8>> {
         SIGNED,
         plain.signature,
     ];
-    Ok(parts.concat())
+    append_parts(parts, out);
+    Ok(())
 }
 
 /// Passes over the short form.
@@ -134,10 +135,10 @@ mod tests {
             author: UserId([3; 16]),
             valid_until_ms: 1_700_000_000_000,
             salt: 4,
-            operations: vec![transfer; transfers],
+            operations: vec![transfer; transfers].into(),
         };
         let signatures = vec![KeySignature { key, signature: [5; 64] }];
-        codec::to_bytes(&SignedTransaction { body, signatures })
+        codec::to_bytes(&SignedTransaction { body, signatures: signatures.into() })
     }
 
     #[test]

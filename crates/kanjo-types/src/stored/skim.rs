@@ -2,14 +2,14 @@
 
 use super::{
     Compact, DecodeError, Hash, Header, Reading, Record, ResultCode, StateExtra, invalid,
-    read_head, read_raw, skip_raw, take, take_count, take_location, take_value,
+    read_head, read_raw_into, skip_raw, take, take_count, take_location, take_value,
 };
 use crate::id::ChainId;
 use borsh::io::Error;
 use bytes::Bytes;
 
 /// Reads the header and the canonical bytes of the transactions of a block, and passes over what
-/// came of them: for a replica, which computes that itself.
+/// came of them: for a replica, which computes that itself. They share one buffer.
 ///
 /// # Errors
 /// [`DecodeError`] when the bytes are not the encoding of one block.
@@ -17,12 +17,16 @@ pub fn decode_transactions(
     bytes: &[u8],
     chain: ChainId,
 ) -> Result<(Header, Vec<Bytes>), DecodeError> {
-    let mut raws = Vec::new();
-    let read = |input: &mut &[u8]| {
-        raws.push(read_raw(input, chain)?);
+    // Of a payment, what was signed is more than half.
+    let (mut all, mut ranges) = (Vec::with_capacity(bytes.len() / 3 * 2), Vec::new());
+    let header = skip_through(bytes, |input| {
+        let start = all.len();
+        read_raw_into(input, chain, &mut all)?;
+        ranges.push(start..all.len());
         skip_outcome(input, &mut |_| {})
-    };
-    Ok((skip_through(bytes, read)?, raws))
+    })?;
+    let all = Bytes::from(all);
+    Ok((header, ranges.into_iter().map(|range| all.slice(range)).collect()))
 }
 
 /// Did the block make a membership? Nothing is hashed, and nothing kept: for a witness, which wants

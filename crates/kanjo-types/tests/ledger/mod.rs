@@ -245,11 +245,11 @@ impl Ledger {
             author: if of_the_ledger { LEDGER } else { user(1) },
             valid_until_ms: START_MS + 60_000,
             salt: self.height * 1_000 + u64::from(position),
-            operations,
+            operations: operations.into(),
         };
         let signature = KeySignature { key: 0, signature: [0x66; 64] };
         let signatures = if of_the_ledger { vec![] } else { vec![signature] };
-        let signed = SignedTransaction { body, signatures };
+        let signed = SignedTransaction { body, signatures: signatures.into() };
         let operations = &signed.body.operations;
         let outcome = Trial::of(self, operations);
         let (spent, named) = match &outcome {
@@ -263,7 +263,7 @@ impl Ledger {
             position,
             time_ms: START_MS + self.height,
             author_record: if of_the_ledger { Hash::ZERO } else { Hash([0xa0; 32]) },
-            spent,
+            spent: spent.into(),
         });
         let hash = record.hash();
         let Record::Transaction(record) = record else { panic!("a transaction") };
@@ -273,7 +273,7 @@ impl Ledger {
             Err(failed) => (ResultCode::InsufficientFunds, Some(failed), vec![]),
         };
         let raw = codec::to_bytes(&signed).into();
-        Entry { raw, record, hash, result, failed_operation, rows }
+        Entry { raw, record, hash, result, failed_operation, rows: rows.into() }
     }
 
     /// Makes new versions of all that a transaction changes.

@@ -348,7 +348,7 @@ pub fn evidence() -> Evidence {
         position: 0,
         time_ms: 0,
         author_record: zero,
-        spent: vec![],
+        spent: vec![].into(),
     };
     let receipt = Receipt {
         id: TransactionId(zero),

@@ -265,7 +265,7 @@ pub fn by_bank_and_board() -> SignedTransaction {
         sign(1, KeyKind::Ed25519, 3),
         sign(3, KeyKind::Secp256k1, 3),
     ];
-    SignedTransaction { body, signatures }
+    SignedTransaction { body, signatures: signatures.into() }
 }
 
 /// A transaction of the ledger itself: nobody signs it.
@@ -275,5 +275,5 @@ pub fn by_the_ledger() -> SignedTransaction {
     body.author = LEDGER;
     body.salt = 0;
     body.valid_until_ms = LATER_MS;
-    SignedTransaction { body, signatures: vec![] }
+    SignedTransaction { body, signatures: vec![].into() }
 }

@@ -39,7 +39,7 @@ fn forged(scene: &Scene) -> [Shot; 6] {
         signed.signature = plus_order(signed.signature);
     }
     let mut for_nobody = scene.of_victim(AMOUNT);
-    for_nobody.signatures = vec![KeySignature { key: 0, signature: neutral_signature() }];
+    for_nobody.signatures = vec![KeySignature { key: 0, signature: neutral_signature() }].into();
     let access = Access::Single(PublicKey::Ed25519(NEUTRAL));
     let open_key = Operation::CreateUser { access, number: scene.salt() };
     [
