@@ -9,9 +9,10 @@ use serde_json::Value;
 
 /// Honest payments beside each attack.
 const PAYMENTS: u64 = 200;
-const ATTACKS: [&str; 11] = [
+const ATTACKS: [&str; 12] = [
     "forge",
     "replay",
+    "reorder",
     "double-spend",
     "oversized",
     "malformed",
@@ -58,6 +59,9 @@ fn every_attack_is_refused_and_honest_payments_go_through() {
     assert!(met("replay").contains(&"refused: already_used"), "{json:#}");
     assert!(met("replay").contains(&"refused: wrong_chain"), "{json:#}");
     assert!(met("replay").contains(&"refused: expired"), "{json:#}");
+    assert!(met("reorder").contains(&"refused: bad_signature"), "{json:#}");
+    assert!(met("reorder").contains(&"recorded as failed: insufficient_funds"), "{json:#}");
+    assert!(met("reorder").contains(&"refused: already_used"), "{json:#}");
     assert!(met("double-spend").contains(&"recorded as failed: insufficient_funds"), "{json:#}");
     assert!(met("oversized").contains(&"HTTP 413 too_large"), "{json:#}");
     assert!(met("equivocate").contains(&"refused: it signed another header there"), "{json:#}");

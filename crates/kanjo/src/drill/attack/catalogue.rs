@@ -29,7 +29,7 @@ pub struct Attack {
 pub const SLOW: &str = "slow";
 
 /// Every attack. The last one takes a node away for a while.
-pub static ALL: [Attack; 11] = [
+pub static ALL: [Attack; 12] = [
     Attack {
         name: "forge",
         title: "Forged payments",
@@ -46,6 +46,15 @@ pub static ALL: [Attack; 11] = [
             its digest is its id. The ledger remembers every id until it has expired, on all nodes \
             alike, so an id is good once.",
         means: Means::Outside(replay::replay),
+    },
+    Attack {
+        name: "reorder",
+        title: "Real payments, in another order",
+        stopped_by: "The order of operations in a transaction is signed. That of separate \
+            transactions is not: whoever carries them can make one fail by bringing it before its \
+            money, and then it has failed for good and must be signed anew. What must keep its \
+            order belongs in one transaction. Once in a block, the order is in its header.",
+        means: Means::Outside(replay::reorder),
     },
     Attack {
         name: "double-spend",

@@ -43,7 +43,7 @@ use traffic::{ANSWER_MAX, Honest, Traffic};
 pub const HELP: &str = "Example:\n  kanjo drill attack --report docs/reports/attack.md\n  \
     kanjo drill attack --only replay --only double-spend --seconds 2\n\n\
     Starts three nodes with their sentinels, lets honest payers pay all the time, and attacks:\n\
-    forge, replay, double-spend, oversized, malformed, slow, silent, signatures, look-ups, links,\n\
+    forge, replay, reorder, double-spend, oversized, malformed, slow, silent, signatures, look-ups, links,\n\
     equivocate. Shows what each attack met, whether it changed the ledger, and what it cost the\n\
     honest payers. It fails if an attack gained anything or an honest payment was lost.";
 

@@ -1,4 +1,4 @@
-//! Real signatures, used again, elsewhere, too late, or for the same money twice.
+//! Real signatures, used again, elsewhere, too late, out of order, or for the same money twice.
 
 use super::scene::{LEFT, LOOT, PURSE, RIGHT, SPENT, Scene, VALID_FOR, frame, says_done, transfer};
 use super::tally::{Tally, Until, panicked};
@@ -62,6 +62,38 @@ fn at_once(scene: &Scene, until: &Until) -> Done<Tally> {
         let open = replies.first().filter(|_| !replies.iter().any(says_done));
         let is_made = open.map_or(Ok(true), |reply| scene.is_made(&payment, reply))?;
         tally.willing += u128::from(is_made);
+    }
+    Ok(tally)
+}
+
+/// What somebody on the way can do to the order: of the operations in a transaction, and of two
+/// payments of which the second passes on what the first brings.
+pub fn reorder(scene: &Scene, until: &Until) -> Done<Tally> {
+    let first = transfer(scene.victim.wallet(0), scene.attacker.wallet(LOOT), 1);
+    let draft = Draft::new(scene.chain, scene.victim.user).valid_for(VALID_FOR).operation(first);
+    let mut exchanged = by_victim(scene, draft);
+    exchanged.body.operations.reverse();
+    let mut tally = Tally::default();
+    for mut line in scene.apis().into_iter().cycle().map(Line::new) {
+        let there = scene.of_attacker(SPENT, LEFT, PURSE);
+        let back = scene.of_attacker(LEFT, SPENT, PURSE);
+        let mut send = |sent, payment: &SignedTransaction| {
+            let reply = line.ask(&submit(&frame(payment)));
+            count(&mut tally, sent, std::slice::from_ref(&reply));
+            scene.is_made(payment, &reply)
+        };
+        let is_exchanged = send("two signed operations, exchanged", &exchanged)?;
+        let is_early = send("a payment before the one that brings its money", &back)?;
+        scene.settle(&there)?;
+        let is_late = send("the same again, when the money is there", &back)?;
+        if is_exchanged || is_early || is_late {
+            tally.breaches.push("a payment out of its order was made".to_owned());
+            break;
+        }
+        scene.settle(&scene.of_attacker(LEFT, SPENT, PURSE))?;
+        if until.is_over() {
+            break;
+        }
     }
     Ok(tally)
 }
