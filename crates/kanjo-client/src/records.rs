@@ -247,7 +247,7 @@ mod tests {
             position,
             time_ms: 0,
             author_record: Hash::ZERO,
-            spent: Vec::new().into(),
+            spent: Default::default(),
         };
         let receipt = Receipt {
             id,

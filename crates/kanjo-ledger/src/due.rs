@@ -114,7 +114,7 @@ impl Ledger {
             salt,
             operations: vec![operation].into(),
         };
-        SignedTransaction { body, signatures: Vec::new().into() }
+        SignedTransaction { body, signatures: Default::default() }
     }
 
     /// Makes what is on the scratch pad so, by a transaction of the ledger itself.

@@ -41,6 +41,9 @@ const RECENT: usize = 1 << 11;
 const BLOCK_ROWS: usize = 16;
 /// Such blocks of a partition that are remembered.
 const BLOCKS: usize = 32;
+/// Changed rows of a piece that is in a checkpoint. With more it is written anew, which takes too
+/// long to do it for one.
+const CHANGED_MAX: usize = 128;
 /// Bytes of the check before each row.
 const CHECK: usize = 8;
 /// Most bytes of a row there, its check included.
@@ -124,8 +127,8 @@ struct Block {
 pub struct Spilled<R: Row> {
     pieces: Vec<Piece<R>>,
     spill: Option<Arc<dyn Spill>>,
-    /// Rows of pieces that are away, which take more room than there is for one, or could not be
-    /// written.
+    /// Rows of pieces that are away, which take more room than there is for one, could not be
+    /// written, or are newer than in the checkpoint.
     kept: BTreeMap<usize, R>,
     recent: Recent<R>,
     /// Blocks read lately, by the last bits of their number.
@@ -241,13 +244,14 @@ impl<R: Row> Spilled<R> {
         Ok(())
     }
 
-    /// Takes a piece out of a checkpoint, since one of its rows is to change.
+    fn kept_of(&self, piece: usize) -> impl Iterator<Item = (&usize, &R)> {
+        self.kept.range(piece * PIECE..(piece + 1) * PIECE)
+    }
+
+    /// Takes a piece out of a checkpoint, since many of its rows have changed.
     fn take_out(&mut self, number: usize) {
-        let saved = match self.pieces.get(number) {
-            Some(Piece::Away { place: Place::Saved(saved), .. }) => saved,
-            _ => return,
-        };
-        let rows = saved.rows(&self.hasher);
+        let Some(rows) = self.whole(number).map(Cow::into_owned) else { return };
+        self.kept.retain(|at, _| at / PIECE != number);
         if let Some(piece) = self.pieces.get_mut(number) {
             *piece = Piece::Here(rows);
         }
@@ -346,7 +350,10 @@ impl<R: Row> Spilled<R> {
             }
             // What is away is a full piece, which these are part of.
             Some(Piece::Away { place, .. }) => {
-                return at.map(|at| self.fetched(at, place).hash()).collect();
+                let saved = |at| self.fetched(at, place).hash();
+                return at
+                    .map(|at| self.kept.get(&at).map_or_else(|| saved(at), R::hash))
+                    .collect();
             }
             Some(Piece::Here(rows)) => {
                 return rows.iter().skip(first).take(at.len()).map(R::hash).collect();
@@ -364,7 +371,11 @@ impl<R: Row> Spilled<R> {
         let room = match self.pieces.get(number)? {
             Piece::Here(rows) => return Some(Cow::Borrowed(rows)),
             Piece::Away { place: Place::Saved(saved), .. } => {
-                return Some(Cow::Owned(saved.rows(&self.hasher)));
+                let mut rows: Vec<R> = saved.rows(&self.hasher);
+                for (at, row) in self.kept_of(number) {
+                    rows.get_mut(at % PIECE)?.clone_from(row);
+                }
+                return Some(Cow::Owned(rows));
             }
             Piece::Away { place: Place::Room(room), .. } => room,
         };
@@ -404,7 +415,6 @@ impl<R: Row> Rows<R> for Spilled<R> {
     }
 
     fn replace(&mut self, at: usize, row: R) -> Option<R> {
-        self.take_out(at / PIECE);
         if let Piece::Here(rows) = self.pieces.get_mut(at / PIECE)? {
             return rows.get_mut(at % PIECE).map(|place| std::mem::replace(place, row));
         }
@@ -415,10 +425,15 @@ impl<R: Row> Rows<R> for Spilled<R> {
         if let Some(mut block) = self.block(at / BLOCK_ROWS) {
             *block = None;
         }
+        let Piece::Away { place: Place::Room(room), .. } = self.pieces.get(at / PIECE)? else {
+            self.kept.insert(at, row);
+            if self.kept_of(at / PIECE).count() > CHANGED_MAX {
+                self.take_out(at / PIECE);
+            }
+            return Some(old);
+        };
         let mut bytes = Vec::with_capacity(R::SPILLED_BYTES);
         let encoded = self.append(at, &row, &mut bytes);
-        let piece = self.pieces.get(at / PIECE)?;
-        let Piece::Away { place: Place::Room(room), .. } = piece else { return None };
         let offset = (at % PIECE * R::SPILLED_BYTES) as u64;
         let written = encoded.map(|()| room.spill.write(room.at + offset, &bytes));
         match written {

@@ -566,7 +566,8 @@ impl RunningNode {
     /// # Errors
     /// As for [`RunningNode::stop`].
     pub fn stop_to_rewind(mut self) -> Result<Option<StateLeft>, StopError> {
-        let (shared, listener) = (self.shared.clone(), self.listener.take());
+        let shared = self.shared.clone();
+        let listener = self.listener.take().filter(|_| shared.is_rewinding());
         self.stop()?;
         let trees = shared.left_trees.lock().take();
         Ok(trees.map(|trees| {
@@ -598,7 +599,7 @@ impl RunningNode {
     /// # Errors
     /// [`StopError`] when it had failed before or a thread panicked.
     pub fn stop(mut self) -> Result<(), StopError> {
-        // Who connects from here on is told that nobody listens.
+        // Once the server has ended, whoever connects is told that nobody listens.
         drop(self.listener.take());
         // A failure that came before stays visible.
         let was_running = self.shared.health.send_if_modified(|health| {

@@ -17,8 +17,9 @@
 //! - a checkpoint gets its name only after it was synced;
 //! - the newest two of a partition are kept, with what they build on, so that a damaged one has a
 //!   predecessor;
-//! - a damaged checkpoint is never fatal while the log is whole: the older one, or none, is
-//!   used and more of the log is redone.
+//! - a damaged checkpoint never keeps a node from starting while the log is whole: the older one,
+//!   or none, is used and more of the log is redone;
+//! - a file that has its name is never written to again: a node may go on reading it ([`Place`]).
 
 use crate::ChainId;
 use crate::bytes::{Bytes, hex};

@@ -203,8 +203,6 @@ fn distinct(keys: impl Iterator<Item = (WalletId, TokenId)>) -> StateKeys {
     found
 }
 
-/// No entry is shorter: it has an author, a time, a salt and the hash of a record.
-const ENTRY_BYTES_MIN: usize = 64;
 const CHAIN_START: usize = 1;
 const CHAIN_END: usize = 33;
 
@@ -398,8 +396,8 @@ fn read_block(input: &mut &[u8], chain: ChainId) -> Reading<Block> {
             header.transactions
         )));
     }
-    let mut entries = Vec::with_capacity(count.min(input.len() / ENTRY_BYTES_MIN));
-    let mut bodies = Vec::with_capacity(count.min(input.len() / ENTRY_BYTES_MIN));
+    let mut entries = Vec::with_capacity(count.min(16_384));
+    let mut bodies = Vec::with_capacity(count.min(16_384));
     for position in 0..header.transactions {
         let (entry, body) = read_entry(input, chain, &header, position)?;
         entries.push(entry);

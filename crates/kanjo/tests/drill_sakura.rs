@@ -15,12 +15,12 @@ fn nothing_is_lost_while_two_of_three_nodes_go_and_come_back() {
     let temporary = tempfile::tempdir().expect("a directory");
     let report = temporary.path().join("reports/sakura.md");
     let mut command = World::new(temporary.path()).command(&["drill", "sakura"]);
-    command.args(["--accounts", "108000", "--duration", "24s", "--report"]).arg(&report);
+    command.args(["--accounts", "108000", "--duration", "36s", "--report"]).arg(&report);
     let output = command.arg("--sentinel").arg(common::sentinel()).output().expect("it runs");
     let said = String::from_utf8_lossy(&output.stdout);
     let json: Value = serde_json::from_str(&said).unwrap_or_else(|_| panic!("not JSON: {said}"));
     assert!(output.status.success() && json["ok"] == true, "{json:#}");
-    assert_eq!((&json["rate"], &json["outage_seconds"]), (&json!(4_500), &json!(8)));
+    assert_eq!((&json["rate"], &json["outage_seconds"]), (&json!(3_000), &json!(12)));
 
     let passes = json["passes"].as_array().expect("passes");
     assert_eq!(passes.len(), 2);
@@ -28,6 +28,8 @@ fn nothing_is_lost_while_two_of_three_nodes_go_and_come_back() {
         assert_eq!(pass["received"], json!([SUM, SUM, SUM]), "{pass:#}");
         assert_eq!(pass["verified"], true, "{pass:#}");
         assert_eq!(pass["events"].to_string().matches(how).count(), 2, "{pass:#}");
+        let degraded = pass["per_second_before_degraded_after"][1].as_u64();
+        assert!(degraded > Some(0), "the node that is left takes payments: {pass:#}");
         let seconds = pass["payments_by_second"].as_array().expect("seconds");
         assert_eq!(seconds.iter().filter_map(Value::as_u64).sum::<u64>(), 108_000);
     }

@@ -5,7 +5,7 @@
 //! process took longer than anything else in a start.
 //!
 //! # Invariants
-//! - Nothing writes to the file: before a row changes, its piece is taken out of it.
+//! - Nothing writes to the file: changed rows are in memory, until their piece is taken out of it.
 //! - What is read later is what was there at the start, or the reader panics.
 
 use super::{BLOCK_ROWS, PIECES_IN_MEMORY, Piece, Place, ROW_BYTES_MAX, Spilled};
@@ -198,7 +198,7 @@ mod tests {
     use super::super::tests::{Bytes, check, row};
     use super::*;
     use crate::rows::UserRow;
-    use crate::spill::Spill;
+    use crate::spill::{CHANGED_MAX, Spill};
     use crate::table::Rows as _;
     use kanjo_types::{Access, PublicKey};
     use std::sync::Mutex;
@@ -260,7 +260,10 @@ mod tests {
                 rows.spill_to(&spill);
             }
             check(&rows, &all);
-            for (at, number) in [(50, 400), (51, 401), (5 * PIECE, 403), (PIECE + 1, 404)] {
+            // A few of some pieces, and enough of one for it to be taken out.
+            let few = [50, 51, 50, PIECE + 1, COUNT - 100];
+            let many = 5 * PIECE..5 * PIECE + CHANGED_MAX + 3;
+            for (at, number) in few.into_iter().chain(many).zip(400..) {
                 let new = UserRow { id: all[at].id, ..row(number) };
                 assert_eq!(rows.get(at).as_deref(), Some(&all[at]));
                 assert_eq!(
@@ -269,7 +272,7 @@ mod tests {
                 );
                 assert_eq!(rows.get(at).as_deref(), Some(&all[at]));
             }
-            assert_eq!(stay(&rows), PIECES_IN_MEMORY - 1);
+            assert_eq!(stay(&rows), PIECES_IN_MEMORY);
             check(&rows, &all);
             // Past the end of the last piece, and back again.
             for _ in 0..PIECE + 10 {

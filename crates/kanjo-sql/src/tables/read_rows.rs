@@ -365,8 +365,8 @@ impl RowReader {
             _ => self.scope.past.block(at.height)?,
         };
         let rows = match at.height {
-            0 => Some(&block.genesis_rows),
-            _ => block.entries.get(at.position as usize).map(|entry| &entry.rows),
+            0 => Some(block.genesis_rows.as_slice()),
+            _ => block.entries.get(at.position as usize).map(|entry| entry.rows.as_slice()),
         };
         let is_it = |row: &&Stored| rows::is_version(row, self.table.table, key, version.hash);
         let found = rows.and_then(|rows| rows.iter().find(is_it)).cloned();

@@ -68,6 +68,14 @@ impl Pass {
         self.outcome.failed == 0 && self.is_exact() && self.verified
     }
 
+    /// Said of a pass that was over before its nodes were gone.
+    fn warning(&self) -> Option<&'static str> {
+        let [_, degraded, _] = self.rates();
+        degraded
+            .is_none()
+            .then_some("Too short for payments with one node: take a longer --duration.")
+    }
+
     fn gone_for(&self) -> Duration {
         self.outage.to.saturating_sub(self.outage.from)
     }
@@ -131,6 +139,9 @@ impl Pass {
         if let Some(first) = &self.outcome.first_failure {
             say!("  {}", red(first));
         }
+        if let Some(warning) = self.warning() {
+            say!("  {}", red(warning));
+        }
         say!("");
     }
 
@@ -157,6 +168,7 @@ impl Pass {
             "state_root": self.tables.state_root,
             "disk_bytes": self.disk_bytes,
             "verified": self.verified,
+            "warning": self.warning(),
             "events": events.collect::<Vec<_>>(),
             "payments_by_second": series(|second| second.payments),
             "p99_us_by_second": series(|second| second.p99_us),
@@ -300,6 +312,9 @@ impl Pass {
         );
         for (number, event) in (1..).zip(&self.events) {
             let _ = writeln!(out, "{number}. {} s: {}", event.at.as_secs(), event.what);
+        }
+        if let Some(warning) = self.warning() {
+            let _ = writeln!(out, "\n**{warning}**");
         }
         out.push_str("\nThe last blocks before the outage:\n\n");
         out.push_str("| height | time | producer | transactions | fees |\n|---|---|---|---|---|\n");

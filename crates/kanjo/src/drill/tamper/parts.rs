@@ -126,7 +126,7 @@ mod tests {
             position: 0,
             time_ms: 9,
             author_record: Hash([1; 32]),
-            spent: Vec::new().into(),
+            spent: Default::default(),
         };
         let entry = Entry {
             raw: codec::to_bytes(&signed).into(),
@@ -134,7 +134,7 @@ mod tests {
             hash: Hash::ZERO,
             result: ResultCode::InsufficientFunds,
             failed_operation: Some(0),
-            rows: Vec::new().into(),
+            rows: Default::default(),
         };
         let header = Header {
             version: 1,
