@@ -24,7 +24,7 @@ pub enum DrillCommand {
         by its own key: first spread over all nodes, then, on a new cluster, all to one. In the middle two\n\
         of the three nodes are stopped, the first time as planned, the second time killed, and come\n\
         back. Each time what was received must be 1 + 2 + … + N, all nodes must hold the same, and\n\
-        the whole ledger is verified. At full size: about an hour on two cores, and 67 GiB of disk.")]
+        the whole ledger is verified. At full size: 90 minutes on two cores, and 67 GiB of disk.")]
     Sakura(sakura::SakuraArgs),
     /// Change every kind of byte in a stopped node's data and in a proof, and see what notices.
     #[command(after_help = tamper::HELP)]

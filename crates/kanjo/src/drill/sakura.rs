@@ -290,7 +290,7 @@ impl Drill<'_> {
         let from = watch.elapsed();
         note("one node left, with the witness");
         let length = Duration::from_secs(schedule.outage_s);
-        wait(length, || has_ended() || schedule.is_nearly_all(watch.total()));
+        wait(length, || has_ended() || schedule.ends_outage(watch.total()));
         let to = watch.elapsed();
         note("both are started again");
         members.resume(&GO)?;

@@ -29,7 +29,7 @@ pub struct ScheduleArgs {
     #[arg(long, group = "pace")]
     unpaced: bool,
     /// Time for which two of the three nodes are gone: 6m, or a third of a pass that is too short
-    /// for that. They come back earlier when nearly all is paid.
+    /// for that. They come back earlier when all is paid; with --unpaced, seven eighths.
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     outage: Option<u64>,
 }
@@ -83,9 +83,14 @@ impl Schedule {
         rest.map_or(third, |rest| (rest / 2).min(third))
     }
 
-    /// Is so much paid that nodes must come back, if others are to pay meanwhile? At a given rate
-    /// little more is paid until then.
-    pub fn is_nearly_all(self, paid: u64) -> bool {
+    /// Must nodes come back early, if others are to pay meanwhile? At a given rate the outage has
+    /// its whole length, also when stops took longer than they were expected to.
+    pub fn ends_outage(self, paid: u64) -> bool {
+        self.rate.is_none() && self.is_nearly_all(paid)
+    }
+
+    /// Is too little left for the time after the outage?
+    fn is_nearly_all(self, paid: u64) -> bool {
         let left = if self.rate.is_some() { 16 } else { 8 };
         self.accounts.saturating_sub(paid) * left <= self.accounts
     }
@@ -120,9 +125,10 @@ mod tests {
             assert_eq!(ACCOUNTS - after, before);
             assert!(!schedule.is_nearly_all(after));
         }
-        assert!(at(None).is_nearly_all(ACCOUNTS / 8 * 7));
-        assert!(!at(None).is_nearly_all(ACCOUNTS / 8 * 6));
+        assert!(at(None).ends_outage(ACCOUNTS / 8 * 7));
+        assert!(!at(None).ends_outage(ACCOUNTS / 8 * 6));
         assert!(schedule.is_nearly_all(ACCOUNTS + 1));
+        assert!(!schedule.ends_outage(ACCOUNTS - 1));
     }
 
     #[test]
