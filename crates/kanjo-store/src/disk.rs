@@ -21,7 +21,7 @@ use std::sync::Arc;
 pub const SECTOR_BYTES: usize = 512;
 
 /// Large files are written and synced in pieces of this size. While a disk takes one, the log waits
-/// with its next block: see `docs/performance.md`.
+/// with its next block: see `docs/performance-history.md`.
 pub(crate) const PIECE_BYTES: usize = 4 << 20;
 
 /// The unit in which a system keeps files in memory. Who writes only part of one that is not there
