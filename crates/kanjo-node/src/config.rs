@@ -20,7 +20,8 @@ pub struct Config {
     pub block_bytes_max: usize,
     /// Every partition is checkpointed about once in this many seconds while the ledger changes.
     pub checkpoint_interval_s: u64,
-    /// Threads that check signatures; 0 for one per core.
+    /// Threads that check signatures; 0 for one per core. Half as many hash the state trees of a
+    /// large block.
     pub verify_threads: usize,
     /// A member that comes back checks every signature it missed, also those that more than half of
     /// the executors have checked.

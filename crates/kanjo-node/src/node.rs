@@ -346,7 +346,8 @@ impl Assembly {
             return Ok(());
         };
         let (shared, waiting) = (self.shared.clone(), WaitingTables::default());
-        let sealer = Sealer { shared, batches, next, trees, sealing, epoch, last, waiting };
+        let cores = shared.config.verify_threads();
+        let sealer = Sealer { shared, batches, next, trees, cores, sealing, epoch, last, waiting };
         self.stages.push(spawn("sealer", &self.shared, move || sealer.run())?);
         Ok(())
     }

@@ -16,7 +16,7 @@ use crossbeam_channel::{Receiver, Sender};
 use kanjo_ledger::block::roots;
 use kanjo_ledger::recompute::Difference;
 use kanjo_ledger::{BlockContext, BlockEffects};
-use kanjo_proof::state::StateTree;
+use kanjo_proof::state::{LeafUpdate, StateTree};
 use kanjo_proof::trust::SignedHeader;
 use kanjo_types::Hash;
 use kanjo_types::block::{
@@ -26,6 +26,9 @@ use kanjo_types::membership::Membership;
 use kanjo_types::stored::{Entry, append_entry, append_head, append_tail, is_stored_as};
 use std::sync::Arc;
 use tokio::sync::oneshot;
+
+/// Leaves for which another thread is worth its start: about a millisecond of hashing.
+const SHARE_LEAVES_MIN: usize = 4_096;
 
 /// A block ready to be written or voted for, with everything that waits for it.
 pub(crate) struct Sealed {
@@ -86,6 +89,8 @@ pub(crate) struct Sealer {
     pub batches: Receiver<Batch>,
     pub next: Next,
     pub trees: StateTree,
+    /// As many as check signatures.
+    pub cores: usize,
     pub sealing: Sealing,
     /// The membership that decides on the next height.
     pub epoch: u64,
@@ -195,6 +200,27 @@ impl Sealer {
         certify(voter, measurement, self.epoch, header)
     }
 
+    /// The partitions of a large block are shared among half of the cores: signatures and execution
+    /// of the next blocks need the others.
+    fn update_trees(&mut self, leaves: &[LeafUpdate]) {
+        let metrics = &self.shared.metrics;
+        let threads = (leaves.len() / SHARE_LEAVES_MIN).min(self.cores / 2);
+        self.trees.update_in_shares(leaves, threads, |shares| {
+            let [own, others @ ..] = shares else { return };
+            std::thread::scope(|scope| {
+                for share in others {
+                    // When no thread is to be had, the share is done here afterwards.
+                    let _ = std::thread::Builder::new().spawn_scoped(scope, || {
+                        let cpu = metrics.thread(Stage::Tree);
+                        share.update();
+                        cpu.lap();
+                    });
+                }
+                own.update();
+            });
+        });
+    }
+
     /// The header that follows from what was executed.
     fn header(
         &mut self,
@@ -204,7 +230,7 @@ impl Sealer {
         producer: u16,
     ) -> Header {
         let roots = roots(entries);
-        self.trees.update(&effects.leaves);
+        self.update_trees(&effects.leaves);
         Header {
             version: HEADER_VERSION,
             chain: self.shared.chain,

@@ -443,3 +443,20 @@ fn keys_that_change_within_a_block_do_not_confuse_the_audit() {
     node.stop().expect("a clean stop");
     world.assert_audit_clean(Arc::new(RealDisk));
 }
+
+#[test]
+fn a_block_whose_trees_were_hashed_on_several_threads_has_the_roots_that_one_thread_finds() {
+    // Two balances each, all of them changed or beside a changed one: leaves for two threads.
+    const ACCOUNTS: usize = 4_500;
+    let world = World::new(ACCOUNTS as u64);
+    let mut config = world.config();
+    (config.block_interval_ms, config.block_transactions_max) = (60_000, ACCOUNTS);
+    (config.verify_threads, config.checkpoint_interval_s) = (4, 86_400);
+    let node = kanjo_node::start(config).expect("it starts");
+    let payments: Vec<_> = (0..ACCOUNTS).map(|n| world.pay(n, (n + 1) % ACCOUNTS, 1)).collect();
+    let client = client(&node);
+    assert!(submit_all(&client, &payments).iter().all(is_done));
+    assert_eq!(client.status().expect("a status").height, 1, "all are in one block");
+    node.stop().expect("a clean stop");
+    world.assert_audit_clean(Arc::new(RealDisk));
+}

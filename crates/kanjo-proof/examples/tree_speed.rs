@@ -11,7 +11,7 @@ use kanjo_proof::state::{beside, leaves_together};
 use kanjo_proof::{Leaf, LeafUpdate, StateTree, merkle};
 use kanjo_types::record::{PARTITIONS, RowKey};
 use kanjo_types::{Hash, Table};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// A splitmix64 step: enough disorder for rows to be all over memory.
 fn next(state: &mut u64) -> u64 {
@@ -44,6 +44,19 @@ fn used(begun: Instant) -> f64 {
     nanoseconds.map_or(begun.elapsed().as_secs_f64(), |nanoseconds| nanoseconds as f64 / 1e9)
 }
 
+/// How long an update takes by the clock.
+fn update(tree: &mut StateTree, updates: &[LeafUpdate], threads: usize) -> Duration {
+    let begun = Instant::now();
+    tree.update_in_shares(updates, threads, |shares| {
+        let [own, others @ ..] = shares else { return };
+        std::thread::scope(|scope| {
+            others.iter_mut().for_each(|share| drop(scope.spawn(|| share.update())));
+            own.update();
+        });
+    });
+    begun.elapsed()
+}
+
 fn main() {
     let clock = Instant::now();
     let mut arguments = std::env::args().skip(1).map(|text| text.parse::<u64>().unwrap());
@@ -62,6 +75,8 @@ fn main() {
     let together = u64::from(leaves_together(Table::WalletStates));
     let mut seed = 1;
     let (mut leaves, mut seconds) = (0usize, 0.0);
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let (mut shared, mut waits) = (tree.clone(), [Vec::new(), Vec::new()]);
     for _ in 0..50 {
         let mut updates: Vec<LeafUpdate> = (0..batch)
             .flat_map(|_| {
@@ -82,14 +97,24 @@ fn main() {
         updates.dedup_by_key(|update| (update.partition, update.slot));
         updates.sort_by_key(|update| update.leaf.row);
         let begun = used(clock);
-        tree.update(&updates);
+        waits[0].push(update(&mut tree, &updates, 1));
         seconds += used(clock) - begun;
+        waits[1].push(update(&mut shared, &updates, cores));
         leaves += updates.len() / together as usize;
     }
     println!(
         "update    {:.3} µs a changed leaf in batches of {batch}",
         seconds * 1e6 / leaves as f64
     );
+    assert_eq!(tree.root(), shared.root());
+    for (threads, mut waits) in [1, cores].into_iter().zip(waits) {
+        waits.sort();
+        let [low, median, high] =
+            [1, 5, 9].map(|tenth| waits.get(waits.len() * tenth / 10).unwrap());
+        println!(
+            "          {median:.1?} ({low:.1?} – {high:.1?}) a batch by the clock, threads: {threads}"
+        );
+    }
 
     let leaves: Vec<Leaf> =
         std::iter::once(Leaf::bound(RowKey::MAX)).chain((0..per_partition).map(leaf)).collect();

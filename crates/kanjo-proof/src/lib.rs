@@ -41,6 +41,7 @@ pub mod merkle;
 pub mod path;
 pub mod proof;
 pub mod ranges;
+mod share;
 pub mod state;
 pub mod statement;
 mod tables;

@@ -22,7 +22,8 @@
 //! # Cost
 //! A change of a row touches one leaf, a new row two (its own and the one that pointed past it).
 //! The dirty leaves of a whole block are hashed together, then the dirty nodes of each level over
-//! all partitions together, so that the vector lanes are full ([`StateTree::update`]).
+//! all partitions together, so that the vector lanes are full ([`StateTree::update`]). Partitions
+//! can be shared among threads ([`StateTree::update_in_shares`]).
 //!
 //! Every third level is kept (`tree.rs`), and not the lowest: whoever changes a leaf gives its
 //! neighbours with it ([`leaves_together`]), from which all is computed that is below. So a user or
@@ -35,11 +36,10 @@
 use crate::lanes::{self, LEAF_BYTES};
 use crate::merkle;
 use crate::path::StatePath;
+use crate::share;
+pub use crate::share::Share;
 pub use crate::tree::empty_subtree;
-use crate::tree::{
-    Digest, Floor, GROUP, GROUPS, LEVELS_MAX, STEP, Tree, above_groups, leaf_digests, lowest_kept,
-    raised,
-};
+use crate::tree::{Floor, Tree, leaf_digests, lowest_kept};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::hash::{TAG_PARTITION, TAG_STATE, digest};
 use kanjo_types::record::{PARTITIONS, RowKey};
@@ -152,21 +152,6 @@ pub fn state_root(over_partitions: &Hash) -> Hash {
     digest(TAG_STATE, &[&over_partitions.0])
 }
 
-/// A node of some tree: the tree above 32 bits of position. Sorts by (tree, position).
-fn node_id(tree: usize, node: u64) -> u64 {
-    (tree as u64) << 32 | node
-}
-
-fn tree_and_node(id: u64) -> (usize, u64) {
-    ((id >> 32) as usize, id & 0xffff_ffff)
-}
-
-/// The node three levels above, which is also the group that the node is in.
-fn above(id: u64) -> u64 {
-    let (tree, node) = tree_and_node(id);
-    node_id(tree, node / GROUP as u64)
-}
-
 /// The tree of a partition, built ahead for [`StateTree::put`].
 pub struct BuiltTree {
     place: usize,
@@ -274,23 +259,26 @@ impl StateTree {
     /// gap after the existing ones, or when a partition is above 63: the caller's books are wrong,
     /// and a root over them must not go into a header.
     pub fn update(&mut self, updates: &[LeafUpdate]) {
-        let mut dirty = self.set_leaves(updates);
-        let mut touched: Vec<usize> = dirty.iter().map(|id| tree_and_node(*id).0).collect();
-        touched.dedup();
-        for kept in 1..=(LEVELS_MAX - 1) / STEP {
-            let partitions = &self.partitions;
-            dirty.retain(|id| {
-                let (tree, _) = tree_and_node(*id);
-                partitions.get(tree).is_some_and(|partition| partition.kept_above() >= kept)
-            });
-            if dirty.is_empty() {
-                break;
-            }
-            dirty.iter_mut().for_each(|id| *id = above(*id));
-            dirty.dedup();
-            dirty.chunks(GROUPS).for_each(|nodes| self.refresh_nodes(kept, nodes));
-        }
-        self.refresh_top(touched);
+        self.update_in_shares(updates, 1, |_| {});
+    }
+
+    /// As [`StateTree::update`], with the partitions in up to `most` shares of about as many leaves
+    /// each. `spread` may [update](Share::update) them on threads of its own, in any order; what it
+    /// leaves undone is done afterwards. The roots are the same.
+    ///
+    /// # Panics
+    /// As for [`StateTree::update`].
+    pub fn update_in_shares(
+        &mut self,
+        updates: &[LeafUpdate],
+        most: usize,
+        spread: impl FnOnce(&mut [Share<'_>]),
+    ) {
+        let order = share::in_order(updates);
+        let mut shares = Share::split(&mut self.partitions, &order, most);
+        spread(&mut shares);
+        shares.iter_mut().for_each(Share::update);
+        self.refresh_top(share::trees_of(&order));
     }
 
     /// Follows rows that were taken back: `ends` are partitions that lost their last leaves, with
@@ -301,92 +289,11 @@ impl StateTree {
     pub fn take_back(&mut self, ends: &[(Table, u16, u64)], updates: &[LeafUpdate]) {
         for (table, partition, leaves) in ends {
             if let Some(tree) = tree_index(*table, *partition) {
-                self.cut(tree, *leaves);
+                Share::cut(&mut self.partitions, tree, *leaves);
+                self.refresh_top(vec![tree]);
             }
         }
         self.update(updates);
-    }
-
-    /// Takes away the leaves from the slot `leaves` on. What is above them becomes empty on every
-    /// level that is kept, also on those that so few leaves don't need: they are read again when
-    /// the tree grows.
-    fn cut(&mut self, tree: usize, leaves: u64) {
-        let Some(partition) = self.partitions.get_mut(tree) else { return };
-        let mut dirty: Vec<u64> = partition.cut(leaves).map(|node| node_id(tree, node)).collect();
-        for kept in 1..partition.levels() {
-            dirty.iter_mut().for_each(|id| *id = above(*id));
-            dirty.dedup();
-            dirty.chunks(GROUPS).for_each(|nodes| self.refresh_nodes(kept, nodes));
-        }
-        self.refresh_top(vec![tree]);
-    }
-
-    /// Hashes leaves and what is above them up to the lowest kept level. Gives back the nodes
-    /// there, ascending.
-    fn set_leaves(&mut self, updates: &[LeafUpdate]) -> Vec<u64> {
-        let mut order: Vec<(u64, &LeafUpdate)> = Vec::with_capacity(updates.len());
-        for update in updates {
-            let tree = tree_index(update.table, update.partition);
-            assert!(tree.is_some(), "partition {} is above 63", update.partition);
-            order.push((node_id(tree.unwrap_or(0), u64::from(update.slot)), update));
-        }
-        order.sort_unstable_by_key(|(id, _)| *id);
-        let distinct = order.is_sorted_by(|(a, _), (b, _)| a < b);
-        assert!(distinct, "a slot is updated once in a block");
-        let leaves = order.iter().map(|(_, update)| (&update.leaf, update.table, update.partition));
-        let mut digests = &leaf_digests(leaves)[..];
-        let mut nodes = Vec::with_capacity(order.len());
-        let lowest = |update: &LeafUpdate| lowest_kept(update.table);
-        for alike in order.chunk_by(|(_, a), (_, b)| lowest(a) == lowest(b)) {
-            let (own, others) = digests.split_at(alike.len());
-            let ids = alike.iter().map(|(id, _)| *id);
-            let lowest = alike.first().map_or(0, |(_, update)| lowest(update));
-            nodes.extend(self.set_lowest(lowest, &ids.collect::<Vec<_>>(), own));
-            digests = others;
-        }
-        nodes
-    }
-
-    /// The same for leaves of trees with the same lowest kept level, once they are hashed.
-    fn set_lowest(&mut self, lowest: usize, ids: &[u64], mut digests: &[Digest]) -> Vec<u64> {
-        let mut nodes = Vec::with_capacity(ids.len() >> lowest);
-        let mut all = Vec::with_capacity(digests.len());
-        for together in ids.chunk_by(|a, b| a >> lowest == b >> lowest) {
-            let (own, others) = digests.split_at(together.len());
-            digests = others;
-            let (Some(first), Some(last)) = (together.first(), together.last()) else { continue };
-            let (tree, slot) = tree_and_node(*first);
-            assert!(last - first == own.len() as u64 - 1, "leaves beside changed ones are given");
-            if let Some(partition) = self.partitions.get_mut(tree) {
-                partition.note(slot, own);
-            }
-            all.extend_from_slice(own);
-            all.resize(all.len().next_multiple_of(1 << lowest), [0; 32]);
-            nodes.push(node_id(tree, slot >> lowest));
-        }
-        for (id, digest) in nodes.iter().zip(raised(all, lowest)) {
-            let (tree, node) = tree_and_node(*id);
-            if let Some(partition) = self.partitions.get_mut(tree) {
-                partition.set(0, node, digest);
-            }
-        }
-        nodes
-    }
-
-    /// Recomputes nodes of a kept level, at most [`GROUPS`], from the groups below them.
-    fn refresh_nodes(&mut self, kept: usize, nodes: &[u64]) {
-        let partitions = &self.partitions;
-        let pairs = nodes.iter().flat_map(|id| {
-            let (tree, node) = tree_and_node(*id);
-            partitions.get(tree).into_iter().flat_map(move |tree| tree.group(kept - 1, node))
-        });
-        let digests = above_groups(pairs, nodes.len());
-        for (id, digest) in nodes.iter().zip(digests) {
-            let (tree, node) = tree_and_node(*id);
-            if let Some(partition) = self.partitions.get_mut(tree) {
-                partition.set(kept, node, digest);
-            }
-        }
     }
 
     /// Recomputes the partition roots of `trees` (ascending), what is above them, and the state

@@ -120,6 +120,18 @@ fn every_size_of_a_partition_grows_as_it_loads() {
 }
 
 #[test]
+fn changes_in_all_partitions_give_each_thread_a_share() {
+    let places = || (0..64).map(|partition| (Table::WalletStates, partition));
+    let all = places().map(|place| (place, vec![Leaf::bound(RowKey::MAX), a_leaf(1)])).collect();
+    let updates = updates(&places().map(|place| (place, 1)).collect(), &all);
+    for (most, expected) in [(0, 1), (1, 1), (2, 2), (3, 3), (16, 16), (1_000, 64)] {
+        let mut found = 0;
+        StateTree::new().update_in_shares(&updates, most, |shares| found = shares.len());
+        assert_eq!(found, expected);
+    }
+}
+
+#[test]
 fn a_tree_goes_on_from_its_lowest_digests() {
     for table in KINDS {
         let place = (table, 5);
@@ -307,6 +319,37 @@ proptest! {
                 let path = ledger.path(*table, *partition, slot as u32);
                 prop_assert_eq!(path.root(leaf), Ok(ledger.tree.root()));
             }
+        }
+    }
+
+    #[test]
+    fn roots_are_the_same_however_partitions_are_shared_among_threads(
+        blocks in prop::collection::vec(
+            prop::collection::vec((prop::sample::select(&KINDS[..]), 0u16..64, 1u32..150), 0..24),
+            1..4,
+        ),
+        most in 0usize..9,
+        left_undone in 0usize..3,
+    ) {
+        let (mut tree, mut all) = (StateTree::new(), Leaves::new());
+        for block in blocks {
+            let mut changed = BTreeSet::new();
+            for (table, partition, more) in block {
+                let place = (table, partition);
+                let leaves = all.entry(place).or_insert_with(|| vec![Leaf::bound(RowKey::MAX)]);
+                let new = leaves.len() as u32..leaves.len() as u32 + more;
+                leaves.extend(new.clone().map(|slot| a_leaf(u64::from(slot * more))));
+                changed.extend(new.map(|slot| (place, slot)));
+            }
+            tree.update_in_shares(&updates(&changed, &all), most, |shares| {
+                assert!(shares.len() <= most.max(1));
+                std::thread::scope(|scope| {
+                    for share in shares.iter_mut().skip(left_undone) {
+                        scope.spawn(|| share.update());
+                    }
+                });
+            });
+            prop_assert_eq!(tree.root(), naive_root(&all));
         }
     }
 
