@@ -303,9 +303,11 @@ impl<R: Row> Spilled<R> {
         {
             return row(block);
         }
-        // Nobody waits for a read.
-        drop(known);
-        let mut block = Box::new(Block { number, bytes: [0; BLOCK_ROWS * ROW_BYTES_MAX] });
+        // Nobody waits for a read. It goes into the memory of the block whose place it takes.
+        let old = known.and_then(|mut known| known.take());
+        let new = || Box::new(Block { number, bytes: [0; BLOCK_ROWS * ROW_BYTES_MAX] });
+        let mut block = old.unwrap_or_else(new);
+        block.number = number;
         let before = at % PIECE - first;
         match place {
             Place::Saved(saved) => {
