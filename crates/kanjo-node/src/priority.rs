@@ -1,5 +1,5 @@
 //! Priorities of threads: payments never wait for what is written behind them, nor those of other
-//! nodes on this machine for a start.
+//! nodes on this machine for a start or for catching up.
 
 /// Steps below others. The scheduler gives such a thread a third of what it gives others when all
 /// want the processor, which is enough to keep up.

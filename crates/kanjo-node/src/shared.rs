@@ -128,9 +128,11 @@ impl Shared {
         self.cluster.as_ref().is_some_and(|cluster| cluster.is_witness)
     }
 
-    /// Has this member so much to catch up with that all else may wait?
+    /// Has this member so much to catch up with that all else may wait? Its own log can't tell
+    /// alone: when blocks come no faster than they are executed, few of them wait there.
     pub(crate) fn is_far_behind(&self) -> bool {
-        self.log.not_final() > FAR_BEHIND
+        let committed = self.cluster.as_ref().map_or(0, |it| it.height_to_reach());
+        self.log.not_final().max(committed.saturating_sub(self.log.next_height())) > FAR_BEHIND
     }
 
     pub(crate) fn stopping(&self) -> bool {

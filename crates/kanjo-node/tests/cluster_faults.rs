@@ -81,6 +81,8 @@ fn who_comes_back_takes_the_word_of_the_others_for_signatures_and_executes_all()
     for _ in 0..300 {
         pay_much(&cluster, leader);
     }
+    // Blocks reach its log more slowly than it executes them: it is far behind all the same.
+    cluster.members[away].segment_takes = Duration::from_millis(150);
     cluster.start(away);
     cluster.wait_voters(3);
     cluster.assert_agree(Duration::from_secs(30));

@@ -42,6 +42,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
 use writer::{Backend, Group, Writer};
 
 /// Bytes of entries that may wait for the disk.
@@ -68,6 +69,7 @@ struct Shared {
     state: Mutex<State>,
     /// Entries wait because the disk is full.
     is_full: AtomicBool,
+    writing: Writing,
 }
 
 struct State {
@@ -123,13 +125,26 @@ impl LogReader {
         let (mut entries, mut bytes) = (Vec::new(), 0usize);
         for index in start.max(self.shared.disk.first_height())..end {
             let Some(entry) = self.entry(index)? else { break };
-            bytes = bytes.saturating_add(entry.stored().len());
+            let size = entry.stored().len();
+            bytes = bytes.saturating_add(size);
             if bytes > bytes_max && !entries.is_empty() {
                 break;
             }
             entries.push(entry);
+            // One more like it would be read in vain.
+            if bytes.saturating_add(size) > bytes_max {
+                break;
+            }
         }
         Ok(entries)
+    }
+
+    /// When the entry at `start` is committed and no longer in memory: the index after the last
+    /// committed one. Below it nothing is ever cut off, whatever the engine does meanwhile.
+    fn end_of_old(&self, start: u64) -> Option<u64> {
+        let state = self.shared.state.lock();
+        let end = state.committed?.index.saturating_add(1);
+        (start < end && state.cache.get(start).is_none()).then_some(end)
     }
 }
 
@@ -157,7 +172,12 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.entries(start, end, READ_BYTES_MAX)
+        let (Writing::Thread, Some(old)) = (self.shared.writing, self.end_of_old(start)) else {
+            return self.entries(start, end, READ_BYTES_MAX);
+        };
+        // For a member that was away. On the engine's thread new blocks would wait for the disk.
+        let reader = self.clone();
+        spawn_blocking(move || reader.entries(start, end.min(old), READ_BYTES_MAX)).await?
     }
 
     // One by one, so that a long way to catch up is never in memory whole.
@@ -215,7 +235,7 @@ impl<R: AsyncRuntime> Log<R> {
             committed: None,
         };
         let is_full = AtomicBool::new(false);
-        let shared = Arc::new(Shared { disk, state: Mutex::new(state), is_full });
+        let shared = Arc::new(Shared { disk, state: Mutex::new(state), is_full, writing });
         let mut backend = Backend { log, vote, shared: shared.clone() };
         let reader = LogReader { shared };
         if let Some(genesis) = genesis {

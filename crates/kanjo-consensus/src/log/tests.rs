@@ -10,7 +10,7 @@ use crate::boundary::{CommittedEntry, NotaryError, Sink};
 use crate::entry::Content;
 use crate::machine::Machine;
 use crate::types::{StoredVoters, entry_id};
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use kanjo_link::bus::BoxFuture;
 use kanjo_store::faults::FaultyDisk;
 use kanjo_store::log::LogOptions;
@@ -323,4 +323,30 @@ fn a_log_of_another_genesis_is_refused() {
     open(3).unwrap();
     open(3).unwrap();
     assert!(open(4).unwrap_err().to_string().contains("this genesis"));
+}
+
+#[test]
+fn old_entries_are_read_off_the_engines_thread_as_far_as_they_are_committed() {
+    let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build();
+    runtime.unwrap().block_on(async {
+        let disk = FaultyDisk::new(5);
+        let mut log = open(&disk, 0, Writing::Thread);
+        append(&mut log, (0..9).map(|index| blank(1, index)).collect()).await;
+        // Nothing is in memory after a start.
+        let mut log = open::<TokioRuntime>(&disk.crash(1), 0, Writing::Thread);
+        log.save_committed(Some(entry_id(1, 5))).await.unwrap();
+        let read = async |start| {
+            let reader = &mut log.reader();
+            let read = RaftLogReader::<Types<TokioRuntime>>::limited_get_log_entries;
+            read(reader, start, 9).await.unwrap().iter().map(Entry::index).collect::<Vec<_>>()
+        };
+        // The one thread for such reads is taken, as by a slow disk.
+        let (free, taken) = std::sync::mpsc::channel::<()>();
+        spawn_blocking(move || taken.recv());
+        let mut old = std::pin::pin!(read(2));
+        assert_eq!(old.as_mut().now_or_never(), None, "the engine goes on meanwhile");
+        assert_eq!(read(6).now_or_never(), Some(vec![6, 7, 8]), "these could still be cut off");
+        drop(free);
+        assert_eq!(old.await, [2, 3, 4, 5]);
+    });
 }

@@ -27,7 +27,7 @@ const DISK_FULL_WAIT: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Writing {
     /// A thread of its own, so that the engine goes on meanwhile, and entries that wait share a
-    /// write.
+    /// write. Old entries for other members are read aside too, for which the runtime is Tokio.
     Thread,
     /// The caller, so that a simulation is the same each time.
     Inline,

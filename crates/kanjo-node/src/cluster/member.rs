@@ -484,7 +484,8 @@ async fn propose(
     }
 }
 
-/// Keeps [`ClusterState::leading_term`], and tells finality when this node leads no more.
+/// Keeps [`ClusterState::leading_term`] and [`ClusterState::committed`], and tells finality when
+/// this node leads no more.
 async fn watch_role(
     engine: Engine<TokioRuntime>,
     cluster: Arc<ClusterState>,
@@ -496,6 +497,7 @@ async fn watch_role(
         let waits_now = *waits.borrow_and_update();
         let (leads, term) = {
             let state = state.borrow_and_update();
+            cluster.committed.store(state.committed.unwrap_or(0), Ordering::Relaxed);
             (state.role == kanjo_consensus::engine::Role::Leader && !waits_now, state.term)
         };
         let leading = if leads { term } else { 0 };

@@ -3,6 +3,7 @@
 use crate::cluster::checks::{ChecksOfOthers, Progress, TRANSACTIONS_MIN};
 use crate::cluster::past_roots::{BLOCK_MIN, RootsOfOthers};
 use crate::metrics::Stage;
+use crate::priority::behind_others;
 use crate::sequencer::Replay;
 use crate::shared::{Shared, ToSequencer};
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use kanjo_ledger::chain::Placed;
 use kanjo_ledger::recompute::{Difference, Ready, digest_of_checked, ready};
 use kanjo_types::stored::decode_transactions;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// Signatures are shared among cores in parts of at least this size.
 pub(super) const PART_MIN: usize = 1_024;
@@ -21,6 +23,8 @@ const PART_BYTES: usize = 200 << 10;
 const GROUP_BYTES: usize = 3 << 20;
 /// The same while this member is far behind, and nobody waits for its vote.
 const GROUP_BYTES_BEHIND: usize = 12 << 20;
+/// A member on the edge of being far behind changes its threads no more often than this.
+const THREADS_STAY: Duration = Duration::from_millis(250);
 
 /// What goes to the sequencer through here, in order.
 pub(crate) enum ToReplay {
@@ -97,7 +101,20 @@ type Checked = Result<Vec<Ready>, Difference>;
 
 impl Replayer {
     /// Works until the finality thread or the sequencer is gone.
-    pub(crate) fn run(self) {
+    pub(crate) fn run(mut self) {
+        // Catching up takes all the time that it gets, and the later stages follow this one. It has
+        // threads of its own, since none gets its priority back.
+        while self.work_while(false) {
+            let replayer = &mut self;
+            if !behind_others(move || replayer.work_while(true)) {
+                return;
+            }
+        }
+    }
+
+    /// Works as long as this member is far behind, or as long as it is not; false when this run is
+    /// over.
+    fn work_while(&self, is_behind: bool) -> bool {
         // Helpers stay: a new thread for each part would take its memory from the system anew.
         let (put, take) = unbounded::<Job>();
         std::thread::scope(|scope| {
@@ -105,20 +122,18 @@ impl Replayer {
                 let (jobs, shared) = (take.clone(), &self.shared);
                 scope.spawn(move || help(shared, &jobs));
             }
-            self.work(&Jobs { put, take });
-        });
-    }
-
-    /// Helpers end when it does, and drops what jobs go into.
-    fn work(&self, jobs: &Jobs) {
-        let cpu = self.shared.metrics.thread(Stage::Signature);
-        while let Ok(first) = self.heights.recv() {
-            let group = self.group(first);
-            if !self.pass_on(group, jobs) {
-                return;
+            // Helpers end when this is dropped.
+            let jobs = Jobs { put, take };
+            let cpu = self.shared.metrics.thread(Stage::Signature);
+            let since = Instant::now();
+            while self.shared.is_far_behind() == is_behind || since.elapsed() < THREADS_STAY {
+                if !self.heights.recv().is_ok_and(|first| self.pass_on(self.group(first), &jobs)) {
+                    return false;
+                }
+                cpu.lap();
             }
-            cpu.lap();
-        }
+            true
+        })
     }
 
     /// What waits behind `first`, up to a size.

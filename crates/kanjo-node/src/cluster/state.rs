@@ -130,6 +130,8 @@ pub(crate) struct ClusterState {
     made: Mutex<Option<(u64, Instant)>>,
     /// Term in which this node leads; 0 when it does not.
     pub leading_term: AtomicU64,
+    /// The newest committed height, as the leader says; this node may not have it yet.
+    pub committed: AtomicU64,
     membership: RwLock<Arc<Membership>>,
     /// With members that stand in the log and not yet in the ledger.
     foreseen: RwLock<Option<Arc<Membership>>>,
@@ -179,6 +181,7 @@ impl ClusterState {
             kept_waits: AtomicBool::new(false),
             made: Mutex::default(),
             leading_term: AtomicU64::new(0),
+            committed: AtomicU64::new(0),
             membership: RwLock::new(membership),
             foreseen: RwLock::default(),
             changed: Notify::new(),
@@ -335,6 +338,17 @@ impl ClusterState {
     pub(crate) fn is_silent(&self, leader: u16) -> bool {
         let heard = self.engine_heard.lock().get(&leader).copied();
         leader != self.me && heard.is_some_and(|at| at.elapsed() >= SILENT_AFTER)
+    }
+
+    /// What the leader says is committed, as long as this member has no vote; else 0. Nothing
+    /// proves that height, so it must not make a voter put off its index or take others' words.
+    pub(crate) fn height_to_reach(&self) -> u64 {
+        let status = self.membership.read().member(self.me).map(|me| me.status);
+        if status == Some(MemberStatus::Voting) {
+            0
+        } else {
+            self.committed.load(Ordering::Relaxed)
+        }
     }
 
     /// Did an executor leave that wants its vote back?
@@ -502,5 +516,27 @@ impl ClusterState {
 
     pub(crate) fn sentinel_refuses(&self, why: String) {
         *self.sentinel.lock() = SentinelState::Refuses(why);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::testing::{Others, member, membership};
+    use kanjo_types::membership::MemberKind;
+
+    #[test]
+    fn a_leader_cannot_talk_a_voter_into_being_far_behind() {
+        use MemberStatus::{Ejected, Left, Standby, Voting};
+        for (status, expected) in [(Voting, 0), (Left, 900), (Ejected, 900), (Standby, 900)] {
+            let members = Arc::new(membership([member("a", MemberKind::Executor, status)]));
+            let bus = Arc::new(Others::new(|_, _, body| Ok(body)));
+            let disk = Arc::new(kanjo_store::disk::RealDisk);
+            let roots = KeptRoots::within(disk, std::env::temp_dir());
+            let (notices, _) = mpsc::unbounded_channel();
+            let cluster = ClusterState::new(0, members, Arc::default(), bus, notices, roots);
+            cluster.committed.store(900, Ordering::Relaxed);
+            assert_eq!(cluster.height_to_reach(), expected, "{status:?}");
+        }
     }
 }

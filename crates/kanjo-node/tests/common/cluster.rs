@@ -30,6 +30,7 @@ fn attestor() -> Attestor {
 
 /// The real disk, until it is full: space set aside earlier can still be written.
 struct SmallDisk {
+    segment_takes: Duration,
     is_full: Arc<AtomicBool>,
 }
 
@@ -37,6 +38,9 @@ impl Disk for SmallDisk {
     fn create(&self, path: &Path) -> std::io::Result<Arc<dyn DiskFile>> {
         if self.is_full.load(Ordering::Acquire) {
             return Err(std::io::Error::from(std::io::ErrorKind::StorageFull));
+        }
+        if path.parent().is_some_and(|dir| dir.ends_with("log")) {
+            std::thread::sleep(self.segment_takes);
         }
         RealDisk.create(path)
     }
@@ -74,6 +78,8 @@ impl Disk for SmallDisk {
 pub struct Member {
     /// Its disk takes no new file.
     pub is_full: Arc<AtomicBool>,
+    /// From its next start on, its disk takes so much longer for each new segment of the log.
+    pub segment_takes: Duration,
     pub dir: PathBuf,
     pub vote_seed: [u8; 32],
     pub link: LinkKey,
@@ -184,7 +190,17 @@ impl Cluster {
             let dir = world.path().join(format!("node-{}", n + 1));
             let (node, void, is_away) = (None, BTreeSet::new(), Arc::default());
             let is_full = Arc::default();
-            members.push(Member { is_full, dir, vote_seed, link, api, node, void, is_away });
+            members.push(Member {
+                is_full,
+                segment_takes: Duration::ZERO,
+                dir,
+                vote_seed,
+                link,
+                api,
+                node,
+                void,
+                is_away,
+            });
         }
         genesis.cluster.governors = vec!["u0".to_owned()];
         genesis.cluster.threshold = 1;
@@ -244,7 +260,10 @@ impl Cluster {
             config,
             &self.options,
             signer,
-            Arc::new(SmallDisk { is_full: member.is_full.clone() }),
+            Arc::new(SmallDisk {
+                segment_takes: member.segment_takes,
+                is_full: member.is_full.clone(),
+            }),
             Arc::new(SystemClock),
             member.void.clone(),
             &mut left,
