@@ -1,5 +1,7 @@
 //! The project's verbs, the same by hand and in continuous integration: `cargo xtask <verb>`.
 
+mod tune;
+
 use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,6 +24,8 @@ cargo xtask <verb>
   clients       unmodified clients of PostgreSQL against a ledger: JDBC, node-postgres, psycopg
   demo          the main job end to end, its figures checked
   bench [ARGS]  kanjo bench, in the release profile (default: emoney, 1,000,000 accounts)
+  tune [ARGS]   the fastest programs for this machine, compiled with a profile of their own work;
+                ARGS are for cargo build, such as --no-default-features (no SQL). Needs llvm-profdata
   vectors       write the fixed test vectors anew
 
 Tests need Rust, a C compiler, swtpm (a TPM simulator), psql, Java with Maven, Node.js and Python, which
@@ -201,11 +205,15 @@ fn chaos(arguments: &[String]) -> Step {
     run(Command::new(built("kanjo-chaos")?).args(arguments))
 }
 
+/// Where cargo builds.
+fn target() -> Result<PathBuf, String> {
+    let own = env::current_exe().map_err(|error| error.to_string())?;
+    Ok(own.ancestors().nth(2).ok_or("this program lies in no target directory")?.to_owned())
+}
+
 /// Where a program of the release build lies.
 fn built(program: &str) -> Result<PathBuf, String> {
-    let own = env::current_exe().map_err(|error| error.to_string())?;
-    let target = own.ancestors().nth(2).ok_or("this program lies in no target directory")?;
-    Ok(target.join("release").join(program))
+    Ok(target()?.join("release").join(program))
 }
 
 fn fuzz(seconds: &str) -> Step {
@@ -284,6 +292,7 @@ fn main() -> ExitCode {
         "clients" => clients(),
         "demo" => demo(cargo(&["run", "--release", "--quiet", "--"])),
         "bench" => bench(arguments.get(1..).unwrap_or_default()),
+        "tune" => tune::tune(arguments.get(1..).unwrap_or_default()),
         "vectors" => vectors(),
         "help" | "--help" | "-h" => {
             print!("{HELP}");
