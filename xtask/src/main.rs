@@ -24,7 +24,7 @@ cargo xtask <verb>
   clients       unmodified clients of PostgreSQL against a ledger: JDBC, node-postgres, psycopg
   demo          the main job end to end, its figures checked
   bench [ARGS]  kanjo bench, in the release profile (default: emoney, 1,000,000 accounts)
-  tune [ARGS]   the fastest programs for this machine, compiled with a profile of their own work;
+  tune [ARGS]   node and sentinel, compiled with a profile of their own work;
                 ARGS are for cargo build, such as --no-default-features (no SQL). Needs llvm-profdata
   vectors       write the fixed test vectors anew
 
@@ -60,6 +60,17 @@ fn run(command: &mut Command) -> Step {
         Ok(status) => Err(format!("{shown}: {status}")),
         Err(error) => Err(format!("{shown}: {error}")),
     }
+}
+
+/// What a program prints. When it fails, the error holds all that it said.
+fn output(command: &mut Command) -> Result<String, String> {
+    let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    if !output.status.success() {
+        let errors = String::from_utf8_lossy(&output.stderr);
+        return Err(format!("{command:?}: {}\n{text}{errors}", output.status));
+    }
+    Ok(text.trim().to_owned())
 }
 
 /// Longest comment line, and longest line of code: the formatter leaves long texts alone.
@@ -225,16 +236,8 @@ fn fuzz(seconds: &str) -> Step {
 fn demo(mut command: Command) -> Step {
     command.args(["demo", "--json"]);
     eprintln!("\n▸ {command:?}");
-    let output = command.output().map_err(|error| error.to_string())?;
-    let text = String::from_utf8_lossy(&output.stdout);
+    let text = output(&mut command)?;
     eprintln!("{text}");
-    if !output.status.success() {
-        return Err(format!(
-            "demo: {}\n{}",
-            output.status,
-            String::from_utf8_lossy(&output.stderr)
-        ));
-    }
     let squeezed: String = text.split_whitespace().collect();
     for wanted in [
         "\"payments\":100000",

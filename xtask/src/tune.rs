@@ -1,10 +1,10 @@
 //! `cargo xtask tune`: profile-guided optimisation, as the rustc book describes it. The programs
 //! are built with counters, do their main jobs, and are built again by what was counted.
 //!
-//! A node's time is spread over hundreds of small functions, so this gains more than work on any
-//! one of them. Assertions and overflow checks stay on.
+//! A node's time is spread over hundreds of small functions, and this reaches all of them; what it
+//! gains is in `docs/performance.md`. Assertions and overflow checks stay on.
 
-use crate::{Step, cargo, run, target};
+use crate::{Step, cargo, output, run, target};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -21,15 +21,6 @@ const TRAINING: [&str; 4] = [
 ];
 /// The same when the SQL engine is built in.
 const TRAINING_SQL: &str = "bench sql";
-
-/// What a program prints.
-fn output(command: &mut Command) -> Result<String, String> {
-    let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
-    if !output.status.success() {
-        return Err(format!("{command:?}: {}", output.status));
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
-}
 
 fn rustc(argument: &str) -> Result<String, String> {
     output(Command::new(env::var("RUSTC").as_deref().unwrap_or("rustc")).arg(argument))
@@ -67,6 +58,19 @@ fn build(option: &str, path: &Path, arguments: &[String]) -> Step {
     run(command.arg("--config").arg(format!("build.rustflags=[{flag:?}]")))
 }
 
+/// Moves node and sentinel into `training`, in place of all that an earlier run left there. With
+/// counters they are slow: a run that is interrupted must not leave them where tuned ones would be.
+fn set_aside(programs: &Path, training: &Path) -> io::Result<()> {
+    if training.exists() {
+        fs::remove_dir_all(training)?;
+    }
+    fs::create_dir_all(training)?;
+    ["kanjo", "kanjo-sentinel"].into_iter().try_for_each(|name| {
+        let file = format!("{name}{}", env::consts::EXE_SUFFIX);
+        fs::rename(programs.join(&file), training.join(&file))
+    })
+}
+
 pub(crate) fn tune(arguments: &[String]) -> Step {
     let flags = ["RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS"];
     if let Some(name) = flags.into_iter().find(|name| env::var_os(name).is_some()) {
@@ -77,17 +81,14 @@ pub(crate) fn tune(arguments: &[String]) -> Step {
     }
     let (profdata, target) = (profdata()?, target()?);
     let programs = target.join(rustc("--print=host-tuple")?).join("tuned");
-    let counts = target.join("tuned/counts");
+    let training = target.join("tuned/training");
+    let counts = training.join("counts");
     build("profile-generate", &counts, arguments)?;
-    if let Err(error) = fs::remove_dir_all(&counts)
-        && error.kind() != io::ErrorKind::NotFound
-    {
-        return Err(format!("{}: {error}", counts.display()));
-    }
+    set_aside(&programs, &training).map_err(|error| format!("{}: {error}", training.display()))?;
     let has_sql =
-        output(Command::new(programs.join("kanjo")).args(["help", "bench", "sql"])).is_ok();
+        output(Command::new(training.join("kanjo")).args(["help", "bench", "sql"])).is_ok();
     for job in TRAINING.into_iter().chain(has_sql.then_some(TRAINING_SQL)) {
-        run(Command::new(programs.join("kanjo")).args(job.split(' ')))?;
+        run(Command::new(training.join("kanjo")).args(job.split(' ')))?;
         if !counts.exists() {
             let advice = "move rustflags of a target to build.rustflags, which they override";
             return Err(format!("the program was built without counters: {advice}"));
@@ -95,7 +96,7 @@ pub(crate) fn tune(arguments: &[String]) -> Step {
     }
     // A new name, so that nothing is kept that was compiled by an earlier profile.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let profile = target.join(format!("tuned/{now}.profdata"));
+    let profile = training.join(format!("{now}.profdata"));
     run(Command::new(profdata).args(["merge", "--output"]).arg(&profile).arg(&counts))?;
     build("profile-use", &profile, arguments)?;
     crate::demo(Command::new(programs.join("kanjo")))?;

@@ -45,7 +45,8 @@ pub struct NodeArgs {
     /// A block is cut at this many transactions.
     #[arg(long, value_name = "N")]
     block_transactions: Option<usize>,
-    /// Threads that check signatures; one for each core when left out.
+    /// Threads that check signatures; one for each core when left out. Half as many hash the trees
+    /// of a large block.
     #[arg(long, value_name = "N")]
     verify_threads: Option<usize>,
     /// Reach a member of the cluster at another address than its certificate says, as through a
