@@ -15,6 +15,7 @@ use kanjo_types::transaction::{
 use kanjo_types::{Access, ChainId, Hash, Operation, PublicKey, TransactionId, UserId, codec};
 use smallvec::SmallVec;
 use std::ops::Range;
+use std::vec::IntoIter;
 
 /// A transaction that is well formed and for this ledger; its signatures are not checked yet.
 #[derive(Debug, Clone)]
@@ -323,7 +324,9 @@ impl Ledger {
         transactions: impl Iterator<Item = &'a Prepared>,
     ) -> Vec<Option<Slot>> {
         let author = |prepared: &Prepared| prepared.transaction.body.author;
-        self.users().find_all(&transactions.map(author).collect::<Vec<_>>())
+        let authors = self.users().find_all(&transactions.map(author).collect::<Vec<_>>());
+        self.bring_users_nearer(&authors);
+        authors
     }
 
     /// As [`Ledger::author_keys`], when it is known [where the author is](Ledger::find_authors).
@@ -356,7 +359,8 @@ impl Ledger {
 
     /// Looks up where the wallet states of plain payments are.
     pub fn locate(&self, batch: &mut [(Prepared, Option<AuthorKeys>)]) {
-        let (mut payments, mut states) = (Vec::new(), Vec::new());
+        let mut payments = Vec::with_capacity(batch.len());
+        let mut states = Vec::with_capacity(2 * batch.len());
         for (prepared, keys) in batch {
             let operations = &prepared.transaction.body.operations[..];
             if let ([Operation::Transfer { token, from, to, .. }], Some(keys)) = (operations, keys)
@@ -465,55 +469,88 @@ pub struct Unfit {
     pub prepared: Prepared,
 }
 
+/// Transactions, each with the keys that must have signed it.
+pub type ToVerify = Vec<(Prepared, Option<AuthorKeys>)>;
+
 /// Checks the signatures, and then the proofs, of many transactions against their authors' keys, as
 /// given by
 /// [`Ledger::author_keys`] (`None`: no such author). Answers are in the order of the input.
 #[must_use]
-pub fn verify(items: Vec<(Prepared, Option<AuthorKeys>)>) -> Vec<Result<Verified, Box<Unfit>>> {
-    verify_by(items, signature::verify_batch_knowing)
+pub fn verify(items: ToVerify) -> Vec<Result<Verified, Box<Unfit>>> {
+    verify_lists(vec![items]).collect()
+}
+
+/// As [`verify`], of several lists as one batch. Transactions are large: each moves once, from its
+/// list to where the caller puts its answer.
+pub fn verify_lists(lists: Vec<ToVerify>) -> impl Iterator<Item = Result<Verified, Box<Unfit>>> {
+    Answers::by(lists, signature::verify_batch_knowing)
 }
 
 /// As [`verify`], when others have checked these signatures against these keys: only their number
 /// and order are looked at.
-pub(crate) fn taken(
-    items: Vec<(Prepared, Option<AuthorKeys>)>,
-) -> Vec<Result<Verified, Box<Unfit>>> {
-    verify_by(items, |checks, _| vec![true; checks.len()])
+pub(crate) fn taken(lists: Vec<ToVerify>) -> impl Iterator<Item = Result<Verified, Box<Unfit>>> {
+    Answers::by(lists, |checks, _| vec![true; checks.len()])
 }
 
-fn verify_by(
-    items: Vec<(Prepared, Option<AuthorKeys>)>,
-    are_good: impl FnOnce(&[Check], &[Hint]) -> Vec<bool>,
-) -> Vec<Result<Verified, Box<Unfit>>> {
-    let (mut checks, mut hints) =
-        (Vec::with_capacity(items.len()), Vec::with_capacity(items.len()));
-    // Transactions are large: they stay where they are until their answers are there.
-    let list = |(prepared, keys): &(Prepared, Option<AuthorKeys>)| {
-        let (keys, start) = (keys.as_ref().ok_or_else(unknown_author)?, checks.len());
-        checks_of(&keys.access, prepared.id, &prepared.transaction.signatures, &mut checks)?;
-        hints.extend(keys.hint());
-        hints.resize(checks.len(), Hint::default());
-        Ok(start..checks.len())
-    };
-    let listed: Vec<Result<Range<usize>, Refused>> = items.iter().map(list).collect();
-    let good = are_good(&checks, &hints);
-    assert_eq!(good.len(), checks.len(), "every signature was answered");
-    let conclude = |((prepared, keys), listed): ((_, Option<_>), Result<Range<usize>, _>)| {
-        let keys = listed.and_then(|mut own| {
-            if let Some(position) = own.position(|at| good.get(at) != Some(&true)) {
-                return Err(bad_signature(position));
+/// Transactions whose signatures were checked, still in their lists.
+struct Answers {
+    list: IntoIter<(Prepared, Option<AuthorKeys>)>,
+    lists: IntoIter<ToVerify>,
+    /// Of each transaction, where in `good` its signatures are.
+    listed: IntoIter<Result<Range<usize>, Refused>>,
+    good: Vec<bool>,
+}
+
+impl Answers {
+    fn by(lists: Vec<ToVerify>, are_good: fn(&[Check], &[Hint]) -> Vec<bool>) -> Self {
+        let count = lists.iter().map(Vec::len).sum();
+        let (mut checks, mut hints) = (Vec::with_capacity(count), Vec::with_capacity(count));
+        let list = |(prepared, keys): &(Prepared, Option<AuthorKeys>)| {
+            let (keys, start) = (keys.as_ref().ok_or_else(unknown_author)?, checks.len());
+            checks_of(&keys.access, prepared.id, &prepared.transaction.signatures, &mut checks)?;
+            hints.extend(keys.hint());
+            hints.resize(checks.len(), Hint::default());
+            Ok(start..checks.len())
+        };
+        let mut listed = Vec::with_capacity(count);
+        listed.extend(lists.iter().flatten().map(list));
+        let good = are_good(&checks, &hints);
+        assert_eq!(good.len(), checks.len(), "every signature was answered");
+        Self {
+            list: IntoIter::default(),
+            lists: lists.into_iter(),
+            listed: listed.into_iter(),
+            good,
+        }
+    }
+}
+
+impl Iterator for Answers {
+    type Item = Result<Verified, Box<Unfit>>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        while self.list.as_slice().is_empty() {
+            self.list = self.lists.next()?.into_iter();
+        }
+        let (prepared, _) = self.list.as_slice().first()?;
+        let checked = self.listed.next()?.and_then(|mut own| {
+            match own.position(|at| self.good.get(at) != Some(&true)) {
+                Some(position) => Err(bad_signature(position)),
+                None => check_proofs(prepared),
             }
-            check_proofs(&prepared)?;
-            keys.ok_or_else(unknown_author)
         });
-        match keys {
+        let (prepared, keys) = self.list.next()?;
+        Some(match checked.and_then(|()| keys.ok_or_else(unknown_author)) {
             Ok(AuthorKeys { signers, places, .. }) => {
                 Ok(Verified { prepared, signers, places, headers: Vec::new() })
             }
             Err(refused) => Err(Box::new(Unfit { refused, prepared })),
-        }
-    };
-    items.into_iter().zip(listed).map(conclude).collect()
+        })
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        self.listed.size_hint()
+    }
 }
 
 /// Only those who signed make others look at proofs.

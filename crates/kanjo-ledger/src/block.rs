@@ -13,6 +13,8 @@ use kanjo_types::{Genesis, Hash};
 /// What one part of what stands beside the balances takes, about, with the wallet states that
 /// change with it.
 const WEIGHT_BYTES: usize = 512;
+/// Entries are read several times for the roots; so many stay in the processor's cache meanwhile.
+const ENTRIES_AT_A_TIME: usize = 256;
 
 /// Roots of a block's two trees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,8 +60,12 @@ pub fn receipt_hashes(entries: &[Entry]) -> Vec<Hash> {
 /// The roots over `entries`.
 #[must_use]
 pub fn roots(entries: &[Entry]) -> Roots {
-    let transactions: Vec<Hash> = entries.iter().map(|entry| entry.hash).collect();
-    let receipts = receipt_hashes(entries);
+    let mut transactions = Vec::with_capacity(entries.len());
+    let mut receipts = Vec::with_capacity(entries.len());
+    for some in entries.chunks(ENTRIES_AT_A_TIME) {
+        transactions.extend(some.iter().map(|entry| entry.hash));
+        receipts.extend(receipt_hashes(some));
+    }
     Roots { transactions: merkle::root(&transactions), receipts: merkle::root(&receipts) }
 }
 

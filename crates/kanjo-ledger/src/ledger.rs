@@ -483,7 +483,10 @@ impl Ledger {
     /// and no block may be made from it.
     pub fn end_block(&mut self) -> BlockEffects {
         let mut dirty = std::mem::take(&mut self.dirty);
-        dirty.sort_unstable();
+        // As one number they are compared without a branch.
+        dirty.sort_unstable_by_key(|(table, Slot { partition, slot })| {
+            (*table as u64) << 48 | u64::from(*partition) << 32 | u64::from(*slot)
+        });
         dirty.dedup();
         let leaves = self.changed_leaves(&dirty);
         let mut given = leaves

@@ -6,8 +6,10 @@
 
 use crate::admission::Verified;
 use crate::ledger::Ledger;
+use crate::rows::UserRow;
 use crate::table::Slot;
 use kanjo_proof::state::leaves_together;
+use kanjo_types::Access;
 use kanjo_types::record::Table;
 use smallvec::SmallVec;
 use std::hint::black_box;
@@ -17,28 +19,52 @@ pub(crate) const GROUPS: usize = 32;
 /// Leaves of wallet states in a group.
 const STATES: u32 = leaves_together(Table::WalletStates);
 
+/// Reads bytes wherever they are. First all places are found, so that nothing at all is done
+/// between the reads.
+fn touch<'a, const N: usize>(rows: impl Iterator<Item = [&'a u8; N]>) {
+    let rows: SmallVec<[[&u8; N]; 32]> = rows.collect();
+    black_box(rows.as_flattened().iter().fold(0, |all, byte| all ^ **byte));
+}
+
 impl Ledger {
+    /// The keys of these users, as far as they are in memory.
+    pub(crate) fn bring_users_nearer(&self, users: &[Option<Slot>]) {
+        let rows = users.iter().flatten().filter_map(|slot| self.users.in_memory(*slot));
+        let read = |row: &UserRow| {
+            let is_single = matches!(row.access, Access::Single(_));
+            u8::from(is_single) ^ row.sponsor.0[0] ^ row.hash.0[31]
+        };
+        black_box(rows.fold(0, |all, row| all ^ read(row)));
+    }
+
     /// What these payments need: wallet states, signers, whether their ids are remembered, wallets.
     pub(crate) fn bring_payments_nearer(&self, payments: &[&Verified]) {
         let states = || payments.iter().flat_map(|payment| payment.places()).flatten();
         // A state takes two lines of the cache, and one of these is in each.
-        let hashes = states().filter_map(|slot| self.states.at(slot));
-        let hashes = hashes.map(|row| row.hash.0[0] ^ row.transaction.0[0] ^ row.wallet.0[0]);
-        black_box(hashes.fold(0, |all, first| all ^ first));
-        let signers = payments.iter().flat_map(|payment| payment.signers());
-        black_box(signers.filter(|signer| self.is_present(signer)).count());
+        let rows = states().filter_map(|slot| self.states.at(slot));
+        touch(rows.map(|row| [&row.hash.0[0], &row.transaction.0[0], &row.wallet.0[0]]));
+        let authors = payments.iter().filter_map(|payment| payment.signers().first()?.slot);
+        let authors = authors.filter_map(|slot| self.users.in_memory(slot));
+        touch(authors.map(|row| [&row.hash.0[0], &row.hash.0[31]]));
+        let wallets = states().filter_map(|slot| self.wallets.in_memory(self.wallet_of(slot)?));
+        touch(wallets.map(|row| [&row.owner.0[0], &row.hash.0[0], &row.hash.0[31]]));
         let prepared = payments.iter().map(|payment| payment.prepared());
         let ids = prepared.map(|it| (it.id(), it.transaction().body.valid_until_ms));
         black_box(ids.filter(|(id, until)| self.replay.contains(id, *until)).count());
-        self.bring_wallets_nearer(states());
+        if self.wallets.is_spilled(0) {
+            let signers = payments.iter().flat_map(|payment| payment.signers());
+            black_box(signers.filter(|signer| self.is_present(signer)).count());
+            self.bring_wallets_nearer(states());
+        }
+    }
+
+    fn wallet_of(&self, state: Slot) -> Option<Slot> {
+        Some(Slot { slot: self.states.at(state)?.wallet_slot, ..state })
     }
 
     /// The wallets that have these states.
     pub(crate) fn bring_wallets_nearer(&self, states: impl Iterator<Item = Slot>) {
-        let wallet = |slot: Slot| {
-            let slot = Slot { slot: self.states.at(slot)?.wallet_slot, ..slot };
-            self.wallets.at(slot).map(|wallet| wallet.version)
-        };
+        let wallet = |slot| self.wallets.at(self.wallet_of(slot)?).map(|wallet| wallet.version);
         black_box(states.filter_map(wallet).fold(0, |all, version| all ^ version));
     }
 
@@ -49,6 +75,8 @@ impl Ledger {
         let slots = states.flat_map(|(_, first)| {
             (first.slot..first.slot.saturating_add(STATES)).map(|slot| Slot { slot, ..*first })
         });
+        let rows = slots.clone().filter_map(|slot| self.states.at(slot));
+        black_box(rows.fold(0, |all, row| all ^ row.wallet.0[0] ^ row.hash.0[0] ^ row.hash.0[31]));
         let behind = slots.filter_map(|slot| self.states.following(slot));
         let behind: SmallVec<[Slot; STATES as usize * GROUPS]> = behind.collect();
         let rows = behind.into_iter().filter_map(|slot| self.states.at(slot));

@@ -6,8 +6,8 @@
 //! (mission M19-5).
 
 use crate::admission::{
-    AuthorKeys, Decoded, Prepared, Unfit, Verified, decode_all, signers_record, taken, verify,
-    verify_one,
+    AuthorKeys, Decoded, Prepared, ToVerify, Unfit, Verified, decode_all, signers_record, taken,
+    verify_lists, verify_one,
 };
 use crate::ledger::{BlockContext, Ledger};
 use bytes::Bytes;
@@ -17,9 +17,12 @@ use kanjo_types::membership::{Notice, Statement};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::{LEDGER, Operation, SignedTransaction};
 use kanjo_types::{ChainId, TransactionId, codec};
+use std::collections::VecDeque;
 
 /// Where the author stands in the bytes of a transaction: behind the version and the chain id.
 const AUTHOR_AT: std::ops::Range<usize> = 33..49;
+/// Transactions that are decoded and looked up at a time: they stay in the processor's cache.
+const PIECE: usize = 384;
 
 /// A block that this replica does not compute as its leader did.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -71,11 +74,52 @@ impl Ready {
     }
 }
 
+/// The transactions of a block in order, their signatures checked. They are large, so they are in
+/// pieces: none is moved when parts are joined, and each piece is freed when it is executed.
+#[derive(Default)]
+pub struct ReadyBlock {
+    /// None is empty.
+    pieces: VecDeque<std::vec::IntoIter<Ready>>,
+}
+
+impl ReadyBlock {
+    /// How many transactions there are.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.pieces.iter().map(ExactSizeIterator::len).sum()
+    }
+
+    /// In order.
+    pub fn iter(&self) -> impl Iterator<Item = &Ready> {
+        self.pieces.iter().flat_map(std::vec::IntoIter::as_slice)
+    }
+
+    /// Appends a later part of the same block.
+    pub fn append(&mut self, later: Self) {
+        self.pieces.extend(later.pieces);
+    }
+
+    /// Those of the first piece.
+    fn first(&self) -> &[Ready] {
+        self.pieces.front().map_or(&[], std::vec::IntoIter::as_slice)
+    }
+
+    /// Takes one of the [first](Self::first) out, and drops those before it where they are.
+    fn take(&mut self, number: usize) -> Option<Ready> {
+        let taken = self.pieces.front_mut()?.nth(number);
+        if self.first().is_empty() {
+            self.pieces.pop_front();
+        }
+        taken
+    }
+}
+
 /// The transactions of a block, decoded, with the keys that must have signed them.
 pub struct Looked {
     /// Of the ledger itself; nothing where the next of `sent` stands.
     own: Vec<Option<Bytes>>,
-    sent: Vec<(Prepared, Option<AuthorKeys>)>,
+    /// In pieces.
+    sent: Vec<ToVerify>,
 }
 
 impl Looked {
@@ -87,20 +131,24 @@ impl Looked {
     pub fn new(
         chain: ChainId,
         raws: Vec<Bytes>,
-        look_up: impl FnOnce(&mut [(Prepared, Option<AuthorKeys>)]),
+        look_up: impl Fn(&mut [(Prepared, Option<AuthorKeys>)]),
     ) -> Result<Self, Difference> {
         let is_own = |raw: &Bytes| raw.get(AUTHOR_AT) == Some(&LEDGER.0);
         let own: Vec<Option<Bytes>> =
             raws.iter().map(|raw| is_own(raw).then(|| raw.clone())).collect();
-        let sent: Vec<Bytes> = raws.into_iter().filter(|raw| !is_own(raw)).collect();
-        let positions = (0u32..).zip(&own).filter(|(_, own)| own.is_none());
-        let mut batch = Vec::with_capacity(sent.len());
-        for ((position, _), decoded) in positions.zip(decode_all(sent, chain)) {
-            let prepared = decoded.and_then(Decoded::check);
-            batch.push((prepared.map_err(|refused| other(position, refused))?, None));
+        let mut rest = (0u32..).zip(raws).filter(|(_, raw)| !is_own(raw)).peekable();
+        let mut sent = Vec::new();
+        while rest.peek().is_some() {
+            let (positions, raws): (Vec<u32>, Vec<Bytes>) = rest.by_ref().take(PIECE).unzip();
+            let mut piece = Vec::with_capacity(raws.len());
+            for (position, decoded) in positions.into_iter().zip(decode_all(raws, chain)) {
+                let prepared = decoded.and_then(Decoded::check);
+                piece.push((prepared.map_err(|refused| other(position, refused))?, None));
+            }
+            look_up(&mut piece);
+            sent.push(piece);
         }
-        look_up(&mut batch);
-        Ok(Self { own, sent: batch })
+        Ok(Self { own, sent })
     }
 
     /// How many transactions there are.
@@ -114,9 +162,8 @@ impl Looked {
     /// keys. `None` as long as a signer is not known.
     #[must_use]
     pub fn digest(&self) -> Option<Hash> {
-        digest_of(
-            self.sent.iter().map(|(prepared, keys)| Some((prepared, keys.as_ref()?.record()))),
-        )
+        let sent = self.sent.iter().flatten();
+        digest_of(sent.map(|(prepared, keys)| Some((prepared, keys.as_ref()?.record()))))
     }
 
     /// Takes the word of others for the signatures: they have checked what has this
@@ -124,9 +171,9 @@ impl Looked {
     ///
     /// # Errors
     /// As for [`check_all`].
-    pub fn take(self) -> Result<Vec<Ready>, Difference> {
+    pub fn take(self) -> Result<ReadyBlock, Difference> {
         let Self { own, sent } = self;
-        in_order(own, &mut taken(sent).into_iter())
+        in_order(&own, &mut taken(sent))
     }
 }
 
@@ -135,27 +182,16 @@ impl Looked {
 ///
 /// # Errors
 /// [`Difference::Transaction`] for a transaction that can't be in a block.
-pub fn check_all(blocks: Vec<Looked>) -> Result<Vec<Vec<Ready>>, Difference> {
-    let count: usize = blocks.iter().map(|block| block.sent.len()).sum();
-    let mut sent = Vec::new();
-    let mut places = Vec::with_capacity(blocks.len());
-    for block in blocks {
-        if sent.is_empty() {
-            sent = block.sent;
-            sent.reserve_exact(count - sent.len());
-        } else {
-            sent.extend(block.sent);
-        }
-        places.push(block.own);
-    }
-    let mut verified = verify(sent).into_iter();
-    places.into_iter().map(|own| in_order(own, &mut verified)).collect()
+pub fn check_all(blocks: Vec<Looked>) -> Result<Vec<ReadyBlock>, Difference> {
+    let (places, sent): (Vec<_>, Vec<_>) = blocks.into_iter().map(|it| (it.own, it.sent)).unzip();
+    let mut verified = verify_lists(sent.into_iter().flatten().collect());
+    places.into_iter().map(|own| in_order(&own, &mut verified)).collect()
 }
 
 /// The [`Looked::digest`] of a block whose signatures were checked; `None` when one of them is to
 /// be looked at again at its turn.
 #[must_use]
-pub fn digest_of_checked(block: &[Ready]) -> Option<Hash> {
+pub fn digest_of_checked(block: &ReadyBlock) -> Option<Hash> {
     let sent = block.iter().filter(|it| !matches!(it, Ready::Own(_)));
     digest_of(sent.map(|it| it.good().map(|it| (it.prepared(), signers_record(it.signers())))))
 }
@@ -176,32 +212,36 @@ fn digest_of<'a>(signed: impl Iterator<Item = Option<(&'a Prepared, Hash)>>) -> 
 pub fn ready(
     chain: ChainId,
     raws: Vec<Bytes>,
-    look_up: impl FnOnce(&mut [(Prepared, Option<AuthorKeys>)]),
-) -> Result<Vec<Ready>, Difference> {
+    look_up: impl Fn(&mut [(Prepared, Option<AuthorKeys>)]),
+) -> Result<ReadyBlock, Difference> {
     let Looked { own, sent } = Looked::new(chain, raws, look_up)?;
-    in_order(own, &mut verify(sent).into_iter())
+    in_order(&own, &mut verify_lists(sent))
 }
 
 /// The transactions of a block as they stand in it.
 fn in_order(
-    own: Vec<Option<Bytes>>,
+    own: &[Option<Bytes>],
     verified: &mut impl Iterator<Item = Result<Verified, Box<Unfit>>>,
-) -> Result<Vec<Ready>, Difference> {
-    let mut out = Vec::with_capacity(own.len());
-    for (position, own) in (0u32..).zip(own) {
-        out.push(match own {
-            Some(raw) => Ready::Own(raw),
-            None => match verified.next() {
-                Some(Ok(verified)) => Ready::Good(verified),
-                Some(Err(unfit)) => {
-                    let checked = unfit.prepared.check_proofs();
-                    Ready::Later(checked.map_err(|refused| other(position, refused))?)
-                }
-                None => return Err(other(position, "has no outcome")),
-            },
-        });
+) -> Result<ReadyBlock, Difference> {
+    let mut block = ReadyBlock::default();
+    for (first, own) in (0u32..).step_by(PIECE).zip(own.chunks(PIECE)) {
+        let mut piece = Vec::with_capacity(own.len());
+        for (position, own) in (first..).zip(own) {
+            piece.push(match own {
+                Some(raw) => Ready::Own(raw.clone()),
+                None => match verified.next() {
+                    Some(Ok(verified)) => Ready::Good(verified),
+                    Some(Err(unfit)) => {
+                        let checked = unfit.prepared.check_proofs();
+                        Ready::Later(checked.map_err(|refused| other(position, refused))?)
+                    }
+                    None => return Err(other(position, "has no outcome")),
+                },
+            });
+        }
+        block.pieces.push_back(piece.into_iter());
     }
-    Ok(out)
+    Ok(block)
 }
 
 fn other(position: u32, why: impl ToString) -> Difference {
@@ -218,39 +258,41 @@ fn other(position: u32, why: impl ToString) -> Difference {
 pub fn recompute(
     ledger: &mut Ledger,
     block: BlockContext,
-    transactions: Vec<Ready>,
+    transactions: ReadyBlock,
     headers: &mut dyn FnMut(&Verified) -> Vec<(u64, Hash)>,
 ) -> Result<Vec<Entry>, Difference> {
-    let mut work = Recomputing::begin(ledger, block, transactions)?;
+    let mut entries = Vec::with_capacity(transactions.count());
+    let mut work = Recomputing::begin(ledger, block, transactions, &mut entries)?;
     while work.go_on(ledger, usize::MAX, headers)? {}
-    Ok(work.entries)
+    Ok(entries)
 }
 
 /// [`recompute`] in steps, between which others may read the ledger.
-pub struct Recomputing {
+pub struct Recomputing<'a> {
     block: BlockContext,
-    transactions: std::vec::IntoIter<Ready>,
+    transactions: ReadyBlock,
     /// What was executed so far.
-    pub entries: Vec<Entry>,
+    entries: &'a mut Vec<Entry>,
 }
 
-impl Recomputing {
-    /// Begins a block with what the ledger has to do by itself.
+impl<'a> Recomputing<'a> {
+    /// Begins a block with what the ledger has to do by itself. What is executed goes into
+    /// `entries`, in place of what is there.
     ///
     /// # Errors
     /// As for [`recompute`].
     pub fn begin(
         ledger: &mut Ledger,
         block: BlockContext,
-        transactions: Vec<Ready>,
+        mut transactions: ReadyBlock,
+        entries: &'a mut Vec<Entry>,
     ) -> Result<Self, Difference> {
         ledger.begin_block(block);
-        let mut entries = ledger.run_due(block).map_err(|refused| other(0, refused))?;
-        entries.reserve(transactions.len().saturating_sub(entries.len()));
-        let mut transactions = transactions.into_iter();
-        for (position, due) in (0u32..).zip(&entries) {
+        entries.clear();
+        entries.extend(ledger.run_due(block).map_err(|refused| other(0, refused))?);
+        for (position, due) in (0u32..).zip(&*entries) {
             let expected = due.record.id;
-            match transactions.next() {
+            match transactions.take(0) {
                 Some(Ready::Own(raw)) if raw == due.raw => {}
                 _ => return Err(Difference::Due { position, expected }),
             }
@@ -271,23 +313,22 @@ impl Recomputing {
         let mut left = count;
         while left > 0 {
             let position = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
-            let next = self.transactions.as_slice().iter().take(left).map_while(Ready::good);
+            let next = self.transactions.first().iter().take(left).map_while(Ready::good);
             let together = ledger.execute_together(self.block, position, next);
             if !together.is_empty() {
                 left -= together.len();
-                // Passed over where they are: they are large.
-                self.transactions.nth(together.len() - 1);
+                self.transactions.take(together.len() - 1);
                 for (position, entry) in (position..).zip(together) {
                     self.entries.push(entry.map_err(|refused| other(position, refused))?);
                 }
                 continue;
             }
             left -= 1;
-            let Some(transaction) = self.transactions.next() else { break };
+            let Some(transaction) = self.transactions.take(0) else { break };
             let entry = self.execute(ledger, position, transaction, headers)?;
             self.entries.push(entry);
         }
-        Ok(!self.transactions.as_slice().is_empty())
+        Ok(!self.transactions.first().is_empty())
     }
 
     fn execute(

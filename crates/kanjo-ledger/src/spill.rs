@@ -273,6 +273,14 @@ impl<R: Row> Spilled<R> {
         self.blocks.iter_mut().for_each(|block| *block = Mutex::default());
     }
 
+    /// The row at a position, if its piece is in memory.
+    pub(crate) fn in_memory(&self, at: usize) -> Option<&R> {
+        match self.pieces.get(at / PIECE)? {
+            Piece::Here(rows) => rows.get(at % PIECE),
+            Piece::Away { .. } => None,
+        }
+    }
+
     /// Are any rows outside of memory?
     pub fn is_used(&self) -> bool {
         !self.recent.is_empty()

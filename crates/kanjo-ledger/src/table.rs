@@ -307,6 +307,12 @@ impl<R> Default for Changes<R> {
 }
 
 impl<R> Changes<R> {
+    /// Makes room for as many changed rows as `other` has.
+    pub(crate) fn reserve_as(&mut self, other: &Self) {
+        self.slots.reserve(other.slots.len());
+        self.rows.reserve(other.rows.len());
+    }
+
     /// Notes what was at a slot before.
     pub(crate) fn note(&mut self, slot: Slot, old: Option<R>) {
         match old {
@@ -516,6 +522,11 @@ impl<R: Row<Rows = Spilled<R>>> Table<R> {
     /// From here on, rows of a partition go there when there are many.
     pub(crate) fn spill_to(&mut self, partition: u16, spill: &Arc<dyn Spill>) {
         self.partition_mut(partition).rows.spill_to(spill);
+    }
+
+    /// The row at `slot`, unless it is outside of memory.
+    pub(crate) fn in_memory(&self, slot: Slot) -> Option<&R> {
+        self.partition(slot.partition).rows.in_memory((slot.slot as usize).checked_sub(1)?)
     }
 
     /// Are rows of a partition outside of memory?

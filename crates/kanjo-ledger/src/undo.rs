@@ -58,7 +58,11 @@ impl Undo {
     }
 
     pub(crate) fn end(&mut self) {
-        self.blocks.push_back(std::mem::take(&mut self.open));
+        let ended = std::mem::take(&mut self.open);
+        // A list that grows moves what it holds, and a block is mostly like the one before.
+        self.open.states.reserve_as(&ended.states);
+        self.open.ids.reserve(ended.ids.len());
+        self.blocks.push_back(ended);
     }
 }
 

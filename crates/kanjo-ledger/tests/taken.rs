@@ -5,7 +5,9 @@ use crate::common::{self, Chain, KeySet, START_MS};
 use bytes::Bytes;
 use kanjo_ledger::block::genesis_block;
 use kanjo_ledger::chain::{Chain as Headers, Offered};
-use kanjo_ledger::recompute::{Difference, Looked, Ready, check_all, digest_of_checked, recompute};
+use kanjo_ledger::recompute::{
+    Difference, Looked, ReadyBlock, check_all, digest_of_checked, recompute,
+};
 use kanjo_ledger::{BlockContext, Ledger};
 use kanjo_proof::merkle::Frontier;
 use kanjo_types::block::Header;
@@ -55,7 +57,7 @@ impl World {
     }
 }
 
-fn execute(ledger: &mut Ledger, ready: Vec<Ready>) -> Result<Vec<Entry>, Difference> {
+fn execute(ledger: &mut Ledger, ready: ReadyBlock) -> Result<Vec<Entry>, Difference> {
     recompute(ledger, BLOCK, ready, &mut |_| Vec::new())
 }
 
@@ -75,6 +77,29 @@ fn a_word_is_about_these_signatures_and_these_keys() {
     assert_ne!(digest(&[first.clone(), forged.clone()]), both);
     let checked = check_all(vec![world.look(&ledger, &[first, forged])]).expect("for later");
     assert_eq!(digest_of_checked(&checked[0]), None, "nobody is told that they are right");
+}
+
+#[test]
+fn long_blocks_that_are_checked_together_keep_their_order_and_a_forgery_its_place() {
+    let world = World::new();
+    let mut all: Vec<_> = (0..1_200).map(|salt| world.payment(&world.keys, salt)).collect();
+    let joined = |all: &[SignedTransaction]| {
+        let mut ledger = world.ledger();
+        let parts = [0..768, 768..768, 768..1_200].map(|part| world.look(&ledger, &all[part]));
+        let mut block = ReadyBlock::default();
+        check_all(parts.into()).expect("well formed").into_iter().for_each(|it| block.append(it));
+        assert_eq!(block.count(), all.len());
+        execute(&mut ledger, block)
+    };
+    let done = joined(&all).expect("all are signed");
+    assert!(done.iter().map(|entry| entry.record.id).eq(all.iter().map(|it| it.body.id())));
+    for at in [1_199, 768, 384, 383, 0] {
+        all[at as usize] = world.payment(&KeySet::single("thief"), u64::from(at));
+        let refused = joined(&all).err();
+        assert!(
+            matches!(refused, Some(Difference::Transaction { position, .. }) if position == at)
+        );
+    }
 }
 
 #[test]

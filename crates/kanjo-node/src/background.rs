@@ -170,10 +170,16 @@ fn facts_at(shared: &Shared, height: u64) -> Result<Vec<IndexEntry>, HistoryErro
 fn index_all(shared: &Shared, blocks: &Receiver<ToIndex>, cpu: &ThreadClock) -> Result<(), String> {
     let mut next = shared.index.next_height().unwrap_or(0);
     loop {
+        let final_height = || (shared.tip().height + 1).min(shared.log.next_height());
+        let before = final_height();
         let received = blocks.recv_timeout(INDEX_PAUSE);
         let over = matches!(received, Err(RecvTimeoutError::Disconnected));
-        let final_height = || (shared.tip().height + 1).min(shared.log.next_height());
-        let ready = received.as_ref().map_or_else(|_| final_height(), |block| block.height);
+        let ready = match &received {
+            Ok(block) => block.height,
+            // What became final just now is on its way, and takes far longer from the log.
+            Err(RecvTimeoutError::Timeout) => before,
+            Err(RecvTimeoutError::Disconnected) => final_height(),
+        };
         while next < ready && !shared.stopping() {
             let since = Instant::now();
             let facts = match facts_at(shared, next) {

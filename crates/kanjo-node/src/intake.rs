@@ -11,8 +11,8 @@ use crate::metrics::Stage;
 use crate::shared::{Shared, Submission, ToSequencer};
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender, bounded};
-use kanjo_ledger::admission::AuthorKeys;
-use kanjo_ledger::{Decoded, Ledger, Prepared, Verified, decode_all, verify, verify_one};
+use kanjo_ledger::admission::{AuthorKeys, ToVerify, verify_lists};
+use kanjo_ledger::{Decoded, Ledger, Prepared, Verified, decode_all, verify_one};
 use kanjo_types::Hash;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::Refused;
@@ -29,6 +29,8 @@ const JOB_BYTES_MAX: usize = 1 << 20;
 /// take longer: a batch ends at [`JOB_BYTES_MAX`], too.
 const BATCH_MIN: usize = 256;
 const BATCH_BUSY_MIN: usize = 2_048;
+/// It takes so many jobs then, even if they are full: the more signatures, the less each costs.
+const BATCH_BUSY_JOBS: usize = 10;
 /// More waiting jobs than this are enough for everybody.
 const BUSY: usize = 4;
 /// Jobs that may wait for a worker.
@@ -218,8 +220,11 @@ impl Workers {
             let size = |job: &Job| job.raws.iter().map(Bytes::len).sum::<usize>();
             let mut count: usize = jobs.iter().map(|job| job.raws.len()).sum();
             let mut bytes: usize = jobs.iter().map(size).sum();
-            let least = |waiting| if waiting > BUSY { BATCH_BUSY_MIN } else { BATCH_MIN };
-            while count < least(self.jobs.len()) && bytes < JOB_BYTES_MAX {
+            let has_room = |count, jobs| match self.jobs.len() > BUSY {
+                true => count < BATCH_BUSY_MIN || jobs < BATCH_BUSY_JOBS,
+                false => count < BATCH_MIN,
+            };
+            while has_room(count, jobs.len()) && bytes < JOB_BYTES_MAX {
                 let Ok(job) = self.jobs.try_recv() else { break };
                 count += job.raws.len();
                 bytes += size(&job);
@@ -253,9 +258,9 @@ fn check_time_and_id(ledger: &Ledger, now_ms: u64, item: &Prepared) -> Result<()
     Ok(())
 }
 
-/// What several jobs have in common: a batch of signatures.
-struct Batch {
-    to_verify: Vec<(Prepared, Option<AuthorKeys>)>,
+/// Jobs that are looked up together: a part of a batch of signatures.
+struct Part {
+    to_verify: ToVerify,
     /// The record of the keys of each.
     records: Vec<Option<Hash>>,
 }
@@ -263,7 +268,7 @@ struct Batch {
 /// A transaction that is in the batch, or refused already.
 type Place = Option<Refused>;
 
-impl Batch {
+impl Part {
     /// Looks up the keys of a job. None, and nothing added, when its signatures would hold up all
     /// others and `is_bounded`.
     fn add(
@@ -321,28 +326,30 @@ fn prepare_all(
 /// such a place.
 pub(crate) fn check(shared: &Shared, jobs: Vec<Job>, late: Option<&Late>) -> Vec<Checked> {
     let is_bounded = late.is_some();
-    let prepared: Vec<_> = jobs
-        .into_iter()
-        .map(|job| {
-            let items = prepare_all(shared, &job, is_bounded);
-            (job, items)
-        })
-        .collect();
-    let now_ms = shared.clock.now_ms();
-    let count = prepared.iter().map(|(job, _)| job.raws.len()).sum();
-    let mut batch =
-        Batch { to_verify: Vec::with_capacity(count), records: Vec::with_capacity(count) };
-    let looked_up: Vec<(Job, Option<Vec<Place>>)> = {
-        let ledger = shared.ledger.read();
-        let look_up = |(job, items): (Job, Option<_>)| {
-            let places = items.and_then(|items| batch.add(&ledger, now_ms, items, is_bounded));
-            (job, places)
-        };
-        let looked_up = prepared.into_iter().map(look_up).collect();
-        ledger.locate(&mut batch.to_verify);
-        looked_up
-    };
-    let verified = verify(batch.to_verify).into_iter().zip(batch.records);
+    let (mut lists, mut records, mut looked_up) = (Vec::new(), Vec::new(), Vec::new());
+    let mut jobs = jobs.into_iter();
+    // Some hundred transactions at a time: they stay in the processor's cache, and are worth the
+    // wait for the ledger.
+    while !jobs.as_slice().is_empty() {
+        let (mut prepared, mut count) = (Vec::new(), 0);
+        while count < BATCH_MIN
+            && let Some(job) = jobs.next()
+        {
+            count += job.raws.len();
+            prepared.push((prepare_all(shared, &job, is_bounded), job));
+        }
+        let mut part =
+            Part { to_verify: Vec::with_capacity(count), records: Vec::with_capacity(count) };
+        let (now_ms, ledger) = (shared.clock.now_ms(), shared.ledger.read());
+        for (items, job) in prepared {
+            let places = items.and_then(|items| part.add(&ledger, now_ms, items, is_bounded));
+            looked_up.push((job, places));
+        }
+        ledger.locate(&mut part.to_verify);
+        lists.push(part.to_verify);
+        records.extend(part.records);
+    }
+    let verified = verify_lists(lists).zip(records);
     let mut verified = verified.map(|(outcome, record)| match outcome {
         Ok(verified) => Item::Verified(verified),
         Err(unfit) => {

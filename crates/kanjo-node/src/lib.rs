@@ -30,6 +30,7 @@ mod cluster;
 mod config;
 mod cores;
 pub mod data;
+mod entries;
 mod evidence;
 mod flow;
 mod history;

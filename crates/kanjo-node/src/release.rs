@@ -2,6 +2,7 @@
 
 use crate::background::{PartitionCopy, ToIndex, index_entries};
 use crate::cluster::witness;
+use crate::entries::Entries;
 use crate::proofs;
 use crate::sealer::{Sealed, SealedBlock};
 use crate::shared::{FinalBlock, Health, Shared, Tip};
@@ -10,7 +11,6 @@ use crossbeam_channel::Sender;
 use kanjo_api::{BlockSummary, SubmitOutcome};
 use kanjo_proof::trust::SignedHeader;
 use kanjo_types::membership::Membership;
-use kanjo_types::stored::Entry;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -33,7 +33,7 @@ pub(crate) enum Behind {
 pub(crate) struct Kept {
     pub signed: Option<SignedHeader>,
     /// Height and content, for the index.
-    pub index: Option<(u64, Arc<Vec<Entry>>)>,
+    pub index: Option<(u64, Arc<Entries>)>,
     pub copies: Vec<PartitionCopy>,
 }
 
@@ -65,7 +65,7 @@ impl Release {
             };
         });
         let is_empty = header.transactions == 0 && header.height > 0;
-        let index = is_empty.then(|| (header.height, Arc::new(Vec::new())));
+        let index = is_empty.then(|| (header.height, Arc::default()));
         if let Some((height, entries)) = &index {
             self.show(*height, entries);
         }
@@ -76,7 +76,7 @@ impl Release {
     }
 
     /// Tells the view. Without room its feeder reads the block from the log.
-    fn show(&self, height: u64, entries: &Arc<Vec<Entry>>) {
+    fn show(&self, height: u64, entries: &Arc<Entries>) {
         if let Some((_, blocks)) = &self.shared.view {
             let _ = blocks.try_send(ToView { height, entries: Arc::clone(entries) });
         }
@@ -92,7 +92,7 @@ impl Release {
         }
     }
 
-    fn publish(&self, block: SealedBlock) -> (u64, Arc<Vec<Entry>>) {
+    fn publish(&self, block: SealedBlock) -> (u64, Arc<Entries>) {
         let SealedBlock { header, hash, entries, .. } = block;
         let metrics = &self.shared.metrics;
         metrics.blocks.fetch_add(1, Ordering::Relaxed);

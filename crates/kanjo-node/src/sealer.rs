@@ -5,6 +5,7 @@
 use crate::background::PartitionCopy;
 use crate::cluster::finality::Event;
 use crate::data::Voter;
+use crate::entries::Entries;
 use crate::flow::Flow;
 use crate::metrics::Stage;
 use crate::proofs::PendingProof;
@@ -45,7 +46,7 @@ pub(crate) struct SealedBlock {
     pub hash: Hash,
     /// Of a block made here: its encoding.
     pub bytes: Bytes,
-    pub entries: Arc<Vec<Entry>>,
+    pub entries: Arc<Entries>,
     /// Made here, and in a cluster still to be proposed.
     pub is_made: bool,
     /// The membership after the block.

@@ -3,6 +3,7 @@
 //! makes a block of its own.
 
 use crate::background::{self, PartitionCopy, UnderWay};
+use crate::entries::{Entries, Spare};
 use crate::evidence;
 use crate::intake::{Checked, Item};
 use crate::metrics::Stage;
@@ -14,7 +15,7 @@ use crossbeam_channel::{Receiver, RecvError, RecvTimeoutError, Sender};
 use kanjo_api::SubmitOutcome;
 use kanjo_ledger::block::bytes_of;
 use kanjo_ledger::chain::Placed;
-use kanjo_ledger::recompute::{Ready, Recomputing};
+use kanjo_ledger::recompute::{ReadyBlock, Recomputing};
 use kanjo_ledger::{BlockContext, BlockEffects, Verified};
 use kanjo_member::making::{Making, Mode};
 use kanjo_types::membership::{Membership, Notice, Statement};
@@ -61,7 +62,7 @@ pub(crate) struct Batch {
 /// The content of a block.
 pub(crate) struct BatchBlock {
     pub context: BlockContext,
-    pub entries: Vec<Entry>,
+    pub entries: Entries,
     pub effects: BlockEffects,
     pub origin: Origin,
     /// The membership after the block.
@@ -82,7 +83,7 @@ pub(crate) enum Origin {
 pub(crate) struct Replay {
     pub placed: Placed,
     /// Its transactions and its encoding; nothing for an empty height.
-    pub block: Option<(Vec<Ready>, Bytes)>,
+    pub block: Option<(ReadyBlock, Bytes)>,
     /// Afterwards this node leads.
     pub leads_after: bool,
 }
@@ -107,6 +108,7 @@ pub(crate) struct Sequencer {
     /// How many transactions are in `late_ready`.
     late_transactions: usize,
     open: Open,
+    spare: Spare,
     making: Making,
     /// Jobs that came while paused.
     stash: VecDeque<Checked>,
@@ -119,7 +121,7 @@ pub(crate) struct Sequencer {
 #[derive(Default)]
 struct Open {
     context: Option<BlockContext>,
-    entries: Vec<Entry>,
+    entries: Entries,
     bytes: usize,
     replies: Vec<Reply>,
     queries: Vec<proofs::ProofQuery>,
@@ -177,6 +179,7 @@ impl Sequencer {
             late_ready: BTreeMap::new(),
             late_transactions: 0,
             open: Open::default(),
+            spare: Spare::default(),
             making,
             stash: VecDeque::new(),
             stopping: false,
@@ -412,7 +415,7 @@ impl Sequencer {
         }
         let context = BlockContext { height, time_ms: placed.header.time_ms };
         let final_height = self.shared.tip().height;
-        let mut entries = Vec::new();
+        let mut entries = Entries::default();
         let mut effects = BlockEffects::default();
         let placed = Box::new(placed);
         let origin = match block {
@@ -423,7 +426,9 @@ impl Sequencer {
                 let shared = &self.shared;
                 let mut headers =
                     |verified: &Verified| evidence::headers_below(shared, verified, height);
-                let mut computed = Recomputing::begin(&mut ledger, context, transactions);
+                entries.make_room(transactions.count(), &self.spare);
+                let mut computed =
+                    Recomputing::begin(&mut ledger, context, transactions, &mut entries);
                 while let Ok(work) = &mut computed {
                     match work.go_on(&mut ledger, TURN, &mut headers) {
                         Ok(true) => RwLockWriteGuard::bump(&mut ledger),
@@ -431,14 +436,12 @@ impl Sequencer {
                         Err(difference) => computed = Err(difference),
                     }
                 }
-                match computed {
-                    Ok(work) => entries = work.entries,
-                    Err(difference) => {
-                        drop(ledger);
-                        self.broken = true;
-                        let void = Some((height, placed.hash));
-                        return self.shared.rewind(&difference.to_string(), void);
-                    }
+                if let Err(difference) = computed {
+                    drop(ledger);
+                    self.broken = true;
+                    return self
+                        .shared
+                        .rewind(&difference.to_string(), Some((height, placed.hash)));
                 }
                 effects = ledger.end_block();
                 self.due_ms = ledger.next_due_ms();
@@ -473,7 +476,7 @@ impl Sequencer {
             let entries = due.expect("what is due can always be recorded");
             assert!(!entries.is_empty(), "the agenda names something to do");
             self.open.bytes += entries.iter().map(bytes_of).sum::<usize>();
-            self.open.entries = entries;
+            self.open.entries.extend(entries);
         }
         context
     }
@@ -483,8 +486,7 @@ impl Sequencer {
         let mut items = checked.items.unwrap_or_default().into_iter();
         let mut outcomes = Vec::with_capacity(items.len());
         let before = self.open.entries.len();
-        // Entries are large, and a list that grows moves them.
-        self.open.entries.reserve(items.len());
+        self.open.entries.make_room(items.len(), &self.spare);
         let mut ledger = self.shared.ledger.write();
         let (mut checked_again, mut taken) = (0, 0);
         while !items.as_slice().is_empty() {

@@ -5,6 +5,7 @@ use crate::blocks::Blocks;
 use crate::clock::Clock;
 use crate::cluster::{ClusterState, status};
 use crate::config::Config;
+use crate::entries::Entries;
 use crate::metrics::Metrics;
 use crate::planner::PlannerSlot;
 use crate::proofs::ProofQuery;
@@ -72,7 +73,7 @@ const FAR_BEHIND: u64 = 128;
 /// A final block for the streams.
 pub(crate) struct FinalBlock {
     pub summary: BlockSummary,
-    pub entries: Arc<Vec<Entry>>,
+    pub entries: Arc<Entries>,
 }
 
 pub(crate) struct Shared {
@@ -327,7 +328,7 @@ pub(crate) fn recorded(entry: &Entry) -> SubmitOutcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kanjo_types::{Few, ResultCode, codec};
+    use crate::entries::tests::entry;
 
     #[test]
     fn one_payment_does_not_keep_a_request_of_refused_ones_in_memory() {
@@ -335,14 +336,6 @@ mod tests {
             let request: Bytes = (0..100).flat_map(|number| [number; 200]).collect();
             let raws: Vec<Bytes> = request.chunks(200).map(|raw| request.slice_ref(raw)).collect();
             let (submission, _) = Submission::new(&raws, None);
-            let entry = |raw| Entry {
-                raw,
-                record: codec::from_bytes(&[0; 120]).expect("a record that spends nothing"),
-                hash: Hash::ZERO,
-                result: ResultCode::Ok,
-                failed_operation: None,
-                rows: Few::default(),
-            };
             let mut entries: Vec<Entry> = raws.into_iter().take(recorded).map(entry).collect();
             submission.detach(&mut entries);
             assert_eq!(request.is_unique(), is_copied);

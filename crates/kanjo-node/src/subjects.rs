@@ -108,6 +108,9 @@ pub(crate) fn facts(record: &Record, position: u32, row: u32, facts: &mut Vec<In
         facts.push(IndexEntry::WalletOfUser { user: wallet.owner.0, wallet: wallet.id.0 });
         return;
     }
+    if matches!(record, Record::WalletState(_)) {
+        return;
+    }
     let Some((table, key)) = record.place() else { return };
     // Holders and custodians may change; everything else is fixed by the first version.
     let may_repeat = matches!(table, Table::Authorities | Table::Attributes);

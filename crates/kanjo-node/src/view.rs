@@ -1,5 +1,6 @@
 //! Feeding the view that SQL reads: from the ledger as opened, then with every final block.
 
+use crate::entries::Entries;
 use crate::history;
 use crate::metrics::{Stage, ThreadClock};
 use crate::shared::Shared;
@@ -16,7 +17,7 @@ use std::time::{Duration, Instant};
 /// A final block for the view.
 pub(crate) struct ToView {
     pub height: u64,
-    pub entries: Arc<Vec<Entry>>,
+    pub entries: Arc<Entries>,
 }
 
 /// How long the feeder waits for a block before it looks at the log by itself.

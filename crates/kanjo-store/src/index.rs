@@ -395,13 +395,11 @@ impl Index {
     fn write_run(&self, gathered: &Gathered, next_height: Option<u64>) -> Result<(), IndexError> {
         let failed = self.failed("write to");
         let Gathered { transactions, wallets, rows, known } = gathered;
-        // Sorted by their first bytes: those are nearly always enough, and side by side in memory.
+        // Copies: ids in the map are anywhere in memory. Their first bytes nearly always decide.
         let first = |id: &TransactionId| id.first_chunk().copied().map(u64::from_be_bytes);
-        let mut ids: Vec<_> = transactions.iter().map(|(id, at)| (first(id), id, *at)).collect();
-        ids.sort_unstable();
-        let places = ids
-            .into_iter()
-            .map(|(_, id, (height, position))| (id.as_slice(), short_place(height, position)));
+        let mut ids: Vec<_> = transactions.iter().map(|(id, at)| (*id, *at)).collect();
+        ids.sort_unstable_by(|(a, _), (b, _)| first(a).cmp(&first(b)).then_with(|| a.cmp(b)));
+        let places = ids.iter().map(|(id, at)| (id.as_slice(), short_place(at.0, at.1)));
         ingest(&self.transactions, places).map_err(&failed)?;
         let wallets = wallets.iter().map(|(user, wallet)| ([&user[..], &wallet[..]].concat(), []));
         ingest(&self.wallets, wallets).map_err(&failed)?;

@@ -56,6 +56,10 @@ pub struct Compact(pub u128);
 
 impl BorshSerialize for Compact {
     fn serialize<W: Write>(&self, writer: &mut W) -> IoResult<()> {
+        // Most are counts of a few things.
+        if self.0 < 0x80 {
+            return writer.write_all(&[self.0 as u8]);
+        }
         let mut buffer = [0u8; 19];
         let mut rest = self.0;
         let mut used = 0usize;

@@ -3,7 +3,7 @@
 use crate::cluster::checks::{Asked, Progress, TRANSACTIONS_MIN};
 use crate::cluster::replayer::{Jobs, PART_MIN, Replayer, ToReplay};
 use bytes::Bytes;
-use kanjo_ledger::recompute::{Difference, Looked, Ready, check_all};
+use kanjo_ledger::recompute::{Difference, Looked, Ready, ReadyBlock, check_all};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -29,8 +29,8 @@ impl Replayer {
         group: &[ToReplay],
         blocks: Vec<Vec<Bytes>>,
         jobs: &Jobs,
-    ) -> Result<Vec<Vec<Ready>>, Difference> {
-        let mut ready: Vec<Vec<Ready>> = blocks.iter().map(|_| Vec::new()).collect();
+    ) -> Result<Vec<ReadyBlock>, Difference> {
+        let mut ready: Vec<ReadyBlock> = blocks.iter().map(|_| ReadyBlock::default()).collect();
         let mut open = self.look(group, blocks, jobs)?;
         while !open.is_empty() {
             let since = Instant::now();
@@ -93,7 +93,7 @@ impl Replayer {
         &self,
         blocks: Vec<Open>,
         group: &[ToReplay],
-        ready: &mut [Vec<Ready>],
+        ready: &mut [ReadyBlock],
         jobs: &Jobs,
     ) -> Result<(), Difference> {
         let checks = &self.others.cluster.checks;
@@ -123,7 +123,7 @@ impl Replayer {
     }
 }
 
-fn put(ready: &mut [Vec<Ready>], at: usize, block: Vec<Ready>) {
+fn put(ready: &mut [ReadyBlock], at: usize, block: ReadyBlock) {
     if let Some(place) = ready.get_mut(at) {
         *place = block;
     }

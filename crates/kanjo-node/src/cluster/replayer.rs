@@ -9,7 +9,7 @@ use crate::shared::{Shared, ToSequencer};
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use kanjo_ledger::chain::Placed;
-use kanjo_ledger::recompute::{Difference, Ready, digest_of_checked, ready};
+use kanjo_ledger::recompute::{Difference, Looked, ReadyBlock, check_all, digest_of_checked};
 use kanjo_types::stored::decode_transactions;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -97,7 +97,8 @@ impl Jobs {
     }
 }
 
-type Checked = Result<Vec<Ready>, Difference>;
+/// What one thread checks: transactions in order, with the numbers of their blocks.
+type Part = Vec<(usize, Vec<Bytes>)>;
 
 impl Replayer {
     /// Works until the finality thread or the sequencer is gone.
@@ -174,7 +175,7 @@ impl Replayer {
     }
 
     /// The transactions of each, their signatures checked; none of what is no block.
-    fn ready(&self, group: &[ToReplay], jobs: &Jobs) -> Result<Vec<Vec<Ready>>, String> {
+    fn ready(&self, group: &[ToReplay], jobs: &Jobs) -> Result<Vec<ReadyBlock>, String> {
         let mut blocks = Vec::with_capacity(group.len());
         for next in group {
             blocks.push(match next {
@@ -198,30 +199,26 @@ impl Replayer {
     }
 
     /// Checks all signatures on all cores.
-    fn check(&self, blocks: Vec<Vec<Bytes>>, jobs: &Jobs) -> Result<Vec<Vec<Ready>>, Difference> {
-        let counts: Vec<usize> = blocks.iter().map(Vec::len).collect();
-        let mut rest: Vec<Bytes> = blocks.into_iter().flatten().collect();
-        // Whatever takes longer to check than a payment is larger, too.
-        let bytes: usize = rest.iter().map(Bytes::len).sum();
-        let count = (rest.len() / PART_MIN).max(bytes / PART_BYTES).min(rest.len());
-        let count = self.shared.config.verify_threads().min(count).max(1);
-        let size = rest.len().div_ceil(count);
-        let mut parts = Vec::with_capacity(count);
-        while rest.len() > size {
-            parts.push(rest.split_off(rest.len() - size));
-        }
-        parts.push(rest);
-        parts.reverse();
+    fn check(&self, blocks: Vec<Vec<Bytes>>, jobs: &Jobs) -> Result<Vec<ReadyBlock>, Difference> {
+        let mut of_blocks: Vec<ReadyBlock> = blocks.iter().map(|_| ReadyBlock::default()).collect();
         let shared = Arc::clone(&self.shared);
-        let work = move |raws| -> Checked {
-            ready(shared.chain, raws, |batch| shared.ledger.read().look_up(batch))
+        let work = move |part: Part| {
+            let (numbers, raws): (Vec<usize>, Vec<_>) = part.into_iter().unzip();
+            let look =
+                |raws| Looked::new(shared.chain, raws, |it| shared.ledger.read().look_up(it));
+            let looked = raws.into_iter().map(look).collect::<Result<_, _>>()?;
+            Ok::<_, Difference>(numbers.into_iter().zip(check_all(looked)?))
         };
-        let checked: Result<Vec<_>, _> = jobs.each(parts, work).into_iter().collect();
-        let of_blocks = regrouped(checked?, &counts);
+        for part in jobs.each(parts(blocks, self.shared.config.verify_threads()), work) {
+            for (number, some) in part? {
+                let Some(block) = of_blocks.get_mut(number) else { unreachable!("one of these") };
+                block.append(some);
+            }
+        }
         let cluster = &self.others.cluster;
         if cluster.is_somebody_away() {
-            let large = of_blocks.iter().filter(|block| block.len() >= TRANSACTIONS_MIN);
-            let digests = large.filter_map(|block| digest_of_checked(block));
+            let large = of_blocks.iter().filter(|block| block.count() >= TRANSACTIONS_MIN);
+            let digests = large.filter_map(digest_of_checked);
             digests.for_each(|digest| cluster.checks.note(digest, Progress::Checked));
         } else {
             cluster.checks.forget();
@@ -230,19 +227,25 @@ impl Replayer {
     }
 }
 
-/// The items of `parts` in lists of these lengths. Items are large: a part that is such a list
-/// already stays where it is.
-fn regrouped<T>(parts: Vec<Vec<T>>, counts: &[usize]) -> Vec<Vec<T>> {
-    if parts.iter().map(Vec::len).eq(counts.iter().copied()) {
-        return parts;
+/// Cuts blocks into at most so many parts, with about as many transactions each.
+fn parts(blocks: Vec<Vec<Bytes>>, most: usize) -> Vec<Part> {
+    let all: usize = blocks.iter().map(Vec::len).sum();
+    // Transactions with proofs, or with many signatures, are large.
+    let bytes: usize = blocks.iter().flatten().map(Bytes::len).sum();
+    let size = all.div_ceil((all / PART_MIN).max(bytes / PART_BYTES).min(most).max(1));
+    let (mut parts, mut part, mut room) = (Vec::new(), Part::new(), size);
+    for (number, mut block) in blocks.into_iter().enumerate() {
+        while block.len() > room {
+            let rest = block.split_off(room);
+            part.push((number, std::mem::replace(&mut block, rest)));
+            parts.push(std::mem::take(&mut part));
+            room = size;
+        }
+        room -= block.len();
+        part.push((number, block));
     }
-    let mut items = parts.into_iter().flatten();
-    let list = |count: &usize| {
-        let mut list = Vec::with_capacity(*count);
-        list.extend(items.by_ref().take(*count));
-        list
-    };
-    counts.iter().map(list).collect()
+    parts.push(part);
+    parts
 }
 
 /// Does jobs until no more can come.
@@ -251,5 +254,32 @@ fn help(shared: &Shared, jobs: &Receiver<Job>) {
     while let Ok(job) = jobs.recv() {
         job();
         cpu.lap();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn block(count: usize, bytes: usize) -> Vec<Bytes> {
+        (0..count).map(|at| at.to_le_bytes().repeat(bytes / size_of::<usize>()).into()).collect()
+    }
+
+    #[test]
+    fn parts_hold_each_transaction_once_in_its_block_and_its_order() {
+        let payments = [0, PART_MIN, 0, 1, 3 * PART_MIN - 1, 0].map(|count| block(count, 8));
+        for (blocks, most, expected) in [
+            (vec![Vec::new()], 2, 1),
+            (payments.to_vec(), 1, 1),
+            (payments.to_vec(), 3, 3),
+            (payments.to_vec(), 16, 4),
+            (vec![block(3, 2 * PART_BYTES)], 16, 3),
+        ] {
+            let parts = parts(blocks.clone(), most);
+            assert_eq!(parts.len(), expected);
+            let mut joined = vec![Vec::new(); blocks.len()];
+            parts.into_iter().flatten().for_each(|(number, some)| joined[number].extend(some));
+            assert!(joined == blocks);
+        }
     }
 }

@@ -6,7 +6,7 @@ use crate::scene::Broken;
 use crate::time::{Rt, ms, sleep};
 use bytes::Bytes;
 use kanjo_ledger::chain::Placed;
-use kanjo_ledger::recompute::{Ready, recompute};
+use kanjo_ledger::recompute::{ReadyBlock, recompute};
 use kanjo_ledger::{BlockContext, BlockEffects, Verified, prepare, verify_one};
 use kanjo_member::making::{Making, Mode};
 use kanjo_types::membership::{Membership, Notice, Statement};
@@ -53,7 +53,7 @@ impl Reply {
 pub(crate) struct Replay {
     pub placed: Placed,
     /// Its transactions and its encoding; nothing for an empty height.
-    pub block: Option<(Vec<Ready>, Bytes)>,
+    pub block: Option<(ReadyBlock, Bytes)>,
     /// Afterwards this node leads.
     pub leads_after: bool,
 }

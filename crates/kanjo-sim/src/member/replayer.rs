@@ -8,7 +8,7 @@ use crate::scene::Broken;
 use crate::time::sleep;
 use bytes::Bytes;
 use kanjo_ledger::chain::Placed;
-use kanjo_ledger::recompute::{Ready, ready};
+use kanjo_ledger::recompute::{ReadyBlock, ready};
 use kanjo_types::stored::decode_transactions;
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -57,7 +57,7 @@ impl Replayer {
         &self,
         placed: &Placed,
         block: Option<Bytes>,
-    ) -> Option<Option<(Vec<Ready>, Bytes)>> {
+    ) -> Option<Option<(ReadyBlock, Bytes)>> {
         let Some(content) = block else { return Some(None) };
         let prepared = decode_transactions(&content, self.member.scene.chain)
             .map_err(|error| format!("a committed block can't be read: {error}"))
@@ -69,7 +69,7 @@ impl Replayer {
         match prepared {
             Ok(ready) => Some(Some((ready, content))),
             Err(_) if is_broken(&self.member, Broken::NoRewind) => {
-                Some(Some((Vec::new(), content)))
+                Some(Some((ReadyBlock::default(), content)))
             }
             Err(reason) => {
                 let void = Some((placed.header.height, placed.hash));
