@@ -1,7 +1,7 @@
 //! A TPM simulator of one's own.
 
 use crate::free_port;
-use std::io;
+use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -46,13 +46,23 @@ impl Swtpm {
         let begun = Instant::now();
         while begun.elapsed() < Duration::from_secs(10) && running.child.try_wait()?.is_none() {
             // Not the data port: it takes one connection there, and would take this one.
-            if TcpStream::connect((Ipv4Addr::LOCALHOST, control)).is_ok() {
+            if ask(control).is_ok() {
                 return Ok(Some(running));
             }
             std::thread::sleep(Duration::from_millis(10));
         }
         Ok(None)
     }
+}
+
+/// Asks at the control port what it can do. That this port takes a connection says too little: it
+/// is opened before the data port. An answer comes only when both are open.
+fn ask(control: u16) -> io::Result<()> {
+    const GET_CAPABILITY: u32 = 1;
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, control))?;
+    stream.set_read_timeout(Some(Duration::from_secs(10)))?;
+    stream.write_all(&GET_CAPABILITY.to_be_bytes())?;
+    stream.read_exact(&mut [0; 8])
 }
 
 impl Drop for Swtpm {
