@@ -134,7 +134,7 @@ pub fn decode_block(data: &[u8]) {
     append_tail(&block.genesis_rows, &mut parts);
     assert!(parts == data, "written in parts it differs");
     for entry in &block.entries {
-        assert!(Record::Transaction(entry.record.clone()).hash() == entry.hash);
+        assert!(Record::Transaction(entry.record.clone().into()).hash() == entry.hash);
         assert!(entry.rows.iter().all(|row| row.record.hash() == row.hash));
         let _ = entry.receipt(Hash::ZERO).hash();
     }

@@ -14,7 +14,7 @@ use kanjo_types::{Genesis, Hash};
 /// change with it.
 const WEIGHT_BYTES: usize = 512;
 /// Entries are read several times for the roots; so many stay in the processor's cache meanwhile.
-const ENTRIES_AT_A_TIME: usize = 256;
+const ENTRIES_AT_A_TIME: usize = 128;
 
 /// Roots of a block's two trees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,9 +60,16 @@ pub fn receipt_hashes(entries: &[Entry]) -> Vec<Hash> {
 /// The roots over `entries`.
 #[must_use]
 pub fn roots(entries: &[Entry]) -> Roots {
+    roots_beside(entries, |_| {})
+}
+
+/// As [`roots`]. `read` gets all entries in order, some at a time, while they are in the processor's
+/// cache.
+pub fn roots_beside(entries: &[Entry], mut read: impl FnMut(&[Entry])) -> Roots {
     let mut transactions = Vec::with_capacity(entries.len());
     let mut receipts = Vec::with_capacity(entries.len());
     for some in entries.chunks(ENTRIES_AT_A_TIME) {
+        read(some);
         transactions.extend(some.iter().map(|entry| entry.hash));
         receipts.extend(receipt_hashes(some));
     }

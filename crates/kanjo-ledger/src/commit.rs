@@ -146,7 +146,7 @@ impl Ledger {
         record.issuer_record = issuer.hash();
         let old = self.tokens.get(&id);
         let previous_at = old.map_or_else(Location::default, |row| row.at.into());
-        Some(row(Record::Token(record), previous_at))
+        Some(row(Record::Token(record.into()), previous_at))
     }
 
     fn standing_row(

@@ -132,7 +132,7 @@ impl Ledger {
             author_record: Hash::ZERO,
             operations: &transaction.body.operations,
         };
-        self.conclude(block, position, &taken, None)
+        Ok(self.conclude(block, position, &taken, None))
     }
 }
 

@@ -94,7 +94,7 @@ pub(crate) fn check(
     let Evidence { header, record, receipt, path, rows, .. } = evidence;
     let found = headers.binary_search_by_key(&header.height, |(height, _)| *height).ok()?;
     let (_, header_hash) = headers.get(found)?;
-    let hash = Record::Transaction(record.clone()).hash();
+    let hash = record.hash();
     let hashes: Vec<Hash> = rows.iter().map(Record::hash).collect();
     let fits = header.hash() == *header_hash
         && record.height == header.height

@@ -93,7 +93,7 @@ impl Ledger {
         transaction: &Verified,
     ) -> Result<Entry, Refused> {
         let Attempt { author_record, failure } = self.attempt(block, transaction)?;
-        self.conclude(block, position, &Taken::sent(transaction, author_record), failure)
+        Ok(self.conclude(block, position, &Taken::sent(transaction, author_record), failure))
     }
 
     /// Remembers the id, and tries the operations on the scratch pad.
@@ -170,21 +170,18 @@ impl Ledger {
         position: u32,
         taken: &Taken<'_>,
         failure: Option<(ResultCode, u32)>,
-    ) -> Result<Entry, Refused> {
+    ) -> Entry {
         let (spent, named) =
             if failure.is_none() { self.spent(taken.operations) } else { Default::default() };
-        let record = Record::Transaction(taken.record(block, position, spent));
+        let record = taken.record(block, position, spent);
         let hash = record.hash();
-        let Record::Transaction(record) = record else {
-            return Err(Refused::new(Refusal::Malformed, "record"));
-        };
         let rows = if failure.is_none() {
             self.commit(Location { height: block.height, position }, hash, &named)
         } else {
             Few::default()
         };
         let (result, failed_operation) = result_of(failure);
-        Ok(Entry { raw: taken.raw.clone(), record, hash, result, failed_operation, rows })
+        Entry { raw: taken.raw.clone(), record, hash, result, failed_operation, rows }
     }
 
     fn check_admissible(&self, block: BlockContext, transaction: &Verified) -> Result<(), Refused> {

@@ -39,7 +39,7 @@ pub fn genesis_rows(genesis: &Genesis) -> Vec<Row> {
         tokens.insert(&token.symbol, TokenId(number));
         let balances =
             genesis.wallets.iter().filter_map(|wallet| wallet.balances.get(&token.symbol));
-        rows.push(row(Record::Token(TokenRecord {
+        rows.push(row(Record::Token(Box::new(TokenRecord {
             id: TokenId(number),
             version: 1,
             symbol: token.symbol.clone(),
@@ -52,7 +52,7 @@ pub fn genesis_rows(genesis: &Genesis) -> Vec<Row> {
             previous: Hash::ZERO,
             transaction: chain.0,
             issuer_record,
-        })));
+        }))));
     }
     for wallet in &genesis.wallets {
         let Some((owner, owner_record)) = users.get(wallet.owner.as_str()).copied() else {

@@ -376,7 +376,7 @@ impl Ledger {
             Record::Token(token) => {
                 self.symbols.insert(token.symbol.clone(), token.id);
                 self.supply_changed.insert(token.id);
-                let row = TokenRow { record: token.clone(), hash, at };
+                let row = TokenRow { record: token.as_ref().clone(), hash, at };
                 let Put { slot, before, old } = self.tokens.put(row);
                 if let Some(undo) = undo {
                     undo.tokens.note(slot, old);

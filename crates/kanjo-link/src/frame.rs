@@ -32,8 +32,8 @@ pub const GREETING_MAX: usize = 255;
 pub const FRAME_HEAD: usize = 2;
 /// Bytes in front of a message.
 pub const MESSAGE_HEAD: usize = 4;
-/// Most bytes reserved for a message before they have come.
-pub const RESERVED_MAX: usize = 1 << 20;
+/// Most bytes reserved for a message before they have come: a full block of payments fits.
+pub const RESERVED_MAX: usize = 4 << 20;
 
 const _: () = assert!(RECORD_MAX == u16::MAX as usize && HANDSHAKE_MAX < RECORD_MAX);
 const _: () = assert!(MESSAGE_MAX < u32::MAX as usize);
@@ -149,7 +149,7 @@ impl Assembler {
         }
         let whole = MESSAGE_HEAD + length;
         let missing = whole.saturating_sub(self.joined.len());
-        self.joined.reserve(missing.min(RESERVED_MAX));
+        self.joined.reserve_exact(missing.min(RESERVED_MAX));
         self.whole = Some(whole);
         Ok(whole)
     }

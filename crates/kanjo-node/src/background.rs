@@ -103,17 +103,23 @@ pub(crate) fn copy(shared: &Shared, ledger: &Ledger, partition: u16, height: u64
 /// Facts of a block for the index.
 pub(crate) fn index_entries(entries: &[Entry], genesis_rows: &[Row]) -> Vec<IndexEntry> {
     let mut facts = Vec::with_capacity(entries.len());
-    for entry in entries {
-        let id = entry.record.id.0.0;
-        facts.push(IndexEntry::Transaction { id, position: entry.record.position });
-    }
-    let of_entries = entries.iter().map(|entry| (entry.record.position, entry.rows.as_slice()));
-    for (position, rows) in of_entries.chain([(0, genesis_rows)]) {
-        for (number, row) in (0u32..).zip(rows) {
-            subjects::facts(&row.record, position, number, &mut facts);
-        }
-    }
+    add_facts(entries, &mut facts);
+    add_facts_of_rows(genesis_rows, 0, &mut facts);
     facts
+}
+
+/// Appends those of some entries.
+pub(crate) fn add_facts(entries: &[Entry], facts: &mut Vec<IndexEntry>) {
+    for Entry { record, rows, .. } in entries {
+        facts.push(IndexEntry::Transaction { id: record.id.0.0, position: record.position });
+        add_facts_of_rows(rows, record.position, facts);
+    }
+}
+
+fn add_facts_of_rows(rows: &[Row], position: u32, facts: &mut Vec<IndexEntry>) {
+    for (number, row) in (0u32..).zip(rows) {
+        subjects::facts(&row.record, position, number, facts);
+    }
 }
 
 /// How long the indexer waits for a block before it looks at the log by itself.

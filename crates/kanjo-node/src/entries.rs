@@ -46,6 +46,12 @@ impl Entries {
     }
 }
 
+impl From<Vec<Entry>> for Entries {
+    fn from(list: Vec<Entry>) -> Self {
+        Self { list, home: None }
+    }
+}
+
 impl Drop for Entries {
     fn drop(&mut self) {
         let Some(home) = &self.home else { return };

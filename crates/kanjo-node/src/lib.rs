@@ -28,6 +28,7 @@ mod blocks;
 pub mod clock;
 mod cluster;
 mod config;
+mod content;
 mod cores;
 pub mod data;
 mod entries;

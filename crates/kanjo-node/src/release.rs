@@ -1,7 +1,8 @@
 //! What happens when a block is final: answers, the tip, streams, the index, copies of partitions.
 
-use crate::background::{PartitionCopy, ToIndex, index_entries};
+use crate::background::{PartitionCopy, ToIndex};
 use crate::cluster::witness;
+use crate::content::Notes;
 use crate::entries::Entries;
 use crate::proofs;
 use crate::sealer::{Sealed, SealedBlock};
@@ -32,8 +33,8 @@ pub(crate) enum Behind {
 #[derive(Default)]
 pub(crate) struct Kept {
     pub signed: Option<SignedHeader>,
-    /// Height and content, for the index.
-    pub index: Option<(u64, Arc<Entries>)>,
+    /// Height, and what was noted of its entries.
+    pub index: Option<(u64, Notes)>,
     pub copies: Vec<PartitionCopy>,
 }
 
@@ -65,9 +66,9 @@ impl Release {
             };
         });
         let is_empty = header.transactions == 0 && header.height > 0;
-        let index = is_empty.then(|| (header.height, Arc::default()));
-        if let Some((height, entries)) = &index {
-            self.show(*height, entries);
+        let index = is_empty.then(|| (header.height, Notes::default()));
+        if is_empty {
+            self.show(header.height, &Arc::default());
         }
         let transactions = self.shared.tip().transactions;
         let copy = remembered.map(|known| witness::copy(header.height, transactions, known));
@@ -92,8 +93,8 @@ impl Release {
         }
     }
 
-    fn publish(&self, block: SealedBlock) -> (u64, Arc<Entries>) {
-        let SealedBlock { header, hash, entries, .. } = block;
+    fn publish(&self, block: SealedBlock) -> (u64, Notes) {
+        let SealedBlock { header, hash, content, notes, .. } = block;
         let metrics = &self.shared.metrics;
         metrics.blocks.fetch_add(1, Ordering::Relaxed);
         metrics.transactions.fetch_add(u64::from(header.transactions), Ordering::Relaxed);
@@ -105,8 +106,9 @@ impl Release {
                 transactions: tip.transactions + u64::from(header.transactions),
             };
         });
-        self.show(header.height, &entries);
-        let to_index = (header.height, entries.clone());
+        if let Some(entries) = content.at_hand() {
+            self.show(header.height, entries);
+        }
         if self.shared.blocks.receiver_count() > 0 {
             let summary = BlockSummary {
                 height: header.height,
@@ -117,9 +119,9 @@ impl Release {
                 fees: header.fees,
                 hash,
             };
-            let _ = self.shared.blocks.send(Arc::new(FinalBlock { summary, entries }));
+            let _ = self.shared.blocks.send(Arc::new(FinalBlock { summary, content }));
         }
-        to_index
+        (header.height, notes)
     }
 }
 
@@ -131,9 +133,9 @@ pub(crate) fn pass_on(
     copies: &Sender<PartitionCopy>,
 ) {
     // Without room the indexer reads the block from the log: finality never waits for it.
-    if let Some((height, entries)) = kept.index.filter(|_| !index.is_full()) {
+    if let Some((height, Notes { facts, .. })) = kept.index {
         // Facts are a tenth as large as what they are taken from, so many blocks may wait.
-        let _ = index.try_send(ToIndex { height, facts: index_entries(&entries, &[]) });
+        let _ = index.try_send(ToIndex { height, facts });
     }
     for copy in kept.copies {
         // The log has everything: a copy that finds no room is left out, and finality never waits

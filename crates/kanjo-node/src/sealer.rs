@@ -4,8 +4,8 @@
 
 use crate::background::PartitionCopy;
 use crate::cluster::finality::Event;
+use crate::content::{self, Body, Content, Notes};
 use crate::data::Voter;
-use crate::entries::Entries;
 use crate::flow::Flow;
 use crate::metrics::Stage;
 use crate::proofs::PendingProof;
@@ -14,7 +14,7 @@ use crate::shared::{Reply, Shared};
 use crate::tables::{PendingTables, WaitingTables};
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender};
-use kanjo_ledger::block::roots;
+use kanjo_ledger::block::Roots;
 use kanjo_ledger::recompute::Difference;
 use kanjo_ledger::{BlockContext, BlockEffects};
 use kanjo_proof::state::{LeafUpdate, StateTree};
@@ -24,7 +24,7 @@ use kanjo_types::block::{
     Certificate, HEADER_VERSION, Header, Vote, challenge, integrity_answer, vote_digest,
 };
 use kanjo_types::membership::Membership;
-use kanjo_types::stored::{Entry, append_entry, append_head, append_tail, is_stored_as};
+use kanjo_types::stored::Entry;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
@@ -46,7 +46,8 @@ pub(crate) struct SealedBlock {
     pub hash: Hash,
     /// Of a block made here: its encoding.
     pub bytes: Bytes,
-    pub entries: Arc<Entries>,
+    pub content: Content,
+    pub notes: Notes,
     /// Made here, and in a cluster still to be proposed.
     pub is_made: bool,
     /// The membership after the block.
@@ -150,23 +151,33 @@ impl Sealer {
 
     fn seal(&mut self, block: BatchBlock) -> SealedBlock {
         let BatchBlock { context, entries, effects, origin, membership } = block;
-        let (header, certificate, bytes, difference) = match &origin {
+        let (header, certificate, bytes, notes, difference) = match &origin {
             Origin::Made => {
-                let header = self.header(context, &entries, effects, self.me());
+                let (body, roots, notes) = Body::of(&entries, self.shared.cluster.is_some());
+                let header = self.header(context, &entries, roots, effects, self.me());
                 let certificate = self.certificate(&header);
-                let bytes = encode(&header, &certificate, &entries);
-                (header, certificate, bytes, None)
+                let bytes = body.behind(&header, &certificate);
+                (header, certificate, bytes, notes, None)
             }
-            Origin::Empty(placed) => {
-                (placed.header.clone(), Certificate::no_votes(), Bytes::new(), None)
-            }
-            Origin::Replayed(placed, content) => {
-                let producer = placed.header.producer;
-                let header = self.header(context, &entries, effects, producer);
-                let is_same = is_stored_as(&header, &Certificate::no_votes(), &entries, content);
+            Origin::Empty(placed) => (
+                placed.header.clone(),
+                Certificate::no_votes(),
+                Bytes::new(),
+                Notes::default(),
+                None,
+            ),
+            Origin::Replayed(placed, bytes) => {
+                let (is_same, roots, notes) = content::compare(&placed.header, &entries, bytes);
+                let header = self.header(context, &entries, roots, effects, placed.header.producer);
                 let difference = difference(&placed.header, &header, is_same);
-                (header, Certificate::no_votes(), Bytes::new(), difference)
+                (header, Certificate::no_votes(), Bytes::new(), notes, difference)
             }
+        };
+        let are_wanted = self.shared.view.is_some() || self.shared.blocks.receiver_count() > 0;
+        let content = match &origin {
+            Origin::Made if !are_wanted => Content::encoded(bytes.clone()),
+            Origin::Replayed(_, bytes) if !are_wanted => Content::encoded(bytes.clone()),
+            _ => Content::kept(entries),
         };
         let hash = header.hash();
         {
@@ -180,7 +191,8 @@ impl Sealer {
             header,
             hash,
             bytes,
-            entries: Arc::new(entries),
+            content,
+            notes,
             is_made: matches!(origin, Origin::Made),
             membership,
             difference,
@@ -227,10 +239,10 @@ impl Sealer {
         &mut self,
         context: BlockContext,
         entries: &[Entry],
+        roots: Roots,
         effects: BlockEffects,
         producer: u16,
     ) -> Header {
-        let roots = roots(entries);
         self.update_trees(&effects.leaves);
         Header {
             version: HEADER_VERSION,
@@ -248,14 +260,6 @@ impl Sealer {
             supply: effects.supply,
         }
     }
-}
-
-fn encode(header: &Header, certificate: &Certificate, entries: &[Entry]) -> Bytes {
-    let mut bytes = Vec::with_capacity(1_024 + 448 * entries.len());
-    append_head(header, certificate, &mut bytes);
-    entries.iter().for_each(|entry| append_entry(entry, &mut bytes));
-    append_tail(&[], &mut bytes);
-    Bytes::from(bytes)
 }
 
 /// The first part of a header that differs, or the bytes, unless they are the same.

@@ -5,7 +5,7 @@ use crate::blocks::Blocks;
 use crate::clock::Clock;
 use crate::cluster::{ClusterState, status};
 use crate::config::Config;
-use crate::entries::Entries;
+use crate::content::Content;
 use crate::metrics::Metrics;
 use crate::planner::PlannerSlot;
 use crate::proofs::ProofQuery;
@@ -73,7 +73,7 @@ const FAR_BEHIND: u64 = 128;
 /// A final block for the streams.
 pub(crate) struct FinalBlock {
     pub summary: BlockSummary,
-    pub entries: Arc<Entries>,
+    pub content: Content,
 }
 
 pub(crate) struct Shared {

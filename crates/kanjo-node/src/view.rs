@@ -37,7 +37,7 @@ pub(crate) fn load(view: &View, ledger: &Ledger, height: u64) {
             view.load(Table::Wallets, RowKey::wallet(row.id), version);
         }
         for row in ledger.tokens().rows(partition) {
-            let record = Record::Token(row.record.clone());
+            let record = Record::Token(row.record.clone().into());
             load_record(view, &record, row.hash, row.at.into());
         }
         for row in ledger.states().rows(partition) {

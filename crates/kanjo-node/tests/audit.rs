@@ -112,7 +112,7 @@ fn change_transaction(
     entry.raw = codec::to_bytes(&signed).into();
     entry.record.id = signed.body.id();
     entry.record.witness = signed.witness();
-    entry.hash = Record::Transaction(entry.record.clone()).hash();
+    entry.hash = Record::Transaction(entry.record.clone().into()).hash();
 }
 
 fn pay_more(signed: &mut SignedTransaction) {

@@ -271,7 +271,7 @@ fn forge_another(forgery: &mut Forgery) {
     signed.body.operations = vec![Operation::ExpirePending { pending: PendingId([9; 16]) }].into();
     entry.raw = codec::to_bytes(&signed).into();
     entry.record.id = signed.body.id();
-    entry.hash = Record::Transaction(entry.record.clone()).hash();
+    entry.hash = Record::Transaction(entry.record.clone().into()).hash();
 }
 
 /// More is given back than was reserved.

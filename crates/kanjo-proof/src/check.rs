@@ -294,7 +294,7 @@ impl ProvenTransaction {
         agree("the height", header.height, record.height)?;
         agree("the time", header.time_ms, record.time_ms)?;
         agree("the position", u64::from(record.position), u64::from(receipt.position))?;
-        let hash = Record::Transaction(record.clone()).hash();
+        let hash = record.hash();
         if receipt.receipt.transaction != hash {
             let receipt = receipt.receipt.transaction;
             return Err(ProofError::ReceiptOfAnother { receipt, record: hash });

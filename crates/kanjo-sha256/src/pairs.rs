@@ -23,27 +23,45 @@ pub fn digests(prefix: &[u8], inputs: &[&[u8]]) -> Option<Vec<Digest>> {
         return None;
     }
     let mut out = Vec::with_capacity(inputs.len());
-    let mut padded = [Vec::new(), Vec::new()];
+    // Room for two pairs. One is written before the one ahead of it is hashed: what is read at once
+    // in other pieces than it was written in has to wait.
+    let longest = inputs.iter().map(|input| input.len()).max().unwrap_or(0);
+    let each = blocks(prefix.len() + longest);
+    let mut room = vec![[0; BLOCK]; 4 * each];
+    let (mut this, mut next) = room.split_at_mut(2 * each);
     let (pairs, last) = inputs.as_chunks::<2>();
-    for pair in pairs {
+    let mut pairs = pairs.iter();
+    let mut counts = pairs.next().map(|pair| pad(prefix, pair, this));
+    while let Some([first, second]) = counts {
+        counts = pairs.next().map(|pair| pad(prefix, pair, next));
         // SAFETY: the processor has the instructions that the function is compiled for.
         #[allow(unsafe_code)]
-        let digests = unsafe { pair_of(prefix, pair, &mut padded) };
+        let digests = unsafe { pair_of(&this[..first], &this[first..first + second]) };
         out.extend(digests);
+        std::mem::swap(&mut this, &mut next);
     }
     out.extend(last.iter().map(|input| crate::digest(prefix, input)));
     Some(out)
 }
 
-/// The digests of two inputs. `padded` is room for them, used again and again.
+/// Writes two inputs with their padding, one behind the other; gives how many blocks each has.
+fn pad(prefix: &[u8], inputs: &[&[u8]; 2], room: &mut [[u8; BLOCK]]) -> [usize; 2] {
+    let mut start = 0;
+    inputs.map(|input| {
+        let length = prefix.len() + input.len();
+        let padded = &mut room[start..start + blocks(length)];
+        // The others are written in full.
+        padded[length / BLOCK] = [0; BLOCK];
+        padded[padded.len() - 1] = [0; BLOCK];
+        write_padded(prefix, input, padded.as_flattened_mut());
+        start += padded.len();
+        padded.len()
+    })
+}
+
+/// The digests of two padded inputs.
 #[target_feature(enable = "sha,sse4.1")]
-fn pair_of(prefix: &[u8], inputs: &[&[u8]; 2], padded: &mut [Vec<u8>; 2]) -> [Digest; 2] {
-    for (padded, input) in padded.iter_mut().zip(inputs) {
-        padded.clear();
-        padded.resize(blocks(prefix.len() + input.len()) * BLOCK, 0);
-        write_padded(prefix, input, padded);
-    }
-    let [(first, _), (second, _)] = [padded[0].as_chunks::<BLOCK>(), padded[1].as_chunks()];
+fn pair_of(first: &[[u8; BLOCK]], second: &[[u8; BLOCK]]) -> [Digest; 2] {
     let [a, b, c, d, e, f, g, h] = START.map(u32::cast_signed);
     let start = [_mm_set_epi32(a, b, e, f), _mm_set_epi32(c, d, g, h)];
     let mut states = [start; 2];

@@ -27,7 +27,7 @@ pub fn blocks(length: usize) -> usize {
     (length + 9).div_ceil(BLOCK)
 }
 
-/// Writes a message with its padding to `padded`: as many zeros as it has bytes in whole blocks.
+/// Writes a message with its padding to `padded`: its whole blocks, with zeros behind its end.
 pub fn write_padded(prefix: &[u8], input: &[u8], padded: &mut [u8]) {
     let length = prefix.len() + input.len();
     padded[..prefix.len()].copy_from_slice(prefix);

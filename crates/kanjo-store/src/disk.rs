@@ -46,6 +46,10 @@ pub trait DiskFile: Send + Sync {
     /// once, and whoever syncs then waits for that.
     fn begin_writing(&self, _offset: u64, _len: u64) {}
 
+    /// Tells the system that it need not keep these bytes in memory. They are synced, and whoever
+    /// reads them gets them from the disk.
+    fn forget(&self, _offset: u64, _len: u64) {}
+
     /// Makes the file so long, with zeros in it that are not written, and room for what is: where
     /// the system can, else an error, and the file may have any length.
     fn reserve(&self, _len: u64) -> io::Result<()> {
@@ -144,8 +148,13 @@ impl DiskFile for File {
 
     #[cfg(target_os = "linux")]
     fn begin_writing(&self, offset: u64, len: u64) {
-        // Linux begins to write what it can't drop yet, and keeps it in memory. Only advice: a
-        // failure changes nothing.
+        // Linux begins to write what it can't drop yet, and keeps it in memory.
+        self.forget(offset, len);
+    }
+
+    #[cfg(target_os = "linux")]
+    fn forget(&self, offset: u64, len: u64) {
+        // Only advice: a failure changes nothing.
         let _ = rustix::fs::fadvise(self, offset, NonZeroU64::new(len), Advice::DontNeed);
     }
 

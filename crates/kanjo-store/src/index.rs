@@ -216,9 +216,8 @@ pub struct Index {
     known: Keyspace,
     progress: Keyspace,
     memory: RwLock<Memory>,
-    /// Held during a flush, so that runs reach the disk one after another. An empty map whose
-    /// memory the next transactions take.
-    flush: Mutex<Places>,
+    /// Held during a flush, so that runs reach the disk one after another.
+    flush: Mutex<()>,
     closing: Closing,
 }
 
@@ -369,11 +368,10 @@ impl Index {
 
     /// Writes everything gathered to disk. For an orderly stop; not needed for correctness.
     pub fn flush(&self) -> Result<(), IndexError> {
-        let mut spare = self.flush.lock();
+        let _alone = self.flush.lock();
         let (gathered, next_height) = {
             let mut memory = self.memory.write();
-            let next = Gathered { transactions: std::mem::take(&mut spare), ..Default::default() };
-            let mut gathered = std::mem::replace(&mut memory.gathered, next);
+            let mut gathered = std::mem::take(&mut memory.gathered);
             // What an earlier flush failed to write is still there: write it with the rest.
             if let Some(failed) = memory.flushing.take() {
                 gathered.take_back(&failed);
@@ -385,10 +383,15 @@ impl Index {
         self.write_run(&gathered, next_height)?;
         drop(gathered);
         let written = self.memory.write().flushing.take().and_then(Arc::into_inner);
-        *spare = written.unwrap_or_default().transactions;
+        let mut spare = written.unwrap_or_default().transactions;
         spare.clear();
         // After a full disk it may be far larger.
         spare.shrink_to(GATHERED_TRANSACTIONS_MAX);
+        // The next ones take its memory, unless another thread has recorded some meanwhile.
+        let next = &mut self.memory.write().gathered.transactions;
+        if next.is_empty() {
+            *next = spare;
+        }
         Ok(())
     }
 

@@ -183,7 +183,10 @@ pub fn digests_of<T: BorshSerialize>(tag: Tag, values: impl Iterator<Item = T>) 
         let ranges = starts.zip(ends.iter().copied());
         let inputs: SmallVec<[&[u8]; 32]> =
             ranges.map(|(start, end)| bytes.get(start..end).unwrap_or_default()).collect();
-        out.extend(digests(tag, &inputs));
+        match digests(tag, &inputs) {
+            first if out.is_empty() => out = first,
+            later => out.extend(later),
+        }
     }
     out
 }

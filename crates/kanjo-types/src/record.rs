@@ -436,11 +436,11 @@ pub enum Record {
     /// In `wallets`.
     Wallet(WalletRecord),
     /// In `tokens`.
-    Token(TokenRecord),
+    Token(Box<TokenRecord>),
     /// In `wallet_states`.
     WalletState(WalletStateRecord),
     /// In `transactions`.
-    Transaction(TransactionRecord),
+    Transaction(Box<TransactionRecord>),
     /// In `pendings`.
     Pending(Box<PendingRecord>),
     /// In `bundles`.
@@ -511,11 +511,19 @@ impl WalletStateRecord {
 }
 
 impl TransactionRecord {
+    /// What stands before it in the encoding of a [`Record`].
+    const KIND: u8 = 4;
+
+    /// Its [`Record::hash`].
+    #[must_use]
+    pub fn hash(&self) -> Hash {
+        hash::digest_of(TAG_RECORD, &(Self::KIND, self))
+    }
+
     /// [`Record::hash`] of many transactions.
     #[must_use]
     pub fn hashes<'a>(records: impl Iterator<Item = &'a Self>) -> Vec<Hash> {
-        // As the fifth kind of record is encoded.
-        hash::digests_of(TAG_RECORD, records.map(|record| (4u8, record)))
+        hash::digests_of(TAG_RECORD, records.map(|record| (Self::KIND, record)))
     }
 }
 

@@ -36,9 +36,11 @@ use borsh::io::{Error, ErrorKind};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+mod compare;
 mod plain;
 mod skim;
 
+pub use compare::{Comparison, is_stored_as};
 pub use skim::{decode_transactions, makes_membership};
 
 /// The only block format there is.
@@ -288,28 +290,6 @@ pub fn append_tail(genesis_rows: &[Row], out: &mut Vec<u8>) {
         codec::append(&row.record, out);
         append_location(row.previous_at, out);
     }
-}
-
-/// Whether a block after the genesis is stored as these bytes: as if it were encoded and compared,
-/// without the memory for that.
-#[must_use]
-pub fn is_stored_as(
-    header: &Header,
-    certificate: &Certificate,
-    entries: &[Entry],
-    bytes: &[u8],
-) -> bool {
-    let mut part = Vec::with_capacity(1_024);
-    append_head(header, certificate, &mut part);
-    let mut rest = bytes.strip_prefix(&part[..]);
-    for entry in entries {
-        part.clear();
-        append_entry(entry, &mut part);
-        rest = rest.and_then(|rest| rest.strip_prefix(&part[..]));
-    }
-    part.clear();
-    append_tail(&[], &mut part);
-    rest == Some(&part[..])
 }
 
 /// The bytes of a whole block.

@@ -387,7 +387,7 @@ fn a_wallet_state_written_in_full_inside_an_entry_is_refused() {
 #[test]
 fn a_transaction_record_among_the_rows_is_refused() {
     let samples = samples();
-    let record = Record::Transaction(samples[1].1.entries[0].record.clone());
+    let record = Record::Transaction(samples[1].1.entries[0].record.clone().into());
     let error = decode_block(&block_with_row(&full_row(&record)), CHAIN).expect_err("must refuse");
     assert!(error.to_string().contains("transaction record"), "{error}");
 }

@@ -26,6 +26,7 @@ mod home;
 mod interrupt;
 mod load;
 mod member;
+mod memory;
 mod netting;
 mod orders;
 mod policy;
@@ -40,30 +41,8 @@ use context::Context;
 use fail::{Done, Fail};
 use std::process::ExitCode;
 
-/// Payments pass from thread to thread, and most are freed on another than they came in on: that is
-/// what the system's allocator does worst.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// `mi_option_purge_delay`: milliseconds after which free memory goes back to the system.
-const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
-
-/// Keeps free memory for ten seconds instead of one, unless the environment says otherwise
-/// (`MIMALLOC_PURGE_DELAY`): each block takes again what the last ones left, and memory that comes
-/// from the system costs several times as much as the use of it.
-fn keep_memory() {
-    // SAFETY: reads and sets a number of the allocator, before there are other threads.
-    #[allow(unsafe_code)]
-    unsafe {
-        // Its default: in another version the option might have another number.
-        if libmimalloc_sys::mi_option_get(PURGE_DELAY) == 1_000 {
-            libmimalloc_sys::mi_option_set_default(PURGE_DELAY, 10_000);
-        }
-    }
-}
-
 fn main() -> ExitCode {
-    keep_memory();
+    memory::keep();
     let cli = Cli::parse();
     let json = cli.global.json;
     let done = Context::new(cli.global).and_then(|ctx| {

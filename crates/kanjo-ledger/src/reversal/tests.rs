@@ -74,7 +74,7 @@ fn a_payment_is_undone_once_and_says_so() {
         record.moves.iter().map(|part| (part.wallet, part.taken.0, part.given.0)).collect();
     assert_eq!(moves, [(bench.wallet("ann"), 0, 30), (bench.wallet("bob"), 30, 0)]);
     let evidence = bench.evidence(paid);
-    assert_eq!(record.original_record, Record::Transaction(evidence.record.clone()).hash());
+    assert_eq!(record.original_record, Record::Transaction(evidence.record.clone().into()).hash());
     for (part, row) in record.moves.iter().zip(&evidence.rows) {
         assert_eq!(part.undone, row.hash());
     }

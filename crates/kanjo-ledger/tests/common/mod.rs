@@ -323,7 +323,7 @@ impl Chain {
         assert_eq!(entry.record.id, transaction.body.id());
         assert_eq!(entry.record.witness, transaction.witness());
         assert_eq!((entry.record.height, entry.record.position), (at.height, at.position));
-        assert_eq!(entry.hash, Record::Transaction(entry.record.clone()).hash());
+        assert_eq!(entry.hash, Record::Transaction(entry.record.clone().into()).hash());
         let author_record = self.signers_record(&transaction.body);
         assert_eq!(entry.record.author_record, author_record, "the signers' versions before");
         if entry.result != ResultCode::Ok {

@@ -119,7 +119,7 @@ impl FinalityThread {
             let input = match event {
                 Event::Sealed(sealed) => {
                     if let Some(block) = sealed.block.as_ref().filter(|block| block.is_made) {
-                        self.cluster.tell_roots(&block.entries);
+                        self.cluster.tell_roots(&block.notes.rs);
                     }
                     Input::Sealed(sealed)
                 }

@@ -54,11 +54,11 @@ impl Keeper {
                 if let Some(signed) = &kept.signed {
                     self.recent.write().remove(&signed.header.height);
                 }
-                if let (Some(cluster), Some(signed), Some((height, entries))) =
+                if let (Some(cluster), Some(signed), Some((height, notes))) =
                     (&self.shared.cluster, &kept.signed, &kept.index)
                     && signed.header.producer == cluster.me
                 {
-                    cluster.keep_roots(*height, entries);
+                    cluster.keep_roots(*height, &notes.rs);
                 }
                 pass_on(&self.shared, kept, &self.index, &self.copies);
             }

@@ -15,7 +15,6 @@ use kanjo_link::mesh::{Mesh, Peer};
 use kanjo_proof::trust::SignedHeader;
 use kanjo_types::membership::{Member, MemberStatus, Membership, Notice};
 use kanjo_types::signature::{learn_roots, roots_of};
-use kanjo_types::stored::Entry;
 use kanjo_types::{Certificate, Hash};
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::{Mutex, RwLock};
@@ -108,11 +107,6 @@ fn is_away(member: &Member) -> bool {
 pub(super) fn reachable(mesh: &Mesh) -> BTreeSet<u16> {
     let up = mesh.peers().into_iter().filter(|peer| peer.connected.iter().all(|up| *up));
     up.map(|peer| peer.peer.number).collect()
-}
-
-/// R of each transaction's last signature.
-fn rs_of(entries: &[Entry]) -> impl Iterator<Item = [u8; 32]> {
-    entries.iter().filter_map(|entry| entry.raw.last_chunk::<64>()?.first_chunk().copied())
 }
 
 /// See the [module](self).
@@ -412,8 +406,8 @@ impl ClusterState {
 
     /// Tells the other executors what was found when the signatures of a block were checked, which
     /// spares them a quarter of the work. Of a transaction with several it is the last.
-    pub(crate) fn tell_roots(&self, entries: &[Entry]) {
-        let roots = roots_of(rs_of(entries));
+    pub(crate) fn tell_roots(&self, rs: &[[u8; 32]]) {
+        let roots = roots_of(rs.iter().copied());
         let known = self.known();
         for roots in roots.chunks(ROOTS_MAX) {
             let body = Bytes::copy_from_slice(roots.as_flattened());
@@ -423,11 +417,11 @@ impl ClusterState {
     }
 
     /// Keeps for others what was found for a block made here, as long as an executor is away.
-    pub(crate) fn keep_roots(&self, height: u64, entries: &[Entry]) {
+    pub(crate) fn keep_roots(&self, height: u64, rs: &[[u8; 32]]) {
         if !self.is_somebody_away() {
             self.past_roots.forget();
-        } else if entries.len() >= ROOTS_MIN {
-            self.past_roots.keep(height, &roots_of(rs_of(entries)));
+        } else if rs.len() >= ROOTS_MIN {
+            self.past_roots.keep(height, &roots_of(rs.iter().copied()));
         }
     }
 

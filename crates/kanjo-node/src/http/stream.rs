@@ -115,9 +115,15 @@ pub(super) async fn blocks(
     sse(events)
 }
 
-fn changes(block: &FinalBlock, wallet: WalletId) -> Vec<RecordView> {
+async fn changes(shared: &Shared, block: Arc<FinalBlock>, wallet: WalletId) -> Vec<RecordView> {
+    let chain = shared.chain;
+    // It was sealed before this stream began. Decoding it here would hold up other requests.
+    if block.content.at_hand().is_none() {
+        let block = Arc::clone(&block);
+        let _ = tokio::task::spawn_blocking(move || block.content.entries(chain).len()).await;
+    }
     let mut found = Vec::new();
-    for entry in block.entries.iter() {
+    for entry in block.content.entries(chain).iter() {
         for row in &entry.rows {
             if matches!(&row.record, Record::WalletState(state) if state.wallet == wallet) {
                 found.push(RecordView {
@@ -153,7 +159,8 @@ pub(super) async fn wallet(
     tokio::spawn(async move {
         loop {
             let batch = match next_block(&shared, &mut live).await {
-                Ok(block) => changes(&block, id)
+                Ok(block) => changes(&shared, block, id)
+                    .await
                     .into_iter()
                     .filter_map(|version| event("change", version.height, &WalletEvent { version }))
                     .collect(),

@@ -79,7 +79,7 @@ fn view(block: &Block, at: Location) -> Option<TransactionView> {
         result: entry.result,
         failed_operation: entry.failed_operation,
         transaction,
-        record: Record::Transaction(entry.record.clone()),
+        record: Record::Transaction(entry.record.clone().into()),
         rows: entry.rows.iter().map(|row| row.record.clone()).collect(),
     })
 }

@@ -136,7 +136,7 @@ pub fn reversal(
         token: TokenId(1),
         links: Links { version: 1, previous: Hash::ZERO, transaction },
         kind,
-        original_record: Record::Transaction(original.clone()).hash(),
+        original_record: Record::Transaction(original.clone().into()).hash(),
         token_record: Hash::ZERO,
         act: act_id(),
         moves: vec![moved],
@@ -218,7 +218,7 @@ impl Ledger {
                 author_record: Hash::ZERO,
                 spent: vec![].into(),
             };
-            let hash = Record::Transaction(record.clone()).hash();
+            let hash = Record::Transaction(record.clone().into()).hash();
             let made = make(hash);
             let hashes: Vec<Hash> = made.iter().map(Record::hash).collect();
             receipts.push(Receipt {
@@ -463,7 +463,7 @@ impl Ledger {
 }
 
 fn record_hash((_, record): &(SignedTransaction, TransactionRecord)) -> Hash {
-    Record::Transaction(record.clone()).hash()
+    Record::Transaction(record.clone().into()).hash()
 }
 
 /// Signs a header by the first `voters` voters.

@@ -58,7 +58,7 @@ fn state(number: u8, version: u64, balance: u128, previous: Hash) -> Record {
 }
 
 fn token(id: u32, symbol: &str, decimals: u8) -> Record {
-    Record::Token(TokenRecord {
+    Record::Token(Box::new(TokenRecord {
         id: TokenId(id),
         version: 1,
         symbol: symbol.to_owned(),
@@ -71,7 +71,7 @@ fn token(id: u32, symbol: &str, decimals: u8) -> Record {
         previous: Hash::ZERO,
         transaction: Hash([9; 32]),
         issuer_record: Hash([7; 32]),
-    })
+    }))
 }
 
 fn opened(number: u8) -> Record {

@@ -7,6 +7,7 @@
 //! - two segments never start at the same height: one that holds nothing (any more) is replaced.
 
 use crate::disk::{Disk, PAGE_BYTES, SECTOR_BYTES, is_disk_full};
+use crate::log::cached::Cached;
 use crate::log::error::{AppendError, OpenError, PrepareError, ReadError};
 use crate::log::frame::{
     FrameHeader, FrameId, encode_frame, payload_bytes, payload_capacity, sectors_for,
@@ -46,6 +47,7 @@ pub struct BlockLog {
     first_height: u64,
     pub(super) poisoned: Option<String>,
     buffer: Vec<u8>,
+    cached: Cached,
 }
 
 impl BlockLog {
@@ -71,6 +73,7 @@ impl BlockLog {
             first_height: options.first_height,
             poisoned: None,
             buffer: Vec::new(),
+            cached: Cached::default(),
         }
     }
 
@@ -104,6 +107,7 @@ impl BlockLog {
         }
         let locations = self.publish(blocks, &frame, id, offset, segment);
         self.buffer = frame;
+        self.cached.note(&file, offset, extent);
         Ok(locations)
     }
 

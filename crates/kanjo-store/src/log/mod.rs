@@ -24,6 +24,7 @@
 
 mod append;
 mod archive;
+mod cached;
 mod error;
 mod frame;
 mod open;

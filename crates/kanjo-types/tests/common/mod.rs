@@ -209,7 +209,7 @@ fn plain_record() -> impl Strategy<Value = Record> {
         (token(), texts, user(), amount(), amount(), standing::rules(), links()).prop_map(
             |(id, (symbol, name, decimals), issuer, issued, redeemed, rules, links)| {
                 let (version, previous, transaction, issuer_record) = links;
-                Record::Token(TokenRecord {
+                Record::Token(Box::new(TokenRecord {
                     id,
                     version,
                     symbol,
@@ -222,7 +222,7 @@ fn plain_record() -> impl Strategy<Value = Record> {
                     previous,
                     transaction,
                     issuer_record,
-                })
+                }))
             }
         ),
         (wallet(), token(), amount(), standing::extra(), links()).prop_map(
@@ -239,7 +239,7 @@ fn plain_record() -> impl Strategy<Value = Record> {
                 })
             }
         ),
-        transaction_record().prop_map(Record::Transaction),
+        transaction_record().prop_map(|record| Record::Transaction(record.into())),
     ]
 }
 

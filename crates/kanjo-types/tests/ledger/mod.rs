@@ -163,7 +163,7 @@ impl Ledger {
     }
 
     fn token_record(id: TokenId, symbol: &str, name: &str, decimals: u8, issuer: UserId) -> Record {
-        Record::Token(TokenRecord {
+        Record::Token(Box::new(TokenRecord {
             id,
             version: 0,
             symbol: symbol.to_owned(),
@@ -176,7 +176,7 @@ impl Ledger {
             previous: Hash::ZERO,
             transaction: Hash::ZERO,
             issuer_record: Hash([issuer.0[0]; 32]),
-        })
+        }))
     }
 
     /// Makes the next version of a row.
@@ -256,7 +256,7 @@ impl Ledger {
             Ok(trial) => self.spent(operations, trial),
             Err(_) => (vec![], vec![]),
         };
-        let record = Record::Transaction(TransactionRecord {
+        let record = Record::Transaction(Box::new(TransactionRecord {
             id: signed.body.id(),
             witness: signed.witness(),
             height: self.height,
@@ -264,7 +264,7 @@ impl Ledger {
             time_ms: START_MS + self.height,
             author_record: if of_the_ledger { Hash::ZERO } else { Hash([0xa0; 32]) },
             spent: spent.into(),
-        });
+        }));
         let hash = record.hash();
         let Record::Transaction(record) = record else { panic!("a transaction") };
         let at = Location { height: self.height, position };
@@ -273,7 +273,7 @@ impl Ledger {
             Err(failed) => (ResultCode::InsufficientFunds, Some(failed), vec![]),
         };
         let raw = codec::to_bytes(&signed).into();
-        Entry { raw, record, hash, result, failed_operation, rows: rows.into() }
+        Entry { raw, record: *record, hash, result, failed_operation, rows: rows.into() }
     }
 
     /// Makes new versions of all that a transaction changes.

@@ -238,12 +238,12 @@ pub fn records() -> Vec<(&'static str, Record)> {
     vec![
         ("user", Record::User(user_record)),
         ("wallet", Record::Wallet(wallet_record)),
-        ("token", Record::Token(token_record)),
-        ("token with rules", Record::Token(ruled_token)),
+        ("token", Record::Token(token_record.into())),
+        ("token with rules", Record::Token(ruled_token.into())),
         ("first wallet state", state(1, Hash::ZERO, 0, None)),
         ("later wallet state", state(9, previous, 998_750, None)),
         ("wallet state with more", state(10, previous, 998_000, Some(extra))),
-        ("transaction", Record::Transaction(transaction_record)),
+        ("transaction", Record::Transaction(transaction_record.into())),
     ]
 }
 

@@ -141,7 +141,7 @@ pub fn evidence() -> Evidence {
     let Record::Transaction(record) = of("transaction") else { panic!("a transaction") };
     Evidence {
         header: header(),
-        record,
+        record: *record,
         receipt: receipts().swap_remove(0).1,
         path: vec![filled(0xe1), filled(0xe2)],
         rows: vec![of("later wallet state")],

@@ -247,7 +247,7 @@ fn fitted(proof: &mut Proof, other: &Proof) -> Option<()> {
     let (transaction, receipt) = (&mut proof.transaction, &mut proof.receipt.receipt);
     transaction.record.id = transaction.signed.body.id();
     receipt.id = transaction.record.id;
-    receipt.transaction = Record::Transaction(transaction.record.clone()).hash();
+    receipt.transaction = transaction.record.hash();
     Some(())
 }
 

@@ -1,0 +1,74 @@
+//! Large frames don't stay in the system's memory.
+//!
+//! They come at full load, tens of megabytes a second, and few are read again. Left there, each
+//! takes fresh memory, and in the end that of the rows and the index. Small ones stay: a ledger at
+//! ease answers about its past without the disk.
+
+use crate::disk::DiskFile;
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
+
+/// Bytes from which on a frame is large: 3,000 payments.
+const LARGE: u64 = 1 << 20;
+/// So many bytes of the newest stay, for who asks about a payment that was just made.
+const KEPT_BYTES: u64 = 32 << 20;
+
+/// The large frames that are still there, the oldest first: file, offset, bytes. No file stays open
+/// for this.
+#[derive(Default)]
+pub(super) struct Cached(VecDeque<(Weak<dyn DiskFile>, u64, u64)>);
+
+impl Cached {
+    /// Takes note of a frame that was synced.
+    pub(super) fn note(&mut self, file: &Arc<dyn DiskFile>, offset: u64, bytes: u64) {
+        if bytes < LARGE {
+            return;
+        }
+        while self.0.iter().map(|(_, _, bytes)| bytes).sum::<u64>() + bytes > KEPT_BYTES
+            && let Some((file, offset, bytes)) = self.0.pop_front()
+        {
+            file.upgrade().inspect(|file| file.forget(offset, bytes));
+        }
+        self.0.push_back((Arc::downgrade(file), offset, bytes));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use parking_lot::Mutex;
+    use std::io::{ErrorKind::Unsupported, Result};
+
+    #[derive(Default)]
+    struct Forgotten(Mutex<Vec<(u64, u64)>>);
+
+    impl DiskFile for Forgotten {
+        fn forget(&self, offset: u64, len: u64) {
+            self.0.lock().push((offset, len));
+        }
+        fn read_at(&self, _: &mut [u8], _: u64) -> Result<usize> {
+            Err(Unsupported.into())
+        }
+        fn write_at(&self, _: &[u8], _: u64) -> Result<usize> {
+            Err(Unsupported.into())
+        }
+        fn sync_data(&self) -> Result<()> {
+            Err(Unsupported.into())
+        }
+        fn byte_len(&self) -> Result<u64> {
+            Err(Unsupported.into())
+        }
+    }
+
+    #[test]
+    fn small_frames_and_the_newest_stay() {
+        let (forgotten, mut cached) = (Arc::new(Forgotten::default()), Cached::default());
+        let file: Arc<dyn DiskFile> = forgotten.clone();
+        for (offset, bytes) in [(0, LARGE - 1), (1, LARGE), (2, KEPT_BYTES - LARGE)] {
+            cached.note(&file, offset, bytes);
+        }
+        assert!(forgotten.0.lock().is_empty());
+        cached.note(&file, 3, 2 * KEPT_BYTES);
+        assert_eq!(*forgotten.0.lock(), [(1, LARGE), (2, KEPT_BYTES - LARGE)]);
+    }
+}
