@@ -63,8 +63,8 @@ pub fn roots(entries: &[Entry]) -> Roots {
     roots_beside(entries, |_| {})
 }
 
-/// As [`roots`]. `read` gets all entries in order, some at a time, while they are in the processor's
-/// cache.
+/// As [`roots`]. `read` gets all entries in order, some at a time, while they are in the
+/// processor's cache.
 pub fn roots_beside(entries: &[Entry], mut read: impl FnMut(&[Entry])) -> Roots {
     let mut transactions = Vec::with_capacity(entries.len());
     let mut receipts = Vec::with_capacity(entries.len());

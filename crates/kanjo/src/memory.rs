@@ -1,8 +1,8 @@
 //! Where the program's memory comes from.
 //!
 //! Payments pass from thread to thread, and most of what is small is freed on another than it was
-//! made on: mimalloc does that best. But it keeps areas by thread and size, and the lists of a block
-//! have another size each time. So it took twice as much fresh memory as one heap for all of them
+//! made on: mimalloc does that best. But it keeps areas by thread and size, and the lists of a
+//! block have another size each time. So it takes more fresh memory than one heap for all of them
 //! does, and fresh memory costs many times as much as the use of it. Where the C library is GNU's,
 //! its heap has the large ones.
 //!
@@ -67,8 +67,9 @@ unsafe impl GlobalAlloc for BySize {
     }
 }
 
-/// Keeps free memory for a while, since each block takes again what the last ones left: small pieces
-/// for ten seconds, unless `MIMALLOC_PURGE_DELAY` says otherwise. Comes before all other threads.
+/// Keeps free memory for a while, since each block takes again what the last ones left: small
+/// pieces for ten seconds, unless `MIMALLOC_PURGE_DELAY` says otherwise. Comes before all other
+/// threads.
 pub fn keep() {
     // SAFETY: reads and sets a number of the allocator, before there are other threads.
     unsafe {
