@@ -107,3 +107,58 @@ impl Content {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::background::index_entries;
+    use crate::entries::tests::entry;
+    use kanjo_types::codec;
+    use kanjo_types::stored::{Block, encode_block};
+    use kanjo_types::transaction::SignedTransaction;
+
+    fn zeros<T: borsh::BorshDeserialize>() -> T {
+        T::deserialize(&mut &[0; 1_024][..]).expect("a value")
+    }
+
+    /// With fees in so many tokens, which make the head longer.
+    fn block(transactions: u32, fees: usize) -> Block {
+        let salted = |salt: u32| {
+            let mut transaction: SignedTransaction = zeros();
+            transaction.body.author.0[..4].copy_from_slice(&salt.to_le_bytes());
+            entry(codec::to_bytes(&transaction).into())
+        };
+        let block = Block {
+            header: Header { height: 1, transactions, fees: vec![zeros(); fees], ..zeros() },
+            certificate: Certificate::no_votes(),
+            entries: (0..transactions).map(salted).collect(),
+            genesis_rows: Vec::new(),
+        };
+        decode_block(&encode_block(&block), zeros()).expect("a block, with its hashes")
+    }
+
+    #[test]
+    fn nothing_of_a_block_is_lost_with_its_entries() {
+        for block in [block(1, 0), block(300, 0), block(2, HEAD_ROOM)] {
+            let (body, _, notes) = Body::of(&block.entries, true);
+            assert_eq!(notes.facts, index_entries(&block.entries, &[]));
+            assert_eq!(notes.rs.len(), block.entries.len());
+            let bytes = body.behind(&block.header, &block.certificate);
+            assert_eq!(bytes, encode_block(&block));
+            assert_eq!(Content::encoded(bytes).entries(zeros()).as_slice(), block.entries);
+        }
+    }
+
+    #[test]
+    fn another_byte_is_seen_in_every_part_of_a_block() {
+        let block = block(300, 0);
+        let is_same = |bytes: &[u8]| compare(&block.header, &block.entries, bytes).0;
+        let bytes = encode_block(&block);
+        assert!(is_same(&bytes) && !is_same(&[&bytes[..], &[0]].concat()));
+        for at in (0..bytes.len()).rev().step_by(97) {
+            let mut other = bytes.clone();
+            other[at] ^= 1;
+            assert!(!is_same(&other), "byte {at}");
+        }
+    }
+}
