@@ -48,9 +48,7 @@ impl Ledger {
         touch(authors.map(|row| [&row.hash.0[0], &row.hash.0[31]]));
         let wallets = states().filter_map(|slot| self.wallets.in_memory(self.wallet_of(slot)?));
         touch(wallets.map(|row| [&row.owner.0[0], &row.hash.0[0], &row.hash.0[31]]));
-        let prepared = payments.iter().map(|payment| payment.prepared());
-        let ids = prepared.map(|it| (it.id(), it.transaction().body.valid_until_ms));
-        black_box(ids.filter(|(id, until)| self.replay.contains(id, *until)).count());
+        self.replay.bring_nearer(payments.iter().map(|payment| payment.prepared()));
         if self.wallets.is_spilled(0) {
             let signers = payments.iter().flat_map(|payment| payment.signers());
             black_box(signers.filter(|signer| self.is_present(signer)).count());

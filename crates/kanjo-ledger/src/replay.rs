@@ -4,10 +4,12 @@
 //! that forgetting is dropping a bucket. The first 16 bytes of an id are kept: making two
 //! transactions that share them takes 2⁶⁴ work and only gets the maker's own second one refused.
 
+use crate::Prepared;
 use borsh::{BorshDeserialize, BorshSerialize};
 use hashbrown::HashSet;
 use kanjo_types::TransactionId;
 use kanjo_types::record::{PARTITIONS, RowKey};
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
 /// Width of a bucket.
@@ -53,10 +55,20 @@ impl ReplayWindow {
     /// True when the id was recorded with this `valid_until_ms`.
     #[must_use]
     pub fn contains(&self, id: &TransactionId, valid_until_ms: u64) -> bool {
-        self.partitions
-            .get(partition_of(id))
-            .and_then(|buckets| buckets.get(&(valid_until_ms / BUCKET_MS)))
-            .is_some_and(|bucket| bucket.contains(&short(id)))
+        self.bucket(id, valid_until_ms).is_some_and(|bucket| bucket.contains(&short(id)))
+    }
+
+    fn bucket(&self, id: &TransactionId, valid_until_ms: u64) -> Option<&HashSet<ShortId>> {
+        self.partitions.get(partition_of(id))?.get(&(valid_until_ms / BUCKET_MS))
+    }
+
+    /// Reads ahead what [`contains`](Self::contains) needs for these, as in `near.rs`.
+    pub fn bring_nearer<'a>(&self, transactions: impl Iterator<Item = &'a Prepared>) {
+        let place = |it: &Prepared| {
+            Some((self.bucket(&it.id(), it.transaction().body.valid_until_ms)?, short(&it.id())))
+        };
+        let places: SmallVec<[_; 16]> = transactions.filter_map(place).collect();
+        std::hint::black_box(places.iter().filter(|(bucket, id)| bucket.contains(id)).count());
     }
 
     /// Remembers an id.

@@ -367,15 +367,20 @@ impl<R: Row> Table<R> {
     }
 
     /// As [`Table::find`], for many: the processor looks into memory for several at a time, as long
-    /// as little is done in between. So first all are looked up in the index, then all rows.
+    /// as little is done in between. So each step is a short loop of its own: hashes, places in
+    /// the index, the slots there, rows.
     pub(crate) fn find_all(&self, keys: &[R::Key]) -> Vec<Option<Slot>> {
-        let guess = |key: &R::Key| {
+        let hashed = |key: &R::Key| {
             let partition = R::row_key(key).partition();
             let Partition { index, hasher, .. } = self.partition(partition);
-            let slot = index.find(hasher.hash_one(key), |_| true);
-            slot.map(|slot| Slot { partition, slot: *slot })
+            (partition, index, hasher.hash_one(key))
         };
-        let mut found: Vec<_> = keys.iter().map(guess).collect();
+        let hashed: Vec<_> = keys.iter().map(hashed).collect();
+        let guesses = hashed.iter().map(|(_, index, hash)| index.find(*hash, |_| true));
+        let guesses: Vec<_> = guesses.collect();
+        let slots = (hashed.iter().zip(guesses))
+            .map(|((partition, ..), slot)| Some(Slot { partition: *partition, slot: *slot? }));
+        let mut found: Vec<_> = slots.collect();
         for (found, key) in found.iter_mut().zip(keys) {
             let key_at = |slot: Slot| self.partition(slot.partition).key(slot.slot);
             if found.is_some_and(|slot| key_at(slot).is_none_or(|other| other != *key)) {

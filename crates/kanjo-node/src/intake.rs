@@ -280,6 +280,7 @@ impl Part {
     ) -> Option<Vec<Place>> {
         let (before, mut cost_alone) = (self.to_verify.len(), 0);
         let mut authors = ledger.find_authors(items.iter().flatten()).into_iter();
+        ledger.replay().bring_nearer(items.iter().flatten());
         let take = |item: Result<Prepared, Refused>| {
             let item = match item {
                 Ok(item) => item,
