@@ -355,3 +355,22 @@ fn a_log_whose_room_was_only_reserved_reads_the_same() {
         assert_holds(&log, &blocks, "written");
     }
 }
+
+#[test]
+fn large_frames_leave_memory_but_for_the_newest_and_those_of_a_node_that_is_behind() {
+    // Mebibytes of each frame, and of those that go.
+    for (hurries, written, expected) in [
+        (false, &[0, 1, 29][..], &[][..]),
+        (false, &[0, 1, 29, 4], &[1, 29]),
+        (true, &[0, 1, 29, 4], &[]),
+    ] {
+        let disk = FaultyDisk::new(1);
+        let (mut log, _) = open(&disk, 40 << 20).unwrap();
+        log.preparer().hurry(hurries);
+        for (height, size) in (0..).zip(written) {
+            append(&mut log, &[Block { bytes: vec![1; size << 20], ..block(height, 0) }]).unwrap();
+        }
+        let forgotten: Vec<u64> = disk.forgotten().iter().map(|bytes| bytes >> 20).collect();
+        assert_eq!(forgotten, expected, "{written:?}, hurries: {hurries}");
+    }
+}

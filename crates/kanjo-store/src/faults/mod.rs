@@ -128,6 +128,7 @@ struct State {
     rates: FaultRates,
     space_left: Option<u64>,
     changes: u64,
+    forgotten: Vec<u64>,
     crash_at_change: Option<u64>,
     crashed: bool,
 }
@@ -182,6 +183,7 @@ impl State {
             rates: FaultRates::default(),
             space_left: None,
             changes: 0,
+            forgotten: Vec::new(),
             crash_at_change: None,
             crashed: false,
         }
@@ -356,6 +358,11 @@ impl FaultyDisk {
         self.state.lock().changes
     }
 
+    /// Lengths in bytes of what the system was told to [forget](DiskFile::forget), in order.
+    pub fn forgotten(&self) -> Vec<u64> {
+        self.state.lock().forgotten.clone()
+    }
+
     /// Cuts the power. Returns the disk as found afterwards: a seeded choice among the states
     /// allowed. Everything on the old disk fails from now on.
     pub fn crash(&self, seed: u64) -> Self {
@@ -514,6 +521,10 @@ impl DiskFile for FaultyFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.disk.lock_state().sync(self.inode)
+    }
+
+    fn forget(&self, _offset: u64, len: u64) {
+        self.disk.lock_state().forgotten.push(len);
     }
 
     fn byte_len(&self) -> io::Result<u64> {

@@ -107,7 +107,9 @@ impl BlockLog {
         }
         let locations = self.publish(blocks, &frame, id, offset, segment);
         self.buffer = frame;
-        self.cached.note(&file, offset, extent);
+        if !self.preparer.hurries() {
+            self.cached.note(&file, offset, extent);
+        }
         Ok(locations)
     }
 

@@ -2,7 +2,8 @@
 //!
 //! They come at full load, tens of megabytes a second, and few are read again. Left there, each
 //! takes fresh memory, and in the end that of the rows and the index. Small ones stay: a ledger at
-//! ease answers about its past without the disk.
+//! ease answers about its past without the disk. So do those of a node that is far behind: it has
+//! yet to execute and to index them.
 
 use crate::disk::DiskFile;
 use std::collections::VecDeque;
@@ -30,45 +31,5 @@ impl Cached {
             file.upgrade().inspect(|file| file.forget(offset, bytes));
         }
         self.0.push_back((Arc::downgrade(file), offset, bytes));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use parking_lot::Mutex;
-    use std::io::{ErrorKind::Unsupported, Result};
-
-    #[derive(Default)]
-    struct Forgotten(Mutex<Vec<(u64, u64)>>);
-
-    impl DiskFile for Forgotten {
-        fn forget(&self, offset: u64, len: u64) {
-            self.0.lock().push((offset, len));
-        }
-        fn read_at(&self, _: &mut [u8], _: u64) -> Result<usize> {
-            Err(Unsupported.into())
-        }
-        fn write_at(&self, _: &[u8], _: u64) -> Result<usize> {
-            Err(Unsupported.into())
-        }
-        fn sync_data(&self) -> Result<()> {
-            Err(Unsupported.into())
-        }
-        fn byte_len(&self) -> Result<u64> {
-            Err(Unsupported.into())
-        }
-    }
-
-    #[test]
-    fn small_frames_and_the_newest_stay() {
-        let (forgotten, mut cached) = (Arc::new(Forgotten::default()), Cached::default());
-        let file: Arc<dyn DiskFile> = forgotten.clone();
-        for (offset, bytes) in [(0, LARGE - 1), (1, LARGE), (2, KEPT_BYTES - LARGE)] {
-            cached.note(&file, offset, bytes);
-        }
-        assert!(forgotten.0.lock().is_empty());
-        cached.note(&file, 3, 2 * KEPT_BYTES);
-        assert_eq!(*forgotten.0.lock(), [(1, LARGE), (2, KEPT_BYTES - LARGE)]);
     }
 }

@@ -65,9 +65,13 @@ impl Preparer {
         Ok(true)
     }
 
-    /// Tells whether much is to be written soon, and no sync is waited for.
+    /// Tells whether much is to be written soon and read again, and no sync is waited for.
     pub fn hurry(&self, hurries: bool) {
         self.inner.hurries.store(hurries, Ordering::Relaxed);
+    }
+
+    pub(crate) fn hurries(&self) -> bool {
+        self.inner.hurries.load(Ordering::Relaxed)
     }
 
     pub(crate) fn shared(&self) -> &Shared {
@@ -100,7 +104,7 @@ impl Preparer {
         let number = self.inner.allocated.fetch_add(1, Ordering::Relaxed);
         let path = self.inner.shared.dir.join(format!("prepared-{number}.tmp"));
         let disk = &*self.inner.shared.disk;
-        match make(disk, &path, bytes, self.inner.hurries.load(Ordering::Relaxed)) {
+        match make(disk, &path, bytes, self.hurries()) {
             Ok(file) => Ok(Allocated { file, path, bytes }),
             Err(source) => {
                 // Gives the space back; if that fails too, opening the log removes it.
