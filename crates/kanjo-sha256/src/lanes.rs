@@ -8,16 +8,18 @@
 use crate::Digest;
 use crate::words::{BLOCK, ROUNDS, START, blocks, write_padded};
 use core::arch::x86_64::{
-    __m512i as Lanes, _mm512_add_epi32 as add, _mm512_loadu_si512, _mm512_ror_epi32 as turn,
-    _mm512_set1_epi32, _mm512_srli_epi32 as down, _mm512_storeu_si512,
-    _mm512_ternarylogic_epi32 as by_table,
+    __m512i as Lanes, _mm512_add_epi32 as add, _mm512_loadu_si512, _mm512_permutex2var_epi32,
+    _mm512_ror_epi32 as turn, _mm512_set1_epi32, _mm512_setr_epi32, _mm512_srli_epi32 as down,
+    _mm512_storeu_si512, _mm512_ternarylogic_epi32 as by_table,
 };
 
 /// Inputs at a time.
 const LANES: usize = 16;
 
-/// A word of each lane, in memory.
-type Words = [u32; LANES];
+/// Truth tables of three bits.
+const XOR: i32 = 0x96;
+const CHOICE: i32 = 0xca;
+const MAJORITY: i32 = 0xe8;
 
 /// `SHA-256(prefix ‖ input)` of each input; `None` where the processor can't do it.
 pub fn digests(prefix: &[u8], inputs: &[&[u8]]) -> Option<Vec<Digest>> {
@@ -54,48 +56,71 @@ fn sixteen(prefix: &[u8], inputs: &[&[u8]], padded: &mut Vec<u8>) -> [Digest; LA
     }
     let mut out = [[0; 32]; LANES];
     for block in 0..most {
-        let mut words = [[0; LANES]; 16];
+        let mut words = [_mm512_set1_epi32(0); 16];
         for lane in 0..LANES {
-            let start = (lane * most + block) * BLOCK;
-            let (of_lane, _) = padded[start..start + BLOCK].as_chunks();
-            for word in 0..16 {
-                words[word][lane] = u32::from_be_bytes(of_lane[word]);
-            }
+            words[lane] = load(&padded.as_chunks().0[lane * most + block]);
         }
-        compress(&mut state, &words);
+        transpose(&mut words);
+        compress(&mut state, words);
         if ends.contains(&(block + 1)) {
-            let mut words = [[0; LANES]; 8];
-            words.iter_mut().zip(state).for_each(|(words, state)| store(words, state));
+            let (mut words, mut digests) = (state, [[0; 32]; LANES]);
+            transpose(&mut words);
+            for (two, words) in digests.as_flattened_mut().as_chunks_mut().0.iter_mut().zip(words) {
+                store(two, words);
+            }
             for lane in (0..LANES).filter(|lane| ends[*lane] == block + 1) {
-                let (digest, _) = out[lane].as_chunks_mut();
-                digest.iter_mut().zip(&words).for_each(|(to, of)| *to = of[lane].to_be_bytes());
+                out[lane] = digests[lane];
             }
         }
     }
     out
 }
 
+/// Puts the first words of all registers first, then the second ones, and so on: by shuffling the
+/// two halves of them into each other, as cards are, once for each bit of a register's number.
+#[target_feature(enable = "avx512f")]
+#[inline]
+fn transpose<const N: usize>(registers: &mut [Lanes; N]) {
+    let first = _mm512_setr_epi32(0, 16, 1, 17, 2, 18, 3, 19, 4, 20, 5, 21, 6, 22, 7, 23);
+    let second = add(first, _mm512_set1_epi32(8));
+    for _ in 0..N.ilog2() {
+        let before = *registers;
+        for at in 0..N / 2 {
+            let (a, b) = (before[at], before[N / 2 + at]);
+            registers[2 * at] = _mm512_permutex2var_epi32(a, first, b);
+            registers[2 * at + 1] = _mm512_permutex2var_epi32(a, second, b);
+        }
+    }
+}
+
+/// A loop over 0 … 15, written out: then words stay in registers, and none is moved to the next.
+macro_rules! sixteen_times {
+    (|$at:ident| $body:block) => {
+        sixteen_times!($at, $body, 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15)
+    };
+    ($at:ident, $body:block, $($number:literal)*) => {
+        $({
+            let $at: usize = $number;
+            $body
+        })*
+    };
+}
+
 /// Takes a block of each lane into its state (FIPS 180-4, 6.2.2).
 #[target_feature(enable = "avx512f")]
-fn compress(state: &mut [Lanes; 8], block: &[Words; 16]) {
-    /// Truth tables of three bits.
-    const XOR: i32 = 0x96;
-    const CHOICE: i32 = 0xca;
-    const MAJORITY: i32 = 0xe8;
-    let mut w = [_mm512_set1_epi32(0); 16];
-    for at in 0..16 {
-        w[at] = load(&block[at]);
-    }
+fn compress(state: &mut [Lanes; 8], mut w: [Lanes; 16]) {
     let [mut a, mut b, mut c, mut d, mut e, mut f, mut g, mut h] = *state;
-    for sixteen in 0..4 {
-        for at in 0..16 {
-            if sixteen > 0 {
+    for (sixteen, rounds) in ROUNDS.as_chunks::<16>().0.iter().enumerate() {
+        if sixteen > 0 {
+            sixteen_times!(|at| {
                 let (near, far) = (w[(at + 14) % 16], w[(at + 1) % 16]);
                 let near = by_table::<XOR>(turn::<17>(near), turn::<19>(near), down::<10>(near));
                 let far = by_table::<XOR>(turn::<7>(far), turn::<18>(far), down::<3>(far));
                 w[at] = add(add(w[at], far), add(w[(at + 9) % 16], near));
-            }
-            let round = _mm512_set1_epi32(ROUNDS[16 * sixteen + at] as i32);
+            });
+        }
+        sixteen_times!(|at| {
+            let round = _mm512_set1_epi32(rounds[at] as i32);
             let of_e = by_table::<XOR>(turn::<6>(e), turn::<11>(e), turn::<25>(e));
             let chosen = add(by_table::<CHOICE>(e, f, g), of_e);
             let first = add(add(h, add(w[at], round)), chosen);
@@ -103,29 +128,36 @@ fn compress(state: &mut [Lanes; 8], block: &[Words; 16]) {
             let second = add(of_a, by_table::<MAJORITY>(a, b, c));
             (h, g, f, e) = (g, f, e, add(d, first));
             (d, c, b, a) = (c, b, a, add(first, second));
-        }
+        });
     }
     for (state, new) in state.iter_mut().zip([a, b, c, d, e, f, g, h]) {
         *state = add(*state, new);
     }
 }
 
+/// The bytes of each word in the other order.
 #[target_feature(enable = "avx512f")]
 #[inline]
-fn load(from: &Words) -> Lanes {
-    // SAFETY: the 64 bytes behind the reference are read, at any alignment.
-    #[allow(unsafe_code)]
-    unsafe {
-        _mm512_loadu_si512(from.as_ptr().cast())
-    }
+fn swapped(words: Lanes) -> Lanes {
+    by_table::<CHOICE>(_mm512_set1_epi32(0x00ff_00ff), turn::<24>(words), turn::<8>(words))
 }
 
+/// Reads big-endian words.
 #[target_feature(enable = "avx512f")]
 #[inline]
-fn store(to: &mut Words, lanes: Lanes) {
+fn load(from: &[u8; BLOCK]) -> Lanes {
+    // SAFETY: the 64 bytes behind the reference are read, at any alignment.
+    #[allow(unsafe_code)]
+    swapped(unsafe { _mm512_loadu_si512(from.as_ptr().cast()) })
+}
+
+/// Writes what [`load`] reads.
+#[target_feature(enable = "avx512f")]
+#[inline]
+fn store(to: &mut [u8; BLOCK], words: Lanes) {
     // SAFETY: the 64 bytes behind the reference are written, at any alignment.
     #[allow(unsafe_code)]
     unsafe {
-        _mm512_storeu_si512(to.as_mut_ptr().cast(), lanes);
+        _mm512_storeu_si512(to.as_mut_ptr().cast(), swapped(words));
     }
 }
