@@ -122,6 +122,26 @@ fn add_facts_of_rows(rows: &[Row], position: u32, facts: &mut Vec<IndexEntry>) {
     }
 }
 
+/// Waits for the next block that is handed over. With it comes the height below which none will be:
+/// what is missing there is to be read from the log.
+pub(crate) fn next_block<T>(
+    shared: &Shared,
+    blocks: &Receiver<T>,
+    pause: Duration,
+    height: impl Fn(&T) -> u64,
+) -> (Result<T, RecvTimeoutError>, u64) {
+    let final_height = || (shared.tip().height + 1).min(shared.log.next_height());
+    let before = final_height();
+    let received = blocks.recv_timeout(pause);
+    let ready = match &received {
+        Ok(block) => height(block),
+        // What became final just now is on its way, and takes far longer from the log.
+        Err(RecvTimeoutError::Timeout) => before,
+        Err(RecvTimeoutError::Disconnected) => final_height(),
+    };
+    (received, ready)
+}
+
 /// How long the indexer waits for a block before it looks at the log by itself.
 const INDEX_PAUSE: Duration = Duration::from_millis(100);
 
@@ -176,16 +196,8 @@ fn facts_at(shared: &Shared, height: u64) -> Result<Vec<IndexEntry>, HistoryErro
 fn index_all(shared: &Shared, blocks: &Receiver<ToIndex>, cpu: &ThreadClock) -> Result<(), String> {
     let mut next = shared.index.next_height().unwrap_or(0);
     loop {
-        let final_height = || (shared.tip().height + 1).min(shared.log.next_height());
-        let before = final_height();
-        let received = blocks.recv_timeout(INDEX_PAUSE);
+        let (received, ready) = next_block(shared, blocks, INDEX_PAUSE, |block| block.height);
         let over = matches!(received, Err(RecvTimeoutError::Disconnected));
-        let ready = match &received {
-            Ok(block) => block.height,
-            // What became final just now is on its way, and takes far longer from the log.
-            Err(RecvTimeoutError::Timeout) => before,
-            Err(RecvTimeoutError::Disconnected) => final_height(),
-        };
         while next < ready && !shared.stopping() {
             let since = Instant::now();
             let facts = match facts_at(shared, next) {

@@ -69,9 +69,14 @@ impl Body {
 }
 
 /// Are `bytes` the encoding of this header, without votes, and of these entries?
-pub(crate) fn compare(header: &Header, entries: &[Entry], bytes: &[u8]) -> (bool, Roots, Notes) {
+pub(crate) fn compare(
+    header: &Header,
+    entries: &[Entry],
+    bytes: &[u8],
+    with_rs: bool,
+) -> (bool, Roots, Notes) {
     let mut comparison = Comparison::begin(header, &Certificate::no_votes(), bytes);
-    let (roots, notes) = pass(entries, false, |some| comparison.go_on(some));
+    let (roots, notes) = pass(entries, with_rs, |some| comparison.go_on(some));
     (comparison.is_same(), roots, notes)
 }
 
@@ -145,6 +150,7 @@ mod tests {
             assert_eq!(notes.rs.len(), block.entries.len());
             let bytes = body.behind(&block.header, &block.certificate);
             assert_eq!(bytes, encode_block(&block));
+            assert_eq!(compare(&block.header, &block.entries, &bytes, true).2.rs, notes.rs);
             assert_eq!(Content::encoded(bytes).entries(zeros()).as_slice(), block.entries);
         }
     }
@@ -152,7 +158,7 @@ mod tests {
     #[test]
     fn another_byte_is_seen_in_every_part_of_a_block() {
         let block = block(300, 0);
-        let is_same = |bytes: &[u8]| compare(&block.header, &block.entries, bytes).0;
+        let is_same = |bytes: &[u8]| compare(&block.header, &block.entries, bytes, false).0;
         let bytes = encode_block(&block);
         assert!(is_same(&bytes) && !is_same(&[&bytes[..], &[0]].concat()));
         for at in (0..bytes.len()).rev().step_by(97) {

@@ -167,7 +167,9 @@ impl Sealer {
                 None,
             ),
             Origin::Replayed(placed, bytes) => {
-                let (is_same, roots, notes) = content::compare(&placed.header, &entries, bytes);
+                let is_own = placed.header.producer == self.me();
+                let (is_same, roots, notes) =
+                    content::compare(&placed.header, &entries, bytes, is_own);
                 let header = self.header(context, &entries, roots, effects, placed.header.producer);
                 let difference = difference(&placed.header, &header, is_same);
                 (header, Certificate::no_votes(), Bytes::new(), notes, difference)

@@ -1,5 +1,6 @@
 //! Feeding the view that SQL reads: from the ledger as opened, then with every final block.
 
+use crate::background::next_block;
 use crate::entries::Entries;
 use crate::history;
 use crate::metrics::{Stage, ThreadClock};
@@ -95,10 +96,8 @@ fn feed(
 ) -> Result<(), String> {
     let mut next = view.height() + 1;
     loop {
-        let received = blocks.recv_timeout(PAUSE);
+        let (received, ready) = next_block(shared, blocks, PAUSE, |block| block.height);
         let over = matches!(received, Err(RecvTimeoutError::Disconnected));
-        let final_height = || (shared.tip().height + 1).min(shared.log.next_height());
-        let ready = received.as_ref().map_or_else(|_| final_height(), |block| block.height);
         while next < ready && !shared.stopping() {
             let block = history::read_block(shared, next).map_err(|error| error.to_string())?;
             apply(view, next, &block.entries);

@@ -8,6 +8,7 @@
 //!
 //! # Invariants
 //! - The size alone says whose a piece of memory is, and whoever frees it names that size.
+// An allocator is an unsafe trait, and its settings are functions of C.
 #![allow(unsafe_code)]
 
 use mimalloc::MiMalloc;
@@ -83,9 +84,13 @@ pub fn keep() {
 }
 
 /// One heap for all threads and all sizes that a block needs; see `mallopt(3)`. What is free in it
-/// goes back twice a minute. Whatever fails here costs only time or memory.
+/// goes back twice a minute. Whatever fails here costs only time or memory. Where `GLIBC_TUNABLES`
+/// has settings of the heap, it is left to them.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 fn keep_large() {
+    if std::env::var("GLIBC_TUNABLES").is_ok_and(|settings| settings.contains("glibc.malloc.")) {
+        return;
+    }
     // SAFETY: sets numbers of the allocator, before there are other threads.
     unsafe {
         libc::mallopt(libc::M_ARENA_MAX, 1);
