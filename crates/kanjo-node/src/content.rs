@@ -24,7 +24,7 @@ const HEAD_ROOM: usize = 1_024;
 pub(crate) struct Notes {
     /// For the index.
     pub facts: Vec<IndexEntry>,
-    /// Of a block that was made here for a cluster: R of each transaction's last signature.
+    /// Of a block that this member of a cluster made: R of each transaction's last signature.
     pub rs: Vec<[u8; 32]>,
 }
 

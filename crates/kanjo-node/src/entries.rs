@@ -1,6 +1,6 @@
 //! The entries of a block, in memory that the next block takes again.
 //!
-//! Those of a full block are eight megabytes. The allocator puts such lists somewhere else each
+//! Those of a full block are seven megabytes. The allocator puts such lists somewhere else each
 //! time, and memory that comes from the system costs more than the execution that fills it.
 
 use kanjo_types::stored::Entry;
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-/// Lists that are kept, 57 MB at most; when all are in use, a block has one of its own.
+/// Lists that are kept, 49 MB at most; when all are in use, a block has one of its own.
 const LISTS: usize = 6;
 /// Entries that a kept list has room for: those of a block that is full by default, and of the jobs
 /// that fill it.
