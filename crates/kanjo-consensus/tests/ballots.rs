@@ -585,6 +585,7 @@ proptest! {
         // At the end time passes until nothing more comes of it.
         let rest = std::iter::repeat_n(None, 40);
         for step in steps.into_iter().map(Some).chain(rest) {
+            now_ms += if step.is_some() { times.next().unwrap() } else { WITNESS_WAIT_MS };
             let mut events = Vec::new();
             match step {
                 Some(Step::Vote(vote)) => {
@@ -600,7 +601,6 @@ proptest! {
                 }
                 None => {}
             }
-            now_ms += times.next().unwrap();
             events.extend(ballots.tick(now_ms));
             for event in events {
                 let Event::WitnessMaySign { height, header: found } = event else {
