@@ -370,7 +370,7 @@ fn large_frames_leave_memory_but_for_the_newest_and_those_of_a_node_that_is_behi
         for (height, size) in (0..).zip(written) {
             append(&mut log, &[Block { bytes: vec![1; size << 20], ..block(height, 0) }]).unwrap();
         }
-        let forgotten: Vec<u64> = disk.forgotten().iter().map(|bytes| bytes >> 20).collect();
+        let forgotten: Vec<u64> = disk.forgotten().iter().map(|(_, bytes)| bytes >> 20).collect();
         assert_eq!(forgotten, expected, "{written:?}, hurries: {hurries}");
     }
 }

@@ -128,7 +128,7 @@ struct State {
     rates: FaultRates,
     space_left: Option<u64>,
     changes: u64,
-    forgotten: Vec<u64>,
+    forgotten: Vec<(u64, u64)>,
     crash_at_change: Option<u64>,
     crashed: bool,
 }
@@ -358,8 +358,8 @@ impl FaultyDisk {
         self.state.lock().changes
     }
 
-    /// Lengths in bytes of what the system was told to [forget](DiskFile::forget), in order.
-    pub fn forgotten(&self) -> Vec<u64> {
+    /// Offset and length of what the system was told to [forget](DiskFile::forget), in order.
+    pub fn forgotten(&self) -> Vec<(u64, u64)> {
         self.state.lock().forgotten.clone()
     }
 
@@ -523,8 +523,8 @@ impl DiskFile for FaultyFile {
         self.disk.lock_state().sync(self.inode)
     }
 
-    fn forget(&self, _offset: u64, len: u64) {
-        self.disk.lock_state().forgotten.push(len);
+    fn forget(&self, offset: u64, len: u64) {
+        self.disk.lock_state().forgotten.push((offset, len));
     }
 
     fn byte_len(&self) -> io::Result<u64> {

@@ -33,3 +33,22 @@ impl Cached {
         self.0.push_back((Arc::downgrade(file), offset, bytes));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::Disk as _;
+    use crate::faults::FaultyDisk;
+
+    #[test]
+    fn small_frames_and_the_newest_stay() {
+        let (disk, mut cached) = (FaultyDisk::new(1), Cached::default());
+        let file = disk.create("segment".as_ref()).expect("a file");
+        for (offset, bytes) in [(0, LARGE - 1), (1, LARGE), (2, KEPT_BYTES - LARGE)] {
+            cached.note(&file, offset, bytes);
+        }
+        assert!(disk.forgotten().is_empty());
+        cached.note(&file, 3, 2 * KEPT_BYTES);
+        assert_eq!(disk.forgotten(), [(1, LARGE), (2, KEPT_BYTES - LARGE)]);
+    }
+}
