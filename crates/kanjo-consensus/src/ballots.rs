@@ -15,7 +15,8 @@
 //! - that more than half of the executors voted for: at once, whatever the others say;
 //! - that fewer voted for, when no executor voted for another one, and their votes with those of
 //!   all witnesses are a quorum: once the missing executors had [`WITNESS_WAIT_MS`]. An executor
-//!   that let it pass is not waited for again until it votes, or the membership changes.
+//!   that let it pass is not waited for again until it votes, or the membership changes. Nor is
+//!   one that [answered no call](Ballots::unanswered) for as long.
 //!
 //! So one lying executor of three can't stop the cluster and can't have its header certified, and
 //! an executor and a witness go on when the other executor is gone. Then the result rests on that
@@ -295,6 +296,15 @@ impl Ballots {
                 self.tell_witness(&mut events);
             }
         }
+        events
+    }
+
+    /// Tells a witness that it called an executor for [`WITNESS_WAIT_MS`] in vain. So the wait for
+    /// a leader that is gone passes during the election, and not after it.
+    pub fn unanswered(&mut self, executor: u16) -> Vec<Event> {
+        let mut events = Vec::new();
+        self.away.1.insert(executor);
+        self.tell_witness(&mut events);
         events
     }
 

@@ -369,6 +369,35 @@ fn a_witness_waits_once_for_an_executor_that_is_gone() {
 }
 
 #[test]
+fn an_executor_that_answered_no_call_is_not_waited_for_until_it_votes() {
+    use MemberKind::{Executor, Witness};
+    let members = membership(&[Executor, Executor, Witness], true);
+    let mut ballots = Ballots::new(chain(), 0);
+    let may = |height| Event::WitnessMaySign { height, header: header(height, 0) };
+    for height in 0..2 {
+        ballots.expect(height, expected(&members, height, None));
+    }
+    assert_eq!(ballots.unanswered(1), [], "no executor has voted");
+    assert_eq!(ballots.vote(&vote(&members, 0, 0, 0)), [may(0)]);
+    // It only hung.
+    ballots.vote(&vote(&members, 1, 0, 0));
+    assert_eq!(ballots.vote(&vote(&members, 0, 1, 0)), []);
+}
+
+#[test]
+fn an_executor_that_answered_no_call_takes_no_time_from_others() {
+    use MemberKind::{Executor, Witness};
+    let members = membership(&[Executor, Executor, Executor, Witness, Witness], true);
+    let mut ballots = Ballots::new(chain(), 0);
+    ballots.expect(0, expected(&members, 0, None));
+    ballots.vote(&vote(&members, 0, 0, 0));
+    assert_eq!(ballots.unanswered(1), [], "executor 2 may still vote");
+    assert_eq!(ballots.tick(70_000), []);
+    let may = Event::WitnessMaySign { height: 0, header: header(0, 0) };
+    assert_eq!(ballots.tick(70_000 + WITNESS_WAIT_MS), [may]);
+}
+
+#[test]
 fn executors_that_differ_without_a_majority_get_no_witness() {
     use MemberKind::{Executor, Witness};
     let members = membership(&[Executor, Executor, Witness], true);

@@ -11,8 +11,9 @@ use std::time::Duration;
 /// A node this close to the newest committed height may vote.
 pub const LAG_MAX: u64 = 64;
 
-/// A link to a leader that is well, and broke, is back after so long.
-const MENDED_AFTER: Duration = Duration::from_millis(100);
+/// A link to a leader that is well, and broke, is back after so long. Members look every 100 ms:
+/// with just that, their next look would be too early every other time.
+const MENDED_AFTER: Duration = Duration::from_millis(90);
 /// How long one executor has for its election before it is the next one's turn.
 const TURN: Duration = Duration::from_millis(300);
 
@@ -251,8 +252,8 @@ mod tests {
         assert_eq!(heir(&membership, 0, &all, ms(9_000)), None, "it is there");
         let gone = look(&[2, 3], ms(10_000));
         let heir_at = |absent: &Absent, at| heir(&membership, 0, absent, ms(at));
-        assert_eq!(heir_at(&gone, 10_099), None, "its link may come back");
-        let heirs = [10_100, 10_399, 10_400, 10_700, 11_000].map(|at| heir_at(&gone, at));
+        assert_eq!(heir_at(&gone, 10_089), None, "its link may come back");
+        let heirs = [10_090, 10_389, 10_390, 10_690, 10_990].map(|at| heir_at(&gone, at));
         assert_eq!(heirs, [Some(1), Some(1), Some(2), Some(3), Some(1)]);
         let two_gone = look(&[3], ms(10_200));
         assert_eq!([10_400, 10_700].map(|at| heir_at(&two_gone, at)), [Some(3), Some(1)]);

@@ -89,6 +89,8 @@ pub enum Input<B, P> {
     Kept,
     /// The engine's voters are changed: blocks are made again, behind what is committed.
     Resume,
+    /// This witness called an executor in vain, for as long as it waits for a vote.
+    Unanswered(u16),
     /// Nothing came for a while.
     Tick,
 }
@@ -388,7 +390,11 @@ impl<B: Batch, P> Finality<B, P> {
             Input::Role { term } => self.role(term),
             Input::Kept => self.ask_votes(),
             Input::Resume => self.act(Action::Resume),
-            Input::Tick => {}
+            Input::Unanswered(executor) if self.is_witness => {
+                let events = self.ballots.unanswered(executor);
+                self.count(events);
+            }
+            Input::Unanswered(_) | Input::Tick => {}
         }
         if self.is_witness {
             // Executors that it waits for may have had their time.

@@ -277,6 +277,15 @@ fn a_witness_votes_for_what_executors_voted_for() {
 }
 
 #[test]
+fn a_witness_that_called_a_leader_in_vain_does_not_wait_for_it_again() {
+    let mut rig = Rig::new(2, &WITH_WITNESS);
+    let block = rig.next_block(1);
+    rig.commit(&block);
+    assert_eq!(asked(&rig.vote(1, 1, block.hash())), []);
+    assert_eq!(asked(&rig.step(Input::Unanswered(0))), [(1, 0)]);
+}
+
+#[test]
 fn a_witness_follows_executors_that_find_a_block_void_and_nobody_further() {
     let mut rig = Rig::new(2, &WITH_WITNESS);
     let empty = rig.chain.empty(1).hash();

@@ -53,6 +53,8 @@ pub(crate) enum Event {
     Role { term: Option<u64> },
     /// Certificates were written: the sentinel may go on.
     Kept,
+    /// This witness called an executor in vain.
+    Unanswered(u16),
     /// Nothing came for a while.
     Tick,
     /// The engine's voters are changed: make blocks again, behind what is committed.
@@ -129,6 +131,7 @@ impl FinalityThread {
                 Event::Role { term } => Input::Role { term },
                 Event::Kept => Input::Kept,
                 Event::Resume => Input::Resume,
+                Event::Unanswered(executor) => Input::Unanswered(executor),
                 Event::Tick => Input::Tick,
                 Event::Finish => {
                     self.finish_by = Some(Instant::now() + FINISH_TIME);

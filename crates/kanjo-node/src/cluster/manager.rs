@@ -17,6 +17,7 @@ use crate::cluster::finality::Event;
 use crate::cluster::measures;
 use crate::cluster::roles::Assignment;
 use crate::cluster::signing::ToSign;
+use crate::cluster::silence::Calling;
 use crate::cluster::{ClusterState, SentinelState};
 use crate::shared::{Health, Shared, ToSequencer};
 use bytes::Bytes;
@@ -80,6 +81,7 @@ pub(crate) struct View {
     /// Since then times are counted.
     begin: Instant,
     absent: Absent,
+    calling: Calling,
     /// The newest final height and since when.
     tip: (u64, Instant),
     pub(super) next_ask: Instant,
@@ -103,6 +105,7 @@ impl Default for View {
         Self {
             begin: now,
             absent: Absent::default(),
+            calling: Calling::default(),
             tip: (0, now),
             next_ask: now,
             leaving: false,
@@ -167,6 +170,7 @@ impl Manager {
         self.watch_engine(&engine);
         self.watch_disk(&engine).await;
         self.look_who_is_there(&engine);
+        self.state.calling.look(&self.cluster, engine.leader, &self.finality);
         self.succeed(&engine).await;
         self.measure(&engine).await;
         self.unstick(&engine).await;

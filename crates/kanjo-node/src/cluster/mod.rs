@@ -26,6 +26,7 @@ mod past_roots;
 pub(crate) mod replayer;
 pub(crate) mod roles;
 mod signing;
+mod silence;
 mod standing;
 mod state;
 pub(crate) mod status;

@@ -330,8 +330,13 @@ impl ClusterState {
 
     /// Did another leader fall silent?
     pub(crate) fn is_silent(&self, leader: u16) -> bool {
+        self.is_unheard_for(leader, SILENT_AFTER)
+    }
+
+    /// Was the last word of another leader so long ago?
+    pub(crate) fn is_unheard_for(&self, leader: u16, time: Duration) -> bool {
         let heard = self.engine_heard.lock().get(&leader).copied();
-        leader != self.me && heard.is_some_and(|at| at.elapsed() >= SILENT_AFTER)
+        leader != self.me && heard.is_some_and(|at| at.elapsed() >= time)
     }
 
     /// What the leader says is committed, as long as this member has no vote; else 0. Nothing

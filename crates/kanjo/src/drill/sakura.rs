@@ -119,14 +119,15 @@ pub fn run(ctx: &Context, args: &SakuraArgs) -> Done {
         enough_disk(args.accounts, at_once, free)?;
     }
     let schedule = Schedule::new(args.accounts, &args.schedule);
-    let mut passes = Vec::new();
+    let (mut passes, last) = (Vec::new(), dirs.last().cloned());
     for (which, dir) in all.into_iter().zip(dirs) {
         let pass = Drill { ctx, args, schedule, planned: which == Which::Spread }.pass(&dir)?;
         if !ctx.json {
             pass.tell();
         }
         passes.push(pass);
-        if args.data.is_none() {
+        // The next pass needs the room. The last goes with the rest, once the report is safe.
+        if args.data.is_none() && Some(&dir) != last.as_ref() {
             std::fs::remove_dir_all(&dir).map_err(|error| Fail::file(&dir, error))?;
         }
     }
