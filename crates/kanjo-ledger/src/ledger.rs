@@ -666,6 +666,11 @@ impl Ledger {
             self.redo_row(row, at(0), &applies);
         }
         for (position, entry) in (0u32..).zip(&block.entries) {
+            if (position as usize).is_multiple_of(near::ENTRIES) {
+                let next = block.entries.iter().skip(position as usize).take(near::ENTRIES);
+                let rows = next.flat_map(|entry| &entry.rows);
+                self.bring_replaced_nearer(rows.filter(|row| is_missing(row, &applies)));
+            }
             let id = entry.record.id;
             if applies(record::RowKey(id.0).partition())
                 && let Some(valid_until_ms) = valid_until_of(entry)
@@ -683,7 +688,7 @@ impl Ledger {
     }
 
     fn redo_row(&mut self, row: &StoredRow, at: Location, applies: &impl Fn(u16) -> bool) {
-        if row.record.place().is_some_and(|(_, key)| applies(key.partition())) {
+        if is_missing(row, applies) {
             self.install(&row.record, row.hash, at);
         }
     }
@@ -768,6 +773,11 @@ impl Ledger {
         self.users.spill_to(partition, spill);
         self.wallets.spill_to(partition, spill);
     }
+}
+
+/// Is a row of the log of a partition that it `applies` to?
+fn is_missing(row: &StoredRow, applies: &impl Fn(u16) -> bool) -> bool {
+    row.record.place().is_some_and(|(_, key)| applies(key.partition()))
 }
 
 fn copied<R: Row>(table: &Table<R>, partition: u16) -> Chunked<R> {

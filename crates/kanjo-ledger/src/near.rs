@@ -10,25 +10,32 @@ use crate::rows::UserRow;
 use crate::table::Slot;
 use kanjo_proof::state::leaves_together;
 use kanjo_types::Access;
-use kanjo_types::record::Table;
+use kanjo_types::record::{Record, Table};
+use kanjo_types::stored::Row;
 use smallvec::SmallVec;
 use std::hint::black_box;
 
 /// Groups of changed leaves that are read ahead at a time.
 pub(crate) const GROUPS: usize = 32;
+/// Entries of the log that are read ahead at a time.
+pub(crate) const ENTRIES: usize = 128;
 /// Leaves of wallet states in a group.
 const STATES: u32 = leaves_together(Table::WalletStates);
 
 /// Reads bytes wherever they are. First all places are found, so that nothing at all is done
 /// between the reads.
 fn touch<'a, const N: usize>(rows: impl Iterator<Item = [&'a u8; N]>) {
-    let rows: SmallVec<[[&u8; N]; 32]> = rows.collect();
-    black_box(rows.as_flattened().iter().fold(0, |all, byte| all ^ **byte));
+    let mut places: SmallVec<[[&u8; N]; STATES as usize * GROUPS]> = SmallVec::new();
+    places.extend(rows);
+    black_box(places.as_flattened().iter().fold(0, |all, byte| all ^ **byte));
 }
 
 impl Ledger {
     /// The keys of these users, as far as they are in memory.
     pub(crate) fn bring_users_nearer(&self, users: &[Option<Slot>]) {
+        if self.users.is_spilled(0) {
+            self.users.bring_remembered_nearer(users.iter().flatten().copied());
+        }
         let rows = users.iter().flatten().filter_map(|slot| self.users.in_memory(*slot));
         let read = |row: &UserRow| {
             let is_single = matches!(row.access, Access::Single(_));
@@ -43,16 +50,16 @@ impl Ledger {
         // A state takes two lines of the cache, and one of these is in each.
         let rows = states().filter_map(|slot| self.states.at(slot));
         touch(rows.map(|row| [&row.hash.0[0], &row.transaction.0[0], &row.wallet.0[0]]));
-        let authors = payments.iter().filter_map(|payment| payment.signers().first()?.slot);
-        let authors = authors.filter_map(|slot| self.users.in_memory(slot));
-        touch(authors.map(|row| [&row.hash.0[0], &row.hash.0[31]]));
-        let wallets = states().filter_map(|slot| self.wallets.in_memory(self.wallet_of(slot)?));
-        touch(wallets.map(|row| [&row.owner.0[0], &row.hash.0[0], &row.hash.0[31]]));
+        let authors = || payments.iter().filter_map(|payment| payment.signers().first()?.slot);
+        let rows = authors().filter_map(|slot| self.users.in_memory(slot));
+        touch(rows.map(|row| [&row.hash.0[0], &row.hash.0[31]]));
+        let wallets = || states().filter_map(|slot| self.wallet_of(slot));
+        let rows = wallets().filter_map(|slot| self.wallets.in_memory(slot));
+        touch(rows.map(|row| [&row.owner.0[0], &row.hash.0[0], &row.hash.0[31]]));
         self.replay.bring_nearer(payments.iter().map(|payment| payment.prepared()));
         if self.wallets.is_spilled(0) {
-            let signers = payments.iter().flat_map(|payment| payment.signers());
-            black_box(signers.filter(|signer| self.is_present(signer)).count());
-            self.bring_wallets_nearer(states());
+            self.users.bring_remembered_nearer(authors());
+            self.wallets.bring_remembered_nearer(wallets());
         }
     }
 
@@ -61,9 +68,24 @@ impl Ledger {
     }
 
     /// The wallets that have these states.
-    pub(crate) fn bring_wallets_nearer(&self, states: impl Iterator<Item = Slot>) {
-        let wallet = |slot| self.wallets.at(self.wallet_of(slot)?).map(|wallet| wallet.version);
-        black_box(states.filter_map(wallet).fold(0, |all, version| all ^ version));
+    pub(crate) fn bring_wallets_nearer(&self, states: impl Iterator<Item = Slot> + Clone) {
+        let wallets = states.filter_map(|slot| self.wallet_of(slot));
+        if self.wallets.is_spilled(0) {
+            self.wallets.bring_remembered_nearer(wallets.clone());
+        }
+        let versions = wallets.filter_map(|slot| self.wallets.at(slot).map(|row| row.version));
+        black_box(versions.fold(0, |all, version| all ^ version));
+    }
+
+    /// The wallet states of which these rows of the log are newer versions.
+    pub(crate) fn bring_replaced_nearer<'a>(&self, rows: impl Iterator<Item = &'a Row>) {
+        let keys = rows.filter_map(|row| match &row.record {
+            Record::WalletState(state) => Some((state.wallet, state.token)),
+            _ => None,
+        });
+        let found = self.states.find_all(&keys.collect::<Vec<_>>());
+        let rows = found.into_iter().flatten().filter_map(|slot| self.states.at(slot));
+        touch(rows.map(|row| [&row.hash.0[0], &row.transaction.0[0]]));
     }
 
     /// What the leaves of changed wallet states are made of, and those beside them (`groups` by
@@ -74,10 +96,10 @@ impl Ledger {
             (first.slot..first.slot.saturating_add(STATES)).map(|slot| Slot { slot, ..*first })
         });
         let rows = slots.clone().filter_map(|slot| self.states.at(slot));
-        black_box(rows.fold(0, |all, row| all ^ row.wallet.0[0] ^ row.hash.0[0] ^ row.hash.0[31]));
+        touch(rows.map(|row| [&row.wallet.0[0], &row.hash.0[0], &row.hash.0[31]]));
         let behind = slots.filter_map(|slot| self.states.following(slot));
         let behind: SmallVec<[Slot; STATES as usize * GROUPS]> = behind.collect();
         let rows = behind.into_iter().filter_map(|slot| self.states.at(slot));
-        black_box(rows.fold(0, |all, row| all ^ row.wallet.0[0]));
+        touch(rows.map(|row| [&row.wallet.0[0]]));
     }
 }

@@ -20,6 +20,7 @@ use kanjo_types::stored::Location;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::hash::BuildHasher as _;
+use std::hint::black_box;
 use std::ops::{Deref, Range};
 use std::sync::Arc;
 
@@ -195,13 +196,17 @@ impl<R: Row> Partition<R> {
         let Self { rows, order, .. } = self;
         // The next row is anywhere in memory. Its key is found sooner among keys alone.
         let keys: Vec<Option<R::Key>> = (0..rows.count()).map(|at| rows.key(at)).collect();
+        // In a short loop of their own, so that no look into memory waits for the one before.
+        let next = order.links().map(|next| *keys.get((next? as usize).checked_sub(1)?)?);
+        let next: Vec<Option<R::Key>> = next.collect();
         // All leaves at once would take as much memory as the rows.
         let of = |row: &R| (R::row_key(&row.key()), row.hash());
         let parts = rows.pieces().flat_map(move |piece| piece.iter().map(of).collect::<Vec<_>>());
         let parts = std::iter::once((RowKey::MIN, Hash::ZERO)).chain(parts);
-        parts.zip(order.links()).map(move |((key, row), next)| {
-            let next = next.and_then(|next| *keys.get((next as usize).checked_sub(1)?)?);
-            Leaf { key, next: next.map_or(RowKey::MAX, |next| R::row_key(&next)), row }
+        parts.zip(next).map(|((key, row), next)| Leaf {
+            key,
+            next: next.map_or(RowKey::MAX, |next| R::row_key(&next)),
+            row,
         })
     }
 
@@ -532,6 +537,18 @@ impl<R: Row<Rows = Spilled<R>>> Table<R> {
     /// The row at `slot`, unless it is outside of memory.
     pub(crate) fn in_memory(&self, slot: Slot) -> Option<&R> {
         self.partition(slot.partition).rows.in_memory((slot.slot as usize).checked_sub(1)?)
+    }
+
+    /// Reads ahead, as in `near.rs`, where rows from outside of memory are remembered. Whoever
+    /// takes a lock there waits for memory, for one row after the other.
+    pub(crate) fn bring_remembered_nearer(&self, slots: impl Iterator<Item = Slot>) {
+        let places = |Slot { partition, slot }| {
+            self.partition(partition).rows.remembered_at((slot as usize).saturating_sub(1))
+        };
+        // All that can be read of one without its lock is at its start, which is why the next one
+        // is read, too.
+        let places: SmallVec<[_; 32]> = slots.map(places).collect();
+        black_box(places.into_iter().flatten().filter(|place| place.is_poisoned()).count());
     }
 
     /// Are rows of a partition outside of memory?
