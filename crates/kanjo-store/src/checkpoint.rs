@@ -40,6 +40,8 @@ const FOOTER_BYTES: usize = 40;
 const SUM_BYTES: usize = 32;
 /// A file is read in pieces of so many bytes.
 const READ_BYTES: usize = 256 << 10;
+/// Bytes from which on the system is told that what was read won't be read again.
+const FORGOTTEN_MIN: u64 = 4 << 20;
 /// Checkpoints kept for each partition.
 pub const KEPT_PER_PARTITION: usize = 2;
 
@@ -504,8 +506,17 @@ impl CheckpointStore {
         // Before the payload of one that builds on another stands the height of that.
         let at = (HEADER_BYTES + base.map_or(0, |base| base.to_le_bytes().len())) as u64;
         let place = Place { file: Arc::clone(&file), at };
-        let take = |payload: &mut Payload<'_>| take(payload, place);
-        let found = read(&mut FromStart { file, at: 0 }, length, is_base, take);
+        let mut unread = 0;
+        let take = |payload: &mut Payload<'_>| {
+            take(payload, place).inspect(|_| unread = payload.get_ref().limit())
+        };
+        let found = read(&mut FromStart { file: Arc::clone(&file), at: 0 }, length, is_base, take);
+        // Nobody comes back to a newer one, or to what it replaces of its base. In the system's
+        // cache they would take gigabytes of fresh memory, which costs more than reading them.
+        let spent = if base.is_some() { length } else { unread };
+        if spent >= FORGOTTEN_MIN {
+            file.forget(length - spent, spent);
+        }
         let (chain_id, checkpoint) = found.map_err(reject)?;
         let foreign = |what, found: String, expected: String| {
             Err(reject(DecodeError::Foreign { what, found, expected }))

@@ -252,3 +252,28 @@ fn a_damaged_base_takes_those_that_build_on_it_along() {
     assert_eq!(checkpoints.list(), [(1, 40)]);
     assert_eq!(disk.files().len(), 1, "damaged files go");
 }
+
+#[test]
+fn the_system_forgets_what_is_not_read_again_and_nothing_that_is() {
+    const MIB: u64 = 1 << 20;
+    let disk = FaultyDisk::new(0);
+    let checkpoints = store(&disk);
+    let write = |height, base, bytes| {
+        let mut fill =
+            |out: &mut dyn io::Write| io::copy(&mut io::repeat(7).take(bytes), out).map(drop);
+        checkpoints.write(1, height, base, &mut fill).unwrap();
+    };
+    let take = |payload: &mut Payload<'_>, part: Part<u64>| {
+        let wanted = if matches!(part, Part::Base(_)) { MIB } else { u64::MAX };
+        io::copy(&mut payload.take(wanted), &mut io::sink())
+    };
+    write(10, None, 6 * MIB);
+    checkpoints.read_at_most(1, 10, take).unwrap().checkpoint.unwrap();
+    assert!(disk.forgotten().is_empty(), "rows may stay anywhere in a whole one");
+    write(20, Some(10), 4 * MIB);
+    checkpoints.read_at_most(1, 20, take).unwrap().checkpoint.unwrap();
+    let [(from, bytes), newer] = disk.forgotten()[..] else { panic!("{:?}", disk.forgotten()) };
+    assert!((MIB + 56..2 * MIB).contains(&from), "what was taken of the base stays");
+    assert_eq!(from + bytes, disk.get(&path(1, 10)).unwrap().len() as u64);
+    assert!(newer.0 == 0 && newer.1 > 4 * MIB);
+}
