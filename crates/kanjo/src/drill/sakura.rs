@@ -133,7 +133,10 @@ pub fn run(ctx: &Context, args: &SakuraArgs) -> Done {
     }
     let (only, connections) = (args.only.map(Which::name), args.connections);
     let report = Report { schedule, only, connections, passes };
-    finish(ctx, &report, args.report.as_deref(), "not everything is as it should be: see above")
+    finish(ctx, &report, args.report.as_deref(), "not everything is as it should be: see above")?;
+    // Tens of gigabytes must not stay behind unnoticed.
+    let top = temporary.path().to_path_buf();
+    temporary.close().map_err(|error| Fail::file(&top, error).next("remove it yourself"))
 }
 
 /// A full disk would end the run after half an hour.
