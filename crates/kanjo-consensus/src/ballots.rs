@@ -16,11 +16,11 @@
 //! - that fewer voted for, when no executor voted for another one, and their votes with those of
 //!   all witnesses are a quorum: once the missing executors had [`WITNESS_WAIT_MS`]. An executor
 //!   that let it pass is not waited for again until it votes, or the membership changes. Nor is
-//!   one that [answered no call](Ballots::unanswered) for as long.
+//!   one that just [answered no call](Ballots::unanswered) for as long.
 //!
-//! So one lying executor of three can't stop the cluster and can't have its header certified, and
-//! an executor and a witness go on when the other executor is gone. Then the result rests on that
-//! one executor.
+//! So one lying executor of three, beside one witness, can't stop the cluster and can't have its
+//! header certified. Where an executor and the witnesses are a quorum, they go on when the others
+//! are gone, or when that executor leads and keeps a block from them. Then the result rests on it.
 //!
 //! # Invariants
 //! - [`Event::Certified`] comes once for each height, in the order of heights, and what it carries
@@ -45,6 +45,8 @@ pub const AHEAD_HEIGHTS: u64 = 1_024;
 pub const KEPT_HEIGHTS: u64 = 64;
 /// How long a witness waits for executors that have not voted, in milliseconds.
 pub const WITNESS_WAIT_MS: u64 = 500;
+/// For how many milliseconds calls in vain count when no height comes: long enough for an election.
+pub const UNANSWERED_COUNTS_MS: u64 = 2_000;
 /// Votes of one voter that may wait for one height: a lie and the truth.
 const EARLY_VOTES_MAX: usize = 2;
 /// Headers that one voter may vote for at one height: the second one proves its guilt.
@@ -206,6 +208,10 @@ pub struct Ballots {
     heights: BTreeMap<u64, Height>,
     /// The epoch in which executors let a witness wait in vain, and those who did.
     away: (u64, BTreeSet<u16>),
+    /// Who answered no call, and when that was found. They are away from the next height on.
+    unanswered: BTreeMap<u16, u64>,
+    /// When the last vote of each came; `None` until the time is told.
+    voted_ms: BTreeMap<u16, Option<u64>>,
 }
 
 impl Ballots {
@@ -219,6 +225,8 @@ impl Ballots {
             stopped: false,
             heights: BTreeMap::new(),
             away: (0, BTreeSet::new()),
+            unanswered: BTreeMap::new(),
+            voted_ms: BTreeMap::new(),
         }
     }
 
@@ -288,6 +296,8 @@ impl Ballots {
     /// Tells a witness the time in milliseconds, since whenever. Others need not be told.
     pub fn tick(&mut self, now_ms: u64) -> Vec<Event> {
         let mut events = Vec::new();
+        self.voted_ms.values_mut().for_each(|at| *at = at.or(Some(now_ms)));
+        self.unanswered.retain(|_, at| now_ms.saturating_sub(*at) < UNANSWERED_COUNTS_MS);
         let Some(height) = self.heights.get_mut(&self.next_for_witness) else { return events };
         if let Witness::WaitsFor(missing) = height.for_witness(&self.away.1) {
             let since = *height.waits_since.get_or_insert(now_ms);
@@ -300,11 +310,16 @@ impl Ballots {
     }
 
     /// Tells a witness that it called an executor for [`WITNESS_WAIT_MS`] in vain. So the wait for
-    /// a leader that is gone passes during the election, and not after it.
-    pub fn unanswered(&mut self, executor: u16) -> Vec<Event> {
+    /// a leader that is gone passes during the election, and not after it. It counts for
+    /// nothing when a vote of that one came meanwhile, and no longer than [`UNANSWERED_COUNTS_MS`]
+    /// unless a height comes. The time is that of [`Ballots::tick`].
+    pub fn unanswered(&mut self, executor: u16, now_ms: u64) -> Vec<Event> {
         let mut events = Vec::new();
-        self.away.1.insert(executor);
-        self.tell_witness(&mut events);
+        let is_old = |at: u64| now_ms.saturating_sub(at) >= WITNESS_WAIT_MS;
+        if self.voted_ms.get(&executor).is_none_or(|at| at.is_some_and(is_old)) {
+            self.unanswered.insert(executor, now_ms);
+            self.tell_witness(&mut events);
+        }
         events
     }
 
@@ -340,6 +355,8 @@ impl Ballots {
         }
         entry.votes.entry(header).or_default().insert(voter, vote.vote);
         self.away.1.remove(&voter);
+        self.unanswered.remove(&voter);
+        self.voted_ms.insert(voter, None);
         let membership = expected.membership.clone();
         match entry.chosen {
             None if entry.has_quorum(&membership, &header) => {
@@ -404,10 +421,11 @@ impl Ballots {
         while !self.stopped {
             let height = self.next_for_witness;
             let Some(entry) = self.heights.get(&height) else { break };
-            let epoch = entry.expected.as_ref().map(|expected| expected.membership.epoch);
-            if let Some(epoch) = epoch.filter(|epoch| *epoch != self.away.0) {
+            let Some(epoch) = entry.expected.as_ref().map(|it| it.membership.epoch) else { break };
+            if epoch != self.away.0 {
                 self.away = (epoch, BTreeSet::new());
             }
+            self.away.1.extend(std::mem::take(&mut self.unanswered).into_keys());
             let Witness::Signs(header) = entry.for_witness(&self.away.1) else { break };
             events.push(Event::WitnessMaySign { height, header });
             self.next_for_witness += 1;

@@ -9,7 +9,7 @@
 )]
 
 use kanjo_consensus::ballots::{
-    AHEAD_HEIGHTS, Ballots, Event, Expected, KEPT_HEIGHTS, WITNESS_WAIT_MS,
+    AHEAD_HEIGHTS, Ballots, Event, Expected, KEPT_HEIGHTS, UNANSWERED_COUNTS_MS, WITNESS_WAIT_MS,
 };
 use kanjo_consensus::vote::{SignedVote, VOTE_BYTES, decode_votes, encode_votes};
 use kanjo_types::PublicKey;
@@ -377,11 +377,46 @@ fn an_executor_that_answered_no_call_is_not_waited_for_until_it_votes() {
     for height in 0..2 {
         ballots.expect(height, expected(&members, height, None));
     }
-    assert_eq!(ballots.unanswered(1), [], "no executor has voted");
+    assert_eq!(ballots.unanswered(1, 0), [], "no executor has voted");
     assert_eq!(ballots.vote(&vote(&members, 0, 0, 0)), [may(0)]);
     // It only hung.
     ballots.vote(&vote(&members, 1, 0, 0));
     assert_eq!(ballots.vote(&vote(&members, 0, 1, 0)), []);
+}
+
+#[test]
+fn calls_in_vain_count_through_an_election_and_not_for_hours() {
+    use MemberKind::{Executor, Witness};
+    // Its epoch is not the one that a witness begins with.
+    let members = membership(&[Executor, Executor, Witness], true);
+    for (later, signed) in [(UNANSWERED_COUNTS_MS - 1, 1), (UNANSWERED_COUNTS_MS, 0)] {
+        let mut ballots = Ballots::new(chain(), 0);
+        ballots.unanswered(1, 7_000);
+        ballots.tick(7_000 + later);
+        for height in 0..2 {
+            ballots.expect(height, expected(&members, height, None));
+            assert_eq!(ballots.vote(&vote(&members, 0, height, 0)).len(), signed);
+            ballots.tick(7_001 + later);
+        }
+    }
+}
+
+#[test]
+fn calls_in_vain_do_not_count_against_one_whose_votes_come() {
+    use MemberKind::{Executor, Witness};
+    let members = membership(&[Executor, Executor, Witness], true);
+    for (later, signed) in [(WITNESS_WAIT_MS - 1, 0), (WITNESS_WAIT_MS, 1)] {
+        let mut ballots = Ballots::new(chain(), 0);
+        for height in 0..2 {
+            ballots.expect(height, expected(&members, height, None));
+        }
+        for voter in [0, 1] {
+            ballots.vote(&vote(&members, voter, 0, 0));
+        }
+        ballots.tick(7_000);
+        ballots.unanswered(1, 7_000 + later);
+        assert_eq!(ballots.vote(&vote(&members, 0, 1, 0)).len(), signed);
+    }
 }
 
 #[test]
@@ -391,7 +426,7 @@ fn an_executor_that_answered_no_call_takes_no_time_from_others() {
     let mut ballots = Ballots::new(chain(), 0);
     ballots.expect(0, expected(&members, 0, None));
     ballots.vote(&vote(&members, 0, 0, 0));
-    assert_eq!(ballots.unanswered(1), [], "executor 2 may still vote");
+    assert_eq!(ballots.unanswered(1, 0), [], "executor 2 may still vote");
     assert_eq!(ballots.tick(70_000), []);
     let may = Event::WitnessMaySign { height: 0, header: header(0, 0) };
     assert_eq!(ballots.tick(70_000 + WITNESS_WAIT_MS), [may]);

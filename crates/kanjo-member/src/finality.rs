@@ -391,7 +391,7 @@ impl<B: Batch, P> Finality<B, P> {
             Input::Kept => self.ask_votes(),
             Input::Resume => self.act(Action::Resume),
             Input::Unanswered(executor) if self.is_witness => {
-                let events = self.ballots.unanswered(executor);
+                let events = self.ballots.unanswered(executor, around.now_ms);
                 self.count(events);
             }
             Input::Unanswered(_) | Input::Tick => {}

@@ -19,7 +19,7 @@ use kanjo_link::bus::{Bus, BusError, Topic};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// A leader says something every 50 ms; without a word for so long it is called.
 const CALLED_AFTER: Duration = Duration::from_millis(100);
@@ -44,7 +44,12 @@ impl Calling {
         let Some(leader) = leader.filter(silent) else { return };
         let (cluster, finality) = (Arc::clone(cluster), finality.clone());
         self.0 = Some(tokio::spawn(async move {
-            if is_gone(&*cluster.bus, leader).await && cluster.is_unheard_for(leader, WAIT) {
+            if !is_gone(&*cluster.bus, leader, WAIT).await {
+                return;
+            }
+            // If this node itself stood still, it has yet to read what came meanwhile.
+            sleep(AGAIN).await;
+            if cluster.is_unheard_for(leader, WAIT) {
                 // Nobody takes it when this node stops.
                 let _ = finality.send(Event::Unanswered(leader));
             }
@@ -53,8 +58,8 @@ impl Calling {
 }
 
 /// Does nothing come from a member for the whole wait, not even a refusal?
-async fn is_gone(bus: &dyn Bus, member: u16) -> bool {
-    let until = Instant::now() + WAIT;
+async fn is_gone(bus: &dyn Bus, member: u16, wait: Duration) -> bool {
+    let until = Instant::now() + wait;
     while Instant::now() < until {
         let left = until.saturating_duration_since(Instant::now());
         // A question for no blocks at all: every member answers it at once.
@@ -73,28 +78,27 @@ async fn is_gone(bus: &dyn Bus, member: u16) -> bool {
 mod tests {
     use super::*;
     use crate::cluster::testing::Others;
-    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::sync::atomic::{AtomicUsize, Ordering};
 
     fn no_link() -> BusError {
         BusError::Unreachable { to: 1, why: "no link".to_owned() }
     }
 
     #[tokio::test]
-    async fn a_member_without_a_link_has_the_whole_wait() {
-        let since = Instant::now();
-        assert!(is_gone(&Others::new(|_, _, _| Err(no_link())), 1).await);
-        assert!(since.elapsed() >= WAIT);
+    async fn a_member_that_never_has_a_link_is_gone() {
+        assert!(is_gone(&Others::new(|_, _, _| Err(no_link())), 1, 3 * AGAIN).await);
     }
 
     #[tokio::test]
-    async fn any_answer_counts_also_after_a_broken_link() {
+    async fn a_broken_link_does_not_end_the_wait_and_any_answer_does() {
         for answer in [Ok(Bytes::new()), Err("it is starting")] {
-            let is_mended = AtomicBool::new(false);
-            let bus = Others::new(|_, _, _| match is_mended.swap(true, Ordering::Relaxed) {
-                true => answer.clone().map_err(|why| BusError::Refused(why.to_owned())),
-                false => Err(no_link()),
+            let calls = AtomicUsize::new(0);
+            let bus = Others::new(|_, _, _| match calls.fetch_add(1, Ordering::Relaxed) {
+                0..3 => Err(no_link()),
+                _ => answer.clone().map_err(|why| BusError::Refused(why.to_owned())),
             });
-            assert!(!is_gone(&bus, 1).await);
+            assert!(!is_gone(&bus, 1, Duration::from_secs(600)).await);
+            assert_eq!(calls.load(Ordering::Relaxed), 4);
         }
     }
 }
