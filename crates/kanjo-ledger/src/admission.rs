@@ -375,7 +375,7 @@ impl Ledger {
         }
         // From outside of memory, they are better read here than by the one who executes.
         if self.wallets.is_spilled(0) {
-            self.bring_wallets_nearer(found.iter().flatten().copied());
+            self.bring_wallets_nearer(found.into_iter().flatten());
         }
     }
 

@@ -25,17 +25,13 @@ const STATES: u32 = leaves_together(Table::WalletStates);
 /// Reads bytes wherever they are. First all places are found, so that nothing at all is done
 /// between the reads.
 fn touch<'a, const N: usize>(rows: impl Iterator<Item = [&'a u8; N]>) {
-    let mut places: SmallVec<[[&u8; N]; STATES as usize * GROUPS]> = SmallVec::new();
-    places.extend(rows);
-    black_box(places.as_flattened().iter().fold(0, |all, byte| all ^ **byte));
+    let rows: SmallVec<[[&u8; N]; 32]> = rows.collect();
+    black_box(rows.as_flattened().iter().fold(0, |all, byte| all ^ **byte));
 }
 
 impl Ledger {
     /// The keys of these users, as far as they are in memory.
     pub(crate) fn bring_users_nearer(&self, users: &[Option<Slot>]) {
-        if self.users.is_spilled(0) {
-            self.users.bring_remembered_nearer(users.iter().flatten().copied());
-        }
         let rows = users.iter().flatten().filter_map(|slot| self.users.in_memory(*slot));
         let read = |row: &UserRow| {
             let is_single = matches!(row.access, Access::Single(_));
@@ -50,16 +46,16 @@ impl Ledger {
         // A state takes two lines of the cache, and one of these is in each.
         let rows = states().filter_map(|slot| self.states.at(slot));
         touch(rows.map(|row| [&row.hash.0[0], &row.transaction.0[0], &row.wallet.0[0]]));
-        let authors = || payments.iter().filter_map(|payment| payment.signers().first()?.slot);
-        let rows = authors().filter_map(|slot| self.users.in_memory(slot));
-        touch(rows.map(|row| [&row.hash.0[0], &row.hash.0[31]]));
-        let wallets = || states().filter_map(|slot| self.wallet_of(slot));
-        let rows = wallets().filter_map(|slot| self.wallets.in_memory(slot));
-        touch(rows.map(|row| [&row.owner.0[0], &row.hash.0[0], &row.hash.0[31]]));
+        let authors = payments.iter().filter_map(|payment| payment.signers().first()?.slot);
+        let authors = authors.filter_map(|slot| self.users.in_memory(slot));
+        touch(authors.map(|row| [&row.hash.0[0], &row.hash.0[31]]));
+        let wallets = states().filter_map(|slot| self.wallets.in_memory(self.wallet_of(slot)?));
+        touch(wallets.map(|row| [&row.owner.0[0], &row.hash.0[0], &row.hash.0[31]]));
         self.replay.bring_nearer(payments.iter().map(|payment| payment.prepared()));
         if self.wallets.is_spilled(0) {
-            self.users.bring_remembered_nearer(authors());
-            self.wallets.bring_remembered_nearer(wallets());
+            let signers = payments.iter().flat_map(|payment| payment.signers());
+            black_box(signers.filter(|signer| self.is_present(signer)).count());
+            self.bring_wallets_nearer(states());
         }
     }
 
@@ -68,13 +64,9 @@ impl Ledger {
     }
 
     /// The wallets that have these states.
-    pub(crate) fn bring_wallets_nearer(&self, states: impl Iterator<Item = Slot> + Clone) {
-        let wallets = states.filter_map(|slot| self.wallet_of(slot));
-        if self.wallets.is_spilled(0) {
-            self.wallets.bring_remembered_nearer(wallets.clone());
-        }
-        let versions = wallets.filter_map(|slot| self.wallets.at(slot).map(|row| row.version));
-        black_box(versions.fold(0, |all, version| all ^ version));
+    pub(crate) fn bring_wallets_nearer(&self, states: impl Iterator<Item = Slot>) {
+        let wallet = |slot| self.wallets.at(self.wallet_of(slot)?).map(|wallet| wallet.version);
+        black_box(states.filter_map(wallet).fold(0, |all, version| all ^ version));
     }
 
     /// The wallet states of which these rows of the log are newer versions.
@@ -96,10 +88,10 @@ impl Ledger {
             (first.slot..first.slot.saturating_add(STATES)).map(|slot| Slot { slot, ..*first })
         });
         let rows = slots.clone().filter_map(|slot| self.states.at(slot));
-        touch(rows.map(|row| [&row.wallet.0[0], &row.hash.0[0], &row.hash.0[31]]));
+        black_box(rows.fold(0, |all, row| all ^ row.wallet.0[0] ^ row.hash.0[0] ^ row.hash.0[31]));
         let behind = slots.filter_map(|slot| self.states.following(slot));
         let behind: SmallVec<[Slot; STATES as usize * GROUPS]> = behind.collect();
         let rows = behind.into_iter().filter_map(|slot| self.states.at(slot));
-        touch(rows.map(|row| [&row.wallet.0[0]]));
+        black_box(rows.fold(0, |all, row| all ^ row.wallet.0[0]));
     }
 }

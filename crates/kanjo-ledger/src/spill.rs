@@ -107,8 +107,8 @@ impl<R: Row> Piece<R> {
     }
 }
 
-/// A row that was read lately, with its position.
-pub(crate) type Remembered<R> = Mutex<Option<(usize, R)>>;
+/// Rows read lately, by the last bits of their position.
+type Recent<R> = Vec<Mutex<Option<(usize, R)>>>;
 
 /// Where something with this number is remembered; nowhere while all rows are in memory.
 fn place_of<T>(number: usize, places: &[Mutex<T>]) -> Option<MutexGuard<'_, T>> {
@@ -130,8 +130,7 @@ pub struct Spilled<R: Row> {
     /// Rows of pieces that are away, which take more room than there is for one, could not be
     /// written, or are newer than in the checkpoint.
     kept: BTreeMap<usize, R>,
-    /// By the last bits of their position.
-    recent: Vec<Remembered<R>>,
+    recent: Recent<R>,
     /// Blocks read lately, by the last bits of their number.
     blocks: Vec<Mutex<Option<Box<Block>>>>,
     /// Seeds the checks.
@@ -280,12 +279,6 @@ impl<R: Row> Spilled<R> {
             Piece::Here(rows) => rows.get(at % PIECE),
             Piece::Away { .. } => None,
         }
-    }
-
-    /// Where the row at a position is remembered when it was read lately, and the place behind.
-    pub(crate) fn remembered_at(&self, at: usize) -> &[Remembered<R>] {
-        let first = at % RECENT;
-        self.recent.get(first..RECENT.min(first + 2)).unwrap_or_default()
     }
 
     /// Are any rows outside of memory?

@@ -20,7 +20,6 @@ use kanjo_types::stored::Location;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::hash::BuildHasher as _;
-use std::hint::black_box;
 use std::ops::{Deref, Range};
 use std::sync::Arc;
 
@@ -537,18 +536,6 @@ impl<R: Row<Rows = Spilled<R>>> Table<R> {
     /// The row at `slot`, unless it is outside of memory.
     pub(crate) fn in_memory(&self, slot: Slot) -> Option<&R> {
         self.partition(slot.partition).rows.in_memory((slot.slot as usize).checked_sub(1)?)
-    }
-
-    /// Reads ahead, as in `near.rs`, where rows from outside of memory are remembered. Whoever
-    /// takes a lock there waits for memory, for one row after the other.
-    pub(crate) fn bring_remembered_nearer(&self, slots: impl Iterator<Item = Slot>) {
-        let places = |Slot { partition, slot }| {
-            self.partition(partition).rows.remembered_at((slot as usize).saturating_sub(1))
-        };
-        // All that can be read of one without its lock is at its start, which is why the next one
-        // is read, too.
-        let places: SmallVec<[_; 32]> = slots.map(places).collect();
-        black_box(places.into_iter().flatten().filter(|place| place.is_poisoned()).count());
     }
 
     /// Are rows of a partition outside of memory?
