@@ -1,6 +1,7 @@
 //! Before a transaction reaches the ledger: decoding, shape, and signatures, many at a time.
 
 use crate::Ledger;
+use crate::found::{Found, Places};
 use crate::netting;
 use crate::table::Slot;
 use bytes::Bytes;
@@ -75,7 +76,7 @@ impl Prepared {
 pub struct Verified {
     prepared: Prepared,
     signers: Signers,
-    places: Places,
+    found: Found,
     headers: Vec<(u64, Hash)>,
 }
 
@@ -92,7 +93,11 @@ impl Verified {
     }
 
     pub(crate) fn places(&self) -> Places {
-        self.places
+        self.found.places
+    }
+
+    pub(crate) fn found(&self) -> &Found {
+        &self.found
     }
 
     /// Header hashes that the evidence in this transaction is checked against.
@@ -235,10 +240,6 @@ pub(crate) struct Author {
 /// Records of signers, the author's first: nearly always one.
 type Signers = SmallVec<[Author; 1]>;
 
-/// Where the two wallet states of a payment are, as far as they were there when its signatures were
-/// checked. A row keeps its slot, so what is found there is the state, or another's.
-pub(crate) type Places = [Option<Slot>; 2];
-
 /// The keys that must have signed: the author's, or those a new user brings when it registers
 /// itself, and those of the parties beside it.
 #[derive(Debug, Clone)]
@@ -248,13 +249,13 @@ pub struct AuthorKeys {
     /// Of the author's only key.
     hint: Hint,
     signers: Signers,
-    places: Places,
+    pub(crate) found: Found,
 }
 
 impl AuthorKeys {
-    fn one(access: Access, hint: Hint, author: Author) -> Self {
+    fn one(access: Access, hint: Hint, author: Author, found: Found) -> Self {
         let (access, signers) = (smallvec::smallvec![access], smallvec::smallvec![author]);
-        Self { access, hint, signers, places: Places::default() }
+        Self { access, hint, signers, found }
     }
 
     /// Of the key of the only signature that is needed.
@@ -357,28 +358,6 @@ impl Ledger {
         self.locate(batch);
     }
 
-    /// Looks up where the wallet states of plain payments are.
-    pub fn locate(&self, batch: &mut [(Prepared, Option<AuthorKeys>)]) {
-        let mut payments = Vec::with_capacity(batch.len());
-        let mut states = Vec::with_capacity(2 * batch.len());
-        for (prepared, keys) in batch {
-            let operations = &prepared.transaction.body.operations[..];
-            if let ([Operation::Transfer { token, from, to, .. }], Some(keys)) = (operations, keys)
-            {
-                payments.push(&mut keys.places);
-                states.extend([(*from, *token), (*to, *token)]);
-            }
-        }
-        let found = self.states().find_all(&states);
-        for (places, found) in payments.into_iter().zip(found.as_chunks().0) {
-            *places = *found;
-        }
-        // From outside of memory, they are better read here than by the one who executes.
-        if self.wallets.is_spilled(0) {
-            self.bring_wallets_nearer(found.into_iter().flatten());
-        }
-    }
-
     /// The author's keys.
     fn first_keys(
         &self,
@@ -389,7 +368,12 @@ impl Ledger {
         if let Some(slot) = author {
             let row = self.users().at(slot)?;
             let author = Author { record: row.hash, slot: Some(slot) };
-            return Some(AuthorKeys::one(row.access.clone(), row.hint, author));
+            return Some(AuthorKeys::one(
+                row.access.clone(),
+                row.hint,
+                author,
+                self.nothing_found(),
+            ));
         }
         match body.operations.first() {
             Some(Operation::CreateUser { access, number })
@@ -397,7 +381,7 @@ impl Ledger {
                     && UserId::derive(self.chain(), access, *number) == body.author =>
             {
                 let author = Author { record: Hash::ZERO, slot: None };
-                Some(AuthorKeys::one(access.clone(), Hint::default(), author))
+                Some(AuthorKeys::one(access.clone(), Hint::default(), author, self.nothing_found()))
             }
             _ => None,
         }
@@ -541,8 +525,8 @@ impl Iterator for Answers {
         });
         let (prepared, keys) = self.list.next()?;
         Some(match checked.and_then(|()| keys.ok_or_else(unknown_author)) {
-            Ok(AuthorKeys { signers, places, .. }) => {
-                Ok(Verified { prepared, signers, places, headers: Vec::new() })
+            Ok(AuthorKeys { signers, found, .. }) => {
+                Ok(Verified { prepared, signers, found, headers: Vec::new() })
             }
             Err(refused) => Err(Box::new(Unfit { refused, prepared })),
         })
@@ -566,8 +550,8 @@ pub fn verify_one(prepared: Prepared, keys: Option<AuthorKeys>) -> Result<Verifi
     let keys = keys.ok_or_else(unknown_author)?;
     verify_again(&prepared, &keys)?;
     check_proofs(&prepared)?;
-    let AuthorKeys { signers, places, .. } = keys;
-    Ok(Verified { prepared, signers, places, headers: Vec::new() })
+    let AuthorKeys { signers, found, .. } = keys;
+    Ok(Verified { prepared, signers, found, headers: Vec::new() })
 }
 
 /// Checks one transaction again, after its author's keys changed between verification and its turn.

@@ -1,5 +1,6 @@
 //! What a transaction that passed makes: new versions from the scratch pad.
 
+use crate::found::FoundWallet;
 use crate::ledger::Ledger;
 use crate::scratch::{Scratch, StateDraft, Touched};
 use crate::table::{Row as _, Slot};
@@ -48,8 +49,8 @@ impl Ledger {
         let others = rows.len();
         let mut places: SmallVec<[StatePlace; 2]> = SmallVec::new();
         for ((key, draft), named) in scratch.states.iter().zip(named) {
-            let slot = scratch.wallet_slots.get(&key.0).copied();
-            let (row, place) = self.state_row(*key, draft, slot, transaction, *named);
+            let wallet = scratch.found_wallets.get(&key.0).copied();
+            let (row, place) = self.state_row(*key, draft, wallet, transaction, *named);
             rows.push(row);
             places.push(place);
         }
@@ -71,22 +72,16 @@ impl Ledger {
         &self,
         (wallet, token): (WalletId, TokenId),
         draft: &StateDraft,
-        wallet_slot: Option<Slot>,
+        found: Option<FoundWallet>,
         transaction: Hash,
         named: bool,
     ) -> (Row, StatePlace) {
-        let slot = wallet_slot.or_else(|| self.wallets.find(&wallet));
-        let wallet_record = slot.and_then(|slot| self.wallets.at(slot));
-        let wallet_record = wallet_record.as_deref();
-        assert!(
-            wallet_record.is_some_and(|row| row.id == wallet),
-            "a state's wallet was found before"
-        );
+        let found = found.or_else(|| self.wallet_at(wallet, self.wallets.find(&wallet)?));
+        #[allow(clippy::expect_used)] // No operation drafts a state of a wallet that is not there.
+        let found = found.expect("a state's wallet was found before");
         let before = draft.before;
-        let place = StatePlace {
-            slot: before.map(|before| before.slot),
-            wallet_slot: slot.map_or(0, |slot| slot.slot),
-        };
+        let place =
+            StatePlace { slot: before.map(|before| before.slot), wallet_slot: found.slot.slot };
         let record = Record::WalletState(WalletStateRecord {
             wallet,
             token,
@@ -95,7 +90,7 @@ impl Ledger {
             extra: draft.extra.canonical(),
             previous: before.map_or(Hash::ZERO, |before| before.hash),
             transaction,
-            wallet_record: wallet_record.map_or(Hash::ZERO, |row| row.hash),
+            wallet_record: found.hash,
         });
         let previous_at = before.map_or_else(Location::default, |before| before.at);
         (Row { hash: Hash::ZERO, record, previous_at, named }, place)

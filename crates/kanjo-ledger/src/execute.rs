@@ -4,7 +4,8 @@
 //! then the new versions, then the tables change. When one fails, the scratch pad is thrown away
 //! and the failure is recorded under the id.
 
-use crate::admission::{Author, Places, Verified, signers_record, unknown_author, verify_again};
+use crate::admission::{Author, Verified, signers_record, unknown_author, verify_again};
+use crate::found::Places;
 use crate::ledger::{BlockContext, Ledger};
 use crate::scratch::{Before, Touched, UserDraft, WEIGHT_MAX, WalletDraft, weight};
 use crate::table::Row as _;
@@ -116,7 +117,7 @@ impl Ledger {
             undo.open().ids.push((prepared.id(), body.valid_until_ms));
         }
         self.scratch.clear();
-        self.scratch.places = transaction.places();
+        self.take_found(transaction);
         let mut turn = Turn {
             block,
             id: prepared.id(),
@@ -206,16 +207,21 @@ impl Ledger {
     /// signatures of Ed25519.
     #[must_use]
     pub fn cost_to_check_again(&self, transaction: &Verified) -> usize {
-        if transaction.signers().iter().all(|signer| self.is_present(signer)) {
+        if self.are_signers_present(transaction) {
             return 0;
         }
         let keys = self.author_keys(transaction.prepared().transaction());
         keys.map_or(0, |keys| keys.cost())
     }
 
-    pub(crate) fn is_present(&self, signer: &Author) -> bool {
-        let present = signer.slot.and_then(|slot| self.users.at(slot));
-        present.is_some_and(|row| row.hash == signer.record)
+    /// Are the records that its signatures were checked against the newest ones?
+    pub(crate) fn are_signers_present(&self, transaction: &Verified) -> bool {
+        let is_unchanged = self.still_holds(transaction.found());
+        let is_present = |signer: &Author| {
+            let is_at = |slot| self.users.at(slot).is_some_and(|row| row.hash == signer.record);
+            signer.slot.is_some_and(|slot| is_unchanged || is_at(slot))
+        };
+        transaction.signers().iter().all(is_present)
     }
 
     /// The hash of the author's present record, whose keys the signatures fit: those they were
@@ -223,7 +229,7 @@ impl Ledger {
     /// registers itself. With several signers, a digest over the records of all.
     fn author_record(&self, transaction: &Verified) -> Result<Hash, Refused> {
         let checked = transaction.signers();
-        if checked.iter().all(|signer| self.is_present(signer)) {
+        if self.are_signers_present(transaction) {
             return Ok(signers_record(checked));
         }
         let prepared = transaction.prepared();

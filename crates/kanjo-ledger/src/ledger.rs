@@ -1,5 +1,6 @@
 //! The state of a ledger: its tables, remembered ids, and what the block under way has changed.
 
+use crate::found::Edition;
 use crate::near;
 use crate::relations::RelationIndex;
 use crate::replay::{ReplaySnapshot, ReplayWindow};
@@ -198,6 +199,8 @@ pub struct Ledger {
     pub(crate) membership: Arc<Membership>,
     pub(crate) users: Table<UserRow>,
     pub(crate) wallets: Table<WalletRow>,
+    /// Of these two.
+    pub(crate) edition: Edition,
     pub(crate) tokens: Table<TokenRow>,
     pub(crate) states: Table<StateRow>,
     /// By table, in the order of [`record::Table::STANDING`].
@@ -244,6 +247,7 @@ impl Ledger {
             first_membership,
             users: Table::default(),
             wallets: Table::default(),
+            edition: Edition::new(),
             tokens: Table::default(),
             states: Table::default(),
             standing: record::Table::STANDING.iter().map(|_| Table::default()).collect(),
@@ -394,6 +398,10 @@ impl Ledger {
             Record::Transaction(_) => return,
             _ => return self.install_standing(record, hash, at),
         };
+        // A row that no link newly leads to was there before.
+        if before.is_none() && ACCOUNT_TABLES.contains(&table) {
+            self.edition = Edition::new();
+        }
         self.dirty.push((table, slot));
         self.dirty.extend(before.map(|before| (table, before)));
     }
@@ -755,6 +763,7 @@ impl Ledger {
         self.find_membership();
         self.users.load(partition, ready.users);
         self.wallets.load(partition, ready.wallets);
+        self.edition = Edition::new();
         self.tokens.load(partition, ready.tokens);
         self.states.load(partition, ready.states);
         self.replay.load(partition, ready.replay);

@@ -33,6 +33,7 @@ pub mod due;
 pub mod evidence;
 mod execute;
 pub mod expression;
+mod found;
 mod genesis;
 mod interest;
 mod ledger;

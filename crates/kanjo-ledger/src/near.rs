@@ -40,26 +40,26 @@ impl Ledger {
         black_box(rows.fold(0, |all, row| all ^ read(row)));
     }
 
-    /// What these payments need: wallet states, signers, whether their ids are remembered, wallets.
+    /// What these payments need and [did not find](crate::found) before: wallet states, and
+    /// whether their ids are remembered.
     pub(crate) fn bring_payments_nearer(&self, payments: &[&Verified]) {
-        let states = || payments.iter().flat_map(|payment| payment.places()).flatten();
+        let states = payments.iter().flat_map(|payment| payment.places()).flatten();
         // A state takes two lines of the cache, and one of these is in each.
-        let rows = states().filter_map(|slot| self.states.at(slot));
+        let rows = states.filter_map(|slot| self.states.at(slot));
         touch(rows.map(|row| [&row.hash.0[0], &row.transaction.0[0], &row.wallet.0[0]]));
-        let authors = payments.iter().filter_map(|payment| payment.signers().first()?.slot);
-        let authors = authors.filter_map(|slot| self.users.in_memory(slot));
-        touch(authors.map(|row| [&row.hash.0[0], &row.hash.0[31]]));
-        let wallets = states().filter_map(|slot| self.wallets.in_memory(self.wallet_of(slot)?));
-        touch(wallets.map(|row| [&row.owner.0[0], &row.hash.0[0], &row.hash.0[31]]));
+        // A member that catches up found these long ago.
+        black_box(payments.iter().fold(0, |all, payment| all ^ payment.found().some_bytes()));
         self.replay.bring_nearer(payments.iter().map(|payment| payment.prepared()));
-        if self.wallets.is_spilled(0) {
-            let signers = payments.iter().flat_map(|payment| payment.signers());
-            black_box(signers.filter(|signer| self.is_present(signer)).count());
-            self.bring_wallets_nearer(states());
-        }
     }
 
-    fn wallet_of(&self, state: Slot) -> Option<Slot> {
+    /// These wallets, as far as they are in memory.
+    pub(crate) fn bring_wallets_in_memory_nearer(&self, wallets: &[Option<Slot>]) {
+        let rows = wallets.iter().flatten().filter_map(|slot| self.wallets.in_memory(*slot));
+        black_box(rows.fold(0, |all, row| all ^ row.owner.0[0] ^ row.hash.0[0] ^ row.hash.0[31]));
+    }
+
+    /// Where the wallet is that has this state.
+    pub(crate) fn wallet_of(&self, state: Slot) -> Option<Slot> {
         Some(Slot { slot: self.states.at(state)?.wallet_slot, ..state })
     }
 

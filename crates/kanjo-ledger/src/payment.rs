@@ -110,18 +110,12 @@ impl Ledger {
         }
         // Always drafted here, so that drafts stand in the order of first touch: paying side first.
         let drafted = self.existing_state(wallet, token);
-        let slot = match self.scratch.wallet_slots.get(&wallet) {
-            Some(slot) => *slot,
-            None => {
-                let slot = match drafted {
-                    Some(slot) => slot,
-                    None => self.wallets.find(&wallet)?,
-                };
-                self.scratch.wallet_slots.push(wallet, slot);
-                slot
-            }
-        };
-        self.wallets.at(slot).map(|row| row.owner)
+        if let Some(found) = self.scratch.found_wallets.get(&wallet) {
+            return Some(found.owner);
+        }
+        let found = self.wallet_at(wallet, drafted.or_else(|| self.wallets.find(&wallet))?)?;
+        self.scratch.found_wallets.push(wallet, found);
+        Some(found.owner)
     }
 
     /// Drafts the state when it has a row and no draft yet; gives back where its wallet is.

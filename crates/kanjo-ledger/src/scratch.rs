@@ -1,6 +1,6 @@
 //! What a transaction would change, kept beside the ledger until all of its operations have passed.
 
-use crate::admission::Places;
+use crate::found::{FoundWallet, Places};
 use crate::relations::RelationScratch;
 use crate::table::Slot;
 use hashbrown::HashMap;
@@ -156,8 +156,8 @@ pub(crate) struct Scratch {
     pub chain: Option<PendingId>,
     /// Symbols of tokens created by this transaction.
     pub new_symbols: BTreeSet<String>,
-    /// Slots of wallets looked up on the way, to be used again when their states are written.
-    pub wallet_slots: Drafts<WalletId, Slot>,
+    /// Wallets that were looked up, to be used again when their states are written.
+    pub found_wallets: Drafts<WalletId, FoundWallet>,
     /// Where the wallet states of a payment may be.
     pub places: Places,
     /// Tables of users.
@@ -179,7 +179,7 @@ impl Scratch {
         if !self.new_symbols.is_empty() {
             self.new_symbols.clear();
         }
-        self.wallet_slots.clear();
+        self.found_wallets.clear();
         self.places = Places::default();
         if self.relations.is_used() {
             self.relations = RelationScratch::default();

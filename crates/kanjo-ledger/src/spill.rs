@@ -120,7 +120,8 @@ fn place_of<T>(number: usize, places: &[Mutex<T>]) -> Option<MutexGuard<'_, T>> 
 struct Block {
     /// Of all in the partition.
     number: usize,
-    bytes: [u8; BLOCK_ROWS * ROW_BYTES_MAX],
+    /// Apart, so that a look at the number finds it among those of the other blocks.
+    bytes: Box<[u8; BLOCK_ROWS * ROW_BYTES_MAX]>,
 }
 
 /// The rows of a partition.
@@ -132,7 +133,7 @@ pub struct Spilled<R: Row> {
     kept: BTreeMap<usize, R>,
     recent: Recent<R>,
     /// Blocks read lately, by the last bits of their number.
-    blocks: Vec<Mutex<Option<Box<Block>>>>,
+    blocks: Vec<Mutex<Option<Block>>>,
     /// Seeds the checks.
     hasher: DefaultHashBuilder,
 }
@@ -282,7 +283,8 @@ impl<R: Row> Spilled<R> {
     }
 
     /// Are any rows outside of memory?
-    pub fn is_used(&self) -> bool {
+    #[cfg(test)]
+    fn is_used(&self) -> bool {
         !self.recent.is_empty()
     }
 
@@ -290,43 +292,47 @@ impl<R: Row> Spilled<R> {
         place_of(at, &self.recent)
     }
 
-    fn block(&self, number: usize) -> Option<MutexGuard<'_, Option<Box<Block>>>> {
+    fn block(&self, number: usize) -> Option<MutexGuard<'_, Option<Block>>> {
         place_of(number, &self.blocks)
     }
 
-    /// A row from outside of memory, or from a block that was read lately.
-    fn fetched(&self, at: usize, place: &Place) -> R {
-        let (number, first) = (at / BLOCK_ROWS, at % BLOCK_ROWS);
-        let row = |block: &Block| match place {
-            Place::Saved(saved) => saved.row(&block.bytes, first),
+    fn row_of(&self, block: &Block, at: usize, place: &Place) -> R {
+        match place {
+            Place::Saved(saved) => saved.row(&*block.bytes, at % BLOCK_ROWS),
             Place::Room(_) => {
-                let start = first * R::SPILLED_BYTES;
+                let start = at % BLOCK_ROWS * R::SPILLED_BYTES;
                 let bytes = block.bytes.get(start..start + R::SPILLED_BYTES);
                 self.decoded(at, bytes.unwrap_or_default())
             }
-        };
-        let known = self.block(number);
-        if let Some(block) = known.as_deref().and_then(Option::as_deref)
-            && block.number == number
-        {
-            return row(block);
         }
+    }
+
+    /// A row of a block that was read lately.
+    fn in_block(&self, at: usize, place: &Place) -> Option<R> {
+        let known = self.block(at / BLOCK_ROWS)?;
+        let block = known.as_ref().filter(|block| block.number == at / BLOCK_ROWS)?;
+        Some(self.row_of(block, at, place))
+    }
+
+    /// A row from outside of memory; its block is remembered.
+    fn fetched(&self, at: usize, place: &Place) -> R {
+        let (number, first) = (at / BLOCK_ROWS, at % BLOCK_ROWS);
         // Nobody waits for a read. It goes into the memory of the block whose place it takes.
-        let old = known.and_then(|mut known| known.take());
-        let new = || Box::new(Block { number, bytes: [0; BLOCK_ROWS * ROW_BYTES_MAX] });
+        let old = self.block(number).and_then(|mut known| known.take());
+        let new = || Block { number, bytes: Box::new([0; BLOCK_ROWS * ROW_BYTES_MAX]) };
         let mut block = old.unwrap_or_else(new);
         block.number = number;
         let before = at % PIECE - first;
         match place {
             Place::Saved(saved) => {
-                saved.read_block(&self.hasher, before / BLOCK_ROWS, &mut block.bytes);
+                saved.read_block(&self.hasher, before / BLOCK_ROWS, &mut *block.bytes);
             }
             Place::Room(room) => {
                 let bytes = block.bytes.get_mut(..BLOCK_ROWS * R::SPILLED_BYTES);
                 Self::read(room, before * R::SPILLED_BYTES, bytes.unwrap_or_default());
             }
         }
-        let row = row(&block);
+        let row = self.row_of(&block, at, place);
         if let Some(mut known) = self.block(number) {
             *known = Some(block);
         }
@@ -336,6 +342,11 @@ impl<R: Row> Spilled<R> {
     fn away(&self, at: usize, place: &Place) -> Cow<'_, R> {
         if let Some(row) = self.kept.get(&at) {
             return Cow::Borrowed(row);
+        }
+        // Blocks first: they are few enough to be near the processor, and rows that are read in
+        // their order would push all others out of `recent`.
+        if let Some(row) = self.in_block(at, place) {
+            return Cow::Owned(row);
         }
         let recent = self.recent(at);
         if let Some((of, row)) = recent.as_deref().and_then(Option::as_ref)
@@ -360,7 +371,8 @@ impl<R: Row> Spilled<R> {
             }
             // What is away is a full piece, which these are part of.
             Some(Piece::Away { place, .. }) => {
-                let saved = |at| self.fetched(at, place).hash();
+                let row = |at| self.in_block(at, place).unwrap_or_else(|| self.fetched(at, place));
+                let saved = |at| row(at).hash();
                 return at
                     .map(|at| self.kept.get(&at).map_or_else(|| saved(at), R::hash))
                     .collect();

@@ -537,9 +537,4 @@ impl<R: Row<Rows = Spilled<R>>> Table<R> {
     pub(crate) fn in_memory(&self, slot: Slot) -> Option<&R> {
         self.partition(slot.partition).rows.in_memory((slot.slot as usize).checked_sub(1)?)
     }
-
-    /// Are rows of a partition outside of memory?
-    pub(crate) fn is_spilled(&self, partition: u16) -> bool {
-        self.partition(partition).rows.is_used()
-    }
 }

@@ -97,7 +97,7 @@ impl Ledger {
         is_plain(payer, from)
             && is_plain(payee, to)
             && !has_rules()
-            && transaction.signers().iter().all(|signer| self.is_present(signer))
+            && self.are_signers_present(transaction)
     }
 
     /// The payment whose drafts are on the scratch pad as it will be recorded, but for the hashes.
@@ -115,8 +115,8 @@ impl Ledger {
             let (spends, named) = self.spent(taken.operations);
             spent = spends;
             for ((key, draft), named) in self.scratch.states.iter().zip(named) {
-                let wallet_slot = self.scratch.wallet_slots.get(&key.0).copied();
-                let (row, place) = self.state_row(*key, draft, wallet_slot, Hash::ZERO, named);
+                let wallet = self.scratch.found_wallets.get(&key.0).copied();
+                let (row, place) = self.state_row(*key, draft, wallet, Hash::ZERO, named);
                 rows.push(row);
                 places.push((place, at));
             }

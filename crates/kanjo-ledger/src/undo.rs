@@ -11,6 +11,7 @@
 //!   goes, and everything is as it was, down to the slots.
 //! - What follows from the rows (agenda, sums, indexes, membership) follows them back.
 
+use crate::found::Edition;
 use crate::ledger::{Ledger, held_by_netting};
 use crate::replay::Forgotten;
 use crate::rows::{StandingRow, StateRow, TokenRow, UserRow, WalletRow};
@@ -104,6 +105,7 @@ impl Ledger {
             touched.extend(self.take_back_block(changes));
         }
         self.forget_block();
+        self.edition = Edition::new();
         touched.sort_unstable();
         touched.dedup();
         if touched.iter().any(|(table, _)| matches!(table, Table::Relations | Table::Rows)) {

@@ -2,7 +2,7 @@
 
 use crate::common::{self, Chain, KeySet, START_MS, snapshots};
 use kanjo_ledger::block::genesis_block;
-use kanjo_ledger::{BlockContext, Ledger, Verified};
+use kanjo_ledger::{BlockContext, Ledger, Verified, prepare_value, verify};
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::Refused;
@@ -103,4 +103,58 @@ fn a_wallet_that_pays_or_gets_again_ends_what_goes_together() {
     let all = [&first[..], &[world.pay(4, 5, 1, 3), world.pay(6, 7, 1, 4)]].concat();
     assert_eq!(together(&mut world.ledger(), &all).len(), 4);
     assert!(together(&mut world.ledger(), &all[..1]).is_empty(), "one alone goes as always");
+}
+
+#[test]
+fn keys_that_were_found_before_do_not_count_once_they_are_others() {
+    let world = World::new();
+    let chain = world.chain.chain();
+    let (old, new) = (&world.keys[0], &KeySet::single("new"));
+    let user = UserId::derive(chain, &old.access, 0);
+    let admit = |ledger: &Ledger, keys: &KeySet, operations| {
+        let body = common::body(chain, user, START_MS + 30_000, 1, operations);
+        let mut batch = vec![(prepare_value(&keys.sign(body), chain).unwrap(), None)];
+        ledger.look_up(&mut batch);
+        verify(batch).pop().unwrap().expect("signed with the keys of that moment")
+    };
+    let transfer = world.pay(0, 1, 1, 1).prepared().transaction().body.operations.to_vec();
+    let rotate = |ledger: &mut Ledger| {
+        let operation = Operation::RotateKeys { user, access: new.access.clone() };
+        let rotation = admit(ledger, old, vec![operation]);
+        ledger.remember_changes(0);
+        ledger.begin_block(BLOCK);
+        assert_eq!(ledger.execute(BLOCK, 0, &rotation).unwrap().result, ResultCode::Ok);
+        ledger.end_block();
+    };
+    let assert_refused = |ledger: &mut Ledger, payment: Verified, case: &str| {
+        let payments = [payment, world.pay(2, 3, 1, 2)];
+        assert!(together(ledger, &payments).is_empty(), "{case}");
+        let refused = ledger.execute(BLOCK, 1, &payments[0]).err().map(|it| it.refusal);
+        assert_eq!(refused, Some(Refusal::BadSignature), "{case}");
+    };
+
+    let mut ledger = world.ledger();
+    let payment = admit(&ledger, old, transfer.clone());
+    rotate(&mut ledger);
+    assert_refused(&mut ledger, payment, "rotated");
+
+    let payment = admit(&ledger, new, transfer.clone());
+    assert_refused(&mut world.ledger(), payment.clone(), "another ledger");
+    ledger.take_back(0).expect("remembered");
+    assert_refused(&mut ledger, payment, "taken back");
+
+    rotate(&mut ledger);
+    let payment = admit(&ledger, new, transfer);
+    (0..).zip(snapshots(&world.ledger())).for_each(|(number, copy)| ledger.load(number, copy));
+    assert_refused(&mut ledger, payment, "loaded");
+}
+
+#[test]
+fn what_was_found_before_changes_no_record() {
+    let mut world = World::new();
+    let payments = [world.pay(0, 1, 1, 1), world.pay(2, 3, 11, 2), world.pay(4, 5, 10, 3)];
+    // Another ledger looks up everything again.
+    let expected = together(&mut world.ledger(), &payments);
+    assert_eq!(expected.len(), 3);
+    assert!(together(&mut world.chain.ledger, &payments) == expected);
 }
