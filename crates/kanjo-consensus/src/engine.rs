@@ -260,7 +260,8 @@ impl<R: AsyncRuntime> Engine<R> {
         let network = Network { id, bus, append_timeout, runtime: PhantomData };
         let raft = Raft::new(u64::from(id), Arc::new(of_engine), network, log, machine);
         let raft = raft.await.map_err(start_error)?;
-        let server = Server { raft: raft.clone(), check, notary, genesis };
+        let (log, hold_max) = (reader.clone(), append_timeout / 2);
+        let server = Server { raft: raft.clone(), check, notary, genesis, log, hold_max };
         let (sender, state) = Types::<R>::watch_channel(state_of(&raft.metrics().borrow_watched()));
         let changes = Arc::new(Changes::new(raft.clone()));
         drop(R::spawn(follow::<R>(raft.metrics(), sender, Arc::downgrade(&changes))));

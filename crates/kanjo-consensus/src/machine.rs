@@ -19,6 +19,7 @@ pub(crate) struct Machine<R> {
     applied: Option<EntryId>,
     voters: StoredVoters,
     history: VoterHistory,
+    reader: LogReader,
     sink: Arc<dyn Sink>,
     /// Dropped last: then the files are free.
     _alive: oneshot::Sender<()>,
@@ -41,9 +42,11 @@ impl<R: AsyncRuntime> Machine<R> {
             })?;
             id = Some(entry.id());
             voters = history.at(height, reader)?;
+            reader.note_applied(height);
         }
         let (_alive, gone) = oneshot::channel();
-        Ok((Self { applied: id, voters, history, sink, _alive, runtime: PhantomData }, gone))
+        let (reader, runtime) = (reader.clone(), PhantomData);
+        Ok((Self { applied: id, voters, history, reader, sink, _alive, runtime }, gone))
     }
 }
 
@@ -76,6 +79,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for Machine<R> {
             let committed = CommittedEntry { index, term, proposer, signature, content };
             self.sink.committed(committed).await;
             self.applied = Some(id);
+            self.reader.note_applied(index);
             if let Some(responder) = responder {
                 responder.send(());
             }

@@ -9,6 +9,7 @@
 
 use crate::boundary::{Notary, ProposalCheck};
 use crate::entry::Entry;
+use crate::log::LogReader;
 use crate::machine::Machine;
 use crate::types::{LeaderVote, Types};
 use crate::wire::{self, Elect};
@@ -23,6 +24,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use openraft::type_config::TypeConfigExt as _;
 use openraft::vote::RaftLeaderId;
 use openraft::{
     AsyncRuntime, EmptyNode, OptionalSend, RPCTypes, Raft, RaftNetworkFactory, RaftNetworkV2,
@@ -35,6 +37,9 @@ use std::time::Duration;
 
 /// Entries get a millisecond more for each so many bytes: a slow link and disk, 16 MiB in a second.
 const BYTES_PER_MS: usize = 16 << 10;
+
+/// How often a node that is given entries faster than it applies them looks for room.
+const LOOK_FOR_ROOM: Duration = Duration::from_millis(10);
 
 /// Makes a [`Peer`] for each node.
 pub(crate) struct Network<R> {
@@ -198,6 +203,9 @@ pub(crate) struct Server<R: AsyncRuntime> {
     pub(crate) notary: Arc<dyn Notary>,
     /// The first entry of every log.
     pub(crate) genesis: Entry,
+    pub(crate) log: LogReader,
+    /// Longest that committed entries wait before they are taken: well within the leader's patience.
+    pub(crate) hold_max: Duration,
 }
 
 impl<R: AsyncRuntime> Server<R> {
@@ -242,9 +250,24 @@ impl<R: AsyncRuntime> Server<R> {
         }
     }
 
+    /// A node that was away takes entries about as fast as it applies them. Gigabytes taken at once
+    /// would have to be read back, and hold up the leader and the disk meanwhile. Only those wait
+    /// that are committed without this node.
+    async fn wait_for_room(&self, request: &AppendEntriesRequest<Types<R>>) {
+        let is_committed = |last: &Entry| request.leader_commit >= Some(last.id());
+        if !request.entries.last().is_some_and(is_committed) {
+            return;
+        }
+        let until = Types::<R>::now() + self.hold_max;
+        while self.log.is_far_ahead() && Types::<R>::now() < until {
+            R::sleep(LOOK_FOR_ROOM).await;
+        }
+    }
+
     async fn append(&self, from: u16, body: Bytes) -> Result<Bytes, String> {
         let mut request = wire::decode_append::<R>(body).map_err(text)?;
         same_node(from, &request.vote)?;
+        self.wait_for_room(&request).await;
         let term = request.vote.leader_id().term();
         let checked = request.entries.iter().map(|entry| self.check(from, term, entry));
         let refused = checked.enumerate().find_map(|(at, check)| Some((at, check.err()?)));

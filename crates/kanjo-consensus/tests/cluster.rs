@@ -18,6 +18,7 @@ use kanjo_consensus::entry::Content;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 fn numbers(entries: &[CommittedEntry]) -> Vec<u64> {
     entries.iter().filter_map(said).map(|(_, number)| number).collect()
@@ -517,4 +518,66 @@ fn whatever_happens_nothing_committed_is_lost_or_changed() {
             cluster.stop().await;
         });
     }
+}
+
+/// Entries of a mebibyte each.
+const LARGE: u64 = 48;
+
+/// Proposes them one after the other, each when the leader has applied the one before.
+async fn propose_large(cluster: &Cluster) {
+    let (leader, term) = cluster.leader().await;
+    let (engine, ledger) = (cluster.engine(leader), &cluster.node(leader).ledger);
+    let first = engine.now().last_log.unwrap() + 1;
+    for height in first..first + LARGE {
+        let mut proposal = block(height, height);
+        proposal.bytes = [&proposal.bytes[..], &vec![0; 1 << 20]].concat().into();
+        engine.propose(term, height, proposal).await.unwrap();
+        while ledger.entries.lock().unwrap().len() as u64 <= height {
+            sleep(ms(1)).await;
+        }
+    }
+}
+
+/// A node comes back, and takes `pause` for each entry. Gives the most by which its log was ahead
+/// of its state until it had all.
+async fn lead_of_the_log(pause: Duration) -> u64 {
+    let mut cluster = Cluster::start(3, 0).await;
+    cluster.leader().await;
+    cluster.crash(2, 0).await;
+    propose_large(&cluster).await;
+    let (all, ledger) = (cluster.engine(0).log().next_index(), cluster.node(2).ledger.clone());
+    *ledger.pause.lock().unwrap() = pause;
+    cluster.up(2).await;
+    let (log, mut most) = (cluster.engine(2).log(), 0);
+    for _ in 0..10_000 {
+        most = most.max(log.next_index() - ledger.entries.lock().unwrap().len() as u64);
+        if log.next_index() == all {
+            cluster.stop().await;
+            return most;
+        }
+        sleep(ms(1)).await;
+    }
+    panic!("the log has come to {}", log.next_index());
+}
+
+#[test]
+fn a_node_that_was_away_takes_no_more_entries_than_stay_in_memory_until_they_are_applied() {
+    simulate(21, async { assert!(lead_of_the_log(ms(20)).await < 16) });
+}
+
+#[test]
+fn a_node_that_hardly_applies_is_not_kept_from_the_log() {
+    simulate(22, async { assert!(lead_of_the_log(ms(1_000)).await > 32) });
+}
+
+#[test]
+fn commits_do_not_wait_until_a_voter_has_applied() {
+    simulate(23, async {
+        let mut cluster = Cluster::start(2, 0).await;
+        let other = cluster.node(1 - cluster.leader().await.0).ledger.clone();
+        *other.pause.lock().unwrap() = ms(100);
+        propose_large(&cluster).await;
+        assert!(other.entries.lock().unwrap().len() < 16, "they did not go at its pace");
+        cluster.stop().await;
+    });
 }

@@ -357,12 +357,13 @@ fn a_log_whose_room_was_only_reserved_reads_the_same() {
 }
 
 #[test]
-fn large_frames_leave_memory_but_for_the_newest_and_those_of_a_node_that_is_behind() {
+fn large_frames_leave_memory_but_for_the_newest_and_more_of_them_on_a_node_that_is_behind() {
     // Mebibytes of each frame, and of those that go.
     for (hurries, written, expected) in [
         (false, &[0, 1, 29][..], &[][..]),
         (false, &[0, 1, 29, 4], &[1, 29]),
         (true, &[0, 1, 29, 4], &[]),
+        (true, &[0, 9, 30, 30, 30, 30], &[9]),
     ] {
         let disk = FaultyDisk::new(1);
         let (mut log, _) = open(&disk, 40 << 20).unwrap();

@@ -2,11 +2,16 @@
 
 use crate::entry::Entry;
 use std::collections::VecDeque;
+use std::ops::Range;
 
 /// Bytes of entries that are kept although they are on disk.
 const CACHE_BYTES_MAX: usize = 32 << 20;
 /// As many entries, because small ones take memory, too.
 const CACHE_ENTRIES_MAX: usize = 16_384;
+
+/// Entries that wait to be applied are many when they take this part of the cache: the rest is for
+/// those that come before any of them is.
+const MANY_OF: usize = 4;
 
 pub(super) struct Cache {
     entries: VecDeque<Entry>,
@@ -26,6 +31,16 @@ impl Cache {
     pub(super) fn get(&self, index: u64) -> Option<&Entry> {
         let at = usize::try_from(index.checked_sub(self.first)?).ok()?;
         self.entries.get(at)
+    }
+
+    /// Are these so many that some would soon have to be read from the disk, or have to already?
+    pub(super) fn are_many(&self, indexes: Range<u64>) -> bool {
+        let mut bytes = 0;
+        indexes.enumerate().any(|(count, index)| {
+            let Some(entry) = self.get(index) else { return true };
+            bytes += entry.stored().len();
+            bytes > CACHE_BYTES_MAX / MANY_OF || count >= CACHE_ENTRIES_MAX / MANY_OF
+        })
     }
 
     /// Takes the entry after the last one.

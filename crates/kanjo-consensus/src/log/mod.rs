@@ -79,6 +79,8 @@ struct State {
     last: Option<EntryId>,
     vote: Option<LeaderVote>,
     committed: Option<EntryId>,
+    /// The index after the last entry that the node has taken.
+    applied_to: u64,
 }
 
 /// Reads entries, also those that are not on disk yet; cheap to clone.
@@ -118,6 +120,18 @@ impl LogReader {
     #[must_use]
     pub fn next_index(&self) -> u64 {
         self.shared.state.lock().next
+    }
+
+    /// The node has taken the entry at this index, and all before it.
+    pub(crate) fn note_applied(&self, index: u64) {
+        self.shared.state.lock().applied_to = index.saturating_add(1);
+    }
+
+    /// Do so many committed entries wait for the node that more would push them out of memory?
+    pub(crate) fn is_far_ahead(&self) -> bool {
+        let state = self.shared.state.lock();
+        let end = state.committed.map_or(0, |id| id.index.saturating_add(1));
+        state.cache.are_many(state.applied_to..end)
     }
 
     /// Entries from `start`, below `end`, of at most `bytes_max`; but one at least, if it is there.
@@ -233,6 +247,7 @@ impl<R: AsyncRuntime> Log<R> {
             last: None,
             vote: kept.transpose()?,
             committed: None,
+            applied_to: 0,
         };
         let is_full = AtomicBool::new(false);
         let shared = Arc::new(Shared { disk, state: Mutex::new(state), is_full, writing });

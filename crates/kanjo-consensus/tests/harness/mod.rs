@@ -184,6 +184,8 @@ impl ProposalCheck for Members {
 #[derive(Default)]
 pub struct Ledger {
     pub entries: Mutex<Vec<CommittedEntry>>,
+    /// What each takes it, beside the least.
+    pub pause: Mutex<Duration>,
 }
 
 impl Sink for Ledger {
@@ -191,7 +193,7 @@ impl Sink for Ledger {
         let mut entries = self.entries.lock().unwrap();
         assert_eq!(entry.index, entries.len() as u64, "in order, without gaps");
         entries.push(entry);
-        Box::pin(async { sleep(Duration::from_micros(50)).await })
+        Box::pin(sleep(Duration::from_micros(50) + *self.pause.lock().unwrap()))
     }
 }
 
@@ -282,7 +284,7 @@ impl Cluster {
         // What it is still given belongs to nobody.
         let mut entries = node.ledger.entries.lock().unwrap().clone();
         entries.truncate(entries.len().saturating_sub(lost));
-        node.ledger = Arc::new(Ledger { entries: Mutex::new(entries) });
+        node.ledger = Arc::new(Ledger { entries: Mutex::new(entries), ..Ledger::default() });
         old.stop().await;
     }
 

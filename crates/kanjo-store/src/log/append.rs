@@ -7,7 +7,7 @@
 //! - two segments never start at the same height: one that holds nothing (any more) is replaced.
 
 use crate::disk::{Disk, PAGE_BYTES, SECTOR_BYTES, is_disk_full};
-use crate::log::cached::Cached;
+use crate::log::cached::{Cached, KEPT_BYTES, KEPT_BYTES_BEHIND};
 use crate::log::error::{AppendError, OpenError, PrepareError, ReadError};
 use crate::log::frame::{
     FrameHeader, FrameId, encode_frame, payload_bytes, payload_capacity, sectors_for,
@@ -107,9 +107,8 @@ impl BlockLog {
         }
         let locations = self.publish(blocks, &frame, id, offset, segment);
         self.buffer = frame;
-        if !self.preparer.hurries() {
-            self.cached.note(&file, offset, extent);
-        }
+        let kept = if self.preparer.hurries() { KEPT_BYTES_BEHIND } else { KEPT_BYTES };
+        self.cached.note(&file, offset, extent, kept);
         Ok(locations)
     }
 
