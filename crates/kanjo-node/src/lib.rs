@@ -62,3 +62,4 @@ pub use config::Config;
 pub use kanjo_consensus::engine::EngineConfig;
 pub use node::{Bearings, Ended, RunningNode, StartError, StateLeft, StopError, start, start_with};
 pub use planner::{NotPlanned, Planning, SqlPlanner};
+pub use spill::wait_until_room_is_given_back;

@@ -56,6 +56,12 @@ pub trait DiskFile: Send + Sync {
         Err(io::ErrorKind::Unsupported.into())
     }
 
+    /// Cuts the file off after `len` bytes, where the system can. Not durable: it is for files that
+    /// nobody reads again.
+    fn shorten(&self, _len: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Length of the file in bytes.
     fn byte_len(&self) -> io::Result<u64>;
 
@@ -161,6 +167,10 @@ impl DiskFile for File {
     #[cfg(target_os = "linux")]
     fn reserve(&self, len: u64) -> io::Result<()> {
         Ok(rustix::fs::fallocate(self, rustix::fs::FallocateFlags::empty(), 0, len)?)
+    }
+
+    fn shorten(&self, len: u64) -> io::Result<()> {
+        self.set_len(len)
     }
 
     fn byte_len(&self) -> io::Result<u64> {

@@ -11,7 +11,7 @@
 
 use crate::cluster::ClusterState;
 use crate::cluster::state::ROOTS_MAX;
-use crate::spill::SpillFile;
+use crate::spill::{SpillFile, clear_away};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kanjo_ledger::spill::Spill;
@@ -40,6 +40,9 @@ const TOGETHER: usize = 8;
 /// Pause after one that did not come: whoever is silent must not hold up the return.
 const AGAIN: Duration = Duration::from_secs(30);
 
+/// In the data directory.
+const FILE: &str = "roots.tmp";
+
 /// A file, and where in it the roots of which height are.
 struct Kept {
     file: Arc<dyn Spill>,
@@ -57,6 +60,7 @@ pub(crate) struct KeptRoots {
 impl KeptRoots {
     /// None yet; a file in the data directory `dir` when there are.
     pub(crate) fn within(disk: Arc<dyn Disk>, dir: PathBuf) -> Self {
+        clear_away(&*disk, &dir.join(FILE));
         Self { disk, dir, kept: Mutex::default() }
     }
 
@@ -65,7 +69,7 @@ impl KeptRoots {
         let bytes = roots.get(..ROOTS_MAX).unwrap_or(roots).as_flattened();
         let mut kept = self.kept.lock();
         let kept = kept.get_or_insert_with(|| Kept {
-            file: SpillFile::within(Arc::clone(&self.disk), &self.dir, "roots.tmp"),
+            file: SpillFile::within(Arc::clone(&self.disk), &self.dir, FILE),
             bytes: 0,
             places: BTreeMap::new(),
         });
@@ -192,6 +196,7 @@ mod tests {
         assert!(answer(7).is_empty());
         kept.keep(10, &[[4; 64]]);
         assert_eq!(answer(10), vec![4; 64]);
+        drop(kept);
         assert_eq!(std::fs::read_dir(dir.path()).expect("there").count(), 0);
     }
 }

@@ -531,7 +531,8 @@ mod tests {
             let members = Arc::new(membership([member("a", MemberKind::Executor, status)]));
             let bus = Arc::new(Others::new(|_, _, body| Ok(body)));
             let disk = Arc::new(kanjo_store::disk::RealDisk);
-            let roots = KeptRoots::within(disk, std::env::temp_dir());
+            let dir = tempfile::tempdir().expect("a directory");
+            let roots = KeptRoots::within(disk, dir.path().to_owned());
             let (notices, _) = mpsc::unbounded_channel();
             let cluster = ClusterState::new(0, members, Arc::default(), bus, notices, roots);
             cluster.committed.store(900, Ordering::Relaxed);

@@ -263,7 +263,8 @@ mod tests {
         }));
         let (notices, _kept) = tokio::sync::mpsc::unbounded_channel();
         let disk = Arc::new(kanjo_store::disk::RealDisk);
-        let roots = KeptRoots::within(disk, std::env::temp_dir());
+        let dir = tempfile::tempdir().expect("a directory");
+        let roots = KeptRoots::within(disk, dir.path().to_owned());
         let (recent, bus) = (Arc::default(), others.clone());
         let cluster = Arc::new(ClusterState::new(0, three(), recent, bus, notices, roots));
         let (finality, events) = crossbeam_channel::unbounded();

@@ -274,6 +274,7 @@ pub fn run_until_told(node: RunningNode, sql: Sql, told: &Told) -> Done {
     let ended = wait(&node, told);
     sql.end();
     let stopped = node.stop();
+    kanjo_node::wait_until_room_is_given_back();
     if let Some(ended) = ended {
         return Err(stopped_by_itself(&ended));
     }

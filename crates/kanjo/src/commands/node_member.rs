@@ -71,6 +71,7 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> Done {
         leave_first(&node, &told);
     }
     node.stop().map_err(|error| Fail::new("stop", error))?;
+    kanjo_node::wait_until_room_is_given_back();
     if !ctx.json {
         say!("Stopped. Everything acknowledged is on disk.");
     }
