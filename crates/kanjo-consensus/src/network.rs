@@ -204,7 +204,7 @@ pub(crate) struct Server<R: AsyncRuntime> {
     /// The first entry of every log.
     pub(crate) genesis: Entry,
     pub(crate) log: LogReader,
-    /// Longest that committed entries wait before they are taken: well within the leader's patience.
+    /// Longest that committed entries are held: well within the time that the leader gives them.
     pub(crate) hold_max: Duration,
 }
 
