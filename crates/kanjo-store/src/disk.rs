@@ -11,9 +11,9 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 #[cfg(target_os = "linux")]
 use std::num::NonZeroU64;
-use std::os::unix::fs::FileExt;
 #[cfg(target_os = "linux")]
 use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -56,8 +56,8 @@ pub trait DiskFile: Send + Sync {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Cuts the file off after `len` bytes, where the system can. Not durable: it is for files that
-    /// nobody reads again.
+    /// Cuts the file off after `len` bytes, where the system can. Not durable, and refused as long
+    /// as the file has a name: whoever opened it through a link may have taken it for another.
     fn shorten(&self, _len: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -170,6 +170,9 @@ impl DiskFile for File {
     }
 
     fn shorten(&self, len: u64) -> io::Result<()> {
+        if self.metadata()?.nlink() > 0 {
+            return Err(io::Error::other("only a file without a name is shortened"));
+        }
         self.set_len(len)
     }
 

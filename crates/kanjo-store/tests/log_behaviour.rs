@@ -375,3 +375,22 @@ fn large_frames_leave_memory_but_for_the_newest_and_more_of_them_on_a_node_that_
         assert_eq!(forgotten, expected, "{written:?}, hurries: {hurries}");
     }
 }
+
+#[test]
+fn a_file_that_was_opened_through_a_link_is_not_shortened_while_it_has_a_name() {
+    use kanjo_store::disk::Disk;
+    let dir = tempfile::tempdir().unwrap();
+    let (wanted, link) = (dir.path().join("wanted"), dir.path().join("rows.tmp"));
+    for is_symbolic in [true, false] {
+        std::fs::write(&wanted, [7; 64]).unwrap();
+        let make = if is_symbolic { std::os::unix::fs::symlink } else { std::fs::hard_link };
+        make(&wanted, &link).unwrap();
+        let file = Disk::open(&RealDisk, &link).unwrap();
+        std::fs::remove_file(&link).unwrap();
+        assert!(file.shorten(1).is_err());
+        assert_eq!(std::fs::read(&wanted).unwrap(), [7; 64]);
+        std::fs::remove_file(&wanted).unwrap();
+        file.shorten(1).unwrap();
+        assert_eq!(file.byte_len().unwrap(), 1);
+    }
+}
