@@ -1,6 +1,6 @@
-//! Reading the access record, and checking that no line is missing.
+//! Audit log reader: iterates over the entries and verifies their hash chain.
 
-use crate::custody::{DAY_MS, Kind, Paid};
+use crate::custody::{DAY_MS, Kind, TokenAmount};
 use kanjo_types::{Hash, TransactionId, UserId};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -9,46 +9,46 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
-/// Longest line.
+/// Maximum length of a line.
 const LINE_BYTES_MAX: u64 = 1 << 20;
 
-/// A line of the record.
+/// An audit log entry, stored as one line of JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Line {
-    /// Counts on through all files.
+pub struct AuditEntry {
+    /// Sequence number, continuous across files.
     pub number: u64,
-    /// When, in milliseconds since 1970.
+    /// Time of the event, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// SHA-256 of the line before it; zero for the first.
+    /// SHA-256 of the previous line; zero for the first entry.
     pub previous: Hash,
     /// `start`, `login`, `refused`, `signed`, `undone` or `lost`.
     pub event: String,
-    /// Under which name.
+    /// The role name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
-    /// From where.
+    /// The client's address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
-    /// Whose key signed.
+    /// The user whose key signed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<UserId>,
-    /// What it signed.
+    /// The transaction that was signed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transaction: Option<TransactionId>,
-    /// What that does.
+    /// The kinds of operation in the transaction.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub kinds: BTreeSet<Kind>,
-    /// What it pays.
+    /// The amounts that the transaction pays, by token.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub paid: Vec<Paid>,
-    /// More, in words.
+    pub paid: Vec<TokenAmount>,
+    /// Human-readable details.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
 }
 
-impl Line {
-    pub(crate) fn of(event: &str) -> Self {
+impl AuditEntry {
+    pub(crate) fn new(event: &str) -> Self {
         Self {
             number: 0,
             time_ms: 0,
@@ -65,30 +65,30 @@ impl Line {
     }
 }
 
-/// The record can't be read, or is not what was written.
+/// The audit log cannot be read, or fails verification.
 #[derive(Debug, thiserror::Error)]
-pub enum RecordError {
-    /// A file.
+pub enum AuditError {
+    /// An I/O error.
     #[error("{path}: {error}")]
     Io {
-        /// Which.
+        /// The file or directory.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         error: io::Error,
     },
-    /// A line is missing or was changed.
+    /// A line is missing or was modified.
     #[error("{path}, line {line}: {why}")]
     Broken {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: u64,
-        /// What is wrong.
+        /// A description of the problem.
         why: String,
     },
 }
 
-impl RecordError {
+impl AuditError {
     pub(crate) fn io(path: &Path, error: io::Error) -> Self {
         Self::Io { path: path.to_owned(), error }
     }
@@ -98,15 +98,15 @@ pub(crate) fn path(directory: &Path, file: u32) -> PathBuf {
     directory.join(format!("{file:06}.jsonl"))
 }
 
-/// Numbers of the files that are there.
-fn files(directory: &Path) -> Result<Vec<u32>, RecordError> {
+/// Returns the numbers of the existing log files, in ascending order.
+fn files(directory: &Path) -> Result<Vec<u32>, AuditError> {
     let entries = match std::fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        other => other.map_err(|error| RecordError::io(directory, error))?,
+        other => other.map_err(|error| AuditError::io(directory, error))?,
     };
     let mut found = Vec::new();
     for entry in entries {
-        let name = entry.map_err(|error| RecordError::io(directory, error))?.file_name();
+        let name = entry.map_err(|error| AuditError::io(directory, error))?.file_name();
         let number = name.to_str().and_then(|name| name.strip_suffix(".jsonl"));
         found.extend(number.and_then(|number| number.parse::<u32>().ok()));
     }
@@ -114,23 +114,27 @@ fn files(directory: &Path) -> Result<Vec<u32>, RecordError> {
     Ok(found)
 }
 
-/// Where the next line goes.
-pub(crate) struct End {
+/// The position and chain state at which the next entry is appended.
+pub(crate) struct LogTail {
     pub file: u32,
     pub length: u64,
     pub next: u64,
     pub previous: Hash,
 }
 
-/// The end of the last complete line.
-pub(crate) fn end(directory: &Path) -> Result<End, RecordError> {
+/// Finds the end of the last complete line.
+pub(crate) fn end(directory: &Path) -> Result<LogTail, AuditError> {
     let files = files(directory)?;
-    let mut end =
-        End { file: files.last().copied().unwrap_or(1), length: 0, next: 0, previous: Hash::ZERO };
-    // The newest file may be empty still.
+    let mut end = LogTail {
+        file: files.last().copied().unwrap_or(1),
+        length: 0,
+        next: 0,
+        previous: Hash::ZERO,
+    };
+    // The newest file may still be empty.
     for file in files.into_iter().rev() {
         let path = path(directory, file);
-        let io = |error| RecordError::io(&path, error);
+        let io = |error| AuditError::io(&path, error);
         let mut open = File::open(&path).map_err(io)?;
         let length = open.metadata().map_err(io)?.len();
         let start = length.saturating_sub(2 * LINE_BYTES_MAX);
@@ -140,11 +144,12 @@ pub(crate) fn end(directory: &Path) -> Result<End, RecordError> {
         let Some(last) = tail.iter().rposition(|byte| *byte == b'\n') else { continue };
         let complete = tail.get(..last).unwrap_or_default();
         let line = complete.rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
-        let read = serde_json::from_slice::<Line>(line).map_err(|error| RecordError::Broken {
-            path: path.clone(),
-            line: 0,
-            why: format!("the last line can't be read ({error})"),
-        })?;
+        let read =
+            serde_json::from_slice::<AuditEntry>(line).map_err(|error| AuditError::Broken {
+                path: path.clone(),
+                line: 0,
+                why: format!("cannot parse the last line ({error})"),
+            })?;
         if file == end.file {
             end.length = start + u64::try_from(last).unwrap_or(0) + 1;
         }
@@ -154,23 +159,23 @@ pub(crate) fn end(directory: &Path) -> Result<End, RecordError> {
     Ok(end)
 }
 
-/// The lines of a record, oldest first, each checked against the one before it.
-pub struct Lines {
+/// An iterator over audit log entries, oldest first, that checks each against its predecessor.
+pub struct AuditReader {
     directory: PathBuf,
-    /// Files still to be read, the next one last.
+    /// The remaining files, in reverse order.
     files: Vec<u32>,
     open: Option<(PathBuf, BufReader<File>, u64)>,
-    /// Number and hash of the line before.
+    /// Sequence number and hash of the previous entry.
     before: Option<(u64, Hash)>,
-    is_over: bool,
+    is_done: bool,
 }
 
-impl Lines {
-    /// All that are there.
+impl AuditReader {
+    /// Opens the log for reading from the oldest file.
     ///
     /// # Errors
-    /// [`RecordError::Io`]
-    pub fn open(directory: &Path) -> Result<Self, RecordError> {
+    /// Returns [`AuditError::Io`] if the directory cannot be listed.
+    pub fn open(directory: &Path) -> Result<Self, AuditError> {
         let mut files = files(directory)?;
         files.reverse();
         Ok(Self {
@@ -178,15 +183,16 @@ impl Lines {
             files,
             open: None,
             before: None,
-            is_over: false,
+            is_done: false,
         })
     }
 
-    /// Those of a day (UTC) and after it, with some before them.
+    /// Opens the log for reading all entries from `day` (UTC days since the Unix epoch) onwards.
+    /// The iterator starts at a file boundary, so it may also yield earlier entries.
     ///
     /// # Errors
-    /// [`RecordError`]
-    pub fn since(directory: &Path, day: u64) -> Result<Self, RecordError> {
+    /// Returns [`AuditError`] if the directory or the first entry of a file cannot be read.
+    pub fn since(directory: &Path, day: u64) -> Result<Self, AuditError> {
         let mut lines = Self::open(directory)?;
         let all = std::mem::take(&mut lines.files);
         for file in all {
@@ -200,40 +206,40 @@ impl Lines {
         Ok(lines)
     }
 
-    /// Hash of the last line that was read.
+    /// Returns the hash of the last line read.
     #[must_use]
     pub fn hash(&self) -> Option<Hash> {
         self.before.map(|(_, hash)| hash)
     }
 
-    fn read(&mut self) -> Result<Option<Line>, RecordError> {
+    fn read(&mut self) -> Result<Option<AuditEntry>, AuditError> {
         loop {
             let (path, open, number) = match &mut self.open {
                 Some(open) => open,
                 None => {
                     let Some(file) = self.files.pop() else { return Ok(None) };
                     let path = path(&self.directory, file);
-                    let open = File::open(&path).map_err(|error| RecordError::io(&path, error))?;
+                    let open = File::open(&path).map_err(|error| AuditError::io(&path, error))?;
                     self.open.insert((path, BufReader::new(open), 0))
                 }
             };
             let mut bytes = Vec::new();
             let read = open.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes);
-            read.map_err(|error| RecordError::io(path, error))?;
-            // A last line without an end is being written, or was never finished.
+            read.map_err(|error| AuditError::io(path, error))?;
+            // An unterminated last line is still being written, or was torn by a crash.
             if bytes.pop() != Some(b'\n') {
                 self.open = None;
                 continue;
             }
             *number += 1;
             let broken =
-                |why: String| RecordError::Broken { path: path.clone(), line: *number, why };
-            let line: Line = serde_json::from_slice(&bytes)
-                .map_err(|error| broken(format!("it can't be read ({error})")))?;
+                |why: String| AuditError::Broken { path: path.clone(), line: *number, why };
+            let line: AuditEntry = serde_json::from_slice(&bytes)
+                .map_err(|error| broken(format!("cannot parse the line ({error})")))?;
             if let Some((before, hash)) = self.before
                 && (line.number != before + 1 || line.previous != hash)
             {
-                return Err(broken("what stood before it was removed or changed".to_owned()));
+                return Err(broken("an earlier line was removed or changed".to_owned()));
             }
             self.before = Some((line.number, Hash(Sha256::digest(&bytes).into())));
             return Ok(Some(line));
@@ -241,15 +247,15 @@ impl Lines {
     }
 }
 
-impl Iterator for Lines {
-    type Item = Result<Line, RecordError>;
+impl Iterator for AuditReader {
+    type Item = Result<AuditEntry, AuditError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.is_over {
+        if self.is_done {
             return None;
         }
         let read = self.read();
-        self.is_over = !matches!(read, Ok(Some(_)));
+        self.is_done = !matches!(read, Ok(Some(_)));
         read.transpose()
     }
 }

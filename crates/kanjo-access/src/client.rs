@@ -1,4 +1,4 @@
-//! TLS for clients of the PostgreSQL wire, as [`tokio_postgres`] takes it.
+//! Client-side TLS for the PostgreSQL wire protocol, implementing the [`tokio_postgres`] traits.
 
 use crate::tls::{TlsError, certificates, end_point, provider};
 use pgwire::tokio::tokio_rustls::client::TlsStream;
@@ -15,16 +15,16 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::tls::{self, ChannelBinding, MakeTlsConnect, TlsConnect};
 
-/// Makes TLS connections.
+/// A factory for client TLS connections.
 #[derive(Clone)]
 pub struct ClientTls(Arc<ClientConfig>);
 
 impl ClientTls {
-    /// Encrypts, and takes any certificate. Whoever stands in between is found out by a login with
-    /// a password, which is tied to the certificate, and by nothing else.
+    /// Creates a configuration that accepts any server certificate. A man in the middle is detected
+    /// only by password authentication, which uses channel binding.
     ///
     /// # Errors
-    /// [`TlsError`]
+    /// Returns [`TlsError`] if the TLS configuration cannot be built.
     pub fn unverified() -> Result<Self, TlsError> {
         let provider = provider();
         let any = Arc::new(AnyCertificate(Arc::clone(&provider)));
@@ -36,11 +36,11 @@ impl ClientTls {
         Ok(Self(Arc::new(config)))
     }
 
-    /// Encrypts, and wants a certificate for the server's name that one in this PEM file vouches
-    /// for.
+    /// Creates a configuration that verifies the server's name and certificate against the CA
+    /// certificates in a PEM file.
     ///
     /// # Errors
-    /// [`TlsError`]
+    /// Returns [`TlsError`] if the file cannot be read or holds no usable certificate.
     pub fn verified(authorities: &Path) -> Result<Self, TlsError> {
         let mut roots = RootCertStore::empty();
         for certificate in certificates(authorities)? {
@@ -54,7 +54,7 @@ impl ClientTls {
     }
 }
 
-/// Whatever the certificate says, the server must have its key.
+/// A verifier that accepts any certificate, but still checks that the server holds its private key.
 #[derive(Debug)]
 struct AnyCertificate(Arc<CryptoProvider>);
 
@@ -95,25 +95,25 @@ impl ServerCertVerifier for AnyCertificate {
     }
 }
 
-/// For one connection.
-pub struct Connecting {
+/// The TLS connector for a single connection.
+pub struct ClientConnector {
     connector: TlsConnector,
     name: ServerName<'static>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> MakeTlsConnect<S> for ClientTls {
-    type Stream = Encrypted<S>;
-    type TlsConnect = Connecting;
+    type Stream = ClientStream<S>;
+    type TlsConnect = ClientConnector;
     type Error = rustls::pki_types::InvalidDnsNameError;
 
-    fn make_tls_connect(&mut self, domain: &str) -> Result<Connecting, Self::Error> {
+    fn make_tls_connect(&mut self, domain: &str) -> Result<ClientConnector, Self::Error> {
         let name = ServerName::try_from(domain.to_owned())?;
-        Ok(Connecting { connector: TlsConnector::from(Arc::clone(&self.0)), name })
+        Ok(ClientConnector { connector: TlsConnector::from(Arc::clone(&self.0)), name })
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> TlsConnect<S> for Connecting {
-    type Stream = Encrypted<S>;
+impl<S: AsyncRead + AsyncWrite + Unpin> TlsConnect<S> for ClientConnector {
+    type Stream = ClientStream<S>;
     type Error = io::Error;
     type Future = Handshake<S>;
 
@@ -122,21 +122,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsConnect<S> for Connecting {
     }
 }
 
-/// A connection that is being encrypted.
+/// A TLS handshake in progress.
 pub struct Handshake<S>(Connect<S>);
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Future for Handshake<S> {
-    type Output = io::Result<Encrypted<S>>;
+    type Output = io::Result<ClientStream<S>>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.0).poll(cx).map_ok(Encrypted)
+        Pin::new(&mut self.0).poll(cx).map_ok(ClientStream)
     }
 }
 
 /// An encrypted connection.
-pub struct Encrypted<S>(TlsStream<S>);
+pub struct ClientStream<S>(TlsStream<S>);
 
-impl<S: AsyncRead + AsyncWrite + Unpin> tls::TlsStream for Encrypted<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> tls::TlsStream for ClientStream<S> {
     fn channel_binding(&self) -> ChannelBinding {
         let certificates = self.0.get_ref().1.peer_certificates();
         match certificates.and_then(<[_]>::first).and_then(end_point) {
@@ -146,7 +146,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> tls::TlsStream for Encrypted<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Encrypted<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ClientStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -156,7 +156,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Encrypted<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Encrypted<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ClientStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

@@ -1,8 +1,7 @@
-//! What a role's key may sign (mission D4: custody by policy).
+//! Key custody policy: restricts what the custodial key of a role may sign.
 //!
-//! A transaction is looked at as a whole, in one place, before it is signed. Money that a key has
-//! signed away counts for the day (UTC) from then on, unless the transaction is known to have come
-//! to nothing.
+//! Each transaction is checked as a whole, in one place, before it is signed. Signed payments count
+//! against the limit for the day (UTC) unless the transaction is known to have had no effect.
 
 use kanjo_types::relation::RelationChange;
 use kanjo_types::transaction::Operation;
@@ -13,22 +12,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
-/// A day in milliseconds.
+/// The length of a day in milliseconds.
 pub(crate) const DAY_MS: u64 = 86_400_000;
 
-/// What a transaction does.
+/// A category of operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// Pays.
+    /// Makes a payment.
     Pay,
-    /// Changes rows.
+    /// Inserts, updates or deletes rows.
     Write,
-    /// Makes, changes or drops tables and views.
+    /// Creates, alters or drops tables and views.
     Define,
-    /// Gives rights or ownership to others.
+    /// Grants privileges or transfers ownership.
     Grant,
-    /// Anything else; a key with limits never signs it.
+    /// Any other operation. A key with limits never signs these.
     Other,
 }
 
@@ -50,42 +49,42 @@ impl FromStr for Kind {
     fn from_str(text: &str) -> Result<Self, String> {
         let kinds = [Self::Pay, Self::Write, Self::Define, Self::Grant];
         let found = kinds.into_iter().find(|kind| kind.to_string() == text);
-        found.ok_or_else(|| format!("'{text}' is none of pay, write, define, grant"))
+        found.ok_or_else(|| format!("'{text}' is not one of pay, write, define, grant"))
     }
 }
 
-/// Money of one token.
+/// An amount of one token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Paid {
-    /// Which token.
+pub struct TokenAmount {
+    /// The token.
     pub token: TokenId,
-    /// How much, in smallest units.
+    /// The amount, in the token's smallest units.
     pub amount: Amount,
 }
 
-/// What a role's key may sign. Empty: everything.
+/// The signing policy of a role's key. The default permits everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Limits {
-    /// Only these; all when empty.
+    /// The permitted kinds of operation; all kinds if empty.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub signs: BTreeSet<Kind>,
-    /// Most for one payment, by the token's symbol, in its display unit. Tokens that are not named
-    /// are not paid.
+    /// Maximum amount per payment, keyed by token symbol, in display units. Unless the map is
+    /// empty, payments in unlisted tokens are refused.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub payment_max: BTreeMap<String, String>,
-    /// Most in one day, in the same way.
+    /// Maximum total per day, in the same format as `payment_max`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub day_max: BTreeMap<String, String>,
 }
 
-/// A key does not sign this.
+/// The signing policy forbids a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct NotAllowed(pub String);
 
-/// What the operations of a transaction do.
+/// Returns the kinds of the given operations.
 #[must_use]
 pub fn kinds(operations: &[Operation]) -> BTreeSet<Kind> {
     let kind = |operation: &Operation| match operation {
@@ -101,9 +100,9 @@ pub fn kinds(operations: &[Operation]) -> BTreeSet<Kind> {
     operations.iter().filter_map(kind).collect()
 }
 
-/// What the operations of a transaction pay, by token.
+/// Returns the total that the operations transfer in each token.
 #[must_use]
-pub fn paid(operations: &[Operation]) -> Vec<Paid> {
+pub fn paid(operations: &[Operation]) -> Vec<TokenAmount> {
     let mut sums: BTreeMap<TokenId, u128> = BTreeMap::new();
     for operation in operations {
         if let Operation::Transfer { token, amount, .. } = operation {
@@ -111,15 +110,15 @@ pub fn paid(operations: &[Operation]) -> Vec<Paid> {
             *sum = sum.saturating_add(amount.0);
         }
     }
-    sums.into_iter().map(|(token, sum)| Paid { token, amount: Amount(sum) }).collect()
+    sums.into_iter().map(|(token, sum)| TokenAmount { token, amount: Amount(sum) }).collect()
 }
 
-/// Symbol and decimal places of a token.
-pub type TokenOf<'a> = &'a dyn Fn(TokenId) -> Option<(String, u8)>;
+/// A function that returns a token's symbol and number of decimal places.
+pub type TokenLookup<'a> = &'a dyn Fn(TokenId) -> Option<(String, u8)>;
 
-/// What the keys have signed away today.
+/// The amounts signed for today, by role and token.
 #[derive(Debug, Default)]
-pub struct Spent(Mutex<Day>);
+pub struct DailySpending(Mutex<Day>);
 
 #[derive(Debug, Default)]
 struct Day {
@@ -128,76 +127,84 @@ struct Day {
 }
 
 impl Day {
-    /// Begins anew when the day is another one.
-    fn turn(&mut self, now_ms: u64) {
-        // A clock that goes back does not open the day again.
+    /// Resets the totals if a new day has started.
+    fn roll_over(&mut self, now_ms: u64) {
+        // A clock that moves backwards must not reset the totals.
         if now_ms / DAY_MS > self.number {
             (self.number, self.sums) = (now_ms / DAY_MS, BTreeMap::new());
         }
     }
 }
 
-impl Spent {
-    /// Looks whether a role's key may sign these operations, and counts what they pay.
+impl DailySpending {
+    /// Checks that a role's key may sign the operations, and adds their payments to today's totals.
     ///
     /// # Errors
-    /// [`NotAllowed`]; then nothing is counted.
-    pub fn allow(
+    /// Returns [`NotAllowed`] if the policy forbids them. The totals are then unchanged.
+    pub fn authorize(
         &self,
         role: &str,
         limits: &Limits,
         operations: &[Operation],
-        token_of: TokenOf<'_>,
+        token_of: TokenLookup<'_>,
         now_ms: u64,
     ) -> Result<(), NotAllowed> {
         let unlimited = limits == &Limits::default();
         for kind in kinds(operations) {
             let is_named = limits.signs.is_empty() && kind != Kind::Other;
             if !unlimited && !is_named && !limits.signs.contains(&kind) {
-                let message = format!("the key of role \"{role}\" does not sign this ({kind})");
+                let message = format!(
+                    "the key of role \"{role}\" may not sign this kind of operation ({kind})"
+                );
                 return Err(NotAllowed(message));
             }
         }
-        let most = |of: &BTreeMap<String, String>, token| amount(role, of, token, token_of);
+        let max_amount = |of: &BTreeMap<String, String>, token| amount(role, of, token, token_of);
         for operation in operations {
             let Operation::Transfer { token, amount, .. } = operation else { continue };
-            if let Some(most) = most(&limits.payment_max, *token)?
-                && *amount > most
+            if let Some(max_amount) = max_amount(&limits.payment_max, *token)?
+                && *amount > max_amount
             {
-                return Err(beyond(role, "one payment", &limits.payment_max, *token, token_of));
+                return Err(limit_exceeded(
+                    role,
+                    "one payment",
+                    &limits.payment_max,
+                    *token,
+                    token_of,
+                ));
             }
         }
         let mut day = self.0.lock();
-        day.turn(now_ms);
+        day.roll_over(now_ms);
         let paid = paid(operations);
-        for Paid { token, amount } in &paid {
+        for TokenAmount { token, amount } in &paid {
             let before = day.sums.get(&(role.to_owned(), *token)).copied().unwrap_or(0);
-            if let Some(most) = most(&limits.day_max, *token)?
-                && before.saturating_add(amount.0) > most.0
+            if let Some(max_amount) = max_amount(&limits.day_max, *token)?
+                && before.saturating_add(amount.0) > max_amount.0
             {
-                return Err(beyond(role, "one day", &limits.day_max, *token, token_of));
+                return Err(limit_exceeded(role, "one day", &limits.day_max, *token, token_of));
             }
         }
         day.add(role, &paid);
         Ok(())
     }
 
-    /// Counts what was signed before a restart.
-    pub fn add(&self, role: &str, paid: &[Paid], time_ms: u64) {
+    /// Adds payments that were signed before a restart.
+    pub fn add(&self, role: &str, paid: &[TokenAmount], time_ms: u64) {
         let mut day = self.0.lock();
-        day.turn(time_ms);
+        day.roll_over(time_ms);
         if time_ms / DAY_MS == day.number {
             day.add(role, paid);
         }
     }
 
-    /// What was signed then came to nothing.
-    pub fn take_back(&self, role: &str, paid: &[Paid], time_ms: u64) {
+    /// Subtracts the payments of a transaction that was signed at `time_ms` but had no effect.
+    pub fn refund(&self, role: &str, paid: &[TokenAmount], time_ms: u64) {
         let mut day = self.0.lock();
         if time_ms / DAY_MS != day.number {
             return;
         }
-        for Paid { token, amount } in paid {
+        for TokenAmount { token, amount } in paid {
             if let Some(sum) = day.sums.get_mut(&(role.to_owned(), *token)) {
                 *sum = sum.saturating_sub(amount.0);
             }
@@ -206,48 +213,48 @@ impl Spent {
 }
 
 impl Day {
-    fn add(&mut self, role: &str, paid: &[Paid]) {
-        for Paid { token, amount } in paid {
+    fn add(&mut self, role: &str, paid: &[TokenAmount]) {
+        for TokenAmount { token, amount } in paid {
             let sum = self.sums.entry((role.to_owned(), *token)).or_default();
             *sum = sum.saturating_add(amount.0);
         }
     }
 }
 
-/// The bound for a token; nothing where none are set.
+/// Returns the limit for a token, or `None` if no limits are set.
 fn amount(
     role: &str,
     of: &BTreeMap<String, String>,
     token: TokenId,
-    token_of: TokenOf<'_>,
+    token_of: TokenLookup<'_>,
 ) -> Result<Option<Amount>, NotAllowed> {
     if of.is_empty() {
         return Ok(None);
     }
     let (symbol, decimals) = token_of(token)
-        .ok_or_else(|| NotAllowed(format!("there is no token {} to pay in", token.0)))?;
+        .ok_or_else(|| NotAllowed(format!("cannot pay: there is no token {}", token.0)))?;
     let Some(text) = of.get(&symbol) else {
-        return Err(NotAllowed(format!("the key of role \"{role}\" does not pay in {symbol}")));
+        return Err(NotAllowed(format!("the key of role \"{role}\" may not pay in {symbol}")));
     };
-    let most = Amount::parse_decimal(text, decimals);
-    let wrong = |error| NotAllowed(format!("the limit of role \"{role}\" in {symbol}: {error}"));
-    most.map(Some).map_err(wrong)
+    let max_amount = Amount::parse_decimal(text, decimals);
+    let wrong = |error| NotAllowed(format!("invalid {symbol} limit for role \"{role}\": {error}"));
+    max_amount.map(Some).map_err(wrong)
 }
 
-fn beyond(
+fn limit_exceeded(
     role: &str,
     of: &str,
     limits: &BTreeMap<String, String>,
     token: TokenId,
-    token_of: TokenOf<'_>,
+    token_of: TokenLookup<'_>,
 ) -> NotAllowed {
     let symbol = token_of(token).map_or_else(String::new, |(symbol, _)| symbol);
-    let most = limits.get(&symbol).map_or("0", String::as_str);
-    NotAllowed(format!("the key of role \"{role}\" pays at most {most} {symbol} in {of}"))
+    let max_amount = limits.get(&symbol).map_or("0", String::as_str);
+    NotAllowed(format!("the key of role \"{role}\" may pay at most {max_amount} {symbol} in {of}"))
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)] // A test may.
+#[allow(clippy::unwrap_used)] // Tests may unwrap.
 mod tests {
     use super::*;
     use kanjo_types::WalletId;
@@ -269,36 +276,36 @@ mod tests {
     }
 
     #[test]
-    fn a_payment_and_a_day_have_their_bounds() {
-        let (spent, limits) = (Spent::default(), limits("10.00", "15"));
+    fn per_payment_and_daily_limits_are_enforced() {
+        let (spent, limits) = (DailySpending::default(), limits("10.00", "15"));
         let allow = |amounts: &[u128], now_ms| {
             let operations: Vec<Operation> = amounts.iter().copied().map(pay).collect();
-            spent.allow("till", &limits, &operations, &euro, now_ms).is_ok()
+            spent.authorize("till", &limits, &operations, &euro, now_ms).is_ok()
         };
-        assert!(!allow(&[1_001], 0), "more than one payment may have");
-        assert!(!allow(&[800, 800], 0), "more than the day has, in one transaction");
+        assert!(!allow(&[1_001], 0), "exceeds the per-payment limit");
+        assert!(!allow(&[800, 800], 0), "exceeds the daily limit in one transaction");
         assert!(allow(&[1_000], 0));
-        assert!(!allow(&[501], 1), "what is refused is not counted, what is signed is");
+        assert!(!allow(&[501], 1), "signed payments count, refused ones do not");
         assert!(allow(&[500], 1));
         assert!(!allow(&[1], DAY_MS - 1));
         assert!(allow(&[1_000], DAY_MS), "a new day");
-        assert!(!allow(&[1_000], 5), "a clock that goes back opens no day again");
-        spent.take_back("till", &paid(&[pay(1_000)]), DAY_MS + 1);
-        assert!(allow(&[1_000], DAY_MS + 2), "what came to nothing is free again");
+        assert!(!allow(&[1_000], 5), "a clock that moves backwards does not reset the total");
+        spent.refund("till", &paid(&[pay(1_000)]), DAY_MS + 1);
+        assert!(allow(&[1_000], DAY_MS + 2), "a refunded amount is available again");
     }
 
     #[test]
-    fn a_key_signs_only_the_kinds_that_it_may() {
-        let (spent, limits) = (Spent::default(), limits("1", "1"));
+    fn a_key_signs_only_permitted_kinds() {
+        let (spent, limits) = (DailySpending::default(), limits("1", "1"));
         let rotate = Operation::CancelSchedule { schedule: Default::default() };
         let error =
-            spent.allow("till", &limits, std::slice::from_ref(&rotate), &euro, 0).unwrap_err();
+            spent.authorize("till", &limits, std::slice::from_ref(&rotate), &euro, 0).unwrap_err();
         assert!(error.0.contains("other"), "{error}");
-        assert!(spent.allow("till", &Limits::default(), &[rotate], &euro, 0).is_ok());
+        assert!(spent.authorize("till", &Limits::default(), &[rotate], &euro, 0).is_ok());
         let other = Limits { signs: BTreeSet::from([Kind::Write]), ..Limits::default() };
-        assert!(spent.allow("till", &other, &[pay(1)], &euro, 0).is_err());
+        assert!(spent.authorize("till", &other, &[pay(1)], &euro, 0).is_err());
         let nowhere = Limits { payment_max: limits.payment_max, ..Limits::default() };
-        let error = spent.allow("till", &nowhere, &[pay(1)], &|_| None, 0).unwrap_err();
+        let error = spent.authorize("till", &nowhere, &[pay(1)], &|_| None, 0).unwrap_err();
         assert!(error.0.contains("no token"), "{error}");
     }
 }

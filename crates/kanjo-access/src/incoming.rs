@@ -1,9 +1,9 @@
-//! Reads messages from a client, each within bounds.
+//! Message framing: reads client messages within size, memory and time limits.
 //!
-//! Small messages come through a small buffer. For a larger one room is taken first, from what all
-//! clients together may have under way, and given back when the next message is asked for.
+//! Small messages go through a small buffer. A larger message first reserves memory from a budget
+//! shared by all clients, and releases it when the next message is requested.
 
-use crate::message::{self, BadMessage, FIRST_BYTES_MAX, First};
+use crate::message::{self, BadMessage, FIRST_BYTES_MAX, StartupRequest};
 use bytes::{Buf as _, Bytes, BytesMut};
 use pgwire::messages::PgWireFrontendMessage as Message;
 use std::io;
@@ -13,34 +13,34 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-/// Messages up to this size need no room of their own.
+/// Messages up to this size do not reserve from the memory budget.
 pub const SMALL_BYTES: usize = 16 << 10;
-/// Longest time for the rest of a message whose beginning has come, and for room for it.
+/// Timeout for receiving the rest of a message after its header, and for reserving memory for it.
 const MESSAGE_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Nothing more can be read.
+/// A message could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The connection.
+    /// The connection failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// What came.
+    /// The message is invalid.
     #[error(transparent)]
     Bad(#[from] BadMessage),
 }
 
-/// Memory for what clients send and what is kept of it, for all of them together.
+/// A memory budget, shared by all clients, for their messages and the data retained from them.
 #[derive(Debug, Clone)]
-pub struct Room {
+pub struct MemoryBudget {
     kibibytes: Arc<Semaphore>,
 }
 
-/// A part of the [`Room`]; dropping it gives it back.
+/// A reservation from the [`MemoryBudget`], released on drop.
 #[derive(Debug)]
-pub struct Part(#[allow(dead_code)] OwnedSemaphorePermit); // Held for its end.
+pub struct MemoryPermit(#[allow(dead_code)] OwnedSemaphorePermit); // Held for its `Drop`.
 
-impl Room {
-    /// So many bytes for all.
+impl MemoryBudget {
+    /// Creates a budget of `bytes` bytes.
     #[must_use]
     pub fn new(bytes: usize) -> Self {
         Self { kibibytes: Arc::new(Semaphore::new((bytes >> 10).min(Semaphore::MAX_PERMITS))) }
@@ -50,41 +50,42 @@ impl Room {
         u32::try_from(bytes.div_ceil(1 << 10)).unwrap_or(u32::MAX)
     }
 
-    /// Room for so many bytes, if there is any left.
+    /// Reserves `bytes` bytes, or returns `None` if the budget has too little left.
     #[must_use]
-    pub fn take(&self, bytes: usize) -> Option<Part> {
+    pub fn try_reserve(&self, bytes: usize) -> Option<MemoryPermit> {
         let part = Arc::clone(&self.kibibytes).try_acquire_many_owned(Self::kibibytes(bytes));
-        part.ok().map(Part)
+        part.ok().map(MemoryPermit)
     }
 
-    /// The same, waiting for others to end.
-    async fn wait(&self, bytes: usize) -> Option<Part> {
+    /// Reserves `bytes` bytes, waiting up to `MESSAGE_TIME_MAX` for other reservations to be
+    /// released.
+    async fn reserve(&self, bytes: usize) -> Option<MemoryPermit> {
         let part = Arc::clone(&self.kibibytes).acquire_many_owned(Self::kibibytes(bytes));
-        timeout(MESSAGE_TIME_MAX, part).await.ok()?.ok().map(Part)
+        timeout(MESSAGE_TIME_MAX, part).await.ok()?.ok().map(MemoryPermit)
     }
 }
 
-/// The messages of a client, after the first one.
+/// A reader for the messages that follow the startup message.
 pub struct Incoming<R> {
     from: R,
     buffer: BytesMut,
     bytes_max: usize,
-    room: Room,
-    held: Option<Part>,
+    budget: MemoryBudget,
+    permit: Option<MemoryPermit>,
 }
 
 impl<R: AsyncRead + Unpin> Incoming<R> {
-    /// Messages from `from`, of at most so many bytes.
-    pub fn new(from: R, bytes_max: usize, room: Room) -> Self {
-        Self { from, buffer: BytesMut::new(), bytes_max, room, held: None }
+    /// Creates a reader that accepts messages of up to `bytes_max` bytes.
+    pub fn new(from: R, bytes_max: usize, budget: MemoryBudget) -> Self {
+        Self { from, buffer: BytesMut::new(), bytes_max, budget, permit: None }
     }
 
-    /// From now on messages may be so long.
-    pub fn allow(&mut self, bytes_max: usize) {
+    /// Sets the size limit for subsequent messages.
+    pub fn set_bytes_max(&mut self, bytes_max: usize) {
         self.bytes_max = bytes_max;
     }
 
-    /// Reads until the buffer has so many bytes; false at the end of the stream.
+    /// Reads until the buffer holds `bytes` bytes. Returns `false` at the end of the stream.
     async fn fill(&mut self, bytes: usize) -> io::Result<bool> {
         while self.buffer.len() < bytes {
             self.buffer.reserve(SMALL_BYTES);
@@ -95,12 +96,13 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
         Ok(true)
     }
 
-    /// The next message; nothing at the end.
+    /// Returns the next message, or `None` at the end of the stream.
     ///
     /// # Errors
-    /// [`ReadError`]; after one that is not fatal the next message can be read.
+    /// Returns [`ReadError`] on an I/O error or an invalid message. Reading can continue after a
+    /// non-fatal error.
     pub async fn next(&mut self) -> Result<Option<Message>, ReadError> {
-        self.held = None;
+        self.permit = None;
         if !self.fill(5).await? {
             return Ok(None);
         }
@@ -113,15 +115,16 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
         let length = length.ok_or_else(|| BadMessage::fatal("08P01", "invalid message length"))?;
         if length > self.bytes_max {
             let message =
-                format!("a message has {length} bytes; at most {} are taken", self.bytes_max);
+                format!("message of {length} bytes exceeds the limit of {} bytes", self.bytes_max);
             return Err(BadMessage::fatal("54000", message).into());
         }
         let body = if self.buffer.len() >= length {
             self.buffer.split_to(length).freeze()
         } else {
             let arrived = timeout(MESSAGE_TIME_MAX, self.body(length)).await;
-            arrived
-                .map_err(|_| BadMessage::fatal("08P01", "a message did not arrive in time"))??
+            arrived.map_err(|_| {
+                BadMessage::fatal("08P01", "timed out waiting for the rest of a message")
+            })??
         };
         Ok(Some(message::decode(kind, body)?))
     }
@@ -134,10 +137,10 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
                 false => Err(cut().into()),
             };
         }
-        let part = self.room.wait(length).await;
-        let full = "clients send more than there is memory for; try again";
-        self.held = Some(part.ok_or_else(|| BadMessage::fatal("53200", full))?);
-        // In a piece of its own, so that nothing else keeps it.
+        let part = self.budget.reserve(length).await;
+        let full = "out of memory for client messages; try again";
+        self.permit = Some(part.ok_or_else(|| BadMessage::fatal("53200", full))?);
+        // A separate allocation, so that the shared buffer does not keep this memory alive.
         let mut body = BytesMut::with_capacity(length);
         body.extend_from_slice(&self.buffer.split());
         while body.len() < length {
@@ -150,12 +153,16 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
     }
 }
 
-/// The first message of a client; nothing when it sent none. No byte behind it is read: what was
-/// sent before TLS began can't be taken for a part of what came through it.
+/// Reads a startup-phase message, or returns `None` if the client sent nothing.
+///
+/// Never reads past the message, so plaintext sent before the TLS handshake cannot be mistaken for
+/// encrypted data.
 ///
 /// # Errors
-/// [`ReadError`]
-pub async fn first(from: &mut (impl AsyncRead + Unpin)) -> Result<Option<First>, ReadError> {
+/// Returns [`ReadError`] on an I/O error or an invalid message.
+pub async fn first(
+    from: &mut (impl AsyncRead + Unpin),
+) -> Result<Option<StartupRequest>, ReadError> {
     let length = match from.read_u32().await {
         Ok(length) => usize::try_from(length).unwrap_or(usize::MAX),
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
@@ -170,7 +177,7 @@ pub async fn first(from: &mut (impl AsyncRead + Unpin)) -> Result<Option<First>,
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)] // A test may.
+#[allow(clippy::unwrap_used)] // Tests may unwrap.
 mod tests {
     use super::*;
 
@@ -180,7 +187,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn messages_of_all_sizes_come_one_after_the_other() {
+    async fn messages_of_all_sizes_are_read_in_order() {
         let long = format!("SELECT '{}'\0", "x".repeat(100_000));
         let sent = [
             framed(b'Q', b"SELECT 1\0"),
@@ -188,26 +195,29 @@ mod tests {
             framed(b'Q', b"broken"),
             framed(b'S', b""),
         ];
-        let room = Room::new(1 << 20);
+        let budget = MemoryBudget::new(1 << 20);
         let bytes = sent.concat();
-        let mut incoming = Incoming::new(bytes.as_slice(), 1 << 20, room.clone());
+        let mut incoming = Incoming::new(bytes.as_slice(), 1 << 20, budget.clone());
         assert!(matches!(incoming.next().await, Ok(Some(Message::Query(_)))));
         let Ok(Some(Message::Query(query))) = incoming.next().await else {
-            unreachable!("it is one")
+            unreachable!("expected a Query message")
         };
         assert_eq!(query.query.len(), long.len() - 1);
-        assert!(room.take((1 << 20) - 50_000).is_none(), "room is held for it");
+        assert!(
+            budget.try_reserve((1 << 20) - 50_000).is_none(),
+            "memory is reserved for the message"
+        );
         assert!(matches!(incoming.next().await, Err(ReadError::Bad(bad)) if !bad.is_fatal));
         assert!(matches!(incoming.next().await, Ok(Some(Message::Sync(_)))));
-        assert!(room.take(1 << 20).is_some(), "and given back");
+        assert!(budget.try_reserve(1 << 20).is_some(), "the reservation is released");
         assert!(matches!(incoming.next().await, Ok(None)));
     }
 
     #[tokio::test]
-    async fn what_is_too_long_is_refused_by_its_header_alone() {
-        let room = Room::new(1 << 20);
+    async fn oversized_messages_are_refused_from_the_header() {
+        let budget = MemoryBudget::new(1 << 20);
         for header in [&b"Q\x3f\xff\xff\xff"[..], b"Q\xff\xff\xff\xff", b"Q\0\0\0\x03", b"GET /"] {
-            let mut incoming = Incoming::new(header, 1 << 20, room.clone());
+            let mut incoming = Incoming::new(header, 1 << 20, budget.clone());
             let error = incoming.next().await.unwrap_err();
             assert!(matches!(error, ReadError::Bad(bad) if bad.is_fatal));
         }

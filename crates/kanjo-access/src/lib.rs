@@ -1,13 +1,14 @@
-//! Who may connect to the SQL of a Kanjo node, and what is recorded of it.
+//! Authentication, key custody policy and audit logging for the SQL port of a Kanjo node.
 //!
 //! ```text
-//!  client ──▶ door ──▶ incoming ──▶ SQL ──▶ outgoing ──▶ client
-//!              │ tls, roles, throttle │
-//!              └────▶ record ◀────────┴── custody: what kept keys sign
+//!  client ──▶ handshake ──▶ incoming ──▶ SQL ──▶ outgoing ──▶ client
+//!               │ tls, roles, throttle    │
+//!               └──────▶ audit log ◀──────┴── custody: signing policy
 //! ```
-//! It knows the PostgreSQL wire and nothing of SQL. What clients send is read by [`message`] and
-//! [`incoming`], within bounds and without panics; [`door`] lets them in; [`custody`] says what the
-//! keys that a node keeps may sign; [`record`] writes all of it down, and [`chain`] reads it again.
+//! This crate knows the PostgreSQL wire protocol but nothing about SQL. [`message`] and
+//! [`incoming`] decode client messages within size limits and without panicking, `handshake`
+//! authenticates clients, and [`custody`] restricts what the node's custodial keys may sign. Logins
+//! and signatures are written to a hash-chained audit log.
 #![forbid(unsafe_code)]
 
 pub mod chain;

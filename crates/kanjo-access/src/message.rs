@@ -1,11 +1,12 @@
-//! What a client sends over the PostgreSQL wire, from bytes to messages.
+//! Decoder for the frontend messages of the PostgreSQL wire protocol.
 //!
 //! ```text
-//!  first:      length u32 | code u32 | …       asks for TLS, cancels, or begins a session
-//!  all others: kind u8 | length u32 | body     the length counts itself and the body
+//!  first:      length u32 | code u32 | …       TLS request, cancel request or startup
+//!  all others: kind u8 | length u32 | body     the length includes itself and the body
 //! ```
-//! A message is read from its own bytes alone, to the last one: what is malformed can't reach into
-//! the next message, and nothing here panics or takes memory for what is only claimed.
+//! A message is decoded from its own bytes only and must consume all of them, so a malformed
+//! message cannot affect the next one. The decoder never panics and never allocates based on an
+//! unchecked length.
 
 use bytes::{Buf as _, Bytes};
 use pgwire::messages::PgWireFrontendMessage as Message;
@@ -17,31 +18,32 @@ use pgwire::messages::startup::{PasswordMessageFamily, SecretKey, Startup};
 use pgwire::messages::terminate::Terminate;
 use std::collections::BTreeMap;
 
-/// Longest first message, as in PostgreSQL.
+/// Maximum size of the startup message, as in PostgreSQL.
 pub const FIRST_BYTES_MAX: usize = 10_000;
-/// Kinds of messages that clients send.
+/// The type bytes of frontend messages.
 const KINDS: &[u8] = b"QPBCDEHSXcdfp";
 
 const TLS: u32 = 80_877_103;
 const GSSAPI: u32 = 80_877_104;
 const CANCEL: u32 = 80_877_102;
 
-/// What a client sent is not taken.
+/// An invalid client message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message} (SQLSTATE {code})")]
 pub struct BadMessage {
     /// SQLSTATE.
     pub code: &'static str,
-    /// What is wrong.
+    /// A description of the problem.
     pub message: String,
-    /// Can't anything that follows be read?
+    /// Whether the rest of the stream is unreadable.
     pub is_fatal: bool,
-    /// Did it belong to the extended protocol, where all is skipped up to the next Sync?
+    /// Whether the message belongs to the extended query protocol, in which an error discards all
+    /// messages up to the next Sync.
     pub is_extended: bool,
 }
 
 impl BadMessage {
-    /// One that ends the connection.
+    /// Creates an error that ends the connection.
     pub fn fatal(code: &'static str, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), is_fatal: true, is_extended: false }
     }
@@ -52,27 +54,27 @@ impl BadMessage {
     }
 }
 
-/// The first thing that a client says.
+/// The first message on a connection.
 #[derive(Debug)]
-pub enum First {
-    /// It wants TLS.
+pub enum StartupRequest {
+    /// A request for TLS.
     Tls,
-    /// It wants encryption by GSSAPI.
+    /// A request for GSSAPI encryption.
     Gssapi,
-    /// A statement of another connection is to be cancelled.
+    /// A request to cancel a statement on another connection.
     Cancel(CancelRequest),
-    /// A session begins.
+    /// The start of a session.
     Start(Startup),
 }
 
-/// Reads the fields of a message.
-struct Fields(Bytes);
+/// A cursor over the fields of a message.
+struct FieldReader(Bytes);
 
-impl Fields {
-    /// A text up to the zero byte that ends it.
+impl FieldReader {
+    /// Reads a null-terminated string.
     fn text(&mut self) -> Result<String, BadMessage> {
         let end = self.0.iter().position(|byte| *byte == 0);
-        let end = end.ok_or_else(|| BadMessage::malformed("a text does not end"))?;
+        let end = end.ok_or_else(|| BadMessage::malformed("unterminated string"))?;
         let text = self.0.split_to(end);
         self.0.advance(1);
         match std::str::from_utf8(&text) {
@@ -84,57 +86,58 @@ impl Fields {
         }
     }
 
-    /// The name of a statement or a portal; the empty one is none.
+    /// Reads a statement or portal name. Returns `None` for the unnamed one.
     fn name(&mut self) -> Result<Option<String>, BadMessage> {
         Ok(Some(self.text()?).filter(|name| !name.is_empty()))
     }
 
     fn byte(&mut self) -> Result<u8, BadMessage> {
-        self.0.try_get_u8().map_err(|_| BadMessage::malformed("it is too short"))
+        self.0.try_get_u8().map_err(|_| BadMessage::malformed("message is too short"))
     }
 
     fn short(&mut self) -> Result<i16, BadMessage> {
-        self.0.try_get_i16().map_err(|_| BadMessage::malformed("it is too short"))
+        self.0.try_get_i16().map_err(|_| BadMessage::malformed("message is too short"))
     }
 
     fn int(&mut self) -> Result<i32, BadMessage> {
-        self.0.try_get_i32().map_err(|_| BadMessage::malformed("it is too short"))
+        self.0.try_get_i32().map_err(|_| BadMessage::malformed("message is too short"))
     }
 
-    /// How many fields follow, each of so many bytes at least.
+    /// Reads a field count, and checks that so many fields of at least `bytes_min` bytes can
+    /// follow.
     fn count(&mut self, bytes_min: usize) -> Result<usize, BadMessage> {
-        // Without sign, as drivers send up to 65,535 parameters.
+        // Unsigned, because drivers send up to 65,535 parameters.
         let count = usize::from(self.short()?.cast_unsigned());
         match count * bytes_min <= self.0.len() {
             true => Ok(count),
-            false => Err(BadMessage::malformed("it has fewer fields than it says")),
+            false => Err(BadMessage::malformed("fewer fields than declared")),
         }
     }
 
-    /// Nothing may be left.
+    /// Checks that all bytes were consumed.
     fn end(self) -> Result<(), BadMessage> {
         match self.0.is_empty() {
             true => Ok(()),
-            false => Err(BadMessage::malformed("it is longer than its fields")),
+            false => Err(BadMessage::malformed("trailing bytes after the last field")),
         }
     }
 }
 
-/// Is there a message of this kind?
+/// Returns whether `kind` is a frontend message type.
 pub(crate) fn is_known(kind: u8) -> bool {
     KINDS.contains(&kind)
 }
 
-/// Reads a message from its body.
+/// Decodes a message from its type byte and body.
 ///
 /// # Errors
-/// [`BadMessage`]
+/// Returns [`BadMessage`] if the type is unknown or the body is malformed.
 pub fn decode(kind: u8, body: Bytes) -> Result<Message, BadMessage> {
     message(kind, body).map_err(|bad| BadMessage { is_extended: b"PBCDEH".contains(&kind), ..bad })
 }
 
 fn message(kind: u8, body: Bytes) -> Result<Message, BadMessage> {
-    let mut fields = Fields(body);
+    let mut fields = FieldReader(body);
     let message = match kind {
         b'Q' => Message::Query(Query::new(fields.text()?)),
         b'P' => Message::Parse(parse(&mut fields)?),
@@ -161,20 +164,20 @@ fn message(kind: u8, body: Bytes) -> Result<Message, BadMessage> {
     Ok(message)
 }
 
-fn target(fields: &mut Fields) -> Result<u8, BadMessage> {
+fn target(fields: &mut FieldReader) -> Result<u8, BadMessage> {
     match fields.byte()? {
         target @ (b'S' | b'P') => Ok(target),
-        _ => Err(BadMessage::malformed("it names neither a statement nor a portal")),
+        _ => Err(BadMessage::malformed("the target is neither a statement nor a portal")),
     }
 }
 
-fn parse(fields: &mut Fields) -> Result<Parse, BadMessage> {
+fn parse(fields: &mut FieldReader) -> Result<Parse, BadMessage> {
     let (name, query) = (fields.name()?, fields.text()?);
     let types = (0..fields.count(4)?).map(|_| fields.int().map(i32::cast_unsigned));
     Ok(Parse::new(name, query, types.collect::<Result<_, _>>()?))
 }
 
-fn bind(fields: &mut Fields) -> Result<Bind, BadMessage> {
+fn bind(fields: &mut FieldReader) -> Result<Bind, BadMessage> {
     let (portal, statement) = (fields.name()?, fields.name()?);
     let formats = formats(fields)?;
     let count = fields.count(4)?;
@@ -192,38 +195,40 @@ fn bind(fields: &mut Fields) -> Result<Bind, BadMessage> {
     Ok(Bind::new(portal, statement, formats, parameters, results))
 }
 
-fn formats(fields: &mut Fields) -> Result<Vec<i16>, BadMessage> {
+fn formats(fields: &mut FieldReader) -> Result<Vec<i16>, BadMessage> {
     let count = fields.count(2)?;
     let format = |_| match fields.short()? {
         format @ (0 | 1) => Ok(format),
-        other => Err(BadMessage::malformed(&format!("there is no format {other}"))),
+        other => Err(BadMessage::malformed(&format!("unknown format code {other}"))),
     };
     (0..count).map(format).collect()
 }
 
-/// Reads the first message, without its length.
+/// Decodes a startup-phase message, given without its length prefix.
 ///
 /// # Errors
-/// [`BadMessage`], always a fatal one.
-pub fn decode_first(body: Bytes) -> Result<First, BadMessage> {
+/// Returns a fatal [`BadMessage`] if it is malformed or the protocol version is unsupported.
+pub fn decode_first(body: Bytes) -> Result<StartupRequest, BadMessage> {
     let fatal = |bad: BadMessage| BadMessage { is_fatal: true, ..bad };
-    let mut fields = Fields(body);
+    let mut fields = FieldReader(body);
     let code = fields.int().map_err(fatal)?.cast_unsigned();
     let first = match code {
-        TLS => First::Tls,
-        GSSAPI => First::Gssapi,
+        TLS => StartupRequest::Tls,
+        GSSAPI => StartupRequest::Gssapi,
         CANCEL => {
             let process = fields.int().map_err(fatal)?;
             let key = std::mem::take(&mut fields.0);
             if !(4..=256).contains(&key.len()) {
-                return Err(fatal(BadMessage::malformed("a key to cancel has 4 to 256 bytes")));
+                return Err(fatal(BadMessage::malformed("a cancel key must have 4 to 256 bytes")));
             }
-            First::Cancel(CancelRequest::new(process, SecretKey::Bytes(key)))
+            StartupRequest::Cancel(CancelRequest::new(process, SecretKey::Bytes(key)))
         }
-        _ if code >> 16 == 3 => First::Start(start(code, &mut fields).map_err(fatal)?),
+        _ if code >> 16 == 3 => StartupRequest::Start(start(code, &mut fields).map_err(fatal)?),
         _ => {
             let (major, minor) = (code >> 16, code & 0xffff);
-            let message = format!("unsupported frontend protocol {major}.{minor}: 3.0 to 3.2 are");
+            let message = format!(
+                "unsupported frontend protocol {major}.{minor}: server supports 3.0 to 3.2"
+            );
             return Err(BadMessage::fatal("0A000", message));
         }
     };
@@ -231,7 +236,7 @@ pub fn decode_first(body: Bytes) -> Result<First, BadMessage> {
     Ok(first)
 }
 
-fn start(code: u32, fields: &mut Fields) -> Result<Startup, BadMessage> {
+fn start(code: u32, fields: &mut FieldReader) -> Result<Startup, BadMessage> {
     let mut parameters = BTreeMap::new();
     loop {
         let name = fields.text()?;
@@ -247,13 +252,13 @@ fn start(code: u32, fields: &mut Fields) -> Result<Startup, BadMessage> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)] // A test may.
+#[allow(clippy::unwrap_used)] // Tests may unwrap.
 mod tests {
     use super::*;
 
     #[test]
     fn a_message_never_reaches_into_the_next_one() {
-        // A text without an end, a value that claims more, a field too many.
+        // An unterminated string, a value with an excessive length, an extra field.
         let cases: &[(u8, &[u8])] = &[
             (b'Q', b"SELECT 1"),
             (b'Q', b"SELECT 1\0x"),
@@ -277,7 +282,7 @@ mod tests {
     fn values_are_read_as_they_were_sent() {
         let body = b"p\0s\0\0\x01\0\x01\0\x02\0\0\0\x02hi\xff\xff\xff\xff\0\0";
         let Message::Bind(bind) = decode(b'B', Bytes::from_static(body)).unwrap() else {
-            unreachable!("it is one")
+            unreachable!("expected a Bind message")
         };
         assert_eq!(bind.portal_name.as_deref(), Some("p"));
         assert_eq!(bind.parameter_format_codes, [1]);
@@ -285,10 +290,10 @@ mod tests {
     }
 
     #[test]
-    fn the_first_message_is_one_of_four() {
+    fn startup_requests_are_decoded() {
         let first = |bytes: &[u8]| decode_first(Bytes::copy_from_slice(bytes));
-        assert!(matches!(first(&TLS.to_be_bytes()), Ok(First::Tls)));
-        assert!(matches!(first(b"\0\x03\0\0user\0me\0\0"), Ok(First::Start(start))
+        assert!(matches!(first(&TLS.to_be_bytes()), Ok(StartupRequest::Tls)));
+        assert!(matches!(first(b"\0\x03\0\0user\0me\0\0"), Ok(StartupRequest::Start(start))
             if start.parameters.get("user").is_some_and(|user| user == "me")));
         assert_eq!(first(b"\0\x02\0\0").unwrap_err().code, "0A000");
         for wrong in [&b"\0\x03\0\0user\0me\0"[..], b"\0\x03\0\0user", b"\0", b"GET "] {

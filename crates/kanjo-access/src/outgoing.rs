@@ -1,4 +1,4 @@
-//! Writes to a client that may read slowly, or not at all.
+//! Write timeout for clients that read slowly or not at all.
 
 use std::io;
 use std::pin::Pin;
@@ -7,29 +7,29 @@ use std::time::{Duration, Instant};
 use tokio::io::AsyncWrite;
 use tokio::time::{Sleep, sleep};
 
-/// Gives a connection up whose client lets an answer wait for too long, all waits taken together:
-/// rows that are not read keep memory and a snapshot.
+/// A writer that fails once a response has waited too long in total for the client to read it.
+/// Unread rows hold on to memory and a snapshot.
 pub struct Outgoing<W> {
     to: W,
-    /// Longest time that an answer waits for its client.
+    /// Maximum total wait per response.
     wait_max: Duration,
     left: Duration,
     waiting: Option<(Instant, Pin<Box<Sleep>>)>,
 }
 
 impl<W: AsyncWrite + Unpin> Outgoing<W> {
-    /// Writes to `to`.
+    /// Wraps `to`, allowing each response a total wait of `wait_max`.
     pub fn new(to: W, wait_max: Duration) -> Self {
         Self { to, wait_max, left: wait_max, waiting: None }
     }
 
-    /// Another answer begins.
-    pub fn begin(&mut self) {
+    /// Resets the allowed wait at the start of a new response.
+    pub fn reset_timeout(&mut self) {
         self.left = self.wait_max;
     }
 
-    /// The result of a write, unless the client has kept it waiting for too long.
-    fn within<T>(
+    /// Passes on the result of a write, or fails if the allowed wait is used up.
+    fn with_timeout<T>(
         &mut self,
         cx: &mut Context<'_>,
         done: Poll<io::Result<T>>,
@@ -43,7 +43,10 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
         let left = self.left;
         let waiting = self.waiting.get_or_insert_with(|| (Instant::now(), Box::pin(sleep(left))));
         ready!(waiting.1.as_mut().poll(cx));
-        Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client does not read")))
+        Poll::Ready(Err(io::Error::new(
+            io::ErrorKind::TimedOut,
+            "timed out waiting for the client to read",
+        )))
     }
 }
 
@@ -54,17 +57,17 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for Outgoing<W> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let done = Pin::new(&mut self.to).poll_write(cx, bytes);
-        self.within(cx, done)
+        self.with_timeout(cx, done)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let done = Pin::new(&mut self.to).poll_flush(cx);
-        self.within(cx, done)
+        self.with_timeout(cx, done)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let done = Pin::new(&mut self.to).poll_shutdown(cx);
-        self.within(cx, done)
+        self.with_timeout(cx, done)
     }
 }
 
@@ -74,7 +77,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     #[tokio::test]
-    async fn who_does_not_read_is_given_up() {
+    async fn a_slow_reader_times_out() {
         let (server, mut client) = tokio::io::duplex(16);
         let mut outgoing = Outgoing::new(server, Duration::from_millis(50));
         let reading = tokio::spawn(async move {

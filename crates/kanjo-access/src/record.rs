@@ -1,18 +1,19 @@
-//! The access record: who logged in, who was refused, and what the kept keys signed.
+//! Audit log writer: records logins, refused logins and the use of custodial keys.
 //!
 //! ```text
 //!  DIR/000001.jsonl   {"number":0,"time_ms":…,"previous":"00…","event":"start", …}
 //!                     {"number":1,"time_ms":…,"previous":"<SHA-256 of the line above>", …}
-//!  DIR/000002.jsonl   goes on with the last line of the file before it
+//!  DIR/000002.jsonl   continues the hash chain from the last line of the previous file
 //! ```
 //! Invariants:
-//! - Files only grow. Each line has the hash of the line before it, so that one that was removed or
-//!   changed is noticed by all that follow ([`crate::chain`]).
-//! - Nobody waits for the disk to note something. What can't be written is kept within bounds and
-//!   tried again; meanwhile [`Record::trouble`] says so, and who logs in to sign is refused.
+//! - Files are append-only. Each line contains the hash of the previous line, so the reader detects
+//!   a line that was removed or modified.
+//! - Logging an event never blocks on the disk. Events that cannot be written are held in a bounded
+//!   queue and retried. Meanwhile [`AuditLog::write_error`] reports the failure, and roles with a
+//!   signing key cannot log in.
 
-use crate::chain::{self, Line, RecordError};
-use crate::custody::{Kind, Paid};
+use crate::chain::{self, AuditEntry, AuditError};
+use crate::custody::{Kind, TokenAmount};
 use kanjo_types::{Hash, TransactionId, UserId};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
@@ -26,113 +27,113 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// A new file is begun behind so many bytes.
+/// The size at which the log rotates to a new file.
 const FILE_BYTES_MAX: u64 = 64 << 20;
-/// Events that wait to be written.
-const WAITING_MAX: usize = 65_536;
-/// Lines that are written at once.
-const TOGETHER_MAX: usize = 1_024;
-/// At most so long after it was written, a line is on the disk.
-const SYNC_EVERY: Duration = Duration::from_secs(1);
-/// Longest text that comes from a client.
+/// Maximum number of queued events.
+const QUEUE_MAX: usize = 65_536;
+/// Maximum number of lines per write.
+const BATCH_MAX: usize = 1_024;
+/// The interval between fsyncs while there are unsynced lines.
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum length of client-supplied text, in characters.
 const TEXT_MAX: usize = 64;
 
-/// Something to be noted.
+/// An event for the audit log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Event {
-    /// SQL is served from now on.
+pub enum AuditEvent {
+    /// The SQL server started.
     Start,
-    /// Somebody has logged in.
+    /// A client logged in.
     Login {
-        /// Under which name.
+        /// The role name.
         role: String,
-        /// Address.
+        /// The client's address.
         from: String,
-        /// Through TLS, with a password, or neither.
+        /// Whether the login used a password, TLS, both or neither.
         how: String,
     },
-    /// Somebody was not let in.
+    /// A login was refused.
     Refused {
-        /// Under which name.
+        /// The role name.
         role: String,
-        /// Address.
+        /// The client's address.
         from: String,
-        /// Why.
+        /// The reason.
         why: String,
     },
-    /// A kept key has signed.
+    /// A custodial key signed a transaction.
     Signed {
-        /// Whose key.
+        /// The role that owns the key.
         role: String,
-        /// Who is the author.
+        /// The transaction's author.
         user: UserId,
-        /// What.
+        /// The transaction.
         transaction: TransactionId,
-        /// What it does.
+        /// The kinds of operation in the transaction.
         kinds: BTreeSet<Kind>,
-        /// What it pays.
-        paid: Vec<Paid>,
+        /// The amounts paid.
+        paid: Vec<TokenAmount>,
     },
-    /// What a key had signed came to nothing.
+    /// A signed transaction had no effect.
     Undone {
-        /// Whose key.
+        /// The role that owns the key.
         role: String,
-        /// What.
+        /// The transaction.
         transaction: TransactionId,
-        /// What it would have paid.
-        paid: Vec<Paid>,
+        /// The amounts that it would have paid.
+        paid: Vec<TokenAmount>,
     },
-    /// So many events could not be kept.
+    /// The given number of events were dropped.
     Lost(u64),
 }
 
-/// Text of a client, cut, and without what would move a terminal.
-fn cut(text: &str) -> String {
+/// Truncates client-supplied text and replaces control characters, which could affect a terminal.
+fn sanitize(text: &str) -> String {
     text.chars()
         .take(TEXT_MAX)
         .map(|letter| if letter.is_control() { '?' } else { letter })
         .collect()
 }
 
-impl Event {
-    fn line(self) -> Line {
+impl AuditEvent {
+    fn line(self) -> AuditEntry {
         match self {
-            Self::Start => Line::of("start"),
-            Self::Login { role, from, how } => Line {
-                role: Some(cut(&role)),
+            Self::Start => AuditEntry::new("start"),
+            Self::Login { role, from, how } => AuditEntry {
+                role: Some(sanitize(&role)),
                 address: Some(from),
                 detail: Some(how),
-                ..Line::of("login")
+                ..AuditEntry::new("login")
             },
-            Self::Refused { role, from, why } => Line {
-                role: Some(cut(&role)),
+            Self::Refused { role, from, why } => AuditEntry {
+                role: Some(sanitize(&role)),
                 address: Some(from),
                 detail: Some(why),
-                ..Line::of("refused")
+                ..AuditEntry::new("refused")
             },
-            Self::Signed { role, user, transaction, kinds, paid } => Line {
+            Self::Signed { role, user, transaction, kinds, paid } => AuditEntry {
                 role: Some(role),
                 user: Some(user),
                 transaction: Some(transaction),
                 kinds,
                 paid,
-                ..Line::of("signed")
+                ..AuditEntry::new("signed")
             },
-            Self::Undone { role, transaction, paid } => Line {
+            Self::Undone { role, transaction, paid } => AuditEntry {
                 role: Some(role),
                 transaction: Some(transaction),
                 paid,
-                ..Line::of("undone")
+                ..AuditEntry::new("undone")
             },
-            Self::Lost(count) => Line {
+            Self::Lost(count) => AuditEntry {
                 detail: Some(format!("{count} events could not be written")),
-                ..Line::of("lost")
+                ..AuditEntry::new("lost")
             },
         }
     }
 }
 
-/// Milliseconds since 1970.
+/// Returns the milliseconds since the Unix epoch.
 pub(crate) fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
@@ -141,81 +142,82 @@ pub(crate) fn now_ms() -> u64 {
 #[derive(Debug, Default)]
 struct State {
     lost: AtomicU64,
-    trouble: Mutex<Option<String>>,
+    write_error: Mutex<Option<String>>,
 }
 
 impl State {
-    fn set(&self, trouble: Option<String>) {
-        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = trouble;
+    fn set(&self, write_error: Option<String>) {
+        *self.write_error.lock().unwrap_or_else(PoisonError::into_inner) = write_error;
     }
 }
 
-/// Writes the record. Dropping it waits until all is written that can be.
+/// A handle to the audit log's writer thread. Dropping it blocks until the thread has written what
+/// it can.
 #[derive(Debug)]
-pub struct Record {
-    queue: Option<SyncSender<(u64, Event)>>,
+pub struct AuditLog {
+    queue: Option<SyncSender<(u64, AuditEvent)>>,
     state: Arc<State>,
     directory: PathBuf,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Record {
-    /// Goes on with the record in a directory, or begins one. A last line that was not finished is
-    /// cut off: nobody was told that it was there.
+impl AuditLog {
+    /// Opens or creates the audit log in a directory. An incomplete last line is truncated; it was
+    /// never acknowledged.
     ///
     /// # Errors
-    /// [`RecordError`]
-    pub fn open(directory: &Path) -> Result<Self, RecordError> {
+    /// Returns [`AuditError`] if the log cannot be opened or its last line is invalid.
+    pub fn open(directory: &Path) -> Result<Self, AuditError> {
         Self::open_with(directory, FILE_BYTES_MAX)
     }
 
-    fn open_with(directory: &Path, file_bytes_max: u64) -> Result<Self, RecordError> {
+    fn open_with(directory: &Path, file_bytes_max: u64) -> Result<Self, AuditError> {
         let writer = Writer::open(directory, file_bytes_max)?;
-        let (queue, events) = sync_channel(WAITING_MAX);
+        let (queue, events) = sync_channel(QUEUE_MAX);
         let state = Arc::<State>::default();
         let work = {
             let state = Arc::clone(&state);
             move || writer.run(&events, &state)
         };
         let thread = std::thread::Builder::new().name("kanjo-access".to_owned()).spawn(work);
-        let thread = thread.map_err(|error| RecordError::io(directory, error))?;
+        let thread = thread.map_err(|error| AuditError::io(directory, error))?;
         let record = Self {
             queue: Some(queue),
             state,
             directory: directory.to_owned(),
             thread: Some(thread),
         };
-        record.note(Event::Start);
+        record.append(AuditEvent::Start);
         Ok(record)
     }
 
-    /// Where it is.
+    /// Returns the log's directory.
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// Notes an event, without waiting.
-    pub fn note(&self, event: Event) {
+    /// Queues an event without blocking. If the queue is full, the event is counted as lost.
+    pub fn append(&self, event: AuditEvent) {
         let Some(queue) = &self.queue else { return };
         if let Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) =
             queue.try_send((now_ms(), event))
         {
             if self.state.lost.fetch_add(1, Ordering::Relaxed) == 0 {
-                tracing::error!("the access record can't keep up: events are lost");
+                tracing::error!("the audit log cannot keep up: events are being dropped");
             }
-            self.state.set(Some("events are lost".to_owned()));
+            self.state.set(Some("events are being dropped".to_owned()));
         }
     }
 
-    /// Why events can't be written at the moment, if so.
+    /// Returns the error that currently prevents events from being written, if any.
     #[must_use]
-    pub fn trouble(&self) -> Option<String> {
-        self.state.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub fn write_error(&self) -> Option<String> {
+        self.state.write_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-impl Drop for Record {
+impl Drop for AuditLog {
     fn drop(&mut self) {
         self.queue = None;
         if let Some(thread) = self.thread.take() {
@@ -224,14 +226,14 @@ impl Drop for Record {
     }
 }
 
-/// The end of the newest file.
+/// Appends to the newest log file.
 struct Writer {
     directory: PathBuf,
     file_bytes_max: u64,
     file: File,
     number: u32,
     length: u64,
-    /// Number and hash of the last line.
+    /// Sequence number of the next line, and hash of the last one.
     next: u64,
     previous: Hash,
 }
@@ -242,14 +244,14 @@ fn open_file(path: &Path) -> io::Result<File> {
 }
 
 impl Writer {
-    fn open(directory: &Path, file_bytes_max: u64) -> Result<Self, RecordError> {
-        std::fs::create_dir_all(directory).map_err(|error| RecordError::io(directory, error))?;
+    fn open(directory: &Path, file_bytes_max: u64) -> Result<Self, AuditError> {
+        std::fs::create_dir_all(directory).map_err(|error| AuditError::io(directory, error))?;
         let end = chain::end(directory)?;
         let path = chain::path(directory, end.file);
-        let io = |error| RecordError::io(&path, error);
+        let io = |error| AuditError::io(&path, error);
         let mut file = open_file(&path).map_err(io)?;
         if file.metadata().map_err(io)?.len() > end.length {
-            tracing::warn!(path = %path.display(), "an unfinished line of the access record is cut off");
+            tracing::warn!(path = %path.display(), "truncating an incomplete last line of the audit log");
             file.set_len(end.length).map_err(io)?;
         }
         file.seek(SeekFrom::Start(end.length)).map_err(io)?;
@@ -264,25 +266,25 @@ impl Writer {
         })
     }
 
-    /// Writes what comes until nobody can send any more.
-    fn run(mut self, events: &Receiver<(u64, Event)>, state: &State) {
-        let mut waiting: Vec<(u64, Event)> = Vec::new();
+    /// Writes events until all senders are dropped.
+    fn run(mut self, events: &Receiver<(u64, AuditEvent)>, state: &State) {
+        let mut pending: Vec<(u64, AuditEvent)> = Vec::new();
         let mut synced = Instant::now();
         let mut is_dirty = false;
         loop {
-            let ended = match events.recv_timeout(SYNC_EVERY) {
+            let ended = match events.recv_timeout(SYNC_INTERVAL) {
                 Ok(event) => {
-                    waiting.push(event);
-                    let room = TOGETHER_MAX.saturating_sub(waiting.len());
-                    waiting.extend(events.try_iter().take(room));
+                    pending.push(event);
+                    let capacity = BATCH_MAX.saturating_sub(pending.len());
+                    pending.extend(events.try_iter().take(capacity));
                     false
                 }
                 Err(RecvTimeoutError::Timeout) => false,
                 Err(RecvTimeoutError::Disconnected) => true,
             };
-            is_dirty |= !waiting.is_empty();
-            let mut done = self.write_all(&mut waiting, state);
-            if done.is_ok() && is_dirty && (ended || synced.elapsed() >= SYNC_EVERY) {
+            is_dirty |= !pending.is_empty();
+            let mut done = self.write_all(&mut pending, state);
+            if done.is_ok() && is_dirty && (ended || synced.elapsed() >= SYNC_INTERVAL) {
                 done = self.file.sync_data();
                 synced = Instant::now();
                 is_dirty = done.is_err();
@@ -291,11 +293,11 @@ impl Writer {
                 Ok(()) => state.set(None),
                 Err(error) => {
                     let path = self.directory.display().to_string();
-                    tracing::error!(%path, %error, "the access record can't be written");
+                    tracing::error!(%path, %error, "cannot write the audit log");
                     state.set(Some(error.to_string()));
                     if !ended {
-                        // What comes meanwhile waits in the queue, or is counted as lost.
-                        std::thread::sleep(SYNC_EVERY);
+                        // Meanwhile, new events wait in the queue or are counted as lost.
+                        std::thread::sleep(SYNC_INTERVAL);
                     }
                 }
             }
@@ -305,21 +307,22 @@ impl Writer {
         }
     }
 
-    /// Writes lines for events; those that could not be written stay.
-    fn write_all(&mut self, waiting: &mut Vec<(u64, Event)>, state: &State) -> io::Result<()> {
-        if waiting.is_empty() {
+    /// Writes the pending events. On failure they remain pending.
+    fn write_all(&mut self, pending: &mut Vec<(u64, AuditEvent)>, state: &State) -> io::Result<()> {
+        if pending.is_empty() {
             return Ok(());
         }
         let lost = state.lost.swap(0, Ordering::Relaxed);
         if lost > 0 {
-            waiting.push((now_ms(), Event::Lost(lost)));
+            pending.push((now_ms(), AuditEvent::Lost(lost)));
         }
         if self.length >= self.file_bytes_max {
-            self.turn()?;
+            self.rotate()?;
         }
         let (mut bytes, mut next, mut previous) = (Vec::new(), self.next, self.previous);
-        for (time_ms, event) in waiting.iter() {
-            let line = Line { number: next, time_ms: *time_ms, previous, ..event.clone().line() };
+        for (time_ms, event) in pending.iter() {
+            let line =
+                AuditEntry { number: next, time_ms: *time_ms, previous, ..event.clone().line() };
             let line = serde_json::to_vec(&line)?;
             previous = Hash(Sha256::digest(&line).into());
             next += 1;
@@ -327,19 +330,19 @@ impl Writer {
             bytes.push(b'\n');
         }
         if let Err(error) = self.file.write_all(&bytes) {
-            // No half of a line stays, or the next one would be a part of it.
+            // Remove any partial line, which would corrupt the next one.
             self.file.set_len(self.length)?;
             self.file.seek(SeekFrom::Start(self.length))?;
             return Err(error);
         }
         self.length += u64::try_from(bytes.len()).unwrap_or(0);
         (self.next, self.previous) = (next, previous);
-        waiting.clear();
+        pending.clear();
         Ok(())
     }
 
-    /// Begins the next file.
-    fn turn(&mut self) -> io::Result<()> {
+    /// Syncs the current file and starts the next one.
+    fn rotate(&mut self) -> io::Result<()> {
         self.file.sync_data()?;
         let number = self.number.saturating_add(1);
         self.file = open_file(&chain::path(&self.directory, number))?;
@@ -350,30 +353,30 @@ impl Writer {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)] // A test may.
+#[allow(clippy::unwrap_used)] // Tests may unwrap.
 mod tests {
     use super::*;
-    use crate::chain::Lines;
+    use crate::chain::AuditReader;
 
-    fn lines(directory: &Path) -> Vec<Line> {
-        Lines::open(directory).unwrap().collect::<Result<_, _>>().unwrap()
+    fn lines(directory: &Path) -> Vec<AuditEntry> {
+        AuditReader::open(directory).unwrap().collect::<Result<_, _>>().unwrap()
     }
 
     #[test]
-    fn the_record_goes_on_over_files_and_restarts() {
+    fn the_log_continues_across_files_and_restarts() {
         let dir = tempfile::tempdir().unwrap();
         for _ in 0..3 {
-            let record = Record::open_with(dir.path(), 100).unwrap();
+            let record = AuditLog::open_with(dir.path(), 100).unwrap();
             for number in 0..5 {
                 let (role, why) = (format!("role {number}\n"), "no".to_owned());
-                record.note(Event::Refused { role, from: String::new(), why });
-                // Each by itself, so that files turn.
+                record.append(AuditEvent::Refused { role, from: String::new(), why });
+                // Write each event separately, so that the log rotates.
                 std::thread::sleep(Duration::from_millis(10));
             }
             drop(record);
             let newest = chain::end(dir.path()).unwrap().file;
             let path = chain::path(dir.path(), newest);
-            // As a crash leaves it.
+            // Simulate a torn write.
             let mut bytes = std::fs::read(&path).unwrap();
             bytes.extend_from_slice(b"{\"number\":");
             std::fs::write(&path, bytes).unwrap();
@@ -383,24 +386,24 @@ mod tests {
         assert!(all.iter().zip(0..).all(|(line, number)| line.number == number));
         assert_eq!(all.get(1).and_then(|line| line.role.as_deref()), Some("role 0?"));
         assert!(chain::end(dir.path()).unwrap().file > 1, "several files");
-        let today = Lines::since(dir.path(), now_ms() / crate::custody::DAY_MS).unwrap();
+        let today = AuditReader::since(dir.path(), now_ms() / crate::custody::DAY_MS).unwrap();
         assert_eq!(today.count(), 18);
     }
 
     #[test]
-    fn what_cannot_be_written_is_told() {
+    fn write_errors_are_reported() {
         let dir = tempfile::tempdir().unwrap();
-        let record = Record::open_with(dir.path(), 1).unwrap();
-        // The next file can't be made: there is a directory in its place.
+        let record = AuditLog::open_with(dir.path(), 1).unwrap();
+        // A directory at the path of the next file makes rotation fail.
         std::fs::create_dir(chain::path(dir.path(), 2)).unwrap();
-        let give_up = Instant::now() + Duration::from_secs(20);
-        while record.trouble().is_none() && Instant::now() < give_up {
-            record.note(Event::Start);
+        let deadline = Instant::now() + Duration::from_secs(20);
+        while record.write_error().is_none() && Instant::now() < deadline {
+            record.append(AuditEvent::Start);
             std::thread::sleep(Duration::from_millis(10));
         }
-        assert!(record.trouble().is_some());
+        assert!(record.write_error().is_some());
         std::fs::remove_dir(chain::path(dir.path(), 2)).unwrap();
-        while record.trouble().is_some() && Instant::now() < give_up {
+        while record.write_error().is_some() && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(10));
         }
         drop(record);

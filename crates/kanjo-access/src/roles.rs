@@ -1,5 +1,4 @@
-//! Roles that log in with a password, as a file of the node keeps them: what checks a password,
-//! never the password.
+//! The roles file: login roles with their SCRAM verifiers. Passwords are never stored.
 
 use crate::custody::Limits;
 use base64::Engine as _;
@@ -15,38 +14,39 @@ use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
 const VERSION: u8 = 1;
-/// How often a password is hashed. The same for all roles, so that unknown ones look like them.
+/// The PBKDF2 iteration count. It is the same for all roles, so that unknown roles are
+/// indistinguishable from known ones.
 const ITERATIONS: usize = 15_000;
 const SALT_BYTES: usize = 16;
-/// Longest file that is read.
+/// Maximum size of the roles file.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
-/// The file of roles can't be used.
+/// The roles file is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum RolesError {
-    /// It can't be read or written.
+    /// The file cannot be read or written.
     #[error("{path}: {error}")]
     Io {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         error: io::Error,
     },
-    /// It holds something else.
-    #[error("{path} is no file of roles: {error}")]
+    /// The file's contents are invalid.
+    #[error("{path} is not a valid roles file: {error}")]
     Damaged {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         error: String,
     },
-    /// The system gives no randomness.
-    #[error("no randomness: {0}")]
+    /// The operating system's random number generator failed.
+    #[error("cannot generate random bytes: {0}")]
     NoRandomness(getrandom::Error),
 }
 
-/// What checks a password, in the form in which PostgreSQL keeps it:
-/// `SCRAM-SHA-256$<iterations>:<salt>$<stored key>:<server key>`.
+/// A SCRAM verifier, serialized as PostgreSQL stores it: `SCRAM-SHA-256$<iterations>:<salt>$<stored
+/// key>:<server key>`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Verifier {
@@ -74,7 +74,7 @@ impl TryFrom<String> for Verifier {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let wrong = "a password is kept as SCRAM-SHA-256$<iterations>:<salt>$<key>:<key>";
+        let wrong = "expected a password verifier of the form SCRAM-SHA-256$<iterations>:<salt>$<key>:<key>";
         let parts = || {
             let (head, keys) = text.strip_prefix("SCRAM-SHA-256$")?.split_once('$')?;
             let ((iterations, salt), (stored, server)) =
@@ -94,11 +94,11 @@ impl TryFrom<String> for Verifier {
 }
 
 impl Verifier {
-    /// Of a password.
+    /// Derives a verifier from a password, with a random salt.
     ///
     /// # Errors
-    /// [`RolesError::NoRandomness`]
-    pub fn of(password: &str) -> Result<Self, RolesError> {
+    /// Returns [`RolesError::NoRandomness`] if the salt cannot be generated.
+    pub fn from_password(password: &str) -> Result<Self, RolesError> {
         let mut salt = vec![0; SALT_BYTES];
         getrandom::fill(&mut salt).map_err(RolesError::NoRandomness)?;
         let salted = gen_salted_password(password, &salt, ITERATIONS);
@@ -122,40 +122,40 @@ impl Verifier {
     }
 }
 
-/// A role.
+/// A login role.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RoleEntry {
-    /// Checks its password.
+    /// The verifier for the role's password.
     pub password: Verifier,
-    /// File of the key that the node keeps for it; without one it only reads.
+    /// Path of the role's custodial key. A role without a key is read-only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PathBuf>,
-    /// Whose key; the user that was registered with it when absent.
+    /// The user that the key signs for. Defaults to the user that was registered with the key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<UserId>,
-    /// What the key may sign.
+    /// The key's signing policy.
     #[serde(default)]
     pub limits: Limits,
 }
 
-/// All roles of a node.
+/// The contents of a node's roles file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RoleFile {
     version: u8,
-    /// What names that are not there get their salt and keys from: always the same, and never the
-    /// right ones.
+    /// The seed for the mock salt and keys of unknown roles, which are stable and match no
+    /// password.
     stand_in: String,
     /// The roles by name.
     pub roles: BTreeMap<String, RoleEntry>,
 }
 
 impl RoleFile {
-    /// No roles yet.
+    /// Creates an empty roles file in memory.
     ///
     /// # Errors
-    /// [`RolesError::NoRandomness`]
+    /// Returns [`RolesError::NoRandomness`] if the seed cannot be generated.
     pub fn new() -> Result<Self, RolesError> {
         let mut stand_in = [0u8; 32];
         getrandom::fill(&mut stand_in).map_err(RolesError::NoRandomness)?;
@@ -163,10 +163,10 @@ impl RoleFile {
         Ok(Self { version: VERSION, stand_in, roles: BTreeMap::new() })
     }
 
-    /// Reads the file; nothing when there is none.
+    /// Reads the file. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// [`RolesError`]
+    /// Returns [`RolesError`] if the file is unreadable, too large or invalid.
     pub fn load(path: &Path) -> Result<Option<Self>, RolesError> {
         let io = |error| RolesError::Io { path: path.to_owned(), error };
         let damaged = |error: String| RolesError::Damaged { path: path.to_owned(), error };
@@ -175,7 +175,7 @@ impl RoleFile {
             other => other.map_err(io)?.len(),
         };
         if length > FILE_BYTES_MAX {
-            return Err(damaged(format!("it has more than {FILE_BYTES_MAX} bytes")));
+            return Err(damaged(format!("it is larger than {FILE_BYTES_MAX} bytes")));
         }
         let bytes = fs::read(path).map_err(io)?;
         let file: Self =
@@ -186,10 +186,10 @@ impl RoleFile {
         }
     }
 
-    /// Writes it, readable for its owner alone: a new file first, which then takes its place.
+    /// Replaces the file atomically. Only its owner can read it.
     ///
     /// # Errors
-    /// [`RolesError::Io`]
+    /// Returns [`RolesError::Io`] if writing or renaming fails.
     pub fn save(&self, path: &Path) -> Result<(), RolesError> {
         let io = |error| RolesError::Io { path: path.to_owned(), error };
         let json = serde_json::to_vec_pretty(self).map_err(|error| io(error.into()))?;
@@ -208,36 +208,36 @@ impl RoleFile {
         write().map_err(io)
     }
 
-    /// What a login under a name is checked with. A name that is not there gets what no password
-    /// fits, in the same time and form.
+    /// Returns the SCRAM secret for a role. An unknown role gets a mock secret that matches no
+    /// password, in the same format and with the same timing.
     pub(crate) fn secret(&self, name: &str) -> ScramSecret {
-        let made = |of: &str| {
+        let derive = |of: &str| {
             let parts = [self.stand_in.as_str(), of, name];
             let digest = parts.iter().fold(Sha256::new(), |digest, part| {
                 digest.chain_update(part.len().to_be_bytes()).chain_update(part)
             });
             digest.finalize().to_vec()
         };
-        let mut salt = made("salt");
+        let mut salt = derive("salt");
         salt.truncate(SALT_BYTES);
-        let (stored_key, server_key) = (made("stored"), made("server"));
+        let (stored_key, server_key) = (derive("stored"), derive("server"));
         let unknown = Verifier { iterations: ITERATIONS, salt, stored_key, server_key };
         self.roles.get(name).map_or(&unknown, |role| &role.password).secret()
     }
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)] // A test may.
+#[allow(clippy::unwrap_used)] // Tests may unwrap.
 mod tests {
     use super::*;
 
     #[test]
-    fn a_file_of_roles_holds_no_password() {
+    fn the_roles_file_holds_no_password() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("access/roles.json");
         assert!(RoleFile::load(&path).unwrap().is_none());
         let mut file = RoleFile::new().unwrap();
-        let password = Verifier::of("correct horse").unwrap();
+        let password = Verifier::from_password("correct horse").unwrap();
         let role = RoleEntry { password, key: None, user: None, limits: Limits::default() };
         file.roles.insert("shop".to_owned(), role);
         file.save(&path).unwrap();
@@ -251,11 +251,11 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_not_there_looks_like_one_that_is() {
+    fn an_unknown_role_looks_like_a_known_one() {
         let file = RoleFile::new().unwrap();
         let of = |name: &str| match file.secret(name) {
             ScramSecret::Verifier { salt, iterations, .. } => (salt, iterations),
-            ScramSecret::SaltedPassword { .. } => unreachable!("it is a verifier"),
+            ScramSecret::SaltedPassword { .. } => unreachable!("expected a verifier"),
         };
         assert_eq!(of("nobody"), of("nobody"), "the same salt each time");
         assert_ne!(of("nobody").0, of("noone").0);

@@ -1,17 +1,17 @@
-//! Slows down who guesses passwords: after some failures an address has to wait, longer each time.
+//! Login throttling: exponential backoff per address, against password guessing.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
-/// From this failure on an address has to wait.
+/// The number of failures at which backoff starts.
 const WAIT_FROM: u32 = 3;
-/// Longest wait.
+/// Maximum backoff.
 const WAIT_MAX: Duration = Duration::from_secs(30);
-/// After so long without another one, failures are forgotten.
+/// An address's failures are forgotten after this long without another one.
 const FORGET_AFTER: Duration = Duration::from_mins(10);
-/// Most addresses that are remembered; beyond them the one that failed longest ago is forgotten.
+/// Maximum number of tracked addresses. When full, the one whose last failure is oldest is evicted.
 const ADDRESSES_MAX: usize = 10_000;
 
 #[derive(Debug, Clone, Copy)]
@@ -23,7 +23,7 @@ struct Failures {
 impl Failures {
     fn wait(&self) -> Duration {
         match self.count.checked_sub(WAIT_FROM) {
-            Some(beyond) => Duration::from_secs(1 << beyond.min(5)).min(WAIT_MAX),
+            Some(excess) => Duration::from_secs(1 << excess.min(5)).min(WAIT_MAX),
             None => Duration::ZERO,
         }
     }
@@ -33,7 +33,7 @@ impl Failures {
 #[derive(Debug, Default)]
 pub(crate) struct Throttle(Mutex<BTreeMap<IpAddr, Failures>>);
 
-/// Whoever has one address of version 6 usually has 2⁶⁴ of them.
+/// Groups IPv6 addresses by /64 prefix, because a client usually controls a whole prefix.
 fn group(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() >> 64 << 64)),
@@ -42,23 +42,23 @@ fn group(address: IpAddr) -> IpAddr {
 }
 
 impl Throttle {
-    /// How long this address still has to wait.
+    /// Returns the remaining backoff for an address, if any.
     pub(crate) fn wait(&self, address: IpAddr, now: Instant) -> Option<Duration> {
         let failures = self.0.lock().get(&group(address)).copied()?;
         let wait = failures.wait().checked_sub(now.saturating_duration_since(failures.last))?;
         (!wait.is_zero()).then_some(wait)
     }
 
-    /// A login from there has failed.
+    /// Records a failed login from an address.
     pub(crate) fn failed(&self, address: IpAddr, now: Instant) {
-        let mut known = self.0.lock();
+        let mut by_address = self.0.lock();
         let address = group(address);
-        if known.len() >= ADDRESSES_MAX && !known.contains_key(&address) {
-            let oldest = known.iter().min_by_key(|(_, failures)| failures.last);
+        if by_address.len() >= ADDRESSES_MAX && !by_address.contains_key(&address) {
+            let oldest = by_address.iter().min_by_key(|(_, failures)| failures.last);
             let oldest = oldest.map(|(address, _)| *address);
-            oldest.and_then(|oldest| known.remove(&oldest));
+            oldest.and_then(|oldest| by_address.remove(&oldest));
         }
-        let failures = known.entry(address).or_insert(Failures { count: 0, last: now });
+        let failures = by_address.entry(address).or_insert(Failures { count: 0, last: now });
         if now.saturating_duration_since(failures.last) > FORGET_AFTER {
             failures.count = 0;
         }
@@ -82,7 +82,7 @@ mod tests {
             let wait = throttle.wait(same, now).unwrap_or_default();
             waits.push(wait.as_secs());
             now += wait;
-            assert_eq!(throttle.wait(one, now), None, "it is over then");
+            assert_eq!(throttle.wait(one, now), None, "the backoff has expired");
         }
         assert_eq!(waits, [0, 0, 1, 2, 4, 8, 16, 30, 30, 30, 30, 30]);
         assert_eq!(throttle.wait(other, now), None);
@@ -97,8 +97,8 @@ mod tests {
             let at = now + Duration::from_millis(number.into());
             throttle.failed(IpAddr::V4(number.into()), at);
         }
-        let known = throttle.0.lock();
-        assert_eq!(known.len(), ADDRESSES_MAX);
-        assert!(!known.contains_key(&IpAddr::V4(0.into())), "the oldest is gone");
+        let by_address = throttle.0.lock();
+        assert_eq!(by_address.len(), ADDRESSES_MAX);
+        assert!(!by_address.contains_key(&IpAddr::V4(0.into())), "the oldest address is evicted");
     }
 }

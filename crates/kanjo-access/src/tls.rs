@@ -1,4 +1,4 @@
-//! TLS on the SQL port: the server's side, and certificates for development.
+//! Server-side TLS for the SQL port, and self-signed certificates for development.
 
 use pgwire::api::auth::sasl::scram::ScramServerAuth;
 use pgwire::tokio::TlsAcceptor;
@@ -12,23 +12,23 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use x509_certificate::{SignatureAlgorithm, X509Certificate};
 
-/// TLS can't be used as it was asked for.
+/// TLS cannot be configured.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// A file can't be read, or holds no such thing.
+    /// A file cannot be read or lacks the expected PEM item.
     #[error("{path}: {error}")]
     File {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         error: String,
     },
-    /// Certificate and key don't fit together, or are of a kind that is not supported.
-    #[error("certificate and key can't be used: {0}")]
-    Unfit(#[from] rustls::Error),
-    /// A certificate could not be made.
-    #[error("no certificate made: {0}")]
-    Make(String),
+    /// The certificate and key do not match, or their type is unsupported.
+    #[error("invalid certificate or key: {0}")]
+    Rustls(#[from] rustls::Error),
+    /// A certificate could not be generated.
+    #[error("cannot generate a certificate: {0}")]
+    Generate(String),
 }
 
 impl TlsError {
@@ -37,11 +37,11 @@ impl TlsError {
     }
 }
 
-/// Certificate and key of a server.
+/// A server's TLS configuration.
 #[derive(Clone)]
 pub struct Tls {
     pub(crate) acceptor: TlsAcceptor,
-    /// Ties a login to this certificate, so that nobody can stand in between.
+    /// SCRAM with channel binding to this certificate, which defeats a man in the middle.
     pub(crate) scram: ScramServerAuth,
 }
 
@@ -55,22 +55,22 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// The certificates in a PEM file; at least one.
+/// Reads the certificates in a PEM file. Fails if there are none.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let found = CertificateDer::pem_file_iter(path).map_err(|error| TlsError::file(path, error))?;
     let found: Result<Vec<_>, _> = found.collect();
     let found = found.map_err(|error| TlsError::file(path, error))?;
     match found.is_empty() {
-        true => Err(TlsError::file(path, "it holds no certificate (PEM)")),
+        true => Err(TlsError::file(path, "no PEM certificate found")),
         false => Ok(found),
     }
 }
 
 impl Tls {
-    /// Reads a certificate, with those that vouch for it behind it, and its key; both PEM.
+    /// Loads a certificate chain (leaf first) and its private key from PEM files.
     ///
     /// # Errors
-    /// [`TlsError`]
+    /// Returns [`TlsError`] if a file cannot be read, or the certificate and key are unusable.
     pub fn load(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
         let chain = certificates(certificate)?;
         let secret =
@@ -83,14 +83,14 @@ impl Tls {
         let mut scram = ScramServerAuth::new();
         if scram.configure_certificate(&pem).is_err() {
             let path = certificate.display();
-            tracing::warn!(%path, "logins can't be tied to a certificate with such a signature");
+            tracing::warn!(%path, "channel binding is not supported for this certificate's signature algorithm");
         }
         Ok(Self { acceptor: TlsAcceptor::from(Arc::new(config)), scram })
     }
 }
 
-/// What ties a login to a certificate (RFC 5929, `tls-server-end-point`); nothing where it is not
-/// defined.
+/// Returns a certificate's channel binding data (RFC 5929, `tls-server-end-point`), or `None` if it
+/// is undefined for the signature algorithm.
 pub(crate) fn end_point(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
     let read = X509Certificate::from_der(certificate.as_ref()).ok()?;
     match read.signature_algorithm()? {
@@ -105,13 +105,13 @@ pub(crate) fn end_point(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
     }
 }
 
-/// A certificate that vouches for itself, and its key, both PEM: for development, where clients are
-/// given the certificate as the one to trust.
+/// Generates a self-signed certificate and its key, both in PEM. Meant for development, where
+/// clients are configured to trust this certificate.
 ///
 /// # Errors
-/// [`TlsError::Make`], as for a name that can't be one.
+/// Returns [`TlsError::Generate`] if generation fails, for example because a name is invalid.
 pub fn self_signed(names: &[String]) -> Result<(String, String), TlsError> {
-    let made = rcgen::generate_simple_self_signed(names);
-    let made = made.map_err(|error| TlsError::Make(error.to_string()))?;
-    Ok((made.cert.pem(), made.signing_key.serialize_pem()))
+    let generated = rcgen::generate_simple_self_signed(names);
+    let generated = generated.map_err(|error| TlsError::Generate(error.to_string()))?;
+    Ok((generated.cert.pem(), generated.signing_key.serialize_pem()))
 }

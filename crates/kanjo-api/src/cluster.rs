@@ -1,15 +1,15 @@
-//! What a node says about its cluster, under `/v1/cluster`.
+//! Cluster status types, served under `/v1/cluster`.
 //!
-//! Unlike all other answers these speak of the present moment as this node sees it, not of final
-//! blocks: who can be reached, who lags. What the ledger says (members, their standing, the epoch)
-//! is marked as such.
+//! Unlike all other responses, these describe the responding node's current view (reachability,
+//! replication lag) and not final blocks. Values that come from the ledger (members, their status,
+//! the epoch) are marked as such.
 
 use kanjo_types::membership::{Measurement, MemberKind, MemberStatus};
 use kanjo_types::{ChainId, Hash, Table};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A cluster as one of its nodes sees it.
+/// The cluster as seen by one of its nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterStatus {
     /// Name of the ledger.
@@ -17,168 +17,171 @@ pub struct ClusterStatus {
     /// Chain id.
     #[schema(value_type = String)]
     pub chain: ChainId,
-    /// Number of the node that answers.
+    /// Member number of the responding node.
     pub me: u16,
-    /// Its name.
+    /// Name of the responding node.
     pub name: String,
-    /// What it is to the engine that orders blocks.
-    pub role: EngineRole,
-    /// Why the engine has stopped, or stands still, if so.
+    /// Raft role of the responding node.
+    pub role: RaftRole,
+    /// The reason why Raft has stopped or stalled, if it has.
     #[serde(default)]
     pub stopped: Option<String>,
-    /// Term of the engine.
+    /// Current Raft term.
     pub term: u64,
-    /// Number of the node that orders, if it is known.
+    /// Member number of the Raft leader, if known.
     pub leader: Option<u16>,
-    /// Newest membership that this node has executed.
+    /// Epoch of the latest membership that this node has executed.
     pub epoch: u64,
-    /// The block that made it.
+    /// Height of the block that created this epoch.
     pub epoch_height: u64,
-    /// Votes that a certificate takes.
+    /// Number of votes that a certificate requires.
     pub quorum: usize,
-    /// How far this node is.
+    /// Replication progress of this node.
     pub heights: Heights,
-    /// Voters of the engine: one set, or the old and the new one while they change.
+    /// Raft voters: one set, or the old and the new set during joint consensus.
     pub engine_voters: Vec<Vec<u16>>,
-    /// Nodes that get all entries and have no vote.
+    /// Raft learners: nodes that replicate the log but do not vote.
     pub learners: Vec<u16>,
-    /// All members there ever were, by number.
+    /// All current and former members, ordered by member number.
     pub nodes: Vec<NodeView>,
-    /// The process that signs for this node.
+    /// Status of the sentinel, the process that signs for this node.
     pub sentinel: SentinelView,
-    /// Programs that nodes may run; when empty, none is checked.
+    /// The binaries that nodes may run. If empty, binaries are not checked.
     #[schema(value_type = Vec<Object>)]
     pub measurements: Vec<Measurement>,
-    /// What this node holds against others.
-    pub doubts: Vec<DoubtView>,
-    /// Who does what, as this node computes it from what all measured.
+    /// Suspected misbehaviour of other members that this node has observed.
+    pub doubts: Vec<SuspicionView>,
+    /// Role assignments, which this node computes from the telemetry of all members.
     pub roles: Vec<RoleView>,
 }
 
 impl ClusterStatus {
-    /// Has this member a vote on blocks, as the ledger says, and on their order?
+    /// Returns whether the member votes on blocks according to the ledger, and whether it is a Raft
+    /// voter.
     #[must_use]
-    pub fn votes_of(&self, number: u16) -> (bool, bool) {
+    pub fn voting_rights(&self, number: u16) -> (bool, bool) {
         let votes = |node: &NodeView| node.number == number && node.status == MemberStatus::Voting;
-        let orders = |voters: &Vec<u16>| voters.contains(&number);
-        (self.nodes.iter().any(votes), self.engine_voters.iter().any(orders))
+        let is_raft_voter = |voters: &Vec<u16>| voters.contains(&number);
+        (self.nodes.iter().any(votes), self.engine_voters.iter().any(is_raft_voter))
     }
 
-    /// Is this member out of the quorum? It has no vote any more, neither on blocks nor on their
-    /// order, and the block that says so is final. Before that the cluster can't lose another one
-    /// that the old quorum needs.
+    /// Returns whether the member has fully left the quorum: it neither votes on blocks nor is a
+    /// Raft voter, and the block that records this is final. Until then, the cluster cannot afford
+    /// to lose another member that the old quorum needs.
     #[must_use]
-    pub fn is_out(&self, number: u16) -> bool {
-        self.votes_of(number) == (false, false) && self.heights.certified >= self.epoch_height
+    pub fn has_left_quorum(&self, number: u16) -> bool {
+        self.voting_rights(number) == (false, false) && self.heights.certified >= self.epoch_height
     }
 }
 
-/// What a node is to the engine that orders blocks.
+/// The Raft role of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum EngineRole {
-    /// The only node of its ledger.
+pub enum RaftRole {
+    /// The only node of a single-node ledger.
     Alone,
-    /// Orders.
+    /// The leader, which orders blocks.
     Leader,
-    /// Stores what the leader ordered, and votes in elections.
+    /// Replicates the leader's log and votes in elections.
     Follower,
-    /// Wants to lead.
+    /// Is running for election.
     Candidate,
-    /// Stores what the leader ordered, without a vote.
+    /// Replicates the leader's log without voting.
     Learner,
-    /// Has stopped.
+    /// Raft has stopped.
     Stopped,
 }
 
-/// Heights of one node.
+/// The replication progress of one node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Heights {
-    /// Newest height with a certificate.
+    /// Highest height that has a certificate.
     pub certified: u64,
-    /// Newest height that the engine has committed.
+    /// Highest height that Raft has committed.
     pub committed: Option<u64>,
-    /// Newest height in the log.
+    /// Highest height in the local log.
     pub log: Option<u64>,
-    /// Newest height that another member said is final.
+    /// Highest height that another member has reported as final.
     #[serde(default)]
     pub heard: Option<u64>,
 }
 
-/// One member.
+/// One member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeView {
-    /// Its number, for ever.
+    /// Member number; it never changes.
     pub number: u16,
-    /// Its name.
+    /// Member name.
     pub name: String,
     /// Executor or witness.
     #[schema(value_type = String)]
     pub kind: MemberKind,
-    /// How it stands in the ledger.
+    /// The member's status according to the ledger.
     #[schema(value_type = String)]
     pub status: MemberStatus,
-    /// Since which epoch.
+    /// The epoch since which the member has had this status.
     pub since_epoch: u64,
-    /// Why; empty when nothing needs saying.
+    /// The reason for the status; may be empty.
     pub reason: String,
-    /// URL of its API.
+    /// URL of the member's HTTP API.
     pub api: String,
-    /// `host:port` of its links.
+    /// `host:port` for connections from other members.
     pub address: String,
-    /// Is the link to it up? Absent for the node that answers, and for removed ones.
+    /// Whether the connection to this member is up. Absent for the responding node and for removed
+    /// members.
     pub connected: Option<bool>,
-    /// Why the link is down.
+    /// The reason why the connection is down.
     #[serde(default)]
     pub why: Option<String>,
-    /// Time of a message there and back, microseconds.
+    /// Round-trip time, in microseconds.
     #[serde(default)]
     pub round_trip_us: Option<u64>,
-    /// Newest final height it told, at most about a second old.
+    /// Latest final height that the member reported, at most about a second ago.
     #[serde(default)]
     pub height: Option<u64>,
-    /// How many heights it is behind the node that answers, by what it told, or by the engine's
-    /// books when that one leads.
+    /// Number of blocks by which the member trails the responding node, according to the member's
+    /// own report or, if the responding node is the leader, Raft's replication state.
     #[serde(default)]
     pub lag: Option<u64>,
-    /// Signature checks per second, by its own test.
+    /// Signature verifications per second, from the member's own benchmark.
     #[serde(default)]
     pub checks_per_s: Option<u64>,
-    /// Bytes free where its data is.
+    /// Free space on the member's data disk, in bytes.
     #[serde(default)]
     pub disk_free: Option<u64>,
-    /// Share of the recent heights that it voted for in time, in thousandths.
+    /// Fraction of recent blocks for which the member voted on time, in thousandths.
     #[serde(default)]
     pub in_time: Option<u16>,
-    /// What its sentinel gave as evidence when this node asked for it.
+    /// The result of this node's remote attestation of the member's sentinel.
     #[serde(default)]
-    pub evidence: Option<EvidenceView>,
-    /// SHA-256 of its program, as its sentinel measured it and it told.
+    pub evidence: Option<AttestationView>,
+    /// SHA-256 of the member's binary, as measured by its sentinel and reported by the member.
     #[serde(default)]
     #[schema(value_type = Option<String>)]
     pub program: Option<Hash>,
-    /// May nodes run this program? Votes of one that may not count nowhere, whatever it tells.
+    /// Whether that binary is allowed. Votes from a binary that is not allowed never count,
+    /// whatever the member reports.
     #[serde(default)]
     pub allowed: Option<bool>,
 }
 
-/// What a member's sentinel says of itself, as judged by the node that answers.
+/// The attestation report of a member's sentinel, as appraised by the responding node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct EvidenceView {
+pub struct AttestationView {
     /// `appraised`, `refused` or `unanswered`.
     pub state: String,
-    /// When, in milliseconds before now.
+    /// Age of this result, in milliseconds.
     pub age_ms: u64,
-    /// Why it was refused, or why there is none.
+    /// The reason why the report was rejected or is missing.
     #[serde(default)]
     pub why: Option<String>,
-    /// What vouches for the sentinel: `software` or `tpm2`.
+    /// The sentinel's attestor: `software` or `tpm2`.
     #[serde(default)]
     pub attestor: Option<String>,
-    /// Is it the attestor of the member's certificate?
+    /// Whether this is the attestor pinned in the member's certificate.
     #[serde(default)]
     pub pinned: Option<bool>,
-    /// The attestor's count.
+    /// Value of the attestor's monotonic counter.
     #[serde(default)]
     pub count: Option<u64>,
     /// The highest height that the sentinel voted for.
@@ -186,61 +189,61 @@ pub struct EvidenceView {
     pub highest_vote: Option<u64>,
 }
 
-/// The process that signs for a node.
+/// The status of a sentinel, the process that signs for a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SentinelView {
-    /// `none` (a ledger of one node), `unknown`, `answers`, `silent` or `refuses`.
+    /// `none` (single-node ledger), `unknown`, `answers`, `silent` or `refuses`.
     pub state: String,
-    /// Why it is silent or refuses.
+    /// The reason why the sentinel is not responding or refuses to sign.
     #[serde(default)]
     pub why: Option<String>,
-    /// What vouches for it: `software` or `tpm2`.
+    /// The sentinel's attestor: `software` or `tpm2`.
     #[serde(default)]
     pub attestor: Option<String>,
-    /// SHA-256 of this node's program, as the sentinel measured it.
+    /// SHA-256 of this node's binary, as measured by the sentinel.
     #[serde(default)]
     #[schema(value_type = Option<String>)]
     pub program: Option<Hash>,
-    /// May nodes run this program?
+    /// Whether that binary is allowed.
     #[serde(default)]
     pub allowed: Option<bool>,
 }
 
-/// What a node holds against another.
+/// Suspected misbehaviour of another member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct DoubtView {
-    /// Number of the other.
+pub struct SuspicionView {
+    /// Number of the suspected member.
     pub member: u16,
-    /// Its name.
+    /// Name of the suspected member.
     pub name: String,
-    /// How long ago it was noted.
+    /// Time since the observation, in milliseconds.
     pub age_ms: u64,
-    /// What happened.
+    /// Description of the observation.
     pub why: String,
 }
 
-/// What a node does for the others (mission M19).
+/// A service that a node provides to the cluster.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum NodeRole {
-    /// Takes requests of clients and answers them.
+    /// Serves client requests.
     Client,
-    /// Is the first choice to order blocks.
+    /// Is the preferred leader.
     Coordination,
-    /// Is the first choice to pass messages on.
+    /// Is the preferred message relay.
     Messaging,
-    /// Checks signatures and executes.
+    /// Verifies signatures and executes transactions.
     Worker,
-    /// Keeps the whole log.
+    /// Stores the complete log.
     Persistence,
-    /// Keeps the copy to fall back on.
+    /// Stores the backup copy.
     Backup,
 }
 
 impl NodeRole {
-    /// All of them, in their order.
+    /// All roles, in declaration order.
     pub const ALL: [Self; 6] = [
         Self::Client,
         Self::Coordination,
@@ -250,7 +253,7 @@ impl NodeRole {
         Self::Backup,
     ];
 
-    /// Its name, as in JSON.
+    /// Returns the role's name as it appears in JSON.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -271,85 +274,85 @@ impl std::str::FromStr for NodeRole {
         let found = Self::ALL.into_iter().find(|role| role.name() == text);
         found.ok_or_else(|| {
             let names = Self::ALL.map(Self::name).join(", ");
-            format!("'{text}' is no role; there are {names}")
+            format!("unknown role '{text}'; expected one of {names}")
         })
     }
 }
 
-/// A role and who has it.
+/// The assignment of a role to a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoleView {
-    /// Which.
+    /// The role.
     pub role: NodeRole,
-    /// Number of the node.
+    /// Member number of the node.
     pub node: u16,
-    /// Its name.
+    /// Name of the node.
     pub name: String,
-    /// Why it has it.
+    /// The reason why the node was chosen.
     pub why: String,
 }
 
-/// What is asked of `/v1/cluster/leave`.
+/// The request body of `/v1/cluster/leave`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LeaveRequest {
-    /// Name of the node that is to leave: the one that is asked.
+    /// Name of the node that should leave. It must be the node that receives the request.
     pub node: String,
 }
 
-/// A node that has left the quorum.
+/// Confirmation that a node has left the quorum.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Left {
-    /// Its name.
+pub struct LeaveResponse {
+    /// Name of the node.
     pub node: String,
-    /// The membership now.
+    /// The current epoch.
     pub epoch: u64,
 }
 
-/// What a node's tables hold at one height.
+/// The response to a request for a node's table roots at one height.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "answer", rename_all = "snake_case")]
-pub enum TablesAnswer {
-    /// The roots.
+pub enum TablesResponse {
+    /// The roots at the requested height.
     Roots(TableRoots),
-    /// The tables are beyond this height already: ask for a later one.
+    /// The tables are already past the requested height; retry with a later one.
     Passed {
-        /// Where they are.
+        /// The tables' current height.
         height: u64,
     },
-    /// The height did not come within the time to wait.
+    /// The node did not reach the requested height before the timeout.
     NotReached {
-        /// Where they are.
+        /// The tables' current height.
         height: u64,
     },
-    /// A witness: it holds no tables.
+    /// The node is a witness and stores no tables.
     NoTables,
 }
 
 /// Roots of all tables at a height.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TableRoots {
-    /// Which height; it is final.
+    /// Height of the block, which is final.
     pub height: u64,
-    /// Hash of its header.
+    /// Header hash of the block.
     #[schema(value_type = String)]
     pub header: Hash,
-    /// Root over all tables, as the trees of this node give it.
+    /// State root over all tables, computed from this node's trees.
     #[schema(value_type = String)]
     pub state_root: Hash,
-    /// Table by table.
+    /// Roots of each table.
     pub tables: Vec<TableRoot>,
 }
 
 /// Roots of one table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TableRoot {
-    /// Which.
+    /// The table.
     #[schema(value_type = String)]
     pub table: Table,
-    /// Rows in it.
+    /// Number of rows.
     pub rows: u64,
-    /// Its root: the node of the state tree above its partitions.
+    /// Root of the table: the state tree node above its partitions.
     #[schema(value_type = String)]
     pub root: Hash,
     /// Roots of its 64 partitions.

@@ -1,20 +1,21 @@
-//! The binary form of a submit request: `(length: u32 LE, canonical SignedTransaction bytes)*`.
+//! Length-prefixed framing of a binary submit request: `(length: u32 LE, canonical
+//! SignedTransaction bytes)*`.
 
 use std::ops::Range;
 
-/// The request is not a sequence of frames.
+/// An error in the framing of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FrameError {
-    /// The request ends inside a frame that starts at this offset.
+    /// The request ends in the middle of a frame.
     Truncated {
-        /// Where the frame starts.
+        /// Byte offset of the frame.
         offset: usize,
     },
-    /// More frames than a request may have.
+    /// The request has too many frames.
     TooMany,
-    /// A frame longer than a transaction may be.
+    /// A frame exceeds the maximum transaction size.
     TooLong {
-        /// Where the frame starts.
+        /// Byte offset of the frame.
         offset: usize,
     },
 }
@@ -26,10 +27,10 @@ pub fn append(transaction: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(transaction);
 }
 
-/// The ranges of the transactions inside `bytes`.
+/// Returns the byte range of each transaction in `bytes`.
 ///
 /// # Errors
-/// [`FrameError`] when `bytes` is not a whole sequence of frames within the limits.
+/// Returns [`FrameError`] if `bytes` is not a sequence of complete frames within the limits.
 pub fn split(bytes: &[u8]) -> Result<Vec<Range<usize>>, FrameError> {
     let mut ranges = Vec::with_capacity(bytes.len() / 200);
     let mut offset = 0usize;
@@ -67,18 +68,18 @@ mod tests {
             let mut bytes = Vec::new();
             items.iter().for_each(|item| append(item, &mut bytes));
             let ranges = split(&bytes).expect("whole");
-            let back: Vec<Vec<u8>> = ranges.into_iter().map(|range| bytes[range].to_vec()).collect();
-            prop_assert_eq!(back, items);
+            let decoded: Vec<Vec<u8>> = ranges.into_iter().map(|range| bytes[range].to_vec()).collect();
+            prop_assert_eq!(decoded, items);
         }
 
         #[test]
-        fn any_bytes_are_split_or_refused(bytes: Vec<u8>) {
+        fn split_never_panics(bytes: Vec<u8>) {
             let _ = split(&bytes);
         }
     }
 
     #[test]
-    fn a_cut_request_is_refused_whole() {
+    fn truncated_or_oversized_frames_are_rejected() {
         let mut bytes = Vec::new();
         append(b"abc", &mut bytes);
         assert_eq!(split(&bytes[..6]), Err(FrameError::Truncated { offset: 0 }));

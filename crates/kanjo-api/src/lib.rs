@@ -1,11 +1,11 @@
-//! Requests and answers of the HTTP API under `/v1`, shared by the node and the client.
+//! Request and response types of the HTTP API under `/v1`, shared by the node and the client.
 //!
-//! JSON for people, and a binary form for machines that submit thousands of payments per request
-//! ([`frames`]). Plain data only.
+//! The API uses JSON, plus a binary encoding for clients that submit thousands of payments per
+//! request ([`frames`]). This crate contains only data types.
 //!
 //! # Invariants
-//! - An answer speaks of final blocks only: certified and on disk.
-//! - Every refusal carries a stable `code`, a sentence, and the field that caused it
+//! - Responses reflect only final blocks, that is, blocks that are certified and on disk.
+//! - Every error has a stable `code`, a message and, where one applies, the offending field
 //!   ([`ErrorBody`]).
 #![forbid(unsafe_code)]
 
@@ -17,7 +17,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::block::TokenAmount;
 use kanjo_types::money::{Direction, Role};
 use kanjo_types::outcome::{Refusal, ResultCode};
-use kanjo_types::policy::{ComingPolicy, Policy};
+use kanjo_types::policy::{Policy, ScheduledPolicy};
 use kanjo_types::record::Record;
 use kanjo_types::standing::Freeze;
 use kanjo_types::transaction::SignedTransaction;
@@ -28,79 +28,80 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
-/// Media type of the binary forms (requests of framed transactions, answers of Borsh outcomes).
+/// Media type of the binary encodings: framed transactions in requests, Borsh outcomes in
+/// responses.
 pub const BINARY_MEDIA_TYPE: &str = "application/octet-stream";
 
-/// Request header: the height that the answer must know at least. A node that is behind waits a
-/// little for it, and says `behind` when it does not come.
+/// Request header: the minimum block height that the response must reflect. A lagging node waits
+/// briefly for this height and returns the error `behind` if it does not reach it.
 pub const AT_LEAST_HEADER: &str = "kanjo-at-least";
-/// Request header: another node of the cluster passed this request on, so it goes no further.
+/// Request header: marks a request that another node forwarded, so that it is not forwarded again.
 pub const FORWARDED_HEADER: &str = "kanjo-forwarded";
 
-/// Most transactions in one submit request.
+/// Maximum number of transactions in one submit request.
 pub const SUBMIT_TRANSACTIONS_MAX: usize = 65_536;
-/// Most bytes in one submit request.
+/// Maximum size of one submit request, in bytes.
 pub const SUBMIT_BYTES_MAX: usize = 32 << 20;
-/// Most transactions whose outcomes are asked for at once: their ids fit a line of 8 KiB, which
-/// proxies let through.
+/// Maximum number of transaction ids in one outcome query. This many fit in a request line of 8
+/// KiB, which proxies accept.
 pub const OUTCOMES_MAX: usize = 100;
-/// Most items in one page of a listing.
+/// Maximum number of items in one page of a listing.
 pub const PAGE_MAX: usize = 1_000;
 
-/// Why a request was not served.
+/// The body of an error response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ErrorBody {
-    /// Stable name, such as `bad_signature`.
+    /// Stable error code, such as `bad_signature`.
     pub code: String,
-    /// One sentence for people.
+    /// Human-readable description of the error.
     pub message: String,
-    /// Which part of the request caused it, such as `body.operations[0].amount`.
+    /// Path of the request field that caused the error, such as `body.operations[0].amount`.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub field: Option<String>,
 }
 
-/// What came of one submitted transaction.
+/// The outcome of one submitted transaction.
 #[derive(
     Debug, Clone, PartialEq, Eq, Serialize, Deserialize, BorshSerialize, BorshDeserialize, ToSchema,
 )]
 #[serde(tag = "outcome", rename_all = "snake_case")]
 pub enum SubmitOutcome {
-    /// In a final block; `result` says whether it was done or failed.
+    /// The transaction is in a final block; `result` tells whether it succeeded.
     Recorded {
-        /// Digest of the signed body.
+        /// Transaction id: the digest of the signed body.
         #[schema(value_type = String)]
         id: TransactionId,
         /// Height of the block.
         height: u64,
         /// Position in the block.
         position: u32,
-        /// `ok`, or why it failed.
+        /// `ok`, or the code of the failure.
         #[schema(value_type = String)]
         result: ResultCode,
-        /// The operation that failed, counted from 0.
+        /// Zero-based index of the operation that failed.
         failed_operation: Option<u32>,
     },
-    /// Not taken; nothing recorded.
+    /// The transaction was refused, and nothing was recorded.
     Refused {
-        /// Why.
+        /// The reason for the refusal.
         #[schema(value_type = String)]
         refusal: Refusal,
-        /// Which field.
+        /// The field that caused the refusal.
         field: String,
     },
 }
 
-/// What came of several submitted transactions, in their order.
+/// The outcomes of a batch of transactions, in submission order.
 #[derive(
     Debug, Clone, PartialEq, Eq, Serialize, Deserialize, BorshSerialize, BorshDeserialize, ToSchema,
 )]
-pub struct SubmitAnswer {
-    /// One for each transaction.
+pub struct BatchSubmitResponse {
+    /// One outcome per transaction.
     pub outcomes: Vec<SubmitOutcome>,
 }
 
-impl SubmitAnswer {
-    /// Those that are recorded, by their transactions.
+impl BatchSubmitResponse {
+    /// Returns the recorded outcomes, keyed by transaction id.
     #[must_use]
     pub fn recorded(self) -> BTreeMap<TransactionId, SubmitOutcome> {
         let recorded = self.outcomes.into_iter().filter_map(|outcome| match outcome {
@@ -111,15 +112,15 @@ impl SubmitAnswer {
     }
 }
 
-/// Where to ask what came of transactions, at most [`OUTCOMES_MAX`] of them. The answer is a
-/// [`SubmitAnswer`] of those that a final block holds.
+/// Returns the URL path that queries the outcomes of up to [`OUTCOMES_MAX`] transactions. The
+/// response is a [`BatchSubmitResponse`] that lists those found in a final block.
 #[must_use]
 pub fn outcomes_path(ids: &[TransactionId]) -> String {
     let ids: Vec<String> = ids.iter().map(TransactionId::to_string).collect();
     format!("/v1/transactions?ids={}", ids.join(","))
 }
 
-/// The node and its ledger.
+/// The status of the node and its ledger.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Status {
     /// Version of the node software.
@@ -129,40 +130,40 @@ pub struct Status {
     /// Chain id.
     #[schema(value_type = String)]
     pub chain: ChainId,
-    /// Height of the newest final block.
+    /// Height of the latest final block.
     pub height: u64,
-    /// Hash of its header.
+    /// Header hash of that block.
     #[schema(value_type = String)]
     pub header_hash: Hash,
-    /// Its time, milliseconds since 1970-01-01 UTC.
+    /// Time of that block, in milliseconds since 1970-01-01 UTC.
     pub time_ms: u64,
-    /// Transactions in all final blocks, failed ones included.
+    /// Number of transactions in all final blocks, including failed ones.
     pub transactions: u64,
-    /// Rows of all tables, those of the blocks on their way to be final included.
+    /// Row counts of all tables, including rows from blocks that are not final yet.
     pub rows: RowCounts,
-    /// Longest distance of `valid_until_ms` from now.
+    /// Replay window: how far `valid_until_ms` may lie in the future, in milliseconds.
     pub replay_window_ms: u64,
     /// `running`, `storage_full`, or `stopped` after a disk error.
     pub state: String,
 }
 
-/// How many rows the tables hold.
+/// The number of rows in each table.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RowCounts {
-    /// In `users`.
+    /// Rows in `users`.
     pub users: u64,
-    /// In `wallets`.
+    /// Rows in `wallets`.
     pub wallets: u64,
-    /// In `tokens`.
+    /// Rows in `tokens`.
     pub tokens: u64,
-    /// In `wallet_states` (current ones).
+    /// Rows in `wallet_states` (current versions only).
     pub wallet_states: u64,
-    /// In each table of what stands beside the balances, by its name (`pendings`, `bundles`, …).
+    /// Rows in each auxiliary table, by table name (`pendings`, `bundles`, …).
     #[serde(default)]
     pub standing: BTreeMap<String, u64>,
 }
 
-/// A record version with its hash and where it was made.
+/// A record version with its hash and its location in the ledger.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecordView {
     /// Hash of the record.
@@ -171,13 +172,13 @@ pub struct RecordView {
     /// The record.
     #[schema(value_type = Object)]
     pub record: Record,
-    /// Height of the block that made it.
+    /// Height of the block that created this version.
     pub height: u64,
-    /// Position of its transaction in the block.
+    /// Position in the block of the transaction that created this version.
     pub position: u32,
-    /// Time of that block.
+    /// Time of the block, in milliseconds since 1970-01-01 UTC.
     pub time_ms: u64,
-    /// Id of that transaction (the chain id for the genesis).
+    /// Id of the transaction (the chain id for records of the genesis).
     #[schema(value_type = String)]
     pub transaction_id: TransactionId,
 }
@@ -185,21 +186,21 @@ pub struct RecordView {
 /// A wallet's balance in one token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BalanceView {
-    /// Which token.
+    /// Token id.
     #[schema(value_type = u32)]
     pub token: TokenId,
-    /// Its symbol.
+    /// Token symbol.
     pub symbol: String,
-    /// Its decimal places.
+    /// Decimal places of the token.
     pub decimals: u8,
-    /// In smallest units; what it can spend, as far as its floor and freezes allow.
+    /// Balance in the token's smallest unit. It can be spent subject to the floor and any freezes.
     #[schema(value_type = String)]
     pub balance: Amount,
-    /// Reserved for open pending payments; not in the balance.
+    /// Amount reserved for open pending payments; not included in the balance.
     #[schema(value_type = String)]
     #[serde(default)]
     pub reserved: Amount,
-    /// How far the wallet is overdrawn; the balance is zero then.
+    /// Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
     #[schema(value_type = String)]
     #[serde(default)]
     pub overdraft: Amount,
@@ -207,16 +208,16 @@ pub struct BalanceView {
     #[schema(value_type = String)]
     #[serde(default)]
     pub claims: Amount,
-    /// Most it could pay now, freezes and limits aside: the balance above its floor and the credit
-    /// left; nothing while it owes claims.
+    /// Maximum that the wallet could pay now, ignoring freezes and limits: the balance above the
+    /// floor plus the remaining credit. Zero while the wallet owes claims.
     #[schema(value_type = String)]
     #[serde(default)]
     pub available: Amount,
-    /// Which payments are frozen by freezes in force: the wallet's, its owner's, the token's.
+    /// Direction of the payments that active freezes of the wallet, its owner or the token block.
     #[schema(value_type = Option<String>)]
     #[serde(default)]
     pub frozen: Option<Direction>,
-    /// What the approver set for this wallet; absent when nothing was set.
+    /// The terms that the approver set for this wallet, if any.
     #[serde(default)]
     pub terms: Option<TermsView>,
     /// Version of the wallet state.
@@ -226,48 +227,48 @@ pub struct BalanceView {
     pub state: Hash,
 }
 
-/// What the approver set for a wallet in a token.
+/// The terms that the approver set for a wallet in one token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TermsView {
-    /// May it receive, where the token has an allow-list?
+    /// Whether the wallet may receive payments if the token has an allow-list.
     pub approved: bool,
-    /// Its class.
+    /// The wallet's class.
     pub class: u8,
-    /// How far it may be overdrawn.
+    /// Credit limit: the maximum overdraft.
     #[schema(value_type = String)]
     pub credit: Amount,
-    /// What must stay in it.
+    /// Minimum balance that must remain in the wallet.
     #[schema(value_type = String)]
     pub floor: Amount,
 }
 
-/// A wallet and what it holds.
+/// A wallet and its balances.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WalletView {
-    /// Which wallet.
+    /// Wallet id.
     #[schema(value_type = String)]
     pub id: WalletId,
-    /// Whose.
+    /// The user who owns the wallet.
     #[schema(value_type = String)]
     pub owner: UserId,
     /// Hash of the wallet's record.
     #[schema(value_type = String)]
     pub record: Hash,
-    /// Balances by ascending token.
+    /// Balances, in ascending order of token id.
     pub balances: Vec<BalanceView>,
-    /// The ledger height this answer speaks of (at least).
+    /// The response reflects at least this block height.
     pub height: u64,
 }
 
 /// A user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UserView {
-    /// Which user.
+    /// User id.
     #[schema(value_type = String)]
     pub id: UserId,
-    /// Its present record.
+    /// The user's current record.
     pub current: RecordView,
-    /// Its wallets, by ascending id; at most [`PAGE_MAX`].
+    /// The user's wallets in ascending order of id; at most [`PAGE_MAX`].
     #[schema(value_type = Vec<String>)]
     pub wallets: Vec<WalletId>,
 }
@@ -275,7 +276,7 @@ pub struct UserView {
 /// A token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenView {
-    /// Which token.
+    /// Token id.
     #[schema(value_type = u32)]
     pub id: TokenId,
     /// Short unique name.
@@ -284,59 +285,60 @@ pub struct TokenView {
     pub name: String,
     /// Decimal places.
     pub decimals: u8,
-    /// Who issues and redeems.
+    /// The user who issues and redeems the token.
     #[schema(value_type = String)]
     pub issuer: UserId,
-    /// Ever issued, smallest units.
+    /// Total ever issued, in the smallest unit.
     #[schema(value_type = String)]
     pub issued: Amount,
-    /// Ever redeemed, smallest units.
+    /// Total ever redeemed, in the smallest unit.
     #[schema(value_type = String)]
     pub redeemed: Amount,
-    /// In circulation: issued − redeemed = the sum of all balances and reservations, less
-    /// overdrafts.
+    /// Amount in circulation: issued − redeemed, which equals the sum of all balances and
+    /// reservations minus overdrafts.
     #[schema(value_type = String)]
     pub supply: Amount,
-    /// In force now.
+    /// The policy currently in force.
     #[schema(value_type = Object)]
     #[serde(default)]
     pub policy: Policy,
-    /// As created: no policy is ever harsher to holders.
+    /// The policy that the token was created with. No later policy may be stricter for holders.
     #[schema(value_type = Object)]
     #[serde(default)]
     pub charter: Policy,
-    /// Announced and not yet in force.
+    /// A policy that has been announced but is not in force yet.
     #[schema(value_type = Option<Object>)]
     #[serde(default)]
-    pub coming: Option<ComingPolicy>,
-    /// Who holds the six roles of a token, in their order.
+    pub coming: Option<ScheduledPolicy>,
+    /// The holders of each of the token's six roles, in role order.
     #[serde(default)]
     pub authorities: Vec<AuthorityView>,
-    /// The freeze of the whole token in force now.
+    /// The active freeze of the whole token, if any.
     #[schema(value_type = Option<Object>)]
     #[serde(default)]
     pub frozen: Option<Freeze>,
 }
 
-/// Who holds a role of a token.
+/// The holders of one role of a token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuthorityView {
-    /// Which role.
+    /// The role.
     #[schema(value_type = String)]
     pub role: Role,
-    /// Holders by ascending id: the issuer alone where nobody was named.
+    /// Holders in ascending order of id. Defaults to the issuer alone.
     #[schema(value_type = Vec<String>)]
     pub holders: Vec<UserId>,
-    /// How many of them must agree.
+    /// Number of holders who must approve an action.
     pub threshold: u8,
 }
 
-/// A page of the rows of a table that concern a user, a wallet or a token, newest first.
+/// A page of the rows of a table that relate to a user, wallet or token, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecordPage {
-    /// Newest version of each row, in the order in which the rows came to concern it, newest first.
+    /// The latest version of each row, ordered by when the row became related to the subject,
+    /// newest first.
     pub records: Vec<RecordView>,
-    /// Pass as `cursor` to get the next page; absent after the last.
+    /// Pass as `cursor` to get the next page; absent on the last page.
     #[serde(default)]
     pub next_cursor: Option<String>,
 }
@@ -346,9 +348,9 @@ pub struct RecordPage {
 pub struct HistoryPage {
     /// Versions, newest first.
     pub versions: Vec<RecordView>,
-    /// Version of the last one, if there are earlier ones: pass as `before` for those below it.
+    /// Version number of the last item, if earlier versions exist. Pass as `before` to get them.
     pub next_before: Option<u64>,
-    /// Pass as `cursor` to get the next page; absent at the first version.
+    /// Pass as `cursor` to get the next page; absent once the first version is reached.
     #[serde(default)]
     pub next_cursor: Option<String>,
 }
@@ -356,7 +358,7 @@ pub struct HistoryPage {
 /// A transaction in a final block.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TransactionView {
-    /// Digest of the signed body.
+    /// Transaction id: the digest of the signed body.
     #[schema(value_type = String)]
     pub id: TransactionId,
     /// Hash of the transaction record.
@@ -366,26 +368,26 @@ pub struct TransactionView {
     pub height: u64,
     /// Position in the block.
     pub position: u32,
-    /// Time of the block.
+    /// Time of the block, in milliseconds since 1970-01-01 UTC.
     pub time_ms: u64,
-    /// `ok`, or why it failed.
+    /// `ok`, or the code of the failure.
     #[schema(value_type = String)]
     pub result: ResultCode,
-    /// The operation that failed.
+    /// Zero-based index of the operation that failed.
     pub failed_operation: Option<u32>,
-    /// What was signed.
+    /// The signed transaction.
     #[schema(value_type = Object)]
     pub transaction: SignedTransaction,
-    /// The transaction's record: its links.
+    /// The transaction record, which holds its hash links.
     #[schema(value_type = Object)]
     pub record: Record,
-    /// Record versions it made.
+    /// The record versions that the transaction created.
     #[schema(value_type = Vec<Object>)]
     pub rows: Vec<Record>,
 }
 
 impl TransactionView {
-    /// What was answered when it was submitted.
+    /// Returns the outcome that was reported when the transaction was submitted.
     #[must_use]
     pub fn outcome(&self) -> SubmitOutcome {
         SubmitOutcome::Recorded {
@@ -398,16 +400,16 @@ impl TransactionView {
     }
 }
 
-/// One line of the block list (mission C6).
+/// One entry of the block list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlockSummary {
     /// Height.
     pub height: u64,
     /// Time, milliseconds since 1970-01-01 UTC.
     pub time_ms: u64,
-    /// Position of the producer in the membership.
+    /// Index of the block's proposer in the membership.
     pub producer: u16,
-    /// Its name.
+    /// Name of the proposer.
     pub producer_name: String,
     /// Number of transactions.
     pub transactions: u32,
@@ -424,7 +426,7 @@ pub struct BlockSummary {
 pub struct BlockPage {
     /// Blocks, newest first.
     pub blocks: Vec<BlockSummary>,
-    /// Pass as `before` to get the next page; absent at the genesis.
+    /// Pass as `before` to get the next page; absent once the genesis is reached.
     pub next_before: Option<u64>,
 }
 
@@ -437,15 +439,15 @@ pub struct BlockView {
     /// The header.
     #[schema(value_type = Object)]
     pub header: Header,
-    /// Its certificate.
+    /// The block's quorum certificate.
     #[schema(value_type = Object)]
     pub certificate: Certificate,
-    /// Ids of its transactions, in order.
+    /// Ids of the block's transactions, in order.
     #[schema(value_type = Vec<String>)]
     pub transactions: Vec<TransactionId>,
 }
 
-/// An event of the stream of one wallet's changes.
+/// An event in the change stream of a wallet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WalletEvent {
     /// New version of one of the wallet's states.

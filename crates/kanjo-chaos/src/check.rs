@@ -1,25 +1,27 @@
-//! What must hold once all faults are over.
+//! Invariant checks that run after all faults have ended.
 
-use crate::Trouble;
+use crate::HarnessError;
 use crate::cluster::Cluster;
-use crate::load::{Accounts, FIRST_BALANCE, Paid, Place, Seen, TOKEN, Told};
+use crate::load::{
+    Accounts, ClientHistory, ClientOutcome, INITIAL_BALANCE, Inclusion, TOKEN, Transfers,
+};
 use kanjo_client::{Client, ClientError, Limits, Page};
 use kanjo_types::{Hash, ResultCode, TransactionId, WalletId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// Findings of one kind that are written out; the others are counted.
+/// Maximum number of violations listed per kind. The rest are only counted.
 const SHOWN_MAX: usize = 5;
-/// Threads that look up payments at one node.
+/// Threads that look up payments on one node.
 const THREADS: usize = 2;
 
-/// Findings, shortened where there are many of one kind.
+/// Invariant violations, grouped by kind.
 #[derive(Default)]
-pub(crate) struct Findings {
+pub(crate) struct Violations {
     all: BTreeMap<&'static str, Vec<String>>,
 }
 
-impl Findings {
+impl Violations {
     pub(crate) fn add(&mut self, kind: &'static str, what: String) {
         self.all.entry(kind).or_default().push(what);
     }
@@ -43,47 +45,50 @@ impl Findings {
     }
 }
 
-/// What the ledger says of a payment.
-enum Found {
-    At(Place),
-    Nothing,
+/// The result of looking up a payment in the ledger.
+enum Lookup {
+    Recorded(Inclusion),
+    Missing,
 }
 
-/// A node as one that is asked about the past.
-struct Archive<'a> {
+/// A client that queries one node's history.
+struct HistoryClient<'a> {
     name: &'a str,
     client: Client,
 }
 
-impl<'a> Archive<'a> {
-    fn of(name: &'a str, api: &str) -> Result<Self, Trouble> {
+impl<'a> HistoryClient<'a> {
+    fn connect(name: &'a str, api: &str) -> Result<Self, HarnessError> {
         let limits = Limits { read: Duration::from_secs(10), ..Limits::default() };
         let client = Client::with_limits(api, limits);
-        Ok(Self { name, client: client.map_err(|error| Trouble::new("client", error))? })
+        Ok(Self { name, client: client.map_err(|error| HarnessError::new("client", error))? })
     }
 
-    fn find(&self, id: TransactionId) -> Result<Found, ClientError> {
+    fn find(&self, id: TransactionId) -> Result<Lookup, ClientError> {
         match self.client.transaction(id) {
-            Ok(view) => Ok(Found::At(Place {
+            Ok(view) => Ok(Lookup::Recorded(Inclusion {
                 height: view.height,
                 position: view.position,
                 result: view.result,
             })),
-            Err(error) if error.is_not_found() => Ok(Found::Nothing),
+            Err(error) if error.is_not_found() => Ok(Lookup::Missing),
             Err(error) => Err(error),
         }
     }
 
-    /// All payments as this node knows them, against what clients were told. Gives those that are
-    /// in the ledger although their clients don't know.
-    fn payments(&self, seen: &Seen) -> (Findings, BTreeMap<TransactionId, Place>) {
-        let mut findings = Findings::default();
+    /// Checks every payment on this node against the response its client received. Also returns the
+    /// payments that are recorded although they were not acknowledged.
+    fn check_payments(
+        &self,
+        history_log: &ClientHistory,
+    ) -> (Violations, BTreeMap<TransactionId, Inclusion>) {
+        let mut findings = Violations::default();
         let mut unknown = BTreeMap::new();
-        let piece = seen.sent.len().div_ceil(THREADS).max(1);
+        let chunk_size = history_log.sent.len().div_ceil(THREADS).max(1);
         std::thread::scope(|scope| {
-            let pieces = seen.sent.chunks(piece);
+            let chunks = history_log.sent.chunks(chunk_size);
             let threads: Vec<_> =
-                pieces.map(|sent| scope.spawn(move || self.some_payments(sent))).collect();
+                chunks.map(|sent| scope.spawn(move || self.check_chunk(sent))).collect();
             for thread in threads {
                 match thread.join() {
                     Ok((some, recorded)) => {
@@ -97,40 +102,45 @@ impl<'a> Archive<'a> {
         (findings, unknown)
     }
 
-    fn some_payments(
+    fn check_chunk(
         &self,
-        sent: &[crate::load::Sent],
-    ) -> (Findings, BTreeMap<TransactionId, Place>) {
-        let (mut findings, mut unknown) = (Findings::default(), BTreeMap::new());
+        sent: &[crate::load::SentPayment],
+    ) -> (Violations, BTreeMap<TransactionId, Inclusion>) {
+        let (mut findings, mut unknown) = (Violations::default(), BTreeMap::new());
         let name = self.name;
         for one in sent {
             let id = one.id;
-            match (self.find(id), &one.told) {
-                (Err(error), _) => findings.add("no answer", format!("{name}, {id}: {error}")),
-                (Ok(Found::At(place)), Told::Recorded(told)) if place == *told => {}
-                (Ok(Found::At(place)), Told::Recorded(told)) => {
-                    let what = format!("{name}, {id}: {place:?}, the client was told {told:?}");
-                    findings.add("acknowledged otherwise", what);
+            match (self.find(id), &one.outcome) {
+                (Err(error), _) => findings.add("no response", format!("{name}, {id}: {error}")),
+                (Ok(Lookup::Recorded(inclusion)), ClientOutcome::Recorded(acknowledged))
+                    if inclusion == *acknowledged => {}
+                (Ok(Lookup::Recorded(inclusion)), ClientOutcome::Recorded(acknowledged)) => {
+                    let what = format!(
+                        "{name}, {id}: {inclusion:?}, but the client received {acknowledged:?}"
+                    );
+                    findings.add("acknowledgement mismatch", what);
                 }
-                (Ok(Found::Nothing), Told::Recorded(told)) => {
-                    let what = format!("{name} does not know {id}, acknowledged as {told:?}");
+                (Ok(Lookup::Missing), ClientOutcome::Recorded(acknowledged)) => {
+                    let what =
+                        format!("{name} does not have {id}, acknowledged as {acknowledged:?}");
                     findings.add("ACKNOWLEDGED AND LOST", what);
                 }
-                (Ok(Found::At(place)), Told::Refused(code)) => {
-                    unknown.insert(id, place);
-                    let what = format!("{name}, {id}: {place:?}, the client was told '{code}'");
-                    findings.add("refused and recorded", what);
+                (Ok(Lookup::Recorded(inclusion)), ClientOutcome::Refused(code)) => {
+                    unknown.insert(id, inclusion);
+                    let what =
+                        format!("{name}, {id}: {inclusion:?}, but the client received '{code}'");
+                    findings.add("refused but recorded", what);
                 }
-                (Ok(Found::At(place)), Told::Unknown(_)) => {
-                    unknown.insert(id, place);
+                (Ok(Lookup::Recorded(inclusion)), ClientOutcome::Unknown(_)) => {
+                    unknown.insert(id, inclusion);
                 }
-                (Ok(Found::Nothing), Told::Refused(_) | Told::Unknown(_)) => {}
+                (Ok(Lookup::Missing), ClientOutcome::Refused(_) | ClientOutcome::Unknown(_)) => {}
             }
         }
         (findings, unknown)
     }
 
-    /// Hashes of all blocks up to a height, oldest first.
+    /// Returns the hashes of all blocks up to height `to`, oldest first.
     fn history(&self, to: u64) -> Result<Vec<Hash>, ClientError> {
         let mut hashes = Vec::new();
         let mut before = Some(to.saturating_add(1));
@@ -144,19 +154,19 @@ impl<'a> Archive<'a> {
     }
 }
 
-/// What must be so at the end.
-struct Expected {
+/// The expected final state, derived from the recorded payments.
+struct ExpectedState {
     balances: BTreeMap<WalletId, u128>,
     payments: BTreeSet<TransactionId>,
 }
 
-impl Expected {
+impl ExpectedState {
     fn new(accounts: &Accounts) -> Self {
-        let balances = accounts.wallets().map(|wallet| (wallet, FIRST_BALANCE)).collect();
+        let balances = accounts.wallets().map(|wallet| (wallet, INITIAL_BALANCE)).collect();
         Self { balances, payments: BTreeSet::new() }
     }
 
-    fn take(&mut self, id: TransactionId, paid: &Paid, result: ResultCode) {
+    fn apply(&mut self, id: TransactionId, paid: &Transfers, result: ResultCode) {
         let is_new = self.payments.insert(id);
         if !is_new || result != ResultCode::Ok {
             return;
@@ -175,113 +185,127 @@ impl Expected {
     }
 }
 
-/// Figures of the check.
+/// Statistics from the final check.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Checked {
+pub(crate) struct CheckStats {
     pub(crate) height: u64,
     pub(crate) unknown_recorded: u64,
 }
 
-/// Compares everything that was told with what all executors hold.
+/// Checks all client responses against the state of every executor.
 pub(crate) fn check(
     cluster: &Cluster,
     accounts: &Accounts,
-    seen: &Seen,
-    findings: &mut Findings,
-) -> Result<Checked, Trouble> {
-    let executors: Vec<_> = cluster.nodes.iter().filter(|node| node.executes).collect();
+    history_log: &ClientHistory,
+    findings: &mut Violations,
+) -> Result<CheckStats, HarnessError> {
+    let executors: Vec<_> = cluster.nodes.iter().filter(|node| node.is_executor).collect();
     let height = cluster.heights().into_iter().flatten().min().unwrap_or(0);
-    let mut recorded: Option<BTreeMap<TransactionId, Place>> = None;
+    let mut recorded: Option<BTreeMap<TransactionId, Inclusion>> = None;
     let mut history: Option<Vec<Hash>> = None;
     for node in &executors {
-        let archive = Archive::of(&node.name, &node.api)?;
-        wait_for_index(&archive, seen);
-        let (found, unknown) = archive.payments(seen);
+        let reader = HistoryClient::connect(&node.name, &node.api)?;
+        wait_for_index(&reader, history_log);
+        let (found, unknown) = reader.check_payments(history_log);
         findings.merge(found);
         if recorded.get_or_insert_with(|| unknown.clone()) != &unknown {
-            findings.add("replicas differ", format!("{} in payments of unknown fate", node.name));
+            findings.add(
+                "replicas differ",
+                format!("{} disagrees on the payments with unknown outcome", node.name),
+            );
         }
-        let own = archive.history(height).map_err(|error| Trouble::new("blocks", error))?;
+        let own = reader.history(height).map_err(|error| HarnessError::new("blocks", error))?;
         if own.len() as u64 != height + 1 {
             let what = format!("{} lists {} blocks up to {height}", node.name, own.len());
             findings.add("history", what);
         }
         if history.get_or_insert_with(|| own.clone()) != &own {
-            findings.add("TWO HISTORIES", format!("{} has other blocks", node.name));
+            findings.add("DIVERGENT HISTORIES", format!("{} has different blocks", node.name));
         }
     }
     let recorded = recorded.unwrap_or_default();
-    let mut expected = Expected::new(accounts);
-    for one in &seen.sent {
-        let place = match &one.told {
-            Told::Recorded(place) => Some(place),
-            Told::Refused(_) | Told::Unknown(_) => recorded.get(&one.id),
+    let mut expected = ExpectedState::new(accounts);
+    for one in &history_log.sent {
+        let inclusion = match &one.outcome {
+            ClientOutcome::Recorded(inclusion) => Some(inclusion),
+            ClientOutcome::Refused(_) | ClientOutcome::Unknown(_) => recorded.get(&one.id),
         };
-        if let Some(place) = place {
-            expected.take(one.id, &one.paid, place.result);
+        if let Some(inclusion) = inclusion {
+            expected.apply(one.id, &one.transfers, inclusion.result);
         }
     }
     for node in &executors {
-        balances(&Archive::of(&node.name, &node.api)?, &expected, findings);
+        balances(&HistoryClient::connect(&node.name, &node.api)?, &expected, findings);
     }
     if let Some(node) = executors.first() {
-        once(&Archive::of(&node.name, &node.api)?, height, &expected, findings);
+        check_exactly_once(
+            &HistoryClient::connect(&node.name, &node.api)?,
+            height,
+            &expected,
+            findings,
+        );
     }
-    Ok(Checked { height, unknown_recorded: recorded.len() as u64 })
+    Ok(CheckStats { height, unknown_recorded: recorded.len() as u64 })
 }
 
-/// The index is written behind finality: a look-up may be early by a moment.
-fn wait_for_index(archive: &Archive<'_>, seen: &Seen) {
-    let highest = seen.sent.iter().filter_map(|one| match &one.told {
-        Told::Recorded(place) => Some((place.height, one.id)),
+/// Waits for the write-behind index to include the latest acknowledged payment.
+fn wait_for_index(reader: &HistoryClient<'_>, history_log: &ClientHistory) {
+    let highest = history_log.sent.iter().filter_map(|one| match &one.outcome {
+        ClientOutcome::Recorded(inclusion) => Some((inclusion.height, one.id)),
         _ => None,
     });
     let Some((_, newest)) = highest.max() else { return };
-    let give_up_at = Instant::now() + Duration::from_secs(10);
-    while Instant::now() < give_up_at && !matches!(archive.find(newest), Ok(Found::At(_))) {
+    let deadline = Instant::now() + Duration::from_secs(10);
+    while Instant::now() < deadline && !matches!(reader.find(newest), Ok(Lookup::Recorded(_))) {
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
-fn balances(archive: &Archive<'_>, expected: &Expected, findings: &mut Findings) {
-    let name = archive.name;
+fn balances(reader: &HistoryClient<'_>, expected: &ExpectedState, findings: &mut Violations) {
+    let name = reader.name;
     let mut sum = 0u128;
     for (wallet, held) in &expected.balances {
-        match archive.client.wallet(*wallet) {
+        match reader.client.wallet(*wallet) {
             Ok(view) => {
                 let balance = view.balances.iter().find(|balance| balance.token == TOKEN);
                 let balance = balance.map_or(0, |balance| balance.balance.0);
                 sum = sum.saturating_add(balance);
                 if balance != *held {
-                    let what = format!("{name}, {wallet}: {balance}, by the answers {held}");
+                    let what =
+                        format!("{name}, {wallet}: {balance}, but the responses imply {held}");
                     findings.add("BALANCE", what);
                 }
             }
-            Err(error) => findings.add("no answer", format!("{name}, {wallet}: {error}")),
+            Err(error) => findings.add("no response", format!("{name}, {wallet}: {error}")),
         }
     }
-    let all = FIRST_BALANCE.saturating_mul(expected.balances.len() as u128);
+    let all = INITIAL_BALANCE.saturating_mul(expected.balances.len() as u128);
     if sum != all {
-        findings.add("SUM", format!("{name} holds {sum} in all wallets, {all} were paid in"));
+        findings.add("SUM", format!("{name} holds {sum} in all wallets, but {all} were paid in"));
     }
 }
 
-/// Every payment is in the blocks once, and no payment that nobody sent.
-fn once(archive: &Archive<'_>, height: u64, expected: &Expected, findings: &mut Findings) {
-    let mut met = BTreeSet::new();
+/// Checks that no transaction appears twice in the blocks, and that every recorded payment appears.
+fn check_exactly_once(
+    reader: &HistoryClient<'_>,
+    height: u64,
+    expected: &ExpectedState,
+    findings: &mut Violations,
+) {
+    let mut seen_ids = BTreeSet::new();
     for height in 1..=height {
-        match archive.client.block(height) {
+        match reader.client.block(height) {
             Ok(block) => {
                 for id in block.transactions {
-                    if !met.insert(id) {
+                    if !seen_ids.insert(id) {
                         findings.add("TWICE", format!("{id}, again at height {height}"));
                     }
                 }
             }
-            Err(error) => findings.add("no answer", format!("block {height}: {error}")),
+            Err(error) => findings.add("no response", format!("block {height}: {error}")),
         }
     }
-    let lost = expected.payments.difference(&met).count();
+    let lost = expected.payments.difference(&seen_ids).count();
     if lost > 0 {
         findings.add("ACKNOWLEDGED AND LOST", format!("{lost} payments are in no block"));
     }

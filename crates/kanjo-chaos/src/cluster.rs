@@ -1,8 +1,8 @@
-//! Nodes and sentinels as processes, started and restarted as a service manager would.
+//! Runs nodes and sentinels as child processes and restarts them, as a service manager would.
 
-use crate::Trouble;
+use crate::HarnessError;
 use crate::proxy::Network;
-use crate::room::Room;
+use crate::room::SmallDisk;
 use kanjo_api::cluster::ClusterStatus;
 use kanjo_client::{Client, Limits};
 use kanjo_types::Genesis;
@@ -15,35 +15,35 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// What ended by itself is started again after so long.
+/// Delay before restarting a process that exited.
 const RESTART_AFTER: Duration = Duration::from_millis(500);
-/// Small, so that a full disk is felt soon.
+/// Log segment size: small, so that a node notices a full disk quickly.
 const SEGMENT_BYTES: &str = "1048576";
-/// Lines of a log that a finding quotes.
+/// Number of log lines quoted in a violation.
 const TAIL_LINES: usize = 12;
 
-/// What nodes log, unless KANJO_LOG says otherwise.
-const LOGGED: &str = "warn,kanjo_node=info";
-/// What a node logs when it gets rid of blocks that were not committed, without reading its disk.
-const TAKEN_BACK: &str = "blocks were taken back in memory";
+/// Log filter for nodes, unless `KANJO_LOG` is set.
+const LOG_FILTER: &str = "warn,kanjo_node=info";
+/// The log message of a node that rolls back uncommitted blocks in memory.
+const ROLLBACK_MESSAGE: &str = "rolled back blocks in memory";
 
-/// The programs under test.
+/// The binaries under test.
 #[derive(Clone, Debug)]
-pub struct Programs {
-    /// `kanjo`.
+pub struct Binaries {
+    /// Path of `kanjo`.
     pub kanjo: PathBuf,
-    /// `kanjo-sentinel`.
+    /// Path of `kanjo-sentinel`.
     pub sentinel: PathBuf,
 }
 
 /// One of the two processes of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum Component {
     Node,
     Sentinel,
 }
 
-impl Part {
+impl Component {
     fn name(self) -> &'static str {
         match self {
             Self::Node => "node",
@@ -52,21 +52,21 @@ impl Part {
     }
 }
 
-/// A process, and what it should be doing.
+/// A supervised process and its desired state.
 #[derive(Default)]
 struct Process {
     child: Option<Child>,
-    /// It is to run; what ends is started again.
-    wanted: bool,
-    /// It was told to stop and may end.
-    told: bool,
+    /// Whether the process should be running, and so is restarted if it exits.
+    should_run: bool,
+    /// Whether the process was asked to stop, so that its exit is expected.
+    stop_requested: bool,
     restart_at: Option<Instant>,
 }
 
 /// A member of the cluster.
 pub(crate) struct Node {
     pub(crate) name: String,
-    pub(crate) executes: bool,
+    pub(crate) is_executor: bool,
     pub(crate) dir: PathBuf,
     logs: PathBuf,
     pub(crate) api: String,
@@ -74,102 +74,102 @@ pub(crate) struct Node {
     sentinel_args: Vec<String>,
     node: Process,
     sentinel: Process,
-    pub(crate) room: Option<Room>,
-    /// Its disk is full, so that its sentinel may end.
+    pub(crate) disk: Option<SmallDisk>,
+    /// Whether its disk is full, in which case its sentinel may exit.
     pub(crate) is_full: bool,
 }
 
-/// All of them, and the network between.
+/// All members and the network between them.
 pub(crate) struct Cluster {
-    programs: Programs,
+    binaries: Binaries,
     pub(crate) nodes: Vec<Node>,
     pub(crate) network: Network,
     pub(crate) genesis: Genesis,
     home: PathBuf,
-    /// What ended by itself.
+    /// Unexpected exits and other supervision failures.
     pub(crate) findings: Vec<String>,
-    /// Sentinels that ended because their disk was full.
-    pub(crate) ended_full: u32,
+    /// Number of sentinel exits caused by a full disk.
+    pub(crate) full_disk_exits: u32,
 }
 
 impl Cluster {
-    /// Makes directories below `dir`; nothing runs yet.
+    /// Creates the members' directories under `dir` without starting them.
     pub(crate) fn create(
-        programs: Programs,
+        binaries: Binaries,
         dir: &Path,
         executors: usize,
         witnesses: usize,
         operator: &str,
-    ) -> Result<Self, Trouble> {
+    ) -> Result<Self, HarnessError> {
         let home = dir.join("home");
-        let mut init = Command::new(&programs.kanjo);
+        let mut init = Command::new(&binaries.kanjo);
         init.args(["--json", "--home"]).arg(&home).args(["cluster", "init"]).arg(dir.join("c"));
         init.args(["--operator", operator]);
         let mut places = Vec::new();
-        for place in 0..executors + witnesses {
-            let executes = place < executors;
-            let name = format!("{}{}", if executes { "n" } else { "w" }, place + 1);
+        for index in 0..executors + witnesses {
+            let is_executor = index < executors;
+            let name = format!("{}{}", if is_executor { "n" } else { "w" }, index + 1);
             let (link, api) = (kanjo_testing::free_port(), kanjo_testing::free_port());
-            init.arg(if executes { "--node" } else { "--witness" });
+            init.arg(if is_executor { "--node" } else { "--witness" });
             init.arg(format!("{name}=127.0.0.1:{link},127.0.0.1:{api}"));
-            places.push((name, executes, link, api));
+            places.push((name, is_executor, link, api));
         }
-        let made = init.output().map_err(|error| Trouble::new("kanjo cluster init", error))?;
+        let made = init.output().map_err(|error| HarnessError::new("kanjo cluster init", error))?;
         if !made.status.success() {
-            let said = String::from_utf8_lossy(&made.stderr).into_owned();
-            return Err(Trouble::new("kanjo cluster init", said));
+            let reported = String::from_utf8_lossy(&made.stderr).into_owned();
+            return Err(HarnessError::new("kanjo cluster init", reported));
         }
         let logs = dir.join("logs");
-        std::fs::create_dir_all(&logs).map_err(|error| Trouble::new("logs", error))?;
+        std::fs::create_dir_all(&logs).map_err(|error| HarnessError::new("logs", error))?;
         let mut nodes = Vec::new();
-        for (name, executes, link, api) in places {
+        for (name, is_executor, link, api) in places {
             let link = SocketAddr::from((Ipv4Addr::LOCALHOST, link));
-            nodes.push(Node::made(&dir.join("c"), &logs, name, executes, link, api)?);
+            nodes.push(Node::load(&dir.join("c"), &logs, name, is_executor, link, api)?);
         }
         let links: Vec<SocketAddr> = nodes.iter().map(|node| node.link).collect();
         let genesis = nodes.first().map(|node| node.dir.join("genesis.json")).unwrap_or_default();
         let genesis = std::fs::read_to_string(&genesis)
-            .map_err(|error| Trouble::new("genesis", error))
+            .map_err(|error| HarnessError::new("genesis", error))
             .and_then(|text| {
-                serde_json::from_str(&text).map_err(|error| Trouble::new("genesis", error))
+                serde_json::from_str(&text).map_err(|error| HarnessError::new("genesis", error))
             })?;
         let network = Network::start(&links)?;
         let findings = Vec::new();
-        Ok(Self { programs, nodes, network, genesis, home, findings, ended_full: 0 })
+        Ok(Self { binaries, nodes, network, genesis, home, findings, full_disk_exits: 0 })
     }
 
-    /// Gives each node a file system of its own.
+    /// Moves each node's directory to its own resizable file system.
     ///
     /// # Errors
-    /// This machine does not permit it; nothing has changed then.
-    pub(crate) fn give_rooms(&mut self) -> Result<(), Trouble> {
+    /// Fails, leaving the nodes unchanged, if this machine does not permit it.
+    pub(crate) fn mount_small_disks(&mut self) -> Result<(), HarnessError> {
         for node in &mut self.nodes {
-            node.room = Some(Room::hold(&node.dir)?);
+            node.disk = Some(SmallDisk::mount(&node.dir)?);
         }
         Ok(())
     }
 
-    pub(crate) fn start(&mut self, place: usize, part: Part) {
-        if let Some(node) = self.nodes.get_mut(place) {
-            let process = node.process(part);
-            process.wanted = true;
-            process.told = false;
+    pub(crate) fn start(&mut self, index: usize, component: Component) {
+        if let Some(node) = self.nodes.get_mut(index) {
+            let process = node.process(component);
+            process.should_run = true;
+            process.stop_requested = false;
             process.restart_at = Some(Instant::now());
         }
-        self.tend();
+        self.supervise();
     }
 
     pub(crate) fn start_all(&mut self) {
-        for part in [Part::Sentinel, Part::Node] {
-            (0..self.nodes.len()).for_each(|place| self.start(place, part));
+        for component in [Component::Sentinel, Component::Node] {
+            (0..self.nodes.len()).for_each(|index| self.start(index, component));
         }
     }
 
-    /// SIGKILL; it stays away until it is started.
-    pub(crate) fn kill(&mut self, place: usize, part: Part) {
-        let Some(node) = self.nodes.get_mut(place) else { return };
-        let process = node.process(part);
-        process.wanted = false;
+    /// Sends SIGKILL. The process stays down until it is started explicitly.
+    pub(crate) fn kill(&mut self, index: usize, component: Component) {
+        let Some(node) = self.nodes.get_mut(index) else { return };
+        let process = node.process(component);
+        process.should_run = false;
         process.restart_at = None;
         if let Some(mut child) = process.child.take() {
             let _ = child.kill();
@@ -177,106 +177,107 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn signal(&mut self, place: usize, part: Part, signal: Signal) {
-        let Some(node) = self.nodes.get_mut(place) else { return };
-        let process = node.process(part);
+    pub(crate) fn signal(&mut self, index: usize, component: Component, signal: Signal) {
+        let Some(node) = self.nodes.get_mut(index) else { return };
+        let process = node.process(component);
         if signal == Signal::TERM {
-            (process.wanted, process.told) = (false, true);
+            (process.should_run, process.stop_requested) = (false, true);
         }
         let id = process.child.as_ref().and_then(|child| i32::try_from(child.id()).ok());
         if let Some(pid) = id.and_then(Pid::from_raw) {
-            // It may have ended in this moment.
+            // The process may have just exited.
             let _ = kill_process(pid, signal);
         }
     }
 
-    /// Looks after all processes: what ended by itself is a finding, and is started again.
-    pub(crate) fn tend(&mut self) {
-        for place in 0..self.nodes.len() {
-            for part in [Part::Sentinel, Part::Node] {
-                self.tend_one(place, part);
+    /// Supervises all processes: records unexpected exits as violations and restarts them.
+    pub(crate) fn supervise(&mut self) {
+        for index in 0..self.nodes.len() {
+            for component in [Component::Sentinel, Component::Node] {
+                self.supervise_one(index, component);
             }
         }
     }
 
-    fn tend_one(&mut self, place: usize, part: Part) {
-        let Some(node) = self.nodes.get_mut(place) else { return };
+    fn supervise_one(&mut self, index: usize, component: Component) {
+        let Some(node) = self.nodes.get_mut(index) else { return };
         let (name, is_full) = (node.name.clone(), node.is_full);
-        let process = node.process(part);
+        let process = node.process(component);
         let ended = process.child.as_mut().and_then(|child| child.try_wait().ok().flatten());
         if let Some(status) = ended {
             process.child = None;
-            process.restart_at = process.wanted.then(|| Instant::now() + RESTART_AFTER);
-            let by_itself = !process.told;
-            if by_itself && is_full && part == Part::Sentinel {
-                self.ended_full += 1;
-            } else if by_itself || !status.success() {
-                let tail = node.tail(part);
-                let what = part.name();
-                self.findings.push(format!("{what} of {name} ended by itself: {status}\n{tail}"));
+            process.restart_at = process.should_run.then(|| Instant::now() + RESTART_AFTER);
+            let unexpected = !process.stop_requested;
+            if unexpected && is_full && component == Component::Sentinel {
+                self.full_disk_exits += 1;
+            } else if unexpected || !status.success() {
+                let tail = node.tail(component);
+                let what = component.name();
+                self.findings
+                    .push(format!("{what} of {name} exited unexpectedly: {status}\n{tail}"));
             }
         }
-        let Some(node) = self.nodes.get_mut(place) else { return };
-        let process = node.process(part);
+        let Some(node) = self.nodes.get_mut(index) else { return };
+        let process = node.process(component);
         let is_due = process.restart_at.is_some_and(|at| at <= Instant::now());
-        if process.wanted && process.child.is_none() && is_due {
+        if process.should_run && process.child.is_none() && is_due {
             process.restart_at = None;
-            match self.spawn(place, part) {
+            match self.spawn(index, component) {
                 Ok(child) => {
-                    if let Some(node) = self.nodes.get_mut(place) {
-                        node.process(part).child = Some(child);
+                    if let Some(node) = self.nodes.get_mut(index) {
+                        node.process(component).child = Some(child);
                     }
                 }
-                Err(trouble) => self.findings.push(trouble.to_string()),
+                Err(error) => self.findings.push(error.to_string()),
             }
         }
     }
 
-    fn spawn(&self, place: usize, part: Part) -> Result<Child, Trouble> {
-        let Some(node) = self.nodes.get(place) else {
-            return Err(Trouble::new("node", "there is none at this place"));
+    fn spawn(&self, index: usize, component: Component) -> Result<Child, HarnessError> {
+        let Some(node) = self.nodes.get(index) else {
+            return Err(HarnessError::new("node", "no node at this index"));
         };
-        let program = match part {
-            Part::Node => &self.programs.kanjo,
-            Part::Sentinel => &self.programs.sentinel,
+        let binary = match component {
+            Component::Node => &self.binaries.kanjo,
+            Component::Sentinel => &self.binaries.sentinel,
         };
-        let mut command = node.within(program);
-        match part {
-            Part::Sentinel => {
+        let mut command = node.command(binary);
+        match component {
+            Component::Sentinel => {
                 command.args(&node.sentinel_args);
             }
-            Part::Node => {
+            Component::Node => {
                 command.args(["node", "--json", "--stop-with-stdin", "--data"]).arg(&node.dir);
                 command.args(["--segment-bytes", SEGMENT_BYTES]);
                 if std::env::var_os("KANJO_LOG").is_none() {
-                    command.env("KANJO_LOG", LOGGED);
+                    command.env("KANJO_LOG", LOG_FILTER);
                 }
                 for (other, there) in self.nodes.iter().enumerate() {
-                    if let Some(address) = self.network.address(place, other) {
+                    if let Some(address) = self.network.address(index, other) {
                         command.args(["--link-via", &format!("{}={address}", there.name)]);
                     }
                 }
             }
         }
-        let what = || format!("starting the {} of {}", part.name(), node.name);
-        let log = node.log(part).map_err(|error| Trouble::new(what(), error))?;
-        let out = log.try_clone().map_err(|error| Trouble::new(what(), error))?;
+        let what = || format!("starting the {} of {}", component.name(), node.name);
+        let log = node.log(component).map_err(|error| HarnessError::new(what(), error))?;
+        let out = log.try_clone().map_err(|error| HarnessError::new(what(), error))?;
         command.stdin(Stdio::piped()).stdout(out).stderr(log);
-        command.spawn().map_err(|error| Trouble::new(what(), error))
+        command.spawn().map_err(|error| HarnessError::new(what(), error))
     }
 
-    /// Has it ended after being told to?
-    pub(crate) fn has_ended(&self, place: usize, part: Part) -> bool {
-        let node = self.nodes.get(place);
-        node.is_none_or(|node| match part {
-            Part::Node => node.node.child.is_none(),
-            Part::Sentinel => node.sentinel.child.is_none(),
+    /// Returns whether the process is no longer running.
+    pub(crate) fn has_ended(&self, index: usize, component: Component) -> bool {
+        let node = self.nodes.get(index);
+        node.is_none_or(|node| match component {
+            Component::Node => node.node.child.is_none(),
+            Component::Sentinel => node.sentinel.child.is_none(),
         })
     }
 
-    /// What a node says of the cluster.
-    pub(crate) fn status(&self, place: usize) -> Option<ClusterStatus> {
-        let node = self.nodes.get(place)?;
+    /// Returns a node's view of the cluster, or `None` if it does not respond.
+    pub(crate) fn status(&self, index: usize) -> Option<ClusterStatus> {
+        let node = self.nodes.get(index)?;
         let limits = Limits {
             connect: Duration::from_millis(300),
             read: Duration::from_millis(700),
@@ -286,30 +287,31 @@ impl Cluster {
         Client::with_limits(&node.api, limits).ok()?.cluster().ok()
     }
 
-    /// How often a node took blocks back in memory.
-    pub(crate) fn taken_back(&self) -> u64 {
-        let count = |node: &Node| node.text(Part::Node).matches(TAKEN_BACK).count() as u64;
+    /// Returns the number of in-memory rollbacks logged by all nodes.
+    pub(crate) fn rollback_count(&self) -> u64 {
+        let count =
+            |node: &Node| node.read_log(Component::Node).matches(ROLLBACK_MESSAGE).count() as u64;
         self.nodes.iter().map(count).sum()
     }
 
-    /// Who leads, by what most say.
+    /// Returns the leader according to the node with the highest term that knows of one.
     pub(crate) fn leader(&self) -> Option<usize> {
-        let said = (0..self.nodes.len()).filter_map(|place| self.status(place));
-        let newest = said.filter(|status| status.leader.is_some()).max_by_key(|one| one.term);
+        let reported = (0..self.nodes.len()).filter_map(|index| self.status(index));
+        let newest = reported.filter(|status| status.leader.is_some()).max_by_key(|one| one.term);
         newest.and_then(|status| status.leader).map(usize::from)
     }
 
-    /// Who is not as it should be, and how; empty when all vote and are at one height.
-    pub(crate) fn not_well(&self) -> Vec<String> {
+    /// Describes every health problem. Empty if all nodes are voting and at nearly the same height.
+    pub(crate) fn health_problems(&self) -> Vec<String> {
         let mut wrong = Vec::new();
         let mut heights = Vec::new();
-        for (place, node) in self.nodes.iter().enumerate() {
-            let Some(status) = self.status(place) else {
-                wrong.push(format!("{} does not answer", node.name));
+        for (index, node) in self.nodes.iter().enumerate() {
+            let Some(status) = self.status(index) else {
+                wrong.push(format!("{} does not respond", node.name));
                 continue;
             };
             heights.push(status.heights.certified);
-            let itself = status.nodes.get(place);
+            let itself = status.nodes.get(index);
             if itself.is_none_or(|itself| itself.status != MemberStatus::Voting) {
                 let how = itself.map(|itself| itself.status);
                 wrong.push(format!("{} is {how:?}, {:?}", node.name, status.role));
@@ -322,62 +324,67 @@ impl Cluster {
                 wrong.push(format!("{}: voters {:?}", node.name, status.engine_voters));
             }
         }
-        let (least, most) = (heights.iter().min(), heights.iter().max());
-        if let (Some(least), Some(most)) = (least, most)
-            && most - least > 20
+        let (lowest, highest) = (heights.iter().min(), heights.iter().max());
+        if let (Some(lowest), Some(highest)) = (lowest, highest)
+            && highest - lowest > 20
         {
             wrong.push(format!("heights {heights:?}"));
         }
         wrong
     }
 
-    /// Newest certified height of each node.
+    /// Returns the latest certified height of each node.
     pub(crate) fn heights(&self) -> Vec<Option<u64>> {
-        let height = |place| self.status(place).map(|status| status.heights.certified);
+        let height = |index| self.status(index).map(|status| status.heights.certified);
         (0..self.nodes.len()).map(height).collect()
     }
 
-    /// Runs `kanjo` for its JSON, where the node's files are.
-    pub(crate) fn ask(&self, place: usize, args: &[&str]) -> Result<(bool, Value), Trouble> {
+    /// Runs `kanjo --json` in the node's mount namespace. Returns whether it succeeded, and its
+    /// output.
+    pub(crate) fn run_cli(
+        &self,
+        index: usize,
+        args: &[&str],
+    ) -> Result<(bool, Value), HarnessError> {
         let what = || format!("kanjo {}", args.join(" "));
-        let Some(node) = self.nodes.get(place) else {
-            return Err(Trouble::new(what(), "no such node"));
+        let Some(node) = self.nodes.get(index) else {
+            return Err(HarnessError::new(what(), "no such node"));
         };
-        let mut command = node.within(&self.programs.kanjo);
+        let mut command = node.command(&self.binaries.kanjo);
         command.args(["--json", "--home"]).arg(&self.home).args(["--node", &node.api]).args(args);
         let output = command.stdin(Stdio::null()).output();
-        let output = output.map_err(|error| Trouble::new(what(), error))?;
+        let output = output.map_err(|error| HarnessError::new(what(), error))?;
         let text = String::from_utf8_lossy(&output.stdout);
-        let said = || {
+        let reported = || {
             let all = format!("{text}{}", String::from_utf8_lossy(&output.stderr));
             Value::String(all)
         };
-        Ok((output.status.success(), serde_json::from_str(&text).unwrap_or_else(|_| said())))
+        Ok((output.status.success(), serde_json::from_str(&text).unwrap_or_else(|_| reported())))
     }
 
-    /// Stops all nodes, then all sentinels, as whoever closes their input does.
+    /// Stops all nodes, then all sentinels, by closing their standard input.
     pub(crate) fn stop(&mut self) {
-        for part in [Part::Node, Part::Sentinel] {
+        for component in [Component::Node, Component::Sentinel] {
             for node in &mut self.nodes {
-                let process = node.process(part);
-                (process.wanted, process.told) = (false, true);
+                let process = node.process(component);
+                (process.should_run, process.stop_requested) = (false, true);
                 if let Some(child) = process.child.as_mut() {
                     drop(child.stdin.take());
                 }
             }
-            let give_up_at = Instant::now() + Duration::from_secs(20);
-            while Instant::now() < give_up_at
-                && !(0..self.nodes.len()).all(|place| self.has_ended(place, part))
+            let deadline = Instant::now() + Duration::from_secs(20);
+            while Instant::now() < deadline
+                && !(0..self.nodes.len()).all(|index| self.has_ended(index, component))
             {
-                self.tend();
+                self.supervise();
                 std::thread::sleep(Duration::from_millis(20));
             }
-            for place in 0..self.nodes.len() {
-                if !self.has_ended(place, part) {
-                    let name = self.nodes.get(place).map_or("", |node| &node.name);
-                    let what = part.name();
+            for index in 0..self.nodes.len() {
+                if !self.has_ended(index, component) {
+                    let name = self.nodes.get(index).map_or("", |node| &node.name);
+                    let what = component.name();
                     self.findings.push(format!("the {what} of {name} did not stop in 20 s"));
-                    self.kill(place, part);
+                    self.kill(index, component);
                 }
             }
         }
@@ -386,25 +393,25 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        for place in 0..self.nodes.len() {
-            self.kill(place, Part::Node);
-            self.kill(place, Part::Sentinel);
+        for index in 0..self.nodes.len() {
+            self.kill(index, Component::Node);
+            self.kill(index, Component::Sentinel);
         }
     }
 }
 
 impl Node {
-    fn made(
+    fn load(
         cluster: &Path,
         logs: &Path,
         name: String,
-        executes: bool,
+        is_executor: bool,
         link: SocketAddr,
         api: u16,
-    ) -> Result<Self, Trouble> {
+    ) -> Result<Self, HarnessError> {
         let dir = cluster.join(&name);
         let path = dir.join("member.json");
-        let fail = |error: &dyn std::fmt::Display| Trouble::new("member.json", error);
+        let fail = |error: &dyn std::fmt::Display| HarnessError::new("member.json", error);
         let text = std::fs::read_to_string(&path).map_err(|error| fail(&error))?;
         let member: Value = serde_json::from_str(&text).map_err(|error| fail(&error))?;
         let field = |path: &str| {
@@ -427,42 +434,42 @@ impl Node {
             api: format!("http://127.0.0.1:{api}"),
             node: Process::default(),
             sentinel: Process::default(),
-            room: None,
+            disk: None,
             is_full: false,
             name,
-            executes,
+            is_executor,
             dir,
             link,
             sentinel_args,
         })
     }
 
-    fn process(&mut self, part: Part) -> &mut Process {
-        match part {
-            Part::Node => &mut self.node,
-            Part::Sentinel => &mut self.sentinel,
+    fn process(&mut self, component: Component) -> &mut Process {
+        match component {
+            Component::Node => &mut self.node,
+            Component::Sentinel => &mut self.sentinel,
         }
     }
 
-    fn within(&self, program: &Path) -> Command {
-        self.room.as_ref().map_or_else(|| Command::new(program), |room| room.within(program))
+    fn command(&self, binary: &Path) -> Command {
+        self.disk.as_ref().map_or_else(|| Command::new(binary), |disk| disk.command(binary))
     }
 
-    fn log_path(&self, part: Part) -> PathBuf {
-        self.logs.join(format!("{}-{}.log", self.name, part.name()))
+    fn log_path(&self, component: Component) -> PathBuf {
+        self.logs.join(format!("{}-{}.log", self.name, component.name()))
     }
 
-    fn log(&self, part: Part) -> std::io::Result<File> {
-        OpenOptions::new().create(true).append(true).open(self.log_path(part))
+    fn log(&self, component: Component) -> std::io::Result<File> {
+        OpenOptions::new().create(true).append(true).open(self.log_path(component))
     }
 
-    fn text(&self, part: Part) -> String {
-        let bytes = std::fs::read(self.log_path(part)).unwrap_or_default();
+    fn read_log(&self, component: Component) -> String {
+        let bytes = std::fs::read(self.log_path(component)).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    fn tail(&self, part: Part) -> String {
-        let text = self.text(part);
+    fn tail(&self, component: Component) -> String {
+        let text = self.read_log(component);
         let lines: Vec<&str> = text.lines().collect();
         let from = lines.len().saturating_sub(TAIL_LINES);
         let tail = lines.get(from..).unwrap_or_default();

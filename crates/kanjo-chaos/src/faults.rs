@@ -1,17 +1,17 @@
-//! Kinds of faults, and their order.
+//! The kinds of fault, and the order in which they are injected.
 
 use kanjo_store::faults::SeededRng;
 use serde::Serialize;
 
-/// What is done to the cluster.
+/// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fault {
-    /// SIGKILL of a node that follows.
+    /// SIGKILL of a follower.
     KillFollower,
-    /// SIGKILL of the node that leads.
+    /// SIGKILL of the leader.
     KillLeader,
-    /// SIGKILL of a node, again while it starts, and again.
+    /// Repeated SIGKILL of a node while it restarts.
     KillAgain,
     /// SIGKILL of a node and its sentinel.
     KillBoth,
@@ -23,9 +23,9 @@ pub enum Fault {
     KillAll,
     /// SIGKILL of all nodes and all sentinels at once.
     KillEverything,
-    /// SIGTERM: it leaves the quorum and stops.
+    /// SIGTERM: the node leaves the quorum and stops.
     Leave,
-    /// One is killed, and when it is ejected, another.
+    /// SIGKILL of one node and, once it is ejected, of another.
     KillTwo,
     /// SIGKILL of a sentinel.
     KillSentinel,
@@ -33,76 +33,77 @@ pub enum Fault {
     KillLeadersSentinel,
     /// SIGSTOP of a sentinel, then SIGCONT.
     PauseSentinel,
-    /// The leader's connections end, and new ones are refused.
+    /// The leader's connections are closed, and new ones are refused.
     CutLeader,
-    /// A follower's connections end, and new ones are refused.
+    /// A follower's connections are closed, and new ones are refused.
     CutFollower,
-    /// Nothing gets to the leader or from it; connections stay open.
+    /// All traffic to and from the leader stalls, while connections stay open.
     StallLeader,
-    /// What the leader sends does not arrive.
+    /// The leader's outgoing traffic stalls.
     MuteLeader,
-    /// What is sent to the leader does not arrive.
+    /// The leader's incoming traffic stalls.
     DeafLeader,
-    /// A follower and the leader can't talk to each other; both can to the others.
+    /// Partial partition: a follower and the leader cannot reach each other, but both reach the
+    /// rest.
     CutPair,
-    /// The cluster falls into two halves: no majority.
+    /// A partition in which no side has a majority.
     Halves,
-    /// Everything to and from one node takes longer.
+    /// All traffic to and from one node is delayed.
     Slow,
-    /// Connections end again and again.
+    /// Connections are reset repeatedly.
     Resets,
-    /// Bits flip on the way, again and again.
+    /// Bits are repeatedly flipped in transit.
     Corrupt,
-    /// The disk of a follower is full.
+    /// A follower's disk is full.
     FullFollower,
-    /// The disk of the leader is full.
+    /// The leader's disk is full.
     FullLeader,
 }
 
-/// A group of faults, as `--faults` names them.
+/// A group of faults, as selected with `--faults`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Group {
-    /// Nodes die, stand still, leave.
+pub enum FaultGroup {
+    /// Kill, pause and stop nodes.
     Kill,
-    /// Links break.
+    /// Partition, delay and corrupt network traffic.
     Partition,
-    /// Disks are full.
+    /// Fill disks.
     Disk,
-    /// Sentinels die and stand still.
+    /// Kill and pause sentinels.
     Sentinel,
 }
 
 impl Fault {
-    /// All kinds, by their group.
-    pub const ALL: [(Group, Self); 25] = [
-        (Group::Kill, Self::KillFollower),
-        (Group::Kill, Self::KillLeader),
-        (Group::Kill, Self::KillAgain),
-        (Group::Kill, Self::KillBoth),
-        (Group::Kill, Self::PauseLeader),
-        (Group::Kill, Self::PauseFollower),
-        (Group::Kill, Self::KillAll),
-        (Group::Kill, Self::KillEverything),
-        (Group::Kill, Self::Leave),
-        (Group::Kill, Self::KillTwo),
-        (Group::Sentinel, Self::KillSentinel),
-        (Group::Sentinel, Self::KillLeadersSentinel),
-        (Group::Sentinel, Self::PauseSentinel),
-        (Group::Partition, Self::CutLeader),
-        (Group::Partition, Self::CutFollower),
-        (Group::Partition, Self::StallLeader),
-        (Group::Partition, Self::MuteLeader),
-        (Group::Partition, Self::DeafLeader),
-        (Group::Partition, Self::CutPair),
-        (Group::Partition, Self::Halves),
-        (Group::Partition, Self::Slow),
-        (Group::Partition, Self::Resets),
-        (Group::Partition, Self::Corrupt),
-        (Group::Disk, Self::FullFollower),
-        (Group::Disk, Self::FullLeader),
+    /// All faults, with their groups.
+    pub const ALL: [(FaultGroup, Self); 25] = [
+        (FaultGroup::Kill, Self::KillFollower),
+        (FaultGroup::Kill, Self::KillLeader),
+        (FaultGroup::Kill, Self::KillAgain),
+        (FaultGroup::Kill, Self::KillBoth),
+        (FaultGroup::Kill, Self::PauseLeader),
+        (FaultGroup::Kill, Self::PauseFollower),
+        (FaultGroup::Kill, Self::KillAll),
+        (FaultGroup::Kill, Self::KillEverything),
+        (FaultGroup::Kill, Self::Leave),
+        (FaultGroup::Kill, Self::KillTwo),
+        (FaultGroup::Sentinel, Self::KillSentinel),
+        (FaultGroup::Sentinel, Self::KillLeadersSentinel),
+        (FaultGroup::Sentinel, Self::PauseSentinel),
+        (FaultGroup::Partition, Self::CutLeader),
+        (FaultGroup::Partition, Self::CutFollower),
+        (FaultGroup::Partition, Self::StallLeader),
+        (FaultGroup::Partition, Self::MuteLeader),
+        (FaultGroup::Partition, Self::DeafLeader),
+        (FaultGroup::Partition, Self::CutPair),
+        (FaultGroup::Partition, Self::Halves),
+        (FaultGroup::Partition, Self::Slow),
+        (FaultGroup::Partition, Self::Resets),
+        (FaultGroup::Partition, Self::Corrupt),
+        (FaultGroup::Disk, Self::FullFollower),
+        (FaultGroup::Disk, Self::FullLeader),
     ];
 
-    /// Its name, as in JSON.
+    /// Returns the name used in JSON and with `--only`.
     #[must_use]
     pub fn name(self) -> String {
         match serde_json::to_value(self) {
@@ -111,8 +112,8 @@ impl Fault {
         }
     }
 
-    /// Is a fault of the leader, rather than of any node?
-    pub(crate) fn is_of_leader(self) -> bool {
+    /// Returns whether the fault targets the leader.
+    pub(crate) fn targets_leader(self) -> bool {
         matches!(
             self,
             Self::KillLeader
@@ -126,43 +127,44 @@ impl Fault {
         )
     }
 
-    /// Does a majority go on?
+    /// Returns whether a majority stays available during the fault.
     pub(crate) fn leaves_majority(self) -> bool {
         !matches!(self, Self::KillAll | Self::KillEverything | Self::Halves)
     }
 
-    /// Are there enough nodes for it?
+    /// Returns whether a cluster of `nodes` is large enough for the fault.
     pub(crate) fn fits(self, nodes: usize) -> bool {
         self != Self::KillTwo || nodes >= 4
     }
 }
 
-/// All kinds in an order from the seed, again and again, so that each comes equally often.
-pub(crate) struct Deck {
+/// The sequence of faults: repeated seeded shuffles of all kinds, so that each occurs equally
+/// often, or one pass in a given order.
+pub(crate) struct FaultSequence {
     kinds: Vec<Fault>,
-    left: Vec<Fault>,
+    remaining: Vec<Fault>,
     is_shuffled: bool,
 }
 
-impl Deck {
-    /// In the order given, or shuffled.
+impl FaultSequence {
+    /// Creates a sequence that is shuffled or in the given order.
     pub(crate) fn new(kinds: Vec<Fault>, is_shuffled: bool) -> Self {
-        Self { kinds, left: Vec::new(), is_shuffled }
+        Self { kinds, remaining: Vec::new(), is_shuffled }
     }
 
-    /// The next one; nothing when there are none, or an order that was given is over.
+    /// Returns the next fault, or `None` if there are no kinds or a fixed order is exhausted.
     pub(crate) fn next(&mut self, rng: &mut SeededRng) -> Option<Fault> {
-        if self.left.is_empty() {
-            self.left = self.kinds.iter().rev().copied().collect();
+        if self.remaining.is_empty() {
+            self.remaining = self.kinds.iter().rev().copied().collect();
             if !self.is_shuffled {
                 self.kinds.clear();
             }
         }
         if !self.is_shuffled {
-            return self.left.pop();
+            return self.remaining.pop();
         }
-        let place = usize::try_from(rng.below(self.left.len() as u64)).unwrap_or(0);
-        (place < self.left.len()).then(|| self.left.swap_remove(place))
+        let index = usize::try_from(rng.below(self.remaining.len() as u64)).unwrap_or(0);
+        (index < self.remaining.len()).then(|| self.remaining.swap_remove(index))
     }
 }
 
@@ -171,10 +173,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deck_deals_all_kinds_equally_often_and_the_same_for_a_seed() {
+    fn a_shuffled_sequence_is_uniform_and_deterministic() {
         let kinds: Vec<Fault> = Fault::ALL.iter().map(|(_, fault)| *fault).collect();
         let deal = |seed| {
-            let (mut deck, mut rng) = (Deck::new(kinds.clone(), true), SeededRng::new(seed));
+            let (mut deck, mut rng) =
+                (FaultSequence::new(kinds.clone(), true), SeededRng::new(seed));
             (0..3 * kinds.len()).filter_map(|_| deck.next(&mut rng)).collect::<Vec<_>>()
         };
         let dealt = deal(7);
@@ -186,9 +189,9 @@ mod tests {
     }
 
     #[test]
-    fn an_order_that_was_given_is_kept_and_ends() {
+    fn a_fixed_order_is_followed_once() {
         let order = vec![Fault::Leave, Fault::KillAll];
-        let (mut deck, mut rng) = (Deck::new(order.clone(), false), SeededRng::new(1));
+        let (mut deck, mut rng) = (FaultSequence::new(order.clone(), false), SeededRng::new(1));
         let dealt: Vec<Fault> = std::iter::from_fn(|| deck.next(&mut rng)).collect();
         assert_eq!(dealt, order);
     }

@@ -1,21 +1,22 @@
-//! Faults on a cluster of real processes under load.
+//! Chaos testing: fault injection on a cluster of real processes under load.
 //!
 //! ```text
-//!  clients ──▶ nodes ◀── every link goes through a proxy here ──▶ nodes
-//!     │          └ sentinels, each a process, each node with data of its own
-//!     │                ▲ SIGKILL, SIGSTOP, SIGTERM, cut and slow links, full disks, one by one
-//!     └ every answer is remembered, and held against all nodes at the end
+//!  clients ──▶ nodes ◀── every connection goes through a fault proxy ──▶ nodes
+//!     │          └ nodes and sentinels are processes; each node has its own data
+//!     │                ▲ SIGKILL, SIGSTOP, SIGTERM, partitions, delays, full disks, one at a time
+//!     └ every response is recorded, and checked against all nodes at the end
 //! ```
-//! The simulator ([`kanjo-sim`](../kanjo_sim/index.html)) meets many more situations in a second,
-//! and replays them exactly. What it replaces is met here: processes, sockets, files, the kernel's
-//! idea of a full disk, the client's resending.
+//! The simulator ([`kanjo-sim`](../kanjo_sim/index.html)) covers far more scenarios per second and
+//! replays them deterministically. This crate tests what the simulator replaces: processes,
+//! sockets, files, the kernel's full-disk behaviour and client retries.
 //!
-//! What must hold in every run:
-//! - what was acknowledged is at its height with its result, on every executor, once;
-//! - what was refused is nowhere; balances follow from the answers, and no money came or went;
-//! - all executors hold the same, and each one's data verifies;
-//! - a minute after a fault is over all nodes vote and payments go on;
-//! - no process ends by itself, but for a sentinel whose disk is full.
+//! # Invariants checked in every run
+//! - Every acknowledged payment appears exactly once, at the reported height and with the reported
+//!   result, on every executor.
+//! - No refused payment is recorded. Balances match the responses, and money is conserved.
+//! - All executors have the same state, and each one's data passes verification.
+//! - Within a minute after a fault ends, all nodes are voting and payments succeed.
+//! - No process exits unexpectedly, except a sentinel whose disk is full.
 #![forbid(unsafe_code)]
 
 mod check;
@@ -26,61 +27,62 @@ mod proxy;
 mod room;
 mod run;
 
-pub use cluster::Programs;
-pub use faults::{Fault, Group};
+pub use cluster::Binaries;
+pub use faults::{Fault, FaultGroup};
 pub use run::{Options, run};
 
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-/// The run itself can't go on.
+/// An error in the harness itself that prevents the run from continuing.
 #[derive(Debug, thiserror::Error)]
-#[error("{what}: {why}")]
-pub struct Trouble {
-    what: String,
-    why: String,
+#[error("{context}: {cause}")]
+pub struct HarnessError {
+    context: String,
+    cause: String,
 }
 
-impl Trouble {
-    pub(crate) fn new(what: impl Display, why: impl Display) -> Self {
-        Self { what: what.to_string(), why: why.to_string() }
+impl HarnessError {
+    pub(crate) fn new(context: impl Display, cause: impl Display) -> Self {
+        Self { context: context.to_string(), cause: cause.to_string() }
     }
 }
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Report {
-    /// From which faults and payments follow; moments are the machine's own affair.
+    /// Seed for faults and payments. Timing depends on the machine and is not reproducible.
     pub seed: u64,
-    /// How long payments were made.
+    /// Duration of the load, in seconds.
     pub seconds: u64,
-    /// How often each fault came.
+    /// Number of injections of each fault.
     pub faults: BTreeMap<String, u64>,
-    /// Payments whose clients know that they are recorded.
+    /// Number of payments acknowledged as recorded.
     pub acknowledged: u64,
-    /// Payments that were refused, by code.
+    /// Number of refused payments, by code.
     pub refused: BTreeMap<String, u64>,
-    /// Payments whose clients don't know, by reason.
+    /// Number of payments whose outcome the client did not learn, by reason.
     pub unknown: BTreeMap<String, u64>,
-    /// Of those not acknowledged, how many are recorded.
+    /// Number of unacknowledged payments that were nevertheless recorded.
     pub unknown_recorded: u64,
-    /// The height at the end.
+    /// Final height.
     pub height: u64,
-    /// Longest time without an acknowledged payment while a majority was there, and since when.
+    /// Longest gap between acknowledged payments while a majority was available, and when it began,
+    /// in milliseconds.
     pub longest_with_majority_ms: (u64, u64),
-    /// The same where there was no majority for a part of it.
+    /// Longest such gap that overlaps a period without a majority, and when it began.
     pub longest_without_majority_ms: (u64, u64),
-    /// Longest time from the end of a fault until all nodes voted again.
+    /// Longest time from the end of a fault until all nodes were voting again.
     pub longest_recovery_ms: u64,
-    /// Full disks that the node's status spoke of.
+    /// Number of full-disk faults that the node reported in its status.
     pub said_full: u64,
-    /// Sentinels that ended because their disk was full.
+    /// Number of sentinel exits caused by a full disk.
     pub sentinels_ended_full: u32,
-    /// How often a node got rid of what was not committed without reading its disk.
+    /// Number of in-memory rollbacks of uncommitted blocks.
     pub taken_back: u64,
-    /// What could not be run here, and why.
+    /// Faults that this machine could not inject, with the reason.
     pub not_run: Vec<String>,
-    /// What does not hold.
+    /// Invariant violations.
     pub findings: Vec<String>,
 }

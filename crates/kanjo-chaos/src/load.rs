@@ -1,8 +1,9 @@
-//! Clients that pay without pause, each through its own order of nodes, and remember every answer.
+//! Load generator: clients that pay continuously, each with its own failover order, and record
+//! every response.
 
-use crate::Trouble;
+use crate::HarnessError;
 use kanjo_api::{SubmitOutcome, frames};
-use kanjo_client::{Client, ClientError, Draft, Limits};
+use kanjo_client::{Client, ClientError, Limits, TransactionBuilder};
 use kanjo_store::faults::SeededRng;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::transaction::SignedTransaction;
@@ -17,55 +18,55 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// The token that is paid.
+/// The token that is transferred.
 pub(crate) const TOKEN: TokenId = TokenId(1);
-/// Accounts that pay each other.
+/// Number of accounts that pay each other.
 pub(crate) const ACCOUNTS: u64 = 24;
-/// What each has at first.
-pub(crate) const FIRST_BALANCE: u128 = 1_000_000_000;
-/// What nobody has: such a payment is recorded as failed.
-const TOO_MUCH: u128 = u128::MAX / 4;
-/// Payments expire, so that what became of all is certain at the end.
+/// Initial balance of each account.
+pub(crate) const INITIAL_BALANCE: u128 = 1_000_000_000;
+/// An amount above any balance, so that the payment is recorded as failed.
+const EXCESSIVE_AMOUNT: u128 = u128::MAX / 4;
+/// Validity period of payments. Once it has passed, every outcome is certain.
 pub(crate) const VALID_FOR: Duration = Duration::from_secs(25);
 
-/// Requests of one client.
-const REQUESTS: u32 = 50;
-/// How long a client waits that was refused, or is faster than it should be.
-const PAUSE: Duration = Duration::from_millis(20);
+/// Requests per client before it is replaced by one with a new failover order.
+const REQUESTS_PER_CLIENT: u32 = 50;
+/// Back-off after a failure, or when the load is ahead of its target rate.
+const BACKOFF: Duration = Duration::from_millis(20);
 
-fn key(number: u64) -> Result<SecretKey, Trouble> {
+fn key(number: u64) -> Result<SecretKey, HarnessError> {
     let mut bytes = [77u8; 32];
     let (low, _) = bytes.split_at_mut(8);
     low.copy_from_slice(&number.to_le_bytes());
     let key = SecretKey::from_seed(KeyKind::Ed25519, bytes);
-    key.map_err(|error| Trouble::new("a key", format!("{error:?}")))
+    key.map_err(|error| HarnessError::new("a key", format!("{error:?}")))
 }
 
-/// The key of the ledger's operator.
-pub(crate) fn operator_key() -> Result<SecretKey, Trouble> {
+/// Returns the key of the ledger's operator.
+pub(crate) fn operator_key() -> Result<SecretKey, HarnessError> {
     key(u64::MAX)
 }
 
-/// Someone who pays.
+/// A paying account.
 struct Account {
     user: UserId,
     wallet: WalletId,
     key: SecretKey,
 }
 
-/// All accounts of a ledger.
+/// All accounts of the load.
 pub(crate) struct Accounts {
     chain: ChainId,
     accounts: Vec<Account>,
 }
 
 impl Accounts {
-    /// Makes them in the ledger.
-    pub(crate) fn create(genesis: &Genesis, client: &Client) -> Result<Self, Trouble> {
-        let missing = || Trouble::new("genesis", "it names no operator");
+    /// Creates and funds the accounts in the ledger.
+    pub(crate) fn create(genesis: &Genesis, client: &Client) -> Result<Self, HarnessError> {
+        let missing = || HarnessError::new("genesis", "no operator is defined");
         let name = genesis.users.first().map(|user| user.name.clone()).ok_or_else(missing)?;
         let operator = genesis.user_id(&name).ok_or_else(missing)?;
-        let purse = genesis.wallet_id(&name, 0).ok_or_else(missing)?;
+        let treasury = genesis.wallet_id(&name, 0).ok_or_else(missing)?;
         let (chain, signer) = (genesis.chain_id(), operator_key()?);
         let mut accounts = Vec::new();
         for number in 1..=ACCOUNTS {
@@ -75,9 +76,9 @@ impl Accounts {
             let wallet = WalletId::derive(chain, user, 0);
             let transfer = Operation::Transfer {
                 token: TOKEN,
-                from: purse,
+                from: treasury,
                 to: wallet,
-                amount: Amount(FIRST_BALANCE),
+                amount: Amount(INITIAL_BALANCE),
                 reference: String::new(),
             };
             let operations = [
@@ -85,42 +86,46 @@ impl Accounts {
                 Operation::CreateWallet { owner: user, number: 0 },
                 transfer,
             ];
-            let made = Draft::new(chain, operator).operations(operations).sign(&signer);
-            let made = made.map_err(|error| Trouble::new("an account", error))?;
+            let made =
+                TransactionBuilder::new(chain, operator).operations(operations).sign(&signer);
+            let made = made.map_err(|error| HarnessError::new("creating an account", error))?;
             let outcome = client.submit(&made);
-            match outcome.map_err(|error| Trouble::new("an account", error))? {
+            match outcome.map_err(|error| HarnessError::new("creating an account", error))? {
                 SubmitOutcome::Recorded { result: ResultCode::Ok, .. } => {}
-                other => return Err(Trouble::new("an account", format!("{other:?}"))),
+                other => {
+                    return Err(HarnessError::new("creating an account", format!("{other:?}")));
+                }
             }
             accounts.push(Account { user, wallet, key });
         }
         Ok(Self { chain, accounts })
     }
 
-    /// All wallets.
+    /// Returns all wallets.
     pub(crate) fn wallets(&self) -> impl Iterator<Item = WalletId> + '_ {
         self.accounts.iter().map(|account| account.wallet)
     }
 
     fn pick(&self, rng: &mut SeededRng) -> Option<&Account> {
-        let place = usize::try_from(rng.below(self.accounts.len() as u64)).ok()?;
-        self.accounts.get(place)
+        let index = usize::try_from(rng.below(self.accounts.len() as u64)).ok()?;
+        self.accounts.get(index)
     }
 
-    /// A payment of one to four legs; one in sixteen is of more than there is.
+    /// Generates a payment with one to four legs. One in sixteen exceeds the payer's balance.
     fn payment(&self, rng: &mut SeededRng) -> Option<Payment> {
         let from = self.pick(rng)?;
         let is_too_much = rng.below(16) == 0;
         let legs = if rng.below(8) == 0 { 4 } else { 1 };
-        let mut draft = Draft::new(self.chain, from.user).valid_for(VALID_FOR);
-        let mut paid = Vec::new();
+        let mut draft = TransactionBuilder::new(self.chain, from.user).valid_for(VALID_FOR);
+        let mut transfers = Vec::new();
         for leg in 1..=legs {
             let to = self.accounts.get(usize::try_from(rng.below(ACCOUNTS)).ok()?)?;
             let to = if to.wallet == from.wallet { self.accounts.first()? } else { to };
             if to.wallet == from.wallet {
                 continue;
             }
-            let amount = if is_too_much { TOO_MUCH } else { u128::from(leg + rng.below(500)) };
+            let amount =
+                if is_too_much { EXCESSIVE_AMOUNT } else { u128::from(leg + rng.below(500)) };
             draft = draft.operation(Operation::Transfer {
                 token: TOKEN,
                 from: from.wallet,
@@ -128,80 +133,81 @@ impl Accounts {
                 amount: Amount(amount),
                 reference: String::new(),
             });
-            paid.push((from.wallet, to.wallet, amount));
+            transfers.push((from.wallet, to.wallet, amount));
         }
-        if paid.is_empty() {
+        if transfers.is_empty() {
             return None;
         }
         let signed = draft.sign(&from.key).ok()?;
-        Some(Payment { id: signed.body.id(), signed, paid: paid.into() })
+        Some(Payment { id: signed.body.id(), signed, transfers: transfers.into() })
     }
 }
 
-/// What moves when it is done: from, to, how much.
-pub(crate) type Paid = Arc<[(WalletId, WalletId, u128)]>;
+/// The transfers of a payment: source, destination and amount.
+pub(crate) type Transfers = Arc<[(WalletId, WalletId, u128)]>;
 
 struct Payment {
     id: TransactionId,
     signed: SignedTransaction,
-    paid: Paid,
+    transfers: Transfers,
 }
 
-/// An answer that was given.
+/// Where a transaction was recorded, and with what result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct Inclusion {
     pub(crate) height: u64,
     pub(crate) position: u32,
     pub(crate) result: ResultCode,
 }
 
-/// What a client was told.
+/// The outcome of a payment as its client saw it.
 #[derive(Clone, Debug)]
-pub(crate) enum Told {
-    /// It is recorded.
-    Recorded(Place),
-    /// Nothing is recorded, and why.
+pub(crate) enum ClientOutcome {
+    /// The payment was recorded.
+    Recorded(Inclusion),
+    /// The payment was refused with this code, so nothing is recorded.
     Refused(String),
-    /// What became of it is not known.
+    /// The outcome is unknown, for this reason.
     Unknown(String),
 }
 
-/// A payment and what became of it.
+/// A payment that was sent, with the outcome its client saw.
 #[derive(Clone, Debug)]
-pub(crate) struct Sent {
+pub(crate) struct SentPayment {
     pub(crate) id: TransactionId,
-    pub(crate) paid: Paid,
-    pub(crate) told: Told,
+    pub(crate) transfers: Transfers,
+    pub(crate) outcome: ClientOutcome,
 }
 
-/// What clients have in common.
-struct Desk {
+/// State shared by the client threads.
+struct SharedState {
     accounts: Arc<Accounts>,
-    sent: Mutex<Vec<Sent>>,
-    /// Milliseconds since the start in which a payment was acknowledged.
+    sent: Mutex<Vec<SentPayment>>,
+    /// Times at which payments were acknowledged, in milliseconds since the start.
     acknowledged_ms: Mutex<Vec<u64>>,
-    began: Instant,
+    started_at: Instant,
     stop: AtomicBool,
-    /// Payments acknowledged.
+    /// Number of payments acknowledged.
     count: AtomicU64,
-    /// As many are made in a second at most; after a time without any, more of them.
+    /// Maximum average rate. After a stall, clients exceed it until they have caught up.
     payments_per_s: u64,
 }
 
-/// The clients at work.
-pub(crate) struct Load {
-    desk: Arc<Desk>,
+/// The running load generator.
+pub(crate) struct LoadGenerator {
+    shared: Arc<SharedState>,
     clients: Vec<JoinHandle<()>>,
 }
 
-/// What the clients have seen.
-pub(crate) struct Seen {
-    pub(crate) sent: Vec<Sent>,
+/// Everything the clients sent and observed.
+pub(crate) struct ClientHistory {
+    pub(crate) sent: Vec<SentPayment>,
     pub(crate) acknowledged_ms: Vec<u64>,
 }
 
-/// A client of these nodes, as an application would use it.
-pub(crate) fn client(apis: &[String], first: usize) -> Result<Client, Trouble> {
+/// Returns a client for `apis` that starts at index `first` and fails over, as an application's
+/// would.
+pub(crate) fn client(apis: &[String], first: usize) -> Result<Client, HarnessError> {
     let turn = first % apis.len().max(1);
     let (before, after) = apis.split_at_checked(turn).unwrap_or((&[], apis));
     let urls: Vec<&str> = after.iter().chain(before).map(String::as_str).collect();
@@ -211,77 +217,77 @@ pub(crate) fn client(apis: &[String], first: usize) -> Result<Client, Trouble> {
         attempts: 10,
         ..Limits::default()
     };
-    Client::with_limits(&urls.join(","), limits).map_err(|error| Trouble::new("client", error))
+    Client::with_limits(&urls.join(","), limits).map_err(|error| HarnessError::new("client", error))
 }
 
-impl Load {
+impl LoadGenerator {
     pub(crate) fn start(
         accounts: &Arc<Accounts>,
         apis: &[String],
         (threads, payments_per_s): (usize, u64),
         seed: u64,
-    ) -> Result<Self, Trouble> {
-        let desk = Arc::new(Desk {
+    ) -> Result<Self, HarnessError> {
+        let shared = Arc::new(SharedState {
             accounts: accounts.clone(),
             sent: Mutex::default(),
             acknowledged_ms: Mutex::default(),
-            began: Instant::now(),
+            started_at: Instant::now(),
             stop: AtomicBool::new(false),
             count: AtomicU64::new(0),
             payments_per_s,
         });
         let mut clients = Vec::new();
         for number in 0..threads {
-            let (desk, apis) = (desk.clone(), apis.to_vec());
+            let (shared, apis) = (shared.clone(), apis.to_vec());
             let seed = seed.wrapping_mul(31).wrapping_add(number as u64 + 1);
-            let work = move || desk.work(&apis, &mut SeededRng::new(seed));
+            let work = move || shared.work(&apis, &mut SeededRng::new(seed));
             let thread = std::thread::Builder::new().name(format!("client-{number}")).spawn(work);
-            clients.push(thread.map_err(|error| Trouble::new("client", error))?);
+            clients.push(thread.map_err(|error| HarnessError::new("client", error))?);
         }
-        Ok(Self { desk, clients })
+        Ok(Self { shared, clients })
     }
 
-    pub(crate) fn began(&self) -> Instant {
-        self.desk.began
+    pub(crate) fn started_at(&self) -> Instant {
+        self.shared.started_at
     }
 
-    /// Payments acknowledged so far.
+    /// Returns the number of payments acknowledged so far.
     pub(crate) fn count(&self) -> u64 {
-        self.desk.count.load(Ordering::Relaxed)
+        self.shared.count.load(Ordering::Relaxed)
     }
 
-    /// Ends it, and gives all that was sent.
-    pub(crate) fn stop(self) -> Seen {
-        self.desk.stop.store(true, Ordering::Release);
+    /// Stops the clients and returns their history.
+    pub(crate) fn stop(self) -> ClientHistory {
+        self.shared.stop.store(true, Ordering::Release);
         for client in self.clients {
-            // A panic is told on standard error.
+            // A panic has already been printed to stderr.
             let _ = client.join();
         }
-        let sent = std::mem::take(&mut *self.desk.sent.lock());
-        let acknowledged_ms = std::mem::take(&mut *self.desk.acknowledged_ms.lock());
-        Seen { sent, acknowledged_ms }
+        let sent = std::mem::take(&mut *self.shared.sent.lock());
+        let acknowledged_ms = std::mem::take(&mut *self.shared.acknowledged_ms.lock());
+        ClientHistory { sent, acknowledged_ms }
     }
 }
 
-impl Desk {
-    /// One client after the other, each with an order of nodes of its own: those that fled from a
-    /// node would all be at the next one otherwise.
+impl SharedState {
+    /// Runs successive clients, each with a newly shuffled node order. Otherwise all clients that
+    /// failed over from a node would end up on the same next one.
     fn work(&self, apis: &[String], rng: &mut SeededRng) {
         while !self.stop.load(Ordering::Acquire) {
             let mut order = apis.to_vec();
-            for place in (1..order.len()).rev() {
-                let other = usize::try_from(rng.below(place as u64 + 1)).unwrap_or(place);
-                order.swap(place, other);
+            for index in (1..order.len()).rev() {
+                let other = usize::try_from(rng.below(index as u64 + 1)).unwrap_or(index);
+                order.swap(index, other);
             }
             match client(&order, 0) {
                 Ok(client) => self.pay(&client, rng),
-                Err(trouble) => return eprintln!("{trouble}"),
+                Err(error) => return eprintln!("{error}"),
             }
         }
     }
 
     fn pay(&self, client: &Client, rng: &mut SeededRng) {
-        for _ in 0..REQUESTS {
+        for _ in 0..REQUESTS_PER_CLIENT {
             if self.stop.load(Ordering::Acquire) {
                 return;
             }
@@ -289,25 +295,25 @@ impl Desk {
             let payments: Vec<Payment> =
                 (0..count).filter_map(|_| self.accounts.payment(rng)).collect();
             let answers = submit(client, &payments);
-            let has_failed = answers.iter().any(|told| !matches!(told, Told::Recorded(_)));
-            self.note(payments, answers);
+            let has_failed = answers.iter().any(|told| !matches!(told, ClientOutcome::Recorded(_)));
+            self.record(payments, answers);
             if has_failed || self.is_ahead() {
-                std::thread::sleep(PAUSE);
+                std::thread::sleep(BACKOFF);
             }
         }
     }
 
     fn is_ahead(&self) -> bool {
-        let elapsed_ms = u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let elapsed_ms = u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
         let due = elapsed_ms.saturating_mul(self.payments_per_s) / 1_000;
         self.count.load(Ordering::Relaxed) > due
     }
 
-    fn note(&self, payments: Vec<Payment>, answers: Vec<Told>) {
+    fn record(&self, payments: Vec<Payment>, answers: Vec<ClientOutcome>) {
         let recorded =
-            answers.iter().filter(|told| matches!(told, Told::Recorded(_))).count() as u64;
+            answers.iter().filter(|told| matches!(told, ClientOutcome::Recorded(_))).count() as u64;
         if recorded > 0 {
-            let now = u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX);
+            let now = u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
             let mut times = self.acknowledged_ms.lock();
             if times.last() != Some(&now) {
                 times.push(now);
@@ -315,12 +321,16 @@ impl Desk {
             self.count.fetch_add(recorded, Ordering::Relaxed);
         }
         let sent = payments.into_iter().zip(answers);
-        let sent = sent.map(|(payment, told)| Sent { id: payment.id, paid: payment.paid, told });
+        let sent = sent.map(|(payment, told)| SentPayment {
+            id: payment.id,
+            transfers: payment.transfers,
+            outcome: told,
+        });
         self.sent.lock().extend(sent);
     }
 }
 
-fn submit(client: &Client, payments: &[Payment]) -> Vec<Told> {
+fn submit(client: &Client, payments: &[Payment]) -> Vec<ClientOutcome> {
     let answer = match payments {
         [one] => client.submit(&one.signed).map(|outcome| vec![outcome]),
         many => {
@@ -337,34 +347,39 @@ fn submit(client: &Client, payments: &[Payment]) -> Vec<Told> {
         }
         Ok(outcomes) => {
             let why = format!("{} outcomes for {} payments", outcomes.len(), payments.len());
-            vec![Told::Unknown(why); payments.len()]
+            vec![ClientOutcome::Unknown(why); payments.len()]
         }
-        Err(error) => vec![failed(&error); payments.len()],
+        Err(error) => vec![classify_error(&error); payments.len()],
     }
 }
 
-fn told(payment: &Payment, outcome: SubmitOutcome) -> Told {
+fn told(payment: &Payment, outcome: SubmitOutcome) -> ClientOutcome {
     match outcome {
         SubmitOutcome::Recorded { id, height, position, result, .. } if id == payment.id => {
-            Told::Recorded(Place { height, position, result })
+            ClientOutcome::Recorded(Inclusion { height, position, result })
         }
-        SubmitOutcome::Recorded { id, .. } => Told::Unknown(format!("an answer about {id}")),
-        SubmitOutcome::Refused { refusal, .. } => Told::Refused(refusal.code().to_owned()),
+        SubmitOutcome::Recorded { id, .. } => {
+            ClientOutcome::Unknown(format!("a response for another transaction, {id}"))
+        }
+        SubmitOutcome::Refused { refusal, .. } => ClientOutcome::Refused(refusal.code().to_owned()),
     }
 }
 
-/// A refusal promises that nothing is recorded, but for the one that says that it is not known.
-fn failed(error: &ClientError) -> Told {
+/// Classifies a client error. Every error code except `outcome_unknown` guarantees that nothing was
+/// recorded.
+fn classify_error(error: &ClientError) -> ClientOutcome {
     match error.code() {
-        Some(code) if code != "outcome_unknown" => Told::Refused(code.to_owned()),
-        Some(code) => Told::Unknown(code.to_owned()),
-        None if matches!(error, ClientError::Timeout { .. }) => Told::Unknown("timeout".to_owned()),
-        None => Told::Unknown("unreachable".to_owned()),
+        Some(code) if code != "outcome_unknown" => ClientOutcome::Refused(code.to_owned()),
+        Some(code) => ClientOutcome::Unknown(code.to_owned()),
+        None if matches!(error, ClientError::Timeout { .. }) => {
+            ClientOutcome::Unknown("timeout".to_owned())
+        }
+        None => ClientOutcome::Unknown("unreachable".to_owned()),
     }
 }
 
-/// How often each was told.
-pub(crate) fn counted<'a>(told: impl Iterator<Item = &'a str>) -> BTreeMap<String, u64> {
+/// Counts the occurrences of each label.
+pub(crate) fn count_labels<'a>(told: impl Iterator<Item = &'a str>) -> BTreeMap<String, u64> {
     let mut counts = BTreeMap::new();
     for one in told {
         *counts.entry(one.to_owned()).or_insert(0) += 1;

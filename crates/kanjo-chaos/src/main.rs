@@ -1,101 +1,101 @@
 //! `cargo xtask chaos [--minutes N] [--nodes N] [--witnesses N] [--seed S] [--faults …] [--json]`.
 
 use clap::Parser;
-use kanjo_chaos::{Fault, Group, Options, Programs, Report, run};
+use kanjo_chaos::{Binaries, Fault, FaultGroup, Options, Report, run};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// Faults on a cluster of real processes under load, and what must hold after them.
+/// Inject faults into a cluster of real processes under load, then check its invariants.
 #[derive(Parser)]
 #[command(version)]
 struct Arguments {
-    /// How long faults go on.
+    /// Duration of fault injection, in minutes.
     #[arg(long, default_value_t = 10)]
     minutes: u64,
-    /// How long faults go on, in seconds instead.
+    /// Duration of fault injection in seconds; overrides --minutes.
     #[arg(long)]
     seconds: Option<u64>,
-    /// Nodes that execute.
+    /// Number of executors.
     #[arg(long, default_value_t = 3)]
     nodes: usize,
-    /// Witnesses.
+    /// Number of witnesses.
     #[arg(long, default_value_t = 1)]
     witnesses: usize,
-    /// From which faults and payments follow.
+    /// Seed for faults and payments.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Which faults.
+    /// Groups of faults to inject.
     #[arg(long, value_enum, value_delimiter = ',',
         default_values = ["kill", "partition", "disk", "sentinel"])]
-    faults: Vec<Group>,
-    /// Only these kinds of faults, by name, in this order and once.
+    faults: Vec<FaultGroup>,
+    /// Inject only the named faults, once each and in this order.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// The program of the nodes; the one beside this one unless told otherwise.
+    /// Path of the node binary (default: next to this binary).
     #[arg(long, value_name = "FILE")]
     kanjo: Option<PathBuf>,
-    /// The program of the sentinels.
+    /// Path of the sentinel binary (default: next to this binary).
     #[arg(long, value_name = "FILE")]
     sentinel: Option<PathBuf>,
-    /// Most payments in a second: each is looked up at every executor at the end.
+    /// Maximum payments per second; each is looked up on every executor at the end.
     #[arg(long, default_value_t = 600)]
     rate: u64,
-    /// Longest time that a fault stays, in milliseconds.
+    /// Maximum duration of a fault, in milliseconds.
     #[arg(long, default_value_t = 8_000)]
     hold_ms: u64,
     /// Keep logs and data.
     #[arg(long)]
     keep: bool,
-    /// The report as JSON.
+    /// Print the report as JSON.
     #[arg(long)]
     json: bool,
 }
 
-fn beside(name: &str) -> Result<PathBuf, String> {
+fn sibling_binary(name: &str) -> Result<PathBuf, String> {
     let own = std::env::current_exe().map_err(|error| error.to_string())?;
-    let program = own.with_file_name(name);
-    if program.is_file() {
-        return Ok(program);
+    let binary = own.with_file_name(name);
+    if binary.is_file() {
+        return Ok(binary);
     }
-    Err(format!("{} is missing: cargo build --release --workspace --bins", program.display()))
+    Err(format!("{} is missing: run cargo build --release --workspace --bins", binary.display()))
 }
 
-fn chosen(arguments: &Arguments) -> Result<Vec<Fault>, String> {
+fn selected_faults(arguments: &Arguments) -> Result<Vec<Fault>, String> {
     if arguments.only.is_empty() {
         let all = Fault::ALL.iter().filter(|(group, _)| arguments.faults.contains(group));
         return Ok(all.map(|(_, fault)| *fault).collect());
     }
     let find = |name: &String| {
         let found = Fault::ALL.iter().find(|(_, fault)| fault.name() == *name);
-        found.map(|(_, fault)| *fault).ok_or_else(|| format!("there is no fault '{name}'"))
+        found.map(|(_, fault)| *fault).ok_or_else(|| format!("unknown fault '{name}'"))
     };
     arguments.only.iter().map(find).collect()
 }
 
 fn options(arguments: &Arguments) -> Result<Options, String> {
-    let program = |given: &Option<PathBuf>, name| match given {
+    let binary = |given: &Option<PathBuf>, name| match given {
         Some(path) => Ok(path.clone()),
-        None => beside(name),
+        None => sibling_binary(name),
     };
     if arguments.nodes < 2 || arguments.nodes + arguments.witnesses < 3 {
-        return Err("at least two executors, and three nodes in all".to_owned());
+        return Err("at least two executors and three nodes in total are required".to_owned());
     }
     Ok(Options {
-        programs: Programs {
-            kanjo: program(&arguments.kanjo, "kanjo")?,
-            sentinel: program(&arguments.sentinel, "kanjo-sentinel")?,
+        binaries: Binaries {
+            kanjo: binary(&arguments.kanjo, "kanjo")?,
+            sentinel: binary(&arguments.sentinel, "kanjo-sentinel")?,
         },
         executors: arguments.nodes,
         witnesses: arguments.witnesses,
         seed: arguments.seed,
         time: Duration::from_secs(arguments.seconds.unwrap_or(arguments.minutes * 60)),
-        faults: chosen(arguments)?,
+        faults: selected_faults(arguments)?,
         in_order: !arguments.only.is_empty(),
         hold_max: Duration::from_millis(arguments.hold_ms),
         payments_per_s: arguments.rate,
-        is_told: true,
-        keeps: arguments.keep,
+        verbose: true,
+        keep_data: arguments.keep,
     })
 }
 
@@ -103,7 +103,7 @@ fn show(report: &Report) {
     println!("seed {}, {} s, height {}", report.seed, report.seconds, report.height);
     println!("  acknowledged payments  {}", report.acknowledged);
     println!("  refused                {:?}", report.refused);
-    println!("  fate unknown           {:?}", report.unknown);
+    println!("  outcome unknown        {:?}", report.unknown);
     println!("  … of which recorded    {}", report.unknown_recorded);
     println!("  faults                 {:?}", report.faults);
     let gap = |(gap_ms, at_ms): (u64, u64)| format!("{gap_ms} ms (at {} s)", at_ms / 1_000);
@@ -112,21 +112,21 @@ fn show(report: &Report) {
     println!("    without              {}", gap(report.longest_without_majority_ms));
     println!("  longest recovery       {} ms", report.longest_recovery_ms);
     println!(
-        "  full disks             said {}, sentinels ended {}",
+        "  full disks             reported {}, sentinel exits {}",
         report.said_full, report.sentinels_ended_full
     );
-    println!("  taken back in memory   {} times", report.taken_back);
+    println!("  in-memory rollbacks    {}", report.taken_back);
     report.not_run.iter().for_each(|what| println!("  NOT RUN {what}"));
     report.findings.iter().for_each(|what| println!("  ✗ {what}"));
     if report.findings.is_empty() {
-        println!("  ✓ all that was acknowledged is there, once, on every executor");
+        println!("  ✓ every acknowledged payment is recorded exactly once on every executor");
     }
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let report = options(&arguments)
-        .and_then(|options| run(&options).map_err(|trouble| trouble.to_string()));
+    let report =
+        options(&arguments).and_then(|options| run(&options).map_err(|error| error.to_string()));
     match report {
         Ok(report) => {
             if arguments.json {

@@ -1,14 +1,14 @@
-//! The network between nodes: every link goes through a listener here, one for each ordered pair.
+//! Fault-injecting TCP proxy between nodes, with one listener per ordered pair.
 //!
 //! ```text
 //!   node a ── dials ──▶ listener (a,b) ── dials ──▶ node b
-//!              flow a→b: requests of a, answers of a to what b asked
-//!              flow b→a: the other direction, on the same connections
+//!              flow a→b: a's requests, and a's responses to b's requests
+//!              flow b→a: the opposite direction, on the same connections
 //! ```
-//! A fault belongs to a flow, so that a network can fail one way. Bytes are never lost while a
-//! connection stays open, as with TCP: they stall, and come later.
+//! Faults apply to a flow, so the network can fail in one direction only. As with TCP, bytes are
+//! never lost while a connection stays open: they stall and arrive later.
 
-use crate::Trouble;
+use crate::HarnessError;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,180 +20,189 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
-/// Bytes that are passed on at once.
-const PIECE_BYTES: usize = 64 << 10;
+/// Maximum bytes forwarded at once.
+const CHUNK_BYTES: usize = 64 << 10;
 
-/// How a flow is.
+/// The network conditions of a flow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Weather {
-    /// Nothing is passed on; connections stay open.
+struct NetworkConditions {
+    /// Nothing is forwarded, but connections stay open.
     stalls: bool,
-    /// Each piece waits for so long.
+    /// Delay added to each chunk.
     delay: Duration,
-    /// New connections are closed at once.
+    /// New connections are closed immediately.
     refuses: bool,
-    /// Connections end when this changes.
+    /// A counter whose every change closes the existing connections.
     resets: u64,
 }
 
-/// One direction between two nodes.
+/// One direction of traffic between two nodes.
 struct Flow {
-    weather: watch::Sender<Weather>,
-    /// One bit of the next piece is flipped.
+    conditions: watch::Sender<NetworkConditions>,
+    /// Whether to flip one bit of the next chunk.
     corrupts: AtomicBool,
 }
 
 impl Flow {
     fn new() -> Arc<Self> {
-        let weather = watch::Sender::new(Weather::default());
-        Arc::new(Self { weather, corrupts: AtomicBool::new(false) })
+        let conditions = watch::Sender::new(NetworkConditions::default());
+        Arc::new(Self { conditions, corrupts: AtomicBool::new(false) })
     }
 }
 
-/// Nodes by their place; a flow by the places of sender and receiver.
+/// Flows by the node indices of sender and receiver.
 type Flows = BTreeMap<(usize, usize), Arc<Flow>>;
 
-/// All links of a cluster.
+/// The proxies for all connections of a cluster.
 pub(crate) struct Network {
     flows: Flows,
-    /// Where a node reaches another.
+    /// The proxy address through which one node reaches another.
     addresses: BTreeMap<(usize, usize), SocketAddr>,
     _runtime: Runtime,
 }
 
 impl Network {
-    /// Listens for every ordered pair of nodes, whose own link addresses these are.
-    pub(crate) fn start(nodes: &[SocketAddr]) -> Result<Self, Trouble> {
-        let fail = |error: std::io::Error| Trouble::new("the network between nodes", error);
+    /// Starts a listener for every ordered pair of `nodes`, which are the real node-to-node
+    /// addresses.
+    pub(crate) fn start(nodes: &[SocketAddr]) -> Result<Self, HarnessError> {
+        let fail = |error: std::io::Error| HarnessError::new("the network proxy", error);
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("network")
             .enable_all()
             .build()
             .map_err(fail)?;
-        let places = 0..nodes.len();
-        let pairs: Vec<(usize, usize)> = places
+        let indices = 0..nodes.len();
+        let pairs: Vec<(usize, usize)> = indices
             .clone()
-            .flat_map(|from| places.clone().map(move |to| (from, to)))
+            .flat_map(|from| indices.clone().map(move |to| (from, to)))
             .filter(|(from, to)| from != to)
             .collect();
         let flows: Flows = pairs.iter().map(|pair| (*pair, Flow::new())).collect();
         let mut addresses = BTreeMap::new();
         for (from, to) in pairs {
             let Some(target) = nodes.get(to).copied() else { continue };
-            let (Some(there), Some(back)) = (flows.get(&(from, to)), flows.get(&(to, from))) else {
+            let (Some(outbound), Some(inbound)) = (flows.get(&(from, to)), flows.get(&(to, from)))
+            else {
                 continue;
             };
             let listener = runtime.block_on(TcpListener::bind(("127.0.0.1", 0))).map_err(fail)?;
             addresses.insert((from, to), listener.local_addr().map_err(fail)?);
-            runtime.spawn(serve(listener, target, there.clone(), back.clone()));
+            runtime.spawn(serve(listener, target, outbound.clone(), inbound.clone()));
         }
         Ok(Self { flows, addresses, _runtime: runtime })
     }
 
-    /// Where `from` reaches `to`.
+    /// Returns the address through which `from` reaches `to`.
     pub(crate) fn address(&self, from: usize, to: usize) -> Option<SocketAddr> {
         self.addresses.get(&(from, to)).copied()
     }
 
-    fn change(&self, from: usize, to: usize, change: impl FnOnce(&mut Weather)) {
+    fn change(&self, from: usize, to: usize, change: impl FnOnce(&mut NetworkConditions)) {
         if let Some(flow) = self.flows.get(&(from, to)) {
-            flow.weather.send_modify(change);
+            flow.conditions.send_modify(change);
         }
     }
 
-    /// Connections between the two end, and new ones are closed at once.
-    pub(crate) fn cut(&self, one: usize, other: usize) {
+    /// Partitions two nodes: closes their connections and refuses new ones.
+    pub(crate) fn partition(&self, one: usize, other: usize) {
         for (from, to) in [(one, other), (other, one)] {
-            self.change(from, to, |weather| {
-                weather.refuses = true;
-                weather.resets += 1;
+            self.change(from, to, |conditions| {
+                conditions.refuses = true;
+                conditions.resets += 1;
             });
         }
     }
 
-    /// What `from` sends to `to` stalls.
+    /// Stalls the traffic from `from` to `to`.
     pub(crate) fn stall(&self, from: usize, to: usize) {
-        self.change(from, to, |weather| weather.stalls = true);
+        self.change(from, to, |conditions| conditions.stalls = true);
     }
 
-    /// What `from` sends to `to` comes later.
+    /// Delays the traffic from `from` to `to`.
     pub(crate) fn delay(&self, from: usize, to: usize, delay: Duration) {
-        self.change(from, to, |weather| weather.delay = delay);
+        self.change(from, to, |conditions| conditions.delay = delay);
     }
 
-    /// Connections between the two end; new ones are fine.
+    /// Closes the connections between two nodes, but allows new ones.
     pub(crate) fn reset(&self, one: usize, other: usize) {
-        self.change(one, other, |weather| weather.resets += 1);
+        self.change(one, other, |conditions| conditions.resets += 1);
     }
 
-    /// One bit of what `from` sends to `to` next is flipped.
+    /// Flips one bit in the next chunk from `from` to `to`.
     pub(crate) fn corrupt(&self, from: usize, to: usize) {
         if let Some(flow) = self.flows.get(&(from, to)) {
             flow.corrupts.store(true, Ordering::Release);
         }
     }
 
-    /// All is well again.
+    /// Clears all faults.
     pub(crate) fn heal(&self) {
         for flow in self.flows.values() {
             flow.corrupts.store(false, Ordering::Release);
-            flow.weather.send_modify(|weather| {
-                *weather = Weather { resets: weather.resets, ..Weather::default() };
+            flow.conditions.send_modify(|conditions| {
+                *conditions =
+                    NetworkConditions { resets: conditions.resets, ..NetworkConditions::default() };
             });
         }
     }
 }
 
-async fn serve(listener: TcpListener, target: SocketAddr, there: Arc<Flow>, back: Arc<Flow>) {
+async fn serve(listener: TcpListener, target: SocketAddr, outbound: Arc<Flow>, inbound: Arc<Flow>) {
     loop {
         let Ok((stream, _)) = listener.accept().await else {
-            // Out of descriptors, as a rule: others close soon.
+            // Usually out of file descriptors. Other connections will close soon.
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
-        if there.weather.borrow().refuses {
+        if outbound.conditions.borrow().refuses {
             continue;
         }
-        tokio::spawn(pass(stream, target, there.clone(), back.clone()));
+        tokio::spawn(forward_connection(stream, target, outbound.clone(), inbound.clone()));
     }
 }
 
-/// Passes on what comes on one connection, until one side or a fault ends it.
-async fn pass(stream: TcpStream, target: SocketAddr, there: Arc<Flow>, back: Arc<Flow>) {
-    let (resets_there, resets_back) = (there.weather.subscribe(), back.weather.subscribe());
+/// Forwards one connection until either side or a fault closes it.
+async fn forward_connection(
+    stream: TcpStream,
+    target: SocketAddr,
+    outbound: Arc<Flow>,
+    inbound: Arc<Flow>,
+) {
+    let (resets_there, resets_back) =
+        (outbound.conditions.subscribe(), inbound.conditions.subscribe());
     let Ok(onward) = TcpStream::connect(target).await else { return };
     let _ = (stream.set_nodelay(true), onward.set_nodelay(true));
     let (from, answers_to) = stream.into_split();
     let (answers_from, to) = onward.into_split();
     tokio::select! {
-        () = pump(from, to, &there) => {}
-        () = pump(answers_from, answers_to, &back) => {}
+        () = pump(from, to, &outbound) => {}
+        () = pump(answers_from, answers_to, &inbound) => {}
         () = reset(resets_there) => {}
         () = reset(resets_back) => {}
     }
 }
 
-async fn reset(mut weather: watch::Receiver<Weather>) {
-    let at_first = weather.borrow_and_update().resets;
-    // An error: the network is gone.
-    let _ = weather.wait_for(|now| now.resets != at_first).await;
+async fn reset(mut conditions: watch::Receiver<NetworkConditions>) {
+    let at_first = conditions.borrow_and_update().resets;
+    // An error means that the proxy is shutting down.
+    let _ = conditions.wait_for(|now| now.resets != at_first).await;
 }
 
 async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, flow: &Flow) {
-    let mut weather = flow.weather.subscribe();
-    let mut piece = vec![0u8; PIECE_BYTES];
+    let mut conditions = flow.conditions.subscribe();
+    let mut buffer = vec![0u8; CHUNK_BYTES];
     loop {
-        let Ok(count) = from.read(&mut piece).await else { return };
-        let delay = weather.borrow_and_update().delay;
+        let Ok(count) = from.read(&mut buffer).await else { return };
+        let delay = conditions.borrow_and_update().delay;
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
-        // Not read, not sent: the sender's own buffers fill.
-        if weather.wait_for(|now| !now.stalls).await.is_err() || count == 0 {
+        // While stalled, nothing is read or forwarded, so the sender's buffers fill.
+        if conditions.wait_for(|now| !now.stalls).await.is_err() || count == 0 {
             return;
         }
-        let Some(bytes) = piece.get_mut(..count) else { return };
+        let Some(bytes) = buffer.get_mut(..count) else { return };
         if flow.corrupts.swap(false, Ordering::AcqRel)
             && let Some(byte) = bytes.get_mut(count / 2)
         {
@@ -210,7 +219,7 @@ mod tests {
     use super::*;
     use std::io::{Read, Write};
 
-    /// A node that sends back what it gets.
+    /// Starts an echo server that stands in for a node.
     fn echo() -> SocketAddr {
         let listener = std::net::TcpListener::bind(("127.0.0.1", 0)).expect("a port");
         let address = listener.local_addr().expect("an address");
@@ -230,7 +239,7 @@ mod tests {
         address
     }
 
-    fn ask(stream: &mut std::net::TcpStream, text: &[u8]) -> std::io::Result<Vec<u8>> {
+    fn round_trip(stream: &mut std::net::TcpStream, text: &[u8]) -> std::io::Result<Vec<u8>> {
         stream.write_all(text)?;
         let mut answer = vec![0u8; text.len()];
         stream.read_exact(&mut answer)?;
@@ -238,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_keeps_bytes_and_a_cut_ends_connections() {
+    fn a_stall_preserves_bytes_and_a_partition_closes_connections() {
         let network = Network::start(&[echo(), echo()]).expect("a network");
         let connect = || {
             let address = network.address(0, 1).expect("an address");
@@ -248,21 +257,21 @@ mod tests {
             stream
         };
         let mut stream = connect();
-        assert_eq!(ask(&mut stream, b"one").expect("an answer"), b"one");
-        // One way: the question arrives, the answer does not.
+        assert_eq!(round_trip(&mut stream, b"one").expect("an answer"), b"one");
+        // One-way stall: the request arrives, but the response does not.
         network.stall(1, 0);
-        assert!(ask(&mut stream, b"two").is_err());
+        assert!(round_trip(&mut stream, b"two").is_err());
         network.heal();
         let mut late = [0u8; 3];
-        stream.read_exact(&mut late).expect("what stalled comes");
+        stream.read_exact(&mut late).expect("stalled bytes arrive after healing");
         assert_eq!(&late, b"two");
         network.corrupt(0, 1);
-        assert_ne!(ask(&mut stream, b"six").expect("an answer"), b"six");
-        assert_eq!(ask(&mut stream, b"six").expect("an answer"), b"six");
-        network.cut(0, 1);
-        assert!(ask(&mut stream, b"ten").is_err());
-        assert!(ask(&mut connect(), b"ten").is_err());
+        assert_ne!(round_trip(&mut stream, b"six").expect("an answer"), b"six");
+        assert_eq!(round_trip(&mut stream, b"six").expect("an answer"), b"six");
+        network.partition(0, 1);
+        assert!(round_trip(&mut stream, b"ten").is_err());
+        assert!(round_trip(&mut connect(), b"ten").is_err());
         network.heal();
-        assert_eq!(ask(&mut connect(), b"ten").expect("an answer"), b"ten");
+        assert_eq!(round_trip(&mut connect(), b"ten").expect("an answer"), b"ten");
     }
 }

@@ -1,32 +1,31 @@
-//! A small disk for a node: a file system in memory, in a mount namespace of its own, whose size is
-//! changed while the node runs.
+//! A small disk for a node: a tmpfs in its own mount namespace, resized while the node runs.
 //!
 //! ```text
-//!  holder: unshare --mount (… --user where not root): mounts, then waits for its input to end
+//!  holder: unshare --mount (plus --user if not root); mounts, then waits for EOF on stdin
 //!  node, sentinel: nsenter into the holder's namespaces
-//!  full: the file system is made as small as what it holds     room: it is made large again
+//!  fill: shrink the tmpfs to its current usage        restore: grow it again
 //! ```
-//! Nothing is mounted where others see it, and all is gone with the holder.
+//! The mount is invisible to other processes and disappears with the holder.
 
-use crate::Trouble;
+use crate::HarnessError;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-/// Size while there is room.
+/// Size of the file system while it is not full.
 const SIZE_MIB: u64 = 4_096;
 
-/// How often it is tried to make a file system no larger than what it holds.
+/// Number of attempts to shrink the file system to its current usage.
 const FILL_TRIES: u32 = 20;
 
-/// A file system of one node.
-pub(crate) struct Room {
+/// The resizable file system of one node.
+pub(crate) struct SmallDisk {
     holder: Child,
     dir: PathBuf,
-    has_users: bool,
+    has_user_namespace: bool,
 }
 
-const HOLD: &str = r#"
+const HOLDER_SCRIPT: &str = r#"
 set -e
 cp -a "$1" "$1.copy"
 mount -t tmpfs -o "size=$2m,mode=0700" kanjo-chaos "$1"
@@ -36,20 +35,21 @@ echo ready
 cat > /dev/null
 "#;
 
-impl Room {
-    /// Moves `dir` to a file system of its own.
+impl SmallDisk {
+    /// Moves `dir` onto its own tmpfs.
     ///
     /// # Errors
-    /// This machine does not permit it; why.
-    pub(crate) fn hold(dir: &Path) -> Result<Self, Trouble> {
+    /// Fails with the reason if this machine does not permit it.
+    pub(crate) fn mount(dir: &Path) -> Result<Self, HarnessError> {
         let is_root = rustix::process::geteuid().is_root();
         let mut command = Command::new("unshare");
         command.arg("--mount");
         if !is_root {
             command.args(["--user", "--map-root-user"]);
         }
-        command.args(["sh", "-c", HOLD, "sh"]).arg(dir).arg(SIZE_MIB.to_string());
-        let fail = |why: &dyn std::fmt::Display| Trouble::new("a small file system", why);
+        command.args(["sh", "-c", HOLDER_SCRIPT, "sh"]).arg(dir).arg(SIZE_MIB.to_string());
+        let fail =
+            |why: &dyn std::fmt::Display| HarnessError::new("mounting a small file system", why);
         let mut holder = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -62,57 +62,57 @@ impl Room {
         }
         if line.trim() != "ready" {
             let _ = holder.kill();
-            let said = holder.wait_with_output().map_err(|error| fail(&error))?;
-            return Err(fail(&String::from_utf8_lossy(&said.stderr).trim()));
+            let output = holder.wait_with_output().map_err(|error| fail(&error))?;
+            return Err(fail(&String::from_utf8_lossy(&output.stderr).trim()));
         }
-        Ok(Self { holder, dir: dir.to_owned(), has_users: !is_root })
+        Ok(Self { holder, dir: dir.to_owned(), has_user_namespace: !is_root })
     }
 
-    /// Has a command run where this file system is.
-    pub(crate) fn within(&self, program: &Path) -> Command {
+    /// Returns a command that runs `program` in the namespace of this file system.
+    pub(crate) fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("nsenter");
         command.args(["--target", &self.holder.id().to_string(), "--mount"]);
-        if self.has_users {
+        if self.has_user_namespace {
             command.args(["--user", "--preserve-credentials"]);
         }
         command.arg(program);
         command
     }
 
-    /// The disk is full from now on: what is there can be read and written over, nothing added.
-    pub(crate) fn fill(&self) -> Result<(), Trouble> {
+    /// Makes the disk full: existing data can be read and overwritten, but nothing can be added.
+    pub(crate) fn fill(&self) -> Result<(), HarnessError> {
         let path = format!("/proc/{}/root{}", self.holder.id(), self.dir.display());
-        let full = |error: rustix::io::Errno| Trouble::new(&path, error);
+        let full = |error: rustix::io::Errno| HarnessError::new(&path, error);
         let mut tries = 0;
         loop {
             let now = rustix::fs::statvfs(&path).map_err(full)?;
             let used = now.f_blocks.saturating_sub(now.f_bfree).saturating_mul(now.f_frsize);
             tries += 1;
             match self.resize(used) {
-                // The node wrote meanwhile, so that more is there than should fit.
+                // The node wrote in the meantime, so usage exceeds the requested size.
                 Err(_) if tries < FILL_TRIES => {}
                 done => return done,
             }
         }
     }
 
-    /// There is room again.
-    pub(crate) fn empty(&self) -> Result<(), Trouble> {
+    /// Restores the normal size.
+    pub(crate) fn restore(&self) -> Result<(), HarnessError> {
         self.resize(SIZE_MIB << 20)
     }
 
-    fn resize(&self, bytes: u64) -> Result<(), Trouble> {
-        let mut command = self.within(Path::new("mount"));
+    fn resize(&self, bytes: u64) -> Result<(), HarnessError> {
+        let mut command = self.command(Path::new("mount"));
         command.args(["-o", &format!("remount,size={bytes}")]).arg(&self.dir);
-        let done = command.output().map_err(|error| Trouble::new("mount", error))?;
+        let done = command.output().map_err(|error| HarnessError::new("mount", error))?;
         if done.status.success() {
             return Ok(());
         }
-        Err(Trouble::new("mount", String::from_utf8_lossy(&done.stderr).trim()))
+        Err(HarnessError::new("mount", String::from_utf8_lossy(&done.stderr).trim()))
     }
 }
 
-impl Drop for Room {
+impl Drop for SmallDisk {
     fn drop(&mut self) {
         let _ = self.holder.kill();
         let _ = self.holder.wait();

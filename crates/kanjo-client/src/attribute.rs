@@ -1,21 +1,21 @@
-//! Personal attributes: only a salted commitment goes to the ledger; value and salt stay with their
-//! custodian and open the commitment to whom they are shown.
+//! Personal attributes. Only a salted commitment is stored on the ledger; the custodian keeps the
+//! value and salt, and can disclose them to open the commitment.
 
-use crate::draft::DraftError;
+use crate::draft::BuildError;
 use kanjo_types::money::attribute_commitment;
 use kanjo_types::{Hash, Operation, UserId};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroize;
 
-/// What opens a commitment. Wiped from memory when dropped.
+/// The value and salt that open an attribute's commitment. Zeroized on drop.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AttributeOpening {
-    /// Name, such as `legal_name`.
+    /// Attribute name, such as `legal_name`.
     pub name: String,
-    /// The attribute itself.
+    /// Attribute value.
     pub value: String,
-    /// Drawn at random, 32 bytes: without it nobody can try values against the commitment.
+    /// 32 random bytes, which prevent guessing the value from the commitment.
     pub salt: Hash,
 }
 
@@ -33,23 +33,23 @@ impl Drop for AttributeOpening {
 }
 
 impl AttributeOpening {
-    /// A value with a salt of its own.
+    /// Creates an opening with a fresh random salt.
     ///
     /// # Errors
-    /// [`DraftError::NoRandomness`].
-    pub fn draw(name: &str, value: &str) -> Result<Self, DraftError> {
+    /// [`BuildError::NoRandomness`] if the system's random number generator fails.
+    pub fn generate(name: &str, value: &str) -> Result<Self, BuildError> {
         let mut salt = [0u8; 32];
-        getrandom::fill(&mut salt).map_err(|error| DraftError::NoRandomness(error.to_string()))?;
+        getrandom::fill(&mut salt).map_err(|error| BuildError::NoRandomness(error.to_string()))?;
         Ok(Self { name: name.to_owned(), value: value.to_owned(), salt: Hash(salt) })
     }
 
-    /// What goes to the ledger.
+    /// Returns the commitment to store on the ledger.
     #[must_use]
     pub fn commitment(&self) -> Hash {
         attribute_commitment(&self.salt.0, &self.name, &self.value)
     }
 
-    /// The operation that commits to it.
+    /// Returns the operation that records the commitment for `user`.
     #[must_use]
     pub fn operation(&self, user: UserId) -> Operation {
         Operation::SetAttribute { user, name: self.name.clone(), commitment: self.commitment() }
@@ -62,8 +62,9 @@ mod tests {
 
     #[test]
     fn equal_values_have_different_commitments_that_open() {
-        let draw = || AttributeOpening::draw("legal_name", "Alice Example").expect("random");
-        let (a, b) = (draw(), draw());
+        let generate =
+            || AttributeOpening::generate("legal_name", "Alice Example").expect("random");
+        let (a, b) = (generate(), generate());
         assert_ne!(a.commitment(), b.commitment());
         let json = serde_json::to_string(&a).expect("json");
         let back: AttributeOpening = serde_json::from_str(&json).expect("json");

@@ -1,56 +1,56 @@
-//! The typed calls.
+//! The [`Client`] type and its read and proof requests.
 
 use crate::error::ClientError;
 use crate::transport::{Limits, Transport};
 use kanjo_api::{
-    BlockPage, BlockView, HistoryPage, OUTCOMES_MAX, RecordView, Status, SubmitAnswer,
+    BatchSubmitResponse, BlockPage, BlockView, HistoryPage, OUTCOMES_MAX, RecordView, Status,
     SubmitOutcome, TokenView, TransactionView, UserView, WalletView, outcomes_path,
 };
 use kanjo_types::{Genesis, TokenId, TransactionId, UserId, WalletId};
 use std::collections::BTreeMap;
 
-/// Which part of a listing, newest first.
+/// Selects a page of a listing that is ordered newest first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Page {
-    /// Only what is older than this version or height.
+    /// Only return entries older than this version or height.
     pub before: Option<u64>,
-    /// How many at most; the node caps it at `kanjo_api::PAGE_MAX`.
+    /// Maximum number of entries. The node caps it at `kanjo_api::PAGE_MAX`.
     pub limit: Option<usize>,
 }
 
-/// A node, spoken to over HTTP. Cheap to clone; clones share connections. Safe to use from many
-/// threads.
+/// A blocking HTTP client for a node or gateway. It is thread-safe and cheap to clone; clones share
+/// connections.
 #[derive(Debug, Clone)]
 pub struct Client {
     pub(crate) transport: Transport,
 }
 
 impl Client {
-    /// A client of the node or gateway at `url`, such as `http://127.0.0.1:8480`, or of several of
-    /// one ledger, with commas between them: when one can't be reached, the next is spoken to. Does
-    /// not connect yet.
+    /// Creates a client for the node or gateway at `url`, such as `http://127.0.0.1:8480`. Given
+    /// several comma-separated URLs of one ledger, the client fails over to the next when one is
+    /// unreachable. Does not connect yet.
     ///
     /// # Errors
-    /// [`ClientError::BadUrl`].
+    /// [`ClientError::BadUrl`] if a URL is invalid.
     pub fn new(url: &str) -> Result<Self, ClientError> {
         Self::with_limits(url, Limits::default())
     }
 
-    /// Like [`Client::new`] with other bounds.
+    /// Creates a client like [`Client::new`], with custom timeouts and retry limits.
     ///
     /// # Errors
-    /// [`ClientError::BadUrl`].
+    /// [`ClientError::BadUrl`] if a URL is invalid.
     pub fn with_limits(url: &str, limits: Limits) -> Result<Self, ClientError> {
         Ok(Self { transport: Transport::new(url, limits)? })
     }
 
-    /// The address of the node that is spoken to.
+    /// Returns the URL currently in use.
     #[must_use]
     pub fn url(&self) -> &str {
         self.transport.base()
     }
 
-    /// The node and its ledger.
+    /// Fetches the status of the node and its ledger.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -58,7 +58,7 @@ impl Client {
         self.transport.get_json("/v1/status")
     }
 
-    /// The genesis as the node tells it. Don't check proofs against it: use a copy you trust.
+    /// Fetches the node's genesis. Do not verify proofs against it: use a copy that you trust.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -66,15 +66,15 @@ impl Client {
         self.transport.get_json("/v1/genesis")
     }
 
-    /// A transaction in a final block.
+    /// Fetches a final transaction.
     ///
     /// # Errors
-    /// Any [`ClientError`]; [`ClientError::is_not_found`] when it is in no final block.
+    /// Any [`ClientError`]; [`ClientError::is_not_found`] if it is not in a final block.
     pub fn transaction(&self, id: TransactionId) -> Result<TransactionView, ClientError> {
         self.transport.get_json(&format!("/v1/transactions/{id}"))
     }
 
-    /// What came of transactions, of those that a final block holds.
+    /// Fetches the outcomes of transactions. Those that are not in a final block are omitted.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -84,13 +84,13 @@ impl Client {
     ) -> Result<BTreeMap<TransactionId, SubmitOutcome>, ClientError> {
         let mut all = BTreeMap::new();
         for ids in ids.chunks(OUTCOMES_MAX) {
-            let answer: SubmitAnswer = self.transport.get_json(&outcomes_path(ids))?;
-            all.append(&mut answer.recorded());
+            let response: BatchSubmitResponse = self.transport.get_json(&outcomes_path(ids))?;
+            all.append(&mut response.recorded());
         }
         Ok(all)
     }
 
-    /// A wallet and its balances.
+    /// Fetches a wallet and its balances.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -98,7 +98,7 @@ impl Client {
         self.transport.get_json(&format!("/v1/wallets/{id}"))
     }
 
-    /// Versions of a wallet's balance in one token, newest first.
+    /// Fetches versions of a wallet's balance in one token, newest first.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -112,7 +112,7 @@ impl Client {
         self.transport.get_json(&path)
     }
 
-    /// One version of a wallet's balance; the newest when `version` is `None`.
+    /// Fetches one version of a wallet's balance, or the latest if `version` is `None`.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -126,7 +126,7 @@ impl Client {
         self.transport.get_json(&format!("/v1/wallets/{wallet}/states/{token}{version}"))
     }
 
-    /// A user.
+    /// Fetches a user.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -134,7 +134,7 @@ impl Client {
         self.transport.get_json(&format!("/v1/users/{id}"))
     }
 
-    /// All tokens.
+    /// Fetches all tokens.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -142,7 +142,7 @@ impl Client {
         self.transport.get_json("/v1/tokens")
     }
 
-    /// A token.
+    /// Fetches a token.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -150,7 +150,7 @@ impl Client {
         self.transport.get_json(&format!("/v1/tokens/{id}"))
     }
 
-    /// Blocks, newest first.
+    /// Fetches a page of block summaries, newest first.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -158,7 +158,7 @@ impl Client {
         self.transport.get_json(&format!("/v1/blocks{}", page_query(page, '?')))
     }
 
-    /// One block.
+    /// Fetches the block at `height`.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -166,20 +166,21 @@ impl Client {
         self.transport.get_json(&format!("/v1/blocks/{height}"))
     }
 
-    /// The node's measurements in the Prometheus text format.
+    /// Fetches the node's metrics in the Prometheus text format.
     ///
     /// # Errors
     /// Any [`ClientError`].
     pub fn metrics(&self) -> Result<String, ClientError> {
         let bytes = self.transport.get("/metrics")?;
-        String::from_utf8(bytes).map_err(|_| self.transport.bad_answer("metrics that are not text"))
+        String::from_utf8(bytes)
+            .map_err(|_| self.transport.bad_response("the metrics are not valid UTF-8"))
     }
 }
 
-/// Proof files, as the JSON text the node gives. Check them with `kanjo-proof` against a genesis
-/// you trust.
+/// Proof requests. Each returns a proof file as JSON text; verify it with `kanjo-proof` against a
+/// genesis that you trust.
 impl Client {
-    /// That a wallet exists, or does not.
+    /// Fetches a proof of a wallet's existence or absence.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -187,8 +188,8 @@ impl Client {
         self.proof(&format!("wallets/{id}"))
     }
 
-    /// A wallet's balance in one token (the newest version when `version` is `None`), or that there
-    /// is none.
+    /// Fetches a proof of a wallet's balance in one token (the latest version if `version` is
+    /// `None`), or of its absence.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -201,7 +202,7 @@ impl Client {
         self.proof(&format!("wallets/{wallet}/states/{token}{}", version_query(version)))
     }
 
-    /// That a user exists, or does not.
+    /// Fetches a proof of a user's existence or absence.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -209,7 +210,7 @@ impl Client {
         self.proof(&format!("users/{id}"))
     }
 
-    /// A token, or that there is none of this number.
+    /// Fetches a proof of a token's record or absence.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -217,7 +218,7 @@ impl Client {
         self.proof(&format!("tokens/{id}"))
     }
 
-    /// That a transaction is in a final block, and what came of it.
+    /// Fetches a proof that a transaction is in a final block, with its result.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -225,7 +226,7 @@ impl Client {
         self.proof(&format!("transactions/{id}"))
     }
 
-    /// That a block is part of the ledger.
+    /// Fetches a proof that a block is part of the ledger.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -233,7 +234,7 @@ impl Client {
         self.proof(&format!("blocks/{height}"))
     }
 
-    /// That the ledger at height `to` extends the ledger at height `from`.
+    /// Fetches a consistency proof: the ledger at height `to` extends the ledger at height `from`.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -243,7 +244,8 @@ impl Client {
 
     pub(crate) fn proof(&self, path: &str) -> Result<String, ClientError> {
         let bytes = self.transport.get(&format!("/v1/proofs/{path}"))?;
-        String::from_utf8(bytes).map_err(|_| self.transport.bad_answer("a proof that is not text"))
+        String::from_utf8(bytes)
+            .map_err(|_| self.transport.bad_response("the proof is not valid UTF-8"))
     }
 }
 

@@ -1,14 +1,14 @@
-//! What a node says about its cluster.
+//! Requests for cluster status, table roots and membership.
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::transport::{Accept, Content, Lost};
-use kanjo_api::cluster::{ClusterStatus, LeaveRequest, Left, TablesAnswer};
+use crate::transport::{Accept, RequestBody, TransportError};
+use kanjo_api::cluster::{ClusterStatus, LeaveRequest, LeaveResponse, TablesResponse};
 use kanjo_types::membership::Membership;
 use serde::de::DeserializeOwned;
 
 impl Client {
-    /// The cluster as the node sees it now.
+    /// Fetches the node's current view of the cluster.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -16,16 +16,16 @@ impl Client {
         self.transport.get_json("/v1/cluster")
     }
 
-    /// Roots of all tables at exactly one height; the node waits some seconds for one that is not
-    /// reached yet.
+    /// Fetches the roots of all tables at exactly `height`. If the node has not reached that
+    /// height, it waits a few seconds for it.
     ///
     /// # Errors
     /// Any [`ClientError`].
-    pub fn tables(&self, height: u64) -> Result<TablesAnswer, ClientError> {
+    pub fn tables(&self, height: u64) -> Result<TablesResponse, ClientError> {
         self.transport.get_json(&format!("/v1/cluster/tables?height={height}"))
     }
 
-    /// One membership, by its epoch.
+    /// Fetches the membership of an epoch.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -33,8 +33,8 @@ impl Client {
         self.transport.get_json(&format!("/v1/cluster/memberships/{epoch}"))
     }
 
-    /// Proofs of the memberships above an epoch, in a form of the caller's: `kanjo-proof` has it.
-    /// A node gives at most 256 at a time.
+    /// Fetches proofs of the memberships after epoch `after`, at most 256 per call. `T` is normally
+    /// the membership proof type of `kanjo-proof`, which this crate does not depend on.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -45,29 +45,32 @@ impl Client {
         self.transport.get_json(&format!("/v1/proofs/memberships?after={after}"))
     }
 
-    /// Has the node with this name leave the quorum; it must be the one that is asked, and on this
-    /// machine. A node that starts anew meanwhile is asked again: leaving twice does no harm.
+    /// Makes the named node leave the quorum. It must be the node that this client talks to, and
+    /// must run on this machine. Leaving is idempotent, so the request is retried while the node
+    /// restarts.
     ///
     /// # Errors
     /// Any [`ClientError`].
-    pub fn leave(&self, node: &str) -> Result<Left, ClientError> {
+    pub fn leave(&self, node: &str) -> Result<LeaveResponse, ClientError> {
         let request = LeaveRequest { node: node.to_owned() };
         let bytes = serde_json::to_vec(&request)
-            .map_err(|error| self.transport.bad_answer(&format!("can't write JSON: {error}")))?;
+            .map_err(|error| self.transport.bad_response(&format!("can't write JSON: {error}")))?;
         let mut attempt = 0;
         loop {
-            std::thread::sleep(self.transport.limits.wait_before(attempt));
+            std::thread::sleep(self.transport.limits.backoff_before(attempt));
             attempt += 1;
-            let content = Content { media_type: "application/json", bytes: &bytes };
-            let answer = self.transport.post_once("/v1/cluster/leave", content, Accept::Json);
-            let starts = |lost: &Lost| match lost {
-                Lost::NotSent(_) => true,
-                Lost::Unknown(error) | Lost::Final(error) => error.code() == Some("starting"),
+            let content = RequestBody { media_type: "application/json", bytes: &bytes };
+            let response = self.transport.post_once("/v1/cluster/leave", content, Accept::Json);
+            let is_restarting = |failure: &TransportError| match failure {
+                TransportError::NotSent(_) => true,
+                TransportError::Unknown(error) | TransportError::Final(error) => {
+                    error.code() == Some("starting")
+                }
             };
-            if answer.as_ref().is_err_and(starts) && attempt < self.transport.attempts() {
+            if response.as_ref().is_err_and(is_restarting) && attempt < self.transport.attempts() {
                 continue;
             }
-            return self.transport.parse_json(&answer.map_err(Lost::into_error)?);
+            return self.transport.parse_json(&response.map_err(TransportError::into_error)?);
         }
     }
 }

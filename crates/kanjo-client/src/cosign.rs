@@ -1,12 +1,12 @@
-//! Collecting the signatures of a transaction, possibly on different machines: of one user with
-//! several keys, or of several users (author and parties), each with its own keys.
+//! Multi-signature support: collects a transaction's signatures, possibly on different machines,
+//! from one user with several keys or from several users (the author and the parties).
 //!
 //! ```text
 //! { "version": 2, "body": { … },
 //!   "signers": [ { "user": "kju1…", "access": { … } }, … ],   author first, then the parties
 //!   "signatures": [ { "key": 0, "signature": "…" }, … ] }
 //! ```
-//! Keys are counted through: the author's first, then those of each party in its order.
+//! Keys are numbered consecutively across signers: first the author's, then each party's in order.
 
 use kanjo_types::access::{Access, KeySignature};
 use kanjo_types::signature::{self, SecretKey};
@@ -14,11 +14,11 @@ use kanjo_types::transaction::{SignedTransaction, TransactionBody};
 use kanjo_types::{PublicKey, TransactionId, UserId};
 use serde::{Deserialize, Serialize};
 
-/// The only version of the collected form.
+/// The only supported version of the file format.
 const VERSION: u8 = 2;
 
-/// A transaction whose signatures are being collected. Its JSON is the file that is passed around;
-/// it holds no secret.
+/// A partially signed transaction. Its JSON form is the draft file that signers pass around; it
+/// contains no secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cosigning {
@@ -28,70 +28,68 @@ pub struct Cosigning {
     signatures: Vec<KeySignature>,
 }
 
-/// A user that signs, with its keys as the ledger had them when the draft was written.
+/// A user who must sign, with their keys at the time the draft was written.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Signer {
-    /// Who.
+    /// User id.
     pub user: UserId,
-    /// Its keys.
+    /// The user's keys and signature threshold.
     pub access: Access,
 }
 
-/// How far one signer is.
+/// The number of signatures collected from one signer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SignerProgress {
-    /// Who.
+    /// User id.
     pub user: UserId,
-    /// Signatures there.
+    /// Signatures collected.
     pub found: u16,
-    /// Signatures needed.
+    /// Signatures required.
     pub needed: u16,
 }
 
 impl SignerProgress {
-    /// Are all its signatures there?
+    /// Returns whether the signer has reached their threshold.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.found >= self.needed
     }
 }
 
-/// A signature could not be added or the whole not finished.
+/// An error from adding a signature or finishing a partially signed transaction.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CosignError {
-    /// Not this software's version.
-    #[error("version {0} of the file; this software knows version 2")]
+    /// The file has an unsupported version.
+    #[error("unsupported file version {0}; this software supports version 2")]
     Version(u8),
-    /// Keys of other users than those that must sign.
+    /// The file's signers are not the users who must sign.
     #[error(
-        "the file has keys of other users than the transaction names: the author signs first, then \
-         its parties in ascending order"
+        "the file's signers do not match the transaction: expected the author, then its \
+            parties in ascending order"
     )]
     Signers,
     /// The key belongs to none of the signers.
-    #[error("the key {0} is none of the signers' keys")]
+    #[error("the key {0} does not belong to any of the signers")]
     ForeignKey(PublicKey),
-    /// This key has signed.
-    #[error("the key {0} has signed already")]
+    /// The key has already signed.
+    #[error("the key {0} has already signed")]
     SignedAlready(PublicKey),
-    /// As many as needed are there, of the users that this key signs for.
-    #[error("all {0} signatures that are needed of this signer are there; no more are taken")]
+    /// The key's signers already have all their required signatures.
+    #[error("this signer already has all {0} required signatures")]
     Complete(u16),
-    /// Some are missing.
+    /// More signatures are required.
     #[error("{found} of {needed} signatures; {} more needed", needed - found)]
     Missing {
-        /// Signatures there.
+        /// Signatures collected.
         found: u16,
-        /// Signatures needed.
+        /// Signatures required.
         needed: u16,
     },
-    /// A signature in the file is wrong: the content was changed after signing.
-    #[error(
-        "the signature at key position {0} does not fit the content: it was changed after signing"
-    )]
+    /// A signature in the file is invalid, which means that the content was changed after signing.
+    #[error("the signature at key position {0} is invalid: the content was changed after signing")]
     BadSignature(u8),
-    /// The transaction or the keys break a rule.
+    /// The transaction or a signer's keys fail validation.
     #[error("{0}")]
     Invalid(String),
 }
@@ -104,36 +102,36 @@ impl Cosigning {
         Self { version: VERSION, body, signers, signatures: Vec::new() }
     }
 
-    /// Starts collecting signatures of the author and of the parties that `body` names.
+    /// Starts collecting signatures from the author and the parties that `body` names.
     ///
     /// # Errors
-    /// [`CosignError::Signers`] when `signers` are not the author and then the parties in the
+    /// [`CosignError::Signers`] unless `signers` is the author followed by the parties in the
     /// body's order.
-    pub fn together(body: TransactionBody, signers: Vec<Signer>) -> Result<Self, CosignError> {
+    pub fn with_signers(body: TransactionBody, signers: Vec<Signer>) -> Result<Self, CosignError> {
         let started = Self { version: VERSION, body, signers, signatures: Vec::new() };
         started.check_signers()?;
         Ok(started)
     }
 
-    /// What is signed.
+    /// Returns the transaction body that is being signed.
     #[must_use]
     pub fn body(&self) -> &TransactionBody {
         &self.body
     }
 
-    /// Who signs: the author, then the parties.
+    /// Returns the signers: the author, then the parties.
     #[must_use]
     pub fn signers(&self) -> &[Signer] {
         &self.signers
     }
 
-    /// The id of the transaction.
+    /// Returns the transaction id.
     #[must_use]
     pub fn id(&self) -> TransactionId {
         self.body.id()
     }
 
-    /// Signatures there, and signatures needed, of all signers together.
+    /// Returns the numbers of collected and required signatures, summed over all signers.
     #[must_use]
     pub fn progress(&self) -> (u16, u16) {
         let each = self.progress_by_signer();
@@ -143,7 +141,7 @@ impl Cosigning {
         (sum(|signer| signer.found), sum(|signer| signer.needed))
     }
 
-    /// How far each signer is, in their order.
+    /// Returns each signer's progress, in signer order.
     #[must_use]
     pub fn progress_by_signer(&self) -> Vec<SignerProgress> {
         let mut offset = 0usize;
@@ -161,8 +159,8 @@ impl Cosigning {
         self.signers.iter().map(one).collect()
     }
 
-    /// Every key position with its key and the position of its signer.
-    fn places(&self) -> impl Iterator<Item = (u8, &PublicKey, usize)> {
+    /// Iterates over all keys as (key position, key, index of its signer).
+    fn key_positions(&self) -> impl Iterator<Item = (u8, &PublicKey, usize)> {
         let keys = self
             .signers
             .iter()
@@ -175,12 +173,12 @@ impl Cosigning {
         self.signatures.iter().any(|one| one.key == position)
     }
 
-    /// The keys that have not signed, of signers that still need signatures.
+    /// Returns the keys that have not signed yet and whose signers still need signatures.
     #[must_use]
-    pub fn open_keys(&self) -> Vec<PublicKey> {
+    pub fn unsigned_keys(&self) -> Vec<PublicKey> {
         let progress = self.progress_by_signer();
         let open = |signer: usize| progress.get(signer).is_some_and(|one| !one.is_complete());
-        self.places()
+        self.key_positions()
             .filter(|(position, _, signer)| open(*signer) && !self.has_signed(*position))
             .map(|(_, key, _)| *key)
             .collect()
@@ -194,15 +192,15 @@ impl Cosigning {
         Ok(())
     }
 
-    /// Checks version, shape, signers, keys and every signature there.
+    /// Validates the version, the body, the signers, their keys and every collected signature.
     ///
     /// # Errors
-    /// The first thing wrong.
+    /// The first problem found.
     pub fn check(&self) -> Result<(), CosignError> {
         if self.version != VERSION {
             return Err(CosignError::Version(self.version));
         }
-        self.body.check_shape().map_err(|error| CosignError::Invalid(error.to_string()))?;
+        self.body.validate().map_err(|error| CosignError::Invalid(error.to_string()))?;
         self.check_signers()?;
         for signer in &self.signers {
             signer.access.check().map_err(|error| CosignError::Invalid(error.to_string()))?;
@@ -210,9 +208,10 @@ impl Cosigning {
         let id = self.id().0;
         let ascending = self.signatures.is_sorted_by(|a, b| a.key < b.key);
         for one in &self.signatures {
-            let place = self.places().find(|(position, ..)| *position == one.key);
-            let good = place.is_some_and(|(_, key, _)| signature::verify(key, &id, &one.signature));
-            if !good || !ascending {
+            let candidate = self.key_positions().find(|(position, ..)| *position == one.key);
+            let is_valid =
+                candidate.is_some_and(|(_, key, _)| signature::verify(key, &id, &one.signature));
+            if !is_valid || !ascending {
                 return Err(CosignError::BadSignature(one.key));
             }
         }
@@ -222,17 +221,17 @@ impl Cosigning {
         }
     }
 
-    /// Adds the signature of a key, for every signer that has it and still needs it.
+    /// Signs with `key` for every signer who has that key and still needs a signature.
     ///
     /// # Errors
-    /// [`CosignError`] when the key is none of the signers', has signed, or enough signatures are
-    /// there.
+    /// [`CosignError`] if the key belongs to no signer or has already signed, or if its signers
+    /// have enough signatures.
     pub fn sign(&mut self, key: &SecretKey) -> Result<(), CosignError> {
         let public = key.public();
         let progress = self.progress_by_signer();
         let own: Vec<(u8, usize)> = self
-            .places()
-            .filter(|(_, place, _)| **place == public)
+            .key_positions()
+            .filter(|(_, candidate, _)| **candidate == public)
             .map(|(position, _, signer)| (position, signer))
             .collect();
         if own.is_empty() {
@@ -259,10 +258,10 @@ impl Cosigning {
         Ok(())
     }
 
-    /// The signed transaction, when enough signatures are there.
+    /// Returns the fully signed transaction.
     ///
     /// # Errors
-    /// [`CosignError::Missing`], or what [`Cosigning::check`] finds.
+    /// [`CosignError::Missing`], or any error of [`Cosigning::check`].
     pub fn finish(self) -> Result<SignedTransaction, CosignError> {
         self.check()?;
         let (found, needed) = self.progress();
@@ -276,7 +275,7 @@ impl Cosigning {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Draft;
+    use crate::TransactionBuilder;
     use kanjo_types::signature::KeyKind;
     use kanjo_types::{ChainId, Operation, UserId};
 
@@ -290,7 +289,7 @@ mod tests {
     }
 
     fn body(parties: &[UserId]) -> TransactionBody {
-        let mut draft = Draft::new(ChainId::default(), UserId::default());
+        let mut draft = TransactionBuilder::new(ChainId::default(), UserId::default());
         if !parties.is_empty() {
             draft = draft.operation(Operation::Parties { users: parties.to_vec() });
         }
@@ -304,7 +303,8 @@ mod tests {
         Cosigning::new(body(&[]), shared(2, &[1, 2, 3]))
     }
 
-    /// The author with 2 of 3 keys, a party with one key, and a party with one key of the author's.
+    /// Returns a draft with a 2-of-3 author, a single-key party, and a party that shares one of the
+    /// author's keys.
     fn three_signers() -> Cosigning {
         let (a, b) = (UserId([1; 16]), UserId([2; 16]));
         let signers = vec![
@@ -312,7 +312,7 @@ mod tests {
             Signer { user: a, access: Access::Single(key(4).public()) },
             Signer { user: b, access: Access::Single(key(1).public()) },
         ];
-        Cosigning::together(body(&[a, b]), signers).expect("in order")
+        Cosigning::with_signers(body(&[a, b]), signers).expect("in order")
     }
 
     #[test]
@@ -331,18 +331,18 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_several_signers_are_counted_through() {
+    fn keys_are_numbered_consecutively_across_signers() {
         let mut draft = three_signers();
-        assert_eq!(draft.open_keys().len(), 5);
+        assert_eq!(draft.unsigned_keys().len(), 5);
         draft.sign(&key(4)).expect("the first party");
-        // One key of two signers signs for both.
+        // A key shared by two signers signs for both.
         draft.sign(&key(1)).expect("author and second party");
         assert_eq!(draft.progress(), (3, 4));
         let found: Vec<(u16, u16)> =
             draft.progress_by_signer().iter().map(|one| (one.found, one.needed)).collect();
         assert_eq!(found, [(1, 2), (1, 1), (1, 1)]);
         draft.sign(&key(2)).expect("the author's second key");
-        assert!(draft.open_keys().is_empty());
+        assert!(draft.unsigned_keys().is_empty());
         assert_eq!(draft.sign(&key(3)), Err(CosignError::Complete(2)));
         let signed = draft.finish().expect("complete");
         let id = signed.body.id().0;
@@ -359,7 +359,7 @@ mod tests {
     fn the_signers_are_those_that_the_transaction_names() {
         let (a, b) = (UserId([1; 16]), UserId([2; 16]));
         let signer = |user| Signer { user, access: Access::Single(key(1).public()) };
-        let wrong = Cosigning::together(body(&[a]), vec![signer(UserId::default()), signer(b)]);
+        let wrong = Cosigning::with_signers(body(&[a]), vec![signer(UserId::default()), signer(b)]);
         assert_eq!(wrong, Err(CosignError::Signers));
         let mut draft = three_signers();
         draft.signers.pop();
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn content_changed_after_signing_is_noticed() {
+    fn content_changed_after_signing_is_detected() {
         let mut draft = two_of_three();
         draft.sign(&key(1)).expect("first");
         draft.body.salt ^= 1;

@@ -1,37 +1,37 @@
-//! Building transactions.
+//! The transaction builder.
 
 use kanjo_types::signature::SecretKey;
 use kanjo_types::transaction::{BODY_VERSION, Operation, SignedTransaction, TransactionBody};
 use kanjo_types::{ChainId, UserId};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// How long a transaction may be taken when nothing else is said.
+/// Default validity period of a transaction.
 pub const VALID_FOR_DEFAULT: Duration = Duration::from_secs(120);
 
-/// Milliseconds since 1970-01-01 UTC by this machine's clock.
+/// Returns the system time in milliseconds since the Unix epoch.
 #[must_use]
 pub fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A transaction could not be made.
+/// An error from building a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum DraftError {
-    /// The system gave no random bytes for the salt.
+pub enum BuildError {
+    /// The system's random number generator failed to provide a salt.
     #[error("the system's source of randomness failed: {0}")]
     NoRandomness(String),
-    /// The ledger would refuse it whatever its state.
+    /// The transaction fails stateless validation, so any ledger would refuse it.
     #[error(transparent)]
-    Refused(#[from] kanjo_types::transaction::Refused),
+    Refused(#[from] kanjo_types::transaction::RefusalError),
 }
 
-/// Operations on their way to a signed transaction.
+/// Builds and signs a transaction.
 ///
-/// The salt is drawn at random, and `valid_until_ms` counts from this machine's clock unless
-/// [`Draft::at`] gives the ledger's time.
+/// The salt is random, and `valid_until_ms` is relative to the system clock unless
+/// [`TransactionBuilder::at`] supplies the ledger's time.
 #[derive(Debug, Clone)]
-pub struct Draft {
+pub struct TransactionBuilder {
     chain: ChainId,
     author: UserId,
     valid_for: Duration,
@@ -39,8 +39,8 @@ pub struct Draft {
     operations: Vec<Operation>,
 }
 
-impl Draft {
-    /// An empty draft, to be signed by `author`'s keys for the ledger `chain`.
+impl TransactionBuilder {
+    /// Starts an empty transaction by `author` for the ledger `chain`.
     #[must_use]
     pub fn new(chain: ChainId, author: UserId) -> Self {
         Self {
@@ -52,7 +52,7 @@ impl Draft {
         }
     }
 
-    /// Adds an operation. All are done, or none.
+    /// Adds an operation. A transaction's operations execute atomically.
     #[must_use]
     pub fn operation(mut self, operation: Operation) -> Self {
         self.operations.push(operation);
@@ -66,32 +66,34 @@ impl Draft {
         self
     }
 
-    /// How long from now the ledger may take it; at most the ledger's replay window.
+    /// Sets the validity period, which must not exceed the ledger's replay window.
     #[must_use]
     pub fn valid_for(mut self, valid_for: Duration) -> Self {
         self.valid_for = valid_for;
         self
     }
 
-    /// What "now" is, in milliseconds since 1970-01-01 UTC; this machine's clock unless given.
+    /// Sets the current time, in milliseconds since the Unix epoch, instead of reading the system
+    /// clock.
     #[must_use]
     pub fn at(mut self, now_ms: u64) -> Self {
         self.now_ms = Some(now_ms);
         self
     }
 
-    /// The body to sign, with a fresh salt.
+    /// Builds the unsigned body with a fresh random salt.
     ///
     /// # Errors
-    /// [`DraftError`] when it breaks a rule that needs no ledger, or there is no randomness.
-    pub fn body(self) -> Result<TransactionBody, DraftError> {
-        let salt = getrandom::u64().map_err(|error| DraftError::NoRandomness(error.to_string()))?;
+    /// [`BuildError`] if the body fails stateless validation or no random salt is available.
+    pub fn body(self) -> Result<TransactionBody, BuildError> {
+        let salt = getrandom::u64().map_err(|error| BuildError::NoRandomness(error.to_string()))?;
         let body = self.body_with_salt(salt);
-        body.check_shape()?;
+        body.validate()?;
         Ok(body)
     }
 
-    /// The body with a given salt and no checks: for load generators that count instead of drawing.
+    /// Builds the body with the given salt and without validation. Meant for load generators, which
+    /// use a counter as the salt.
     #[must_use]
     pub fn body_with_salt(self, salt: u64) -> TransactionBody {
         let valid_for_ms = u64::try_from(self.valid_for.as_millis()).unwrap_or(u64::MAX);
@@ -105,11 +107,11 @@ impl Draft {
         }
     }
 
-    /// Signs for an author with one key.
+    /// Builds and signs the transaction, for an author with a single key.
     ///
     /// # Errors
-    /// As [`Draft::body`].
-    pub fn sign(self, key: &SecretKey) -> Result<SignedTransaction, DraftError> {
+    /// See [`TransactionBuilder::body`].
+    pub fn sign(self, key: &SecretKey) -> Result<SignedTransaction, BuildError> {
         Ok(self.body()?.sign(key))
     }
 }
@@ -130,18 +132,18 @@ mod tests {
     }
 
     #[test]
-    fn equal_drafts_have_different_ids_and_a_bounded_life() {
-        let draft = Draft::new(ChainId::default(), UserId::default()).at(1_000);
-        let draft = draft.operation(transfer(5));
-        let (a, b) = (draft.clone().body().expect("fine"), draft.body().expect("fine"));
+    fn equal_builders_give_different_ids_and_a_default_expiry() {
+        let builder = TransactionBuilder::new(ChainId::default(), UserId::default()).at(1_000);
+        let builder = builder.operation(transfer(5));
+        let (a, b) = (builder.clone().body().expect("fine"), builder.body().expect("fine"));
         assert_ne!(a.id(), b.id());
         assert_eq!(a.valid_until_ms, 121_000);
     }
 
     #[test]
-    fn what_the_ledger_would_refuse_is_refused_here() {
-        let draft = Draft::new(ChainId::default(), UserId::default());
-        assert!(draft.clone().body().is_err(), "no operations");
-        assert!(draft.operation(transfer(0)).body().is_err(), "zero amount");
+    fn invalid_bodies_are_refused_locally() {
+        let builder = TransactionBuilder::new(ChainId::default(), UserId::default());
+        assert!(builder.clone().body().is_err(), "no operations");
+        assert!(builder.operation(transfer(0)).body().is_err(), "zero amount");
     }
 }

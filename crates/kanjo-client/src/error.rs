@@ -1,49 +1,48 @@
-//! What can go wrong between a client and a node.
+//! The error type of client requests.
 
 use kanjo_api::ErrorBody;
 
-/// A call did not give an answer.
+/// An error from a request to a node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
-    /// The node understood the request and said no.
+    /// The node understood the request and refused it.
     #[error("{}", refusal_text(.body))]
     Refused {
-        /// HTTP status: 404 when the thing does not exist.
+        /// HTTP status; 404 if the requested item does not exist.
         status: u16,
-        /// Stable code, sentence and field.
+        /// The stable error code, message and field.
         body: ErrorBody,
     },
-    /// No connection, or it broke and sending again did not help.
-    #[error("no answer from {url}: {reason}")]
+    /// The connection could not be established, or it broke and retries failed.
+    #[error("no response from {url}: {reason}")]
     Unreachable {
-        /// Which node.
+        /// URL of the node.
         url: String,
-        /// What the system said.
+        /// The underlying error.
         reason: String,
     },
-    /// The node took longer than allowed. A submitted transaction may still become final: ask for
-    /// it by its id.
-    #[error("no answer from {url} within {after_ms} ms")]
+    /// The request timed out. A submitted transaction may still become final: look it up by its id.
+    #[error("no response from {url} within {after_ms} ms")]
     Timeout {
-        /// Which node.
+        /// URL of the node.
         url: String,
-        /// How long was allowed.
+        /// The timeout, in milliseconds.
         after_ms: u64,
     },
-    /// Something answered, but not as a Kanjo node does.
-    #[error("the answer from {url} is not understood: {problem}")]
-    BadAnswer {
-        /// Which address.
+    /// The response is not a valid response of a Kanjo node.
+    #[error("invalid response from {url}: {problem}")]
+    BadResponse {
+        /// URL of the server.
         url: String,
-        /// What is wrong with it.
+        /// Description of the problem.
         problem: String,
     },
-    /// The address can't be used.
+    /// The URL is not a valid node address.
     #[error("'{url}' is not a node address: {problem}")]
     BadUrl {
-        /// What was given.
+        /// The URL as given.
         url: String,
-        /// What is wrong with it.
+        /// Description of the problem.
         problem: &'static str,
     },
 }
@@ -56,13 +55,13 @@ fn refusal_text(body: &ErrorBody) -> String {
 }
 
 impl ClientError {
-    /// True when the node says that the thing asked for does not exist.
+    /// Returns whether the node reported that the requested item does not exist.
     #[must_use]
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused { status: 404, .. })
     }
 
-    /// The stable code of a refusal.
+    /// Returns the stable error code, if this is a refusal.
     #[must_use]
     pub fn code(&self) -> Option<&str> {
         match self {
@@ -71,13 +70,13 @@ impl ClientError {
         }
     }
 
-    /// True when the same request may succeed later without change.
+    /// Returns whether retrying the same request later may succeed.
     #[must_use]
     pub fn is_temporary(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Timeout { .. } => true,
             Self::Refused { status, .. } => matches!(status, 429 | 503 | 507),
-            Self::BadAnswer { .. } | Self::BadUrl { .. } => false,
+            Self::BadResponse { .. } | Self::BadUrl { .. } => false,
         }
     }
 }

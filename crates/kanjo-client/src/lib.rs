@@ -1,7 +1,8 @@
-//! Rust SDK of the Kanjo ledger: blocking calls, safe resending, key files, transaction building.
+//! Rust SDK for the Kanjo ledger: a blocking HTTP client with idempotent retries, a transaction
+//! builder and key files.
 //!
 //! ```no_run
-//! use kanjo_client::{Client, Draft, keys::KeyStore};
+//! use kanjo_client::{Client, TransactionBuilder, keys::KeyStore};
 //! use kanjo_types::{Amount, Operation, TokenId};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -9,7 +10,7 @@
 //! let chain = client.status()?.chain;
 //! let key = KeyStore::new("/home/me/.kanjo/keys").load("alice")?.unlock(None)?;
 //! let (author, from, to) = ("kju1…".parse()?, "kjw1…".parse()?, "kjw1…".parse()?);
-//! let payment = Draft::new(chain, author)
+//! let payment = TransactionBuilder::new(chain, author)
 //!     .operation(Operation::Transfer {
 //!         token: TokenId(1),
 //!         from,
@@ -25,13 +26,14 @@
 //! ```
 //!
 //! # Invariants
-//! - Private keys never leave the process: requests carry signatures only, and secrets are wiped
-//!   when dropped.
-//! - The library never ends or aborts its host process; every failure is a [`ClientError`].
-//! - A transaction's id makes sending it twice safe. When a connection is lost the same bytes are
-//!   sent again, a bounded number of times; if the ledger then says "already used", the recorded
-//!   outcome is fetched.
-//! - Every wait, retry and answer has a bound ([`Limits`]).
+//! - Private keys never leave the process: requests carry only signatures, and secrets are zeroized
+//!   on drop.
+//! - The library never exits or aborts its host process; every failed call returns a
+//!   [`ClientError`].
+//! - Submission is idempotent, because the ledger records each transaction id only once. After a
+//!   lost connection the client resends the same bytes a bounded number of times; if the ledger
+//!   then reports `already_used`, the client fetches the recorded outcome.
+//! - All timeouts, retries and response sizes are bounded ([`Limits`]).
 #![forbid(unsafe_code)]
 
 mod attribute;
@@ -50,9 +52,9 @@ mod transport;
 pub use attribute::AttributeOpening;
 pub use client::{Client, Page};
 pub use cosign::{CosignError, Cosigning, Signer, SignerProgress};
-pub use draft::{Draft, DraftError, VALID_FOR_DEFAULT, now_ms};
+pub use draft::{BuildError, TransactionBuilder, VALID_FOR_DEFAULT, now_ms};
 pub use error::ClientError;
-pub use records::{Of, ReversalParts, table_name};
+pub use records::{ReversalParts, Subject, table_name};
 pub use stream::{BlockStream, WalletStream};
 pub use transport::Limits;
 

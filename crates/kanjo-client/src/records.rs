@@ -1,15 +1,16 @@
-//! Records of any table, their proofs, and the evidence that reversals bring.
+//! Requests for the records of any table, their proofs, and the inclusion proofs that reversals
+//! carry.
 
 use crate::client::{Client, Page, page_query};
 use crate::error::ClientError;
 use kanjo_api::{HistoryPage, RecordPage, RecordView};
-use kanjo_types::money::Evidence;
+use kanjo_types::money::ReversalEvidence;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{TokenId, TransactionId, UserId, WalletId};
 
-/// Whom or what listed rows concern.
+/// The user, wallet or token whose rows are listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Of {
+pub enum Subject {
     /// A user.
     User(UserId),
     /// A wallet.
@@ -18,7 +19,7 @@ pub enum Of {
     Token(TokenId),
 }
 
-impl std::fmt::Display for Of {
+impl std::fmt::Display for Subject {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::User(id) => id.fmt(f),
@@ -28,7 +29,7 @@ impl std::fmt::Display for Of {
     }
 }
 
-/// The name of a table as in addresses, such as `wallet_states`.
+/// Returns a table's name as used in URLs, such as `wallet_states`.
 #[must_use]
 pub fn table_name(table: Table) -> &'static str {
     match table {
@@ -56,15 +57,15 @@ pub fn table_name(table: Table) -> &'static str {
 }
 
 impl Client {
-    /// The newest version of a row.
+    /// Fetches the latest version of a row.
     ///
     /// # Errors
-    /// Any [`ClientError`]; [`ClientError::is_not_found`] when there is no such row.
+    /// Any [`ClientError`]; [`ClientError::is_not_found`] if there is no such row.
     pub fn record(&self, table: Table, key: RowKey) -> Result<RecordView, ClientError> {
         self.transport.get_json(&row_path(table, key))
     }
 
-    /// Versions of a row, newest first.
+    /// Fetches versions of a row, newest first.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -78,11 +79,12 @@ impl Client {
         self.transport.get_json(&format!("{}/history{query}", row_path(table, key)))
     }
 
-    /// Versions of a row, newest first, from where an earlier page ended: at its `next_cursor`.
+    /// Fetches further versions of a row, newest first, continuing at an earlier page's
+    /// `next_cursor`.
     ///
     /// # Errors
     /// Any [`ClientError`].
-    pub fn record_history_on(
+    pub fn record_history_from_cursor(
         &self,
         table: Table,
         key: RowKey,
@@ -93,24 +95,24 @@ impl Client {
         self.transport.get_json(&format!("{}/history{query}", row_path(table, key)))
     }
 
-    /// The rows of a table that concern a user, a wallet or a token, newest first. `cursor` is the
-    /// `next_cursor` of the page before.
+    /// Fetches the rows of a table that concern a user, a wallet or a token, newest first. `cursor`
+    /// is the previous page's `next_cursor`.
     ///
     /// # Errors
     /// Any [`ClientError`].
     pub fn records(
         &self,
         table: Table,
-        of: Of,
+        subject: Subject,
         limit: usize,
         cursor: Option<&str>,
     ) -> Result<RecordPage, ClientError> {
         let cursor = cursor.map_or_else(String::new, |cursor| format!("&cursor={cursor}"));
         let table = table_name(table);
-        self.transport.get_json(&format!("/v1/records/{table}?of={of}&limit={limit}{cursor}"))
+        self.transport.get_json(&format!("/v1/records/{table}?of={subject}&limit={limit}{cursor}"))
     }
 
-    /// A proof of a row of any table, or that there is none.
+    /// Fetches a proof of a row in any table, or of its absence.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -118,8 +120,8 @@ impl Client {
         self.proof(&format!("records/{}/{}", table_name(table), key.0))
     }
 
-    /// A proof of all rows between keys, none left out, at one height: of each range a table, its
-    /// first and its last key.
+    /// Fetches a proof of the complete contents of several key ranges at one height. Each range is
+    /// a table, its first key and its last key.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -134,8 +136,8 @@ impl Client {
         self.proof(&format!("ranges?of={}", ranges.join(",")))
     }
 
-    /// A proof of what a reversal did with a transaction in a token: the transaction, what was done
-    /// with it, and the act that ordered it; or a proof that it was not reversed.
+    /// Fetches a proof of how a transaction was reversed in a token, comprising the transaction,
+    /// the reversal record and the action that ordered it; or a proof that it was not reversed.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -147,25 +149,25 @@ impl Client {
         self.proof(&format!("reversals/{original}?token={token}"))
     }
 
-    /// What a transaction did, provable against the hash of its block's header.
+    /// Fetches a transaction's effects, with an inclusion proof against its block's header.
     ///
     /// # Errors
     /// Any [`ClientError`].
-    pub fn evidence(&self, id: TransactionId) -> Result<Evidence, ClientError> {
+    pub fn evidence(&self, id: TransactionId) -> Result<ReversalEvidence, ClientError> {
         self.transport.get_json(&format!("/v1/transactions/{id}/evidence"))
     }
 
-    /// The evidence of several transactions, in their order: what agreeing to a reversal brings,
-    /// for the originals and then the trail of its act.
+    /// Fetches the inclusion proofs of several transactions, in the given order. The approval of a
+    /// reversal needs them for the action's originals followed by its trail.
     ///
     /// # Errors
     /// Any [`ClientError`].
-    pub fn evidence_of(&self, ids: &[TransactionId]) -> Result<Vec<Evidence>, ClientError> {
+    pub fn evidence_of(&self, ids: &[TransactionId]) -> Result<Vec<ReversalEvidence>, ClientError> {
         ids.iter().map(|id| self.evidence(*id)).collect()
     }
 
-    /// Fetches what a reversal of `originals` brings, following the money through `trail`, and puts
-    /// it in the order that the ledger wants.
+    /// Fetches the inclusion proofs needed to reverse `originals` and follow the funds through
+    /// `trail`, in the order that the ledger requires.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -178,25 +180,28 @@ impl Client {
     }
 }
 
-/// The transactions of a reversal in the ledger's order, with their evidence.
+/// The transactions of a reversal with their inclusion proofs, in the order that the ledger
+/// requires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReversalParts {
-    /// What is undone, newest first.
+    /// The transactions to reverse, newest first.
     pub originals: Vec<TransactionId>,
-    /// By which the money moved on, oldest first.
+    /// The later payments that passed the funds on, oldest first.
     pub trail: Vec<TransactionId>,
-    /// Of the originals, then of the trail.
-    pub evidence: Vec<Evidence>,
+    /// Inclusion proofs of the originals, then of the trail.
+    pub evidence: Vec<ReversalEvidence>,
 }
 
 impl ReversalParts {
-    /// Orders the evidence: originals newest first, trail oldest first.
+    /// Sorts the proofs: originals newest first, trail oldest first.
     #[must_use]
-    pub fn new(mut originals: Vec<Evidence>, mut trail: Vec<Evidence>) -> Self {
-        let place = |evidence: &Evidence| (evidence.header.height, evidence.record.position);
-        originals.sort_by_key(|evidence| std::cmp::Reverse(place(evidence)));
-        trail.sort_by_key(place);
-        let ids = |list: &[Evidence]| list.iter().map(|evidence| evidence.record.id).collect();
+    pub fn new(mut originals: Vec<ReversalEvidence>, mut trail: Vec<ReversalEvidence>) -> Self {
+        let log_position =
+            |evidence: &ReversalEvidence| (evidence.header.height, evidence.record.position);
+        originals.sort_by_key(|evidence| std::cmp::Reverse(log_position(evidence)));
+        trail.sort_by_key(log_position);
+        let ids =
+            |list: &[ReversalEvidence]| list.iter().map(|evidence| evidence.record.id).collect();
         Self {
             originals: ids(&originals),
             trail: ids(&trail),
@@ -223,7 +228,7 @@ mod tests {
         }
     }
 
-    fn evidence(height: u64, position: u32) -> Evidence {
+    fn evidence(height: u64, position: u32) -> ReversalEvidence {
         let id = TransactionId(Hash([height as u8 * 16 + position as u8; 32]));
         let header = Header {
             version: 1,
@@ -257,12 +262,13 @@ mod tests {
             rows_root: Hash::ZERO,
             rows: 0,
         };
-        Evidence { header, record, receipt, path: vec![], rows: vec![], before: vec![] }
+        ReversalEvidence { header, record, receipt, path: vec![], rows: vec![], before: vec![] }
     }
 
     #[test]
     fn originals_come_newest_first_and_the_trail_oldest_first() {
-        let list = |places: &[(u64, u32)]| places.iter().map(|(h, p)| evidence(*h, *p)).collect();
+        let list =
+            |positions: &[(u64, u32)]| positions.iter().map(|(h, p)| evidence(*h, *p)).collect();
         let parts =
             ReversalParts::new(list(&[(3, 1), (5, 0), (3, 2)]), list(&[(9, 0), (6, 1), (6, 0)]));
         let first = |ids: &[TransactionId]| ids.iter().map(|id| id.0.0[0]).collect::<Vec<_>>();

@@ -1,4 +1,5 @@
-//! Streams of final blocks and of one wallet's changes: server-sent events as blocking iterators.
+//! Subscriptions to final blocks and to a wallet's changes: server-sent events exposed as blocking
+//! iterators.
 
 use crate::client::Client;
 use crate::error::ClientError;
@@ -7,27 +8,28 @@ use kanjo_types::WalletId;
 use serde::de::DeserializeOwned;
 use std::io::{BufRead, BufReader, Read};
 
-/// Most bytes of one line of a stream.
+/// Maximum size of one line, and of one event, in bytes.
 const LINE_BYTES_MAX: u64 = 1 << 20;
 
 impl Client {
-    /// Final blocks from height `from` on (from now on when `None`), as they come. A lost
-    /// connection is opened again at the next height, a bounded number of times in a row.
+    /// Streams final blocks from height `from`, or from now on if it is `None`. After a lost
+    /// connection the stream resumes at the next height, with a bounded number of consecutive
+    /// attempts.
     ///
     /// # Errors
-    /// Any [`ClientError`] of opening the stream.
+    /// Any [`ClientError`] from opening the stream.
     pub fn stream_blocks(&self, from: Option<u64>) -> Result<BlockStream, ClientError> {
-        let events = Events::open(self, &blocks_path(from))?;
+        let events = EventReader::open(self, &blocks_path(from))?;
         Ok(BlockStream { client: self.clone(), events, next: from, ended: false })
     }
 
-    /// New versions of one wallet's states from now on. Ends with an error when the connection is
-    /// lost.
+    /// Streams new versions of a wallet's balances from now on. The stream ends with an error if
+    /// the connection is lost.
     ///
     /// # Errors
-    /// Any [`ClientError`] of opening the stream.
+    /// Any [`ClientError`] from opening the stream.
     pub fn stream_wallet(&self, wallet: WalletId) -> Result<WalletStream, ClientError> {
-        let events = Events::open(self, &format!("/v1/stream/wallets/{wallet}"))?;
+        let events = EventReader::open(self, &format!("/v1/stream/wallets/{wallet}"))?;
         Ok(WalletStream { events, ended: false })
     }
 }
@@ -37,10 +39,10 @@ fn blocks_path(from: Option<u64>) -> String {
     format!("/v1/stream/blocks{query}")
 }
 
-/// Blocks as they become final. Blocks the calling thread.
+/// A blocking iterator over blocks as they become final.
 pub struct BlockStream {
     client: Client,
-    events: Events,
+    events: EventReader,
     next: Option<u64>,
     ended: bool,
 }
@@ -50,8 +52,8 @@ impl BlockStream {
         let limits = self.client.transport.limits;
         let mut last = cause;
         for attempt in 1..limits.attempts {
-            std::thread::sleep(limits.wait_before(attempt));
-            match Events::open(&self.client, &blocks_path(self.next)) {
+            std::thread::sleep(limits.backoff_before(attempt));
+            match EventReader::open(&self.client, &blocks_path(self.next)) {
                 Ok(events) => {
                     self.events = events;
                     return Ok(());
@@ -89,9 +91,9 @@ impl Iterator for BlockStream {
     }
 }
 
-/// Changes of one wallet as they become final. Blocks the calling thread.
+/// A blocking iterator over a wallet's changes as they become final.
 pub struct WalletStream {
-    events: Events,
+    events: EventReader,
     ended: bool,
 }
 
@@ -108,18 +110,19 @@ impl Iterator for WalletStream {
     }
 }
 
-struct Events {
+struct EventReader {
     client: Client,
     reader: BufReader<Box<dyn Read + Send>>,
 }
 
-impl Events {
+impl EventReader {
     fn open(client: &Client, path: &str) -> Result<Self, ClientError> {
         let reader = client.transport.open_stream(path)?;
         Ok(Self { client: client.clone(), reader: BufReader::new(Box::new(reader)) })
     }
 
-    /// The next event's JSON. Comments (keep-alives) and event names are skipped.
+    /// Reads and parses the next event's JSON data, skipping comments (keep-alives) and event
+    /// names.
     fn next_event<T: DeserializeOwned>(&mut self) -> Result<T, ClientError> {
         let mut data = String::new();
         loop {
@@ -136,7 +139,10 @@ impl Events {
                 }
                 data.push_str(rest.strip_prefix(' ').unwrap_or(rest));
                 if data.len() as u64 > LINE_BYTES_MAX {
-                    return Err(self.client.transport.bad_answer("an event above 1 MiB"));
+                    return Err(self
+                        .client
+                        .transport
+                        .bad_response("an event is larger than 1 MiB"));
                 }
             }
         }
@@ -155,9 +161,9 @@ impl Events {
         }
         if !line.ends_with('\n') {
             return Err(if read as u64 == LINE_BYTES_MAX {
-                self.client.transport.bad_answer("a line above 1 MiB")
+                self.client.transport.bad_response("a line is longer than 1 MiB")
             } else {
-                unreachable("the stream was cut".to_owned())
+                unreachable("the stream was truncated".to_owned())
             });
         }
         line.truncate(line.trim_end_matches(['\n', '\r']).len());
@@ -169,9 +175,9 @@ impl Events {
 mod tests {
     use super::*;
 
-    fn events(text: &'static str) -> Events {
+    fn events(text: &'static str) -> EventReader {
         let client = Client::new("http://127.0.0.1:1").expect("fine url");
-        Events { client, reader: BufReader::new(Box::new(text.as_bytes())) }
+        EventReader { client, reader: BufReader::new(Box::new(text.as_bytes())) }
     }
 
     #[test]
@@ -184,10 +190,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_json_is_a_bad_answer() {
+    fn invalid_json_is_a_bad_response() {
         assert!(matches!(
             events("data: nonsense\n\n").next_event::<u8>(),
-            Err(ClientError::BadAnswer { .. })
+            Err(ClientError::BadResponse { .. })
         ));
     }
 }

@@ -1,19 +1,19 @@
-//! Submitting, with resending that can't pay twice.
+//! Transaction submission with idempotent retries, which can never pay twice.
 //!
 //! ```text
-//! send ─▶ answer                                    done
-//!      ─▶ connection lost, no leader, overloaded ─▶ wait ─▶ send the same bytes again (bounded),
-//!             │                                            to the next address if there is one
-//!             └─▶ already_used ─▶ taken the first time: fetch the outcome
-//!             └─▶ refused for another reason ─▶ is there a receipt all the same? else done
+//! send ─▶ response ─▶ done
+//!      ─▶ connection lost, no leader, overloaded ─▶ back off ─▶ resend the same bytes (bounded),
+//!             │                                                 to the next address if any
+//!             ├─▶ already_used ─▶ an earlier attempt was recorded: fetch its outcome
+//!             └─▶ another refusal ─▶ fetch the outcome in case it was recorded anyway
 //! ```
-//! A refusal `already_used` on the *first* attempt is the caller's own repetition and is given as
-//! it is.
+//! An `already_used` refusal on the *first* attempt means that the caller submitted a duplicate,
+//! and is returned unchanged.
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::transport::{Accept, Content, Lost};
-use kanjo_api::{BINARY_MEDIA_TYPE, ErrorBody, SubmitAnswer, SubmitOutcome, frames};
+use crate::transport::{Accept, RequestBody, TransportError};
+use kanjo_api::{BINARY_MEDIA_TYPE, BatchSubmitResponse, ErrorBody, SubmitOutcome, frames};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::decode_signed;
 use kanjo_types::transaction::SignedTransaction;
@@ -22,40 +22,40 @@ use kanjo_types::{TransactionId, codec};
 const PATH: &str = "/v1/transactions";
 
 impl Client {
-    /// Submits one transaction and returns when it is final or refused.
+    /// Submits one transaction and blocks until it is final or refused.
     ///
-    /// A refusal by the node is [`SubmitOutcome::Refused`] or [`ClientError::Refused`]; nothing was
-    /// recorded. A recorded transaction may have failed: look at its `result`.
+    /// A refusal is returned as [`SubmitOutcome::Refused`] or [`ClientError::Refused`], and means
+    /// that nothing was recorded. A recorded transaction may still have failed: check its `result`.
     ///
     /// # Errors
-    /// Any [`ClientError`]. After [`ClientError::Timeout`] or [`ClientError::Unreachable`] the
-    /// transaction may still become final until its `valid_until_ms`; submitting the same bytes
-    /// again is safe.
+    /// Any [`ClientError`]. After [`ClientError::Timeout`] or [`ClientError::Unreachable`], or a
+    /// refusal with the code `outcome_unknown`, the transaction may still become final until its
+    /// `valid_until_ms`. Resubmitting the same bytes is safe.
     pub fn submit(&self, transaction: &SignedTransaction) -> Result<SubmitOutcome, ClientError> {
         let id = transaction.body.id();
         let bytes = serde_json::to_vec(transaction)
-            .map_err(|error| self.transport.bad_answer(&format!("can't write JSON: {error}")))?;
-        let content = Content { media_type: "application/json", bytes: &bytes };
-        let (answer, sent_before) = self.send(content, Accept::Json);
-        let outcome = match answer {
-            Ok(answer) => self.transport.parse_json::<SubmitOutcome>(&answer)?,
+            .map_err(|error| self.transport.bad_response(&format!("can't write JSON: {error}")))?;
+        let content = RequestBody { media_type: "application/json", bytes: &bytes };
+        let (response, sent_before) = self.send(content, Accept::Json);
+        let outcome = match response {
+            Ok(response) => self.transport.parse_json::<SubmitOutcome>(&response)?,
             Err(error) => {
-                let late = refusal_of(&error).filter(|refusal| may_be_recorded(*refusal));
-                let Some(refusal) = late.filter(|_| sent_before) else { return Err(error) };
+                let ambiguous = refusal_of(&error).filter(|refusal| may_be_recorded(*refusal));
+                let Some(refusal) = ambiguous.filter(|_| sent_before) else { return Err(error) };
                 let mut outcome = SubmitOutcome::Refused { refusal, field: String::new() };
-                self.settle(vec![(&mut outcome, id)])?;
+                self.resolve_refusals(vec![(&mut outcome, id)])?;
                 if refused(&outcome).is_some() {
                     return Err(error);
                 }
                 outcome
             }
         };
-        self.note(std::slice::from_ref(&outcome));
+        self.note_outcomes(std::slice::from_ref(&outcome));
         Ok(outcome)
     }
 
-    /// Submits one transaction in its own encoding: as [`Client::submit`], and cheaper for a large
-    /// one, whose JSON is several times as long.
+    /// Submits one transaction like [`Client::submit`], but in the binary encoding. This is cheaper
+    /// for large transactions, whose JSON is several times longer.
     ///
     /// # Errors
     /// Any [`ClientError`]; see [`Client::submit`].
@@ -66,63 +66,67 @@ impl Client {
         let mut frame = Vec::new();
         frames::append(&codec::to_bytes(transaction), &mut frame);
         let outcome = self.submit_frames(&frame)?.outcomes.pop();
-        outcome.ok_or_else(|| self.transport.bad_answer("no outcome for a transaction"))
+        outcome.ok_or_else(|| {
+            self.transport.bad_response("the response contains no outcome for the transaction")
+        })
     }
 
-    /// Submits many transactions in one request: `frames` as `kanjo_api::frames` defines them.
-    /// Returns when all are final or refused; outcomes are in the order of the frames.
+    /// Submits many transactions in one request, encoded as defined by `kanjo_api::frames`. Blocks
+    /// until all are final or refused, and returns their outcomes in the same order.
     ///
     /// # Errors
     /// Any [`ClientError`]; see [`Client::submit`].
-    pub fn submit_frames(&self, frames: &[u8]) -> Result<SubmitAnswer, ClientError> {
-        let content = Content { media_type: BINARY_MEDIA_TYPE, bytes: frames };
+    pub fn submit_frames(&self, frames: &[u8]) -> Result<BatchSubmitResponse, ClientError> {
+        let content = RequestBody { media_type: BINARY_MEDIA_TYPE, bytes: frames };
         let limits = &self.transport.limits;
-        let mut known: Vec<SubmitOutcome> = Vec::new();
+        let mut earlier_outcomes: Vec<SubmitOutcome> = Vec::new();
         let (mut is_repeated, mut was_lost) = (false, false);
         let mut attempt = 0;
         loop {
-            std::thread::sleep(limits.wait_before(attempt));
+            std::thread::sleep(limits.backoff_before(attempt));
             attempt += 1;
             let base = self.transport.base().to_owned();
-            let (answer, sent_before) = self.send(content, Accept::Binary);
+            let (response, sent_before) = self.send(content, Accept::Binary);
             is_repeated |= sent_before;
             was_lost |= sent_before;
-            let mut answer: SubmitAnswer = codec::from_bytes(&answer?)
-                .map_err(|error| self.transport.bad_answer(&error.to_string()))?;
-            // What was recorded at an earlier attempt stays so.
-            for (now, before) in answer.outcomes.iter_mut().zip(known) {
+            let mut response: BatchSubmitResponse = codec::from_bytes(&response?)
+                .map_err(|error| self.transport.bad_response(&error.to_string()))?;
+            // Keep the outcomes that an earlier attempt reported as recorded.
+            for (now, before) in response.outcomes.iter_mut().zip(earlier_outcomes) {
                 if matches!(before, SubmitOutcome::Recorded { .. }) {
                     *now = before;
                 }
             }
             let has = |wanted: fn(Refusal) -> bool| {
-                answer.outcomes.iter().any(|outcome| refused(outcome).is_some_and(wanted))
+                response.outcomes.iter().any(|outcome| refused(outcome).is_some_and(wanted))
             };
             if has(|refusal| refusal == Refusal::NoLeader) && attempt < limits.attempts {
-                known = answer.outcomes;
+                earlier_outcomes = response.outcomes;
                 is_repeated = true;
-                self.transport.go_on_from(&base);
+                self.transport.fail_over_from(&base);
                 continue;
             }
             if is_repeated {
                 let ranges = frames::split(frames).unwrap_or_default();
                 let id = |range| decode_signed(frames.get(range)?).ok().map(|(_, id)| id);
-                let all = answer.outcomes.iter_mut().zip(ranges);
+                let all = response.outcomes.iter_mut().zip(ranges);
                 let all = all.filter(|(outcome, _)| refused(outcome).is_some_and(may_be_recorded));
-                self.settle(all.filter_map(|(outcome, at)| Some((outcome, id(at)?))).collect())?;
+                self.resolve_refusals(
+                    all.filter_map(|(outcome, at)| Some((outcome, id(at)?))).collect(),
+                )?;
             }
-            // A node that takes nothing now says nothing about an earlier attempt.
-            let is_open = |outcome| refused(outcome).is_some_and(is_about_the_node);
-            if was_lost && answer.outcomes.iter().any(is_open) {
-                return Err(unknown());
+            // A refusal due to the node's state does not show whether a lost attempt was recorded.
+            let is_unresolved = |outcome| refused(outcome).is_some_and(is_node_unavailable);
+            if was_lost && response.outcomes.iter().any(is_unresolved) {
+                return Err(outcome_unknown());
             }
-            self.note(&answer.outcomes);
-            return Ok(answer);
+            self.note_outcomes(&response.outcomes);
+            return Ok(response);
         }
     }
 
-    /// Answers from here on know these outcomes.
-    fn note(&self, outcomes: &[SubmitOutcome]) {
+    /// Remembers the highest block among `outcomes`, so that later reads see it (read-your-writes).
+    fn note_outcomes(&self, outcomes: &[SubmitOutcome]) {
         let height = |outcome: &SubmitOutcome| match outcome {
             SubmitOutcome::Recorded { height, .. } => *height,
             SubmitOutcome::Refused { .. } => 0,
@@ -130,88 +134,98 @@ impl Client {
         self.transport.note_height(outcomes.iter().map(height).max().unwrap_or(0));
     }
 
-    /// The second value tells whether an earlier attempt may have been received.
-    fn send(&self, content: Content<'_>, accept: Accept) -> (Result<Vec<u8>, ClientError>, bool) {
+    /// Posts `content` with retries and failover. Also returns whether an earlier attempt may have
+    /// been received.
+    fn send(
+        &self,
+        content: RequestBody<'_>,
+        accept: Accept,
+    ) -> (Result<Vec<u8>, ClientError>, bool) {
         let limits = &self.transport.limits;
-        let has_others = self.transport.has_others();
+        let has_others = self.transport.has_alternatives();
         let mut sent_before = false;
         let mut lost_before = None;
         let mut attempt = 0;
         loop {
-            std::thread::sleep(limits.wait_before(attempt));
+            std::thread::sleep(limits.backoff_before(attempt));
             attempt += 1;
-            let may_repeat = attempt < self.transport.attempts();
+            let may_retry = attempt < self.transport.attempts();
             let base = self.transport.base().to_owned();
             match self.transport.post_once(PATH, content, accept) {
-                Ok(answer) => return (Ok(answer), sent_before),
-                Err(Lost::Unknown(error)) if may_repeat => {
+                Ok(response) => return (Ok(response), sent_before),
+                Err(TransportError::Unknown(error)) if may_retry => {
                     sent_before = true;
                     lost_before = Some(error);
                 }
-                Err(Lost::NotSent(_)) if may_repeat && (sent_before || has_others) => {}
-                Err(Lost::Final(error)) if may_repeat && error.code() == Some(UNKNOWN) => {
+                Err(TransportError::NotSent(_)) if may_retry && (sent_before || has_others) => {}
+                Err(TransportError::Final(error))
+                    if may_retry && error.code() == Some(OUTCOME_UNKNOWN) =>
+                {
                     sent_before = true;
                     lost_before = Some(error);
                 }
-                Err(Lost::Final(error)) if may_repeat && is_for_later(&error, has_others) => {
-                    // A busy node is no reason to go to another one.
+                Err(TransportError::Final(error))
+                    if may_retry && is_retryable(&error, has_others) =>
+                {
+                    // An overloaded node is no reason to fail over.
                     if refusal_of(&error) == Some(Refusal::Overloaded) {
                         continue;
                     }
                 }
                 Err(lost) => {
                     let error = lost.into_error();
-                    // A node that takes nothing now says nothing about an earlier attempt.
+                    // A refusal due to the node's state does not show whether a lost attempt was
+                    // recorded.
                     let error = match lost_before {
-                        Some(lost) if refusal_of(&error).is_none_or(is_about_the_node) => lost,
+                        Some(lost) if refusal_of(&error).is_none_or(is_node_unavailable) => lost,
                         _ => error,
                     };
                     return (Err(error), sent_before);
                 }
             }
-            self.transport.go_on_from(&base);
+            self.transport.fail_over_from(&base);
         }
     }
 
-    /// Puts what came of transactions in the place of refusals that an earlier attempt may have
-    /// caused. What the ledger has taken may be in flight still, so this asks again a bounded
-    /// number of times.
-    fn settle(
+    /// Replaces refusals that an earlier attempt may have caused with the recorded outcomes. An
+    /// accepted transaction may still be in flight, so this polls a bounded number of times.
+    fn resolve_refusals(
         &self,
-        mut open: Vec<(&mut SubmitOutcome, TransactionId)>,
+        mut unresolved: Vec<(&mut SubmitOutcome, TransactionId)>,
     ) -> Result<(), ClientError> {
         let limits = &self.transport.limits;
         for attempt in 0..limits.attempts {
-            if open.is_empty() {
+            if unresolved.is_empty() {
                 return Ok(());
             }
-            std::thread::sleep(limits.wait_before(attempt));
-            let ids: Vec<TransactionId> = open.iter().map(|(_, id)| *id).collect();
+            std::thread::sleep(limits.backoff_before(attempt));
+            let ids: Vec<TransactionId> = unresolved.iter().map(|(_, id)| *id).collect();
             let found = match self.outcomes(&ids) {
                 Ok(found) => found,
                 Err(error) if error.is_temporary() => continue,
                 Err(error) => return Err(error),
             };
-            open.retain_mut(|(outcome, id)| match found.get(id) {
+            unresolved.retain_mut(|(outcome, id)| match found.get(id) {
                 Some(found) => {
                     **outcome = found.clone();
                     false
                 }
-                // Refused for another reason, and not on the ledger: that stands.
-                None => refused(outcome).is_some_and(is_used),
+                // Not on the ledger: keep polling after `already_used`; any other refusal stands.
+                None => refused(outcome).is_some_and(is_already_used),
             });
         }
-        if open.is_empty() { Ok(()) } else { Err(unknown()) }
+        if unresolved.is_empty() { Ok(()) } else { Err(outcome_unknown()) }
     }
 }
 
-/// Code of an answer that leaves open what became of the request.
-const UNKNOWN: &str = "outcome_unknown";
+/// Error code for a request whose outcome is unknown.
+const OUTCOME_UNKNOWN: &str = "outcome_unknown";
 
-fn unknown() -> ClientError {
-    let message = "An earlier attempt was lost on the way, and no node takes it now: send the same bytes \
-                   again later, or look the transactions up.";
-    let body = ErrorBody { code: UNKNOWN.to_owned(), message: message.to_owned(), field: None };
+fn outcome_unknown() -> ClientError {
+    let message = "An earlier attempt got no response, and no node is accepting the request now. Resend \
+        the same bytes later, or look the transactions up.";
+    let body =
+        ErrorBody { code: OUTCOME_UNKNOWN.to_owned(), message: message.to_owned(), field: None };
     ClientError::Refused { status: 503, body }
 }
 
@@ -227,12 +241,12 @@ fn refusal_of(error: &ClientError) -> Option<Refusal> {
     Refusal::ALL.iter().copied().find(|refusal| refusal.code() == code)
 }
 
-fn is_used(refusal: Refusal) -> bool {
+fn is_already_used(refusal: Refusal) -> bool {
     refusal == Refusal::AlreadyUsed
 }
 
-/// A transaction that an earlier attempt brought to the ledger may meet these at a later one: it is
-/// there, has expired since, or its author has other keys.
+/// Returns whether a retry can get this refusal even though an earlier attempt was recorded: the id
+/// is now used, the transaction has expired since, or the author's keys have changed.
 fn may_be_recorded(refusal: Refusal) -> bool {
     matches!(
         refusal,
@@ -247,16 +261,16 @@ fn may_be_recorded(refusal: Refusal) -> bool {
     )
 }
 
-/// Said of what the node is, not of what the transaction is.
-fn is_about_the_node(refusal: Refusal) -> bool {
+/// Returns whether the refusal is due to the node's state rather than to the transaction.
+fn is_node_unavailable(refusal: Refusal) -> bool {
     matches!(
         refusal,
         Refusal::NoLeader | Refusal::Overloaded | Refusal::StorageFull | Refusal::Stopping
     )
 }
 
-/// May the same bytes do better a moment later, or at another address?
-fn is_for_later(error: &ClientError, has_others: bool) -> bool {
+/// Returns whether the same request may succeed shortly afterwards or at another address.
+fn is_retryable(error: &ClientError, has_others: bool) -> bool {
     match refusal_of(error) {
         Some(Refusal::Overloaded | Refusal::NoLeader) => true,
         Some(Refusal::Stopping | Refusal::StorageFull) => has_others,

@@ -1,4 +1,5 @@
-//! HTTP under the typed calls: one agent with kept connections, bounded answers, mapped errors.
+//! The HTTP layer under the typed requests: connection pooling, failover between addresses,
+//! response size limits and error mapping.
 
 use crate::error::ClientError;
 use kanjo_api::{AT_LEAST_HEADER, BINARY_MEDIA_TYPE, ErrorBody};
@@ -9,23 +10,23 @@ use std::time::Duration;
 use ureq::http::{Response, StatusCode};
 use ureq::{Agent, Body};
 
-/// Bounds of every call.
+/// Timeouts, retry limits and size limits of a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Longest wait for a connection.
+    /// Timeout for establishing a connection.
     pub connect: Duration,
-    /// Longest wait for a whole answer to a question.
+    /// Timeout for a whole read request.
     pub read: Duration,
-    /// Longest wait for a submitted transaction to become final.
+    /// Timeout for a submitted transaction to become final.
     pub submit: Duration,
-    /// How often a request is sent at most when connections are lost or the node is overloaded.
+    /// Maximum number of attempts per request when connections are lost or the node is overloaded.
     pub attempts: u32,
-    /// Wait before the second attempt; doubled each time.
+    /// Backoff before the second attempt. It doubles with each further attempt.
     pub backoff_first: Duration,
-    /// Longest wait between two attempts.
+    /// Maximum backoff between attempts.
     pub backoff_max: Duration,
-    /// Most bytes of an answer.
-    pub answer_bytes_max: u64,
+    /// Maximum size of a response, in bytes.
+    pub response_bytes_max: u64,
 }
 
 impl Default for Limits {
@@ -37,15 +38,16 @@ impl Default for Limits {
             attempts: 7,
             backoff_first: Duration::from_millis(50),
             backoff_max: Duration::from_secs(2),
-            answer_bytes_max: 64 << 20,
+            response_bytes_max: 64 << 20,
         }
     }
 }
 
 impl Limits {
-    /// The wait before attempt `attempt` (the first is 0 and has none).
+    /// Returns the backoff before attempt number `attempt`. The first attempt is number 0 and has
+    /// none.
     #[must_use]
-    pub fn wait_before(&self, attempt: u32) -> Duration {
+    pub fn backoff_before(&self, attempt: u32) -> Duration {
         if attempt == 0 {
             return Duration::ZERO;
         }
@@ -54,18 +56,18 @@ impl Limits {
     }
 }
 
-/// Why one attempt gave no answer.
+/// A failed attempt, classified by whether the node may have received the request.
 #[derive(Debug)]
-pub(crate) enum Lost {
-    /// Nothing was sent: no connection.
+pub(crate) enum TransportError {
+    /// No connection was established, so nothing was sent.
     NotSent(ClientError),
-    /// It may have been received.
+    /// The request may have been received.
     Unknown(ClientError),
-    /// Sending again can't help.
+    /// The server responded with an error, or the failure is not a connection problem.
     Final(ClientError),
 }
 
-impl Lost {
+impl TransportError {
     pub(crate) fn into_error(self) -> ClientError {
         match self {
             Self::NotSent(error) | Self::Unknown(error) | Self::Final(error) => error,
@@ -73,32 +75,33 @@ impl Lost {
     }
 }
 
-/// What a request asks to get back.
+/// The response encoding that a request asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Accept {
     Json,
     Binary,
 }
 
-/// A body to send.
+/// A request body and its media type.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Content<'a> {
+pub(crate) struct RequestBody<'a> {
     pub(crate) media_type: &'static str,
     pub(crate) bytes: &'a [u8],
 }
 
-/// Most addresses of one client.
+/// Maximum number of addresses per client.
 const ADDRESSES_MAX: usize = 64;
 
-/// The addresses of nodes or gateways of one ledger, and the connections to them. One is spoken to
-/// at a time; when it fails, the next.
+/// The addresses of one ledger's nodes or gateways, and a connection pool. Uses one address at a
+/// time and fails over to the next.
 #[derive(Debug, Clone)]
 pub(crate) struct Transport {
     agent: Agent,
     bases: Arc<[String]>,
-    /// Which of them is spoken to, counted on and on.
-    turn: Arc<AtomicUsize>,
-    /// The highest block that an outcome spoke of: answers must know it.
+    /// Index of the current address, modulo the number of addresses. Only increases.
+    current: Arc<AtomicUsize>,
+    /// Highest block of any outcome received. Reads require the node to have reached it
+    /// (read-your-writes).
     height: Arc<AtomicU64>,
     pub(crate) limits: Limits,
 }
@@ -107,7 +110,7 @@ impl Transport {
     pub(crate) fn new(url: &str, limits: Limits) -> Result<Self, ClientError> {
         let bases = url.split(',').map(check_url).collect::<Result<Vec<_>, _>>()?;
         if bases.len() > ADDRESSES_MAX {
-            return Err(bad_url(url, "at most 64 addresses"));
+            return Err(bad_url(url, "at most 64 addresses are allowed"));
         }
         let agent = Agent::config_builder()
             .http_status_as_error(false)
@@ -122,59 +125,60 @@ impl Transport {
         Ok(Self {
             agent,
             bases: bases.into(),
-            turn: Arc::default(),
+            current: Arc::default(),
             height: Arc::default(),
             limits,
         })
     }
 
-    /// The address that is spoken to.
+    /// Returns the base URL currently in use.
     pub(crate) fn base(&self) -> &str {
-        let turn = self.turn.load(Ordering::Relaxed);
-        self.bases.get(turn % self.bases.len().max(1)).map_or("", String::as_str)
+        let current = self.current.load(Ordering::Relaxed);
+        self.bases.get(current % self.bases.len().max(1)).map_or("", String::as_str)
     }
 
-    /// Are there several addresses?
-    pub(crate) fn has_others(&self) -> bool {
+    /// Returns whether there is more than one address.
+    pub(crate) fn has_alternatives(&self) -> bool {
         self.bases.len() > 1
     }
 
-    /// Speaks to the next address, unless another thread went on from `failed` already.
-    pub(crate) fn go_on_from(&self, failed: &str) {
-        if self.has_others() && self.base() == failed {
-            self.turn.fetch_add(1, Ordering::Relaxed);
+    /// Switches to the next address, unless another thread has already moved on from `failed`.
+    pub(crate) fn fail_over_from(&self, failed: &str) {
+        if self.has_alternatives() && self.base() == failed {
+            self.current.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// How often something is tried at most: each address once at least.
+    /// Returns the maximum number of attempts, which is at least one per address.
     pub(crate) fn attempts(&self) -> u32 {
         self.limits.attempts.max(u32::try_from(self.bases.len()).unwrap_or(u32::MAX))
     }
 
-    /// Later answers must know this block.
+    /// Requires later reads to see the block at `height`.
     pub(crate) fn note_height(&self, height: u64) {
         self.height.fetch_max(height, Ordering::AcqRel);
     }
 
-    /// Sends a question once.
-    pub(crate) fn get_once(&self, path: &str) -> Result<Vec<u8>, Lost> {
+    /// Sends a GET request, without retries.
+    pub(crate) fn get_once(&self, path: &str) -> Result<Vec<u8>, TransportError> {
         let mut request = self.agent.get(format!("{}{path}", self.base()));
         let height = self.height.load(Ordering::Acquire);
         if height > 0 {
             request = request.header(AT_LEAST_HEADER, height.to_string());
         }
         let request = request.config().timeout_global(Some(self.limits.read)).build();
-        let answer = request.call().map_err(|error| self.lost(error, self.limits.read))?;
-        self.read_answer(answer, self.limits.read)
+        let response =
+            request.call().map_err(|error| self.classify_error(error, self.limits.read))?;
+        self.read_response(response, self.limits.read)
     }
 
-    /// Sends a body once.
+    /// Sends a POST request, without retries.
     pub(crate) fn post_once(
         &self,
         path: &str,
-        content: Content<'_>,
+        content: RequestBody<'_>,
         accept: Accept,
-    ) -> Result<Vec<u8>, Lost> {
+    ) -> Result<Vec<u8>, TransportError> {
         let accept = match accept {
             Accept::Json => "application/json",
             Accept::Binary => BINARY_MEDIA_TYPE,
@@ -187,12 +191,14 @@ impl Transport {
             .config()
             .timeout_global(Some(self.limits.submit))
             .build();
-        let answer =
-            request.send(content.bytes).map_err(|error| self.lost(error, self.limits.submit))?;
-        self.read_answer(answer, self.limits.submit)
+        let response = request
+            .send(content.bytes)
+            .map_err(|error| self.classify_error(error, self.limits.submit))?;
+        self.read_response(response, self.limits.submit)
     }
 
-    /// Opens a stream of server-sent events, which has no end and so no overall time limit.
+    /// Opens a stream of server-sent events. It is unbounded, so only the response headers have a
+    /// timeout.
     pub(crate) fn open_stream(&self, path: &str) -> Result<ureq::BodyReader<'static>, ClientError> {
         let base = self.base().to_owned();
         let request = self
@@ -202,46 +208,52 @@ impl Transport {
             .config()
             .timeout_recv_response(Some(self.limits.read))
             .build();
-        let answer = request.call().map_err(|error| {
-            let error = self.lost(error, self.limits.read).into_error();
-            self.go_on_from(&base);
+        let response = request.call().map_err(|error| {
+            let error = self.classify_error(error, self.limits.read).into_error();
+            self.fail_over_from(&base);
             error
         })?;
-        if answer.status() != StatusCode::OK {
-            let refused = self.read_answer(answer, self.limits.read);
-            return Err(refused
-                .err()
-                .map_or_else(|| self.bad_answer("not a stream"), Lost::into_error));
+        if response.status() != StatusCode::OK {
+            let refused = self.read_response(response, self.limits.read);
+            return Err(refused.err().map_or_else(
+                || self.bad_response("not an event stream"),
+                TransportError::into_error,
+            ));
         }
-        Ok(answer.into_body().into_with_config().limit(u64::MAX).reader())
+        Ok(response.into_body().into_with_config().limit(u64::MAX).reader())
     }
 
-    /// Asks, and asks again after a lost connection, within the limits. With several addresses the
-    /// next one is asked, first without a wait.
+    /// Sends a GET request, retrying after a lost connection within the limits. With several
+    /// addresses, each is tried once before backoff begins.
     pub(crate) fn get(&self, path: &str) -> Result<Vec<u8>, ClientError> {
         let others = u32::try_from(self.bases.len()).unwrap_or(u32::MAX).saturating_sub(1);
         let mut attempt = 0u32;
         loop {
-            std::thread::sleep(self.limits.wait_before(attempt.saturating_sub(others)));
+            std::thread::sleep(self.limits.backoff_before(attempt.saturating_sub(others)));
             attempt += 1;
             let base = self.base().to_owned();
             let lost = match self.get_once(path) {
                 Ok(bytes) => return Ok(bytes),
                 Err(lost) => lost,
             };
-            let again = match &lost {
-                Lost::Unknown(ClientError::Unreachable { .. }) => attempt < self.attempts(),
-                Lost::NotSent(_) | Lost::Unknown(_) => attempt <= others,
-                // A node that lags behind what was answered before catches up; so does its index.
-                Lost::Final(error) if matches!(error.code(), Some("behind" | "index_behind")) => {
+            let should_retry = match &lost {
+                TransportError::Unknown(ClientError::Unreachable { .. }) => {
                     attempt < self.attempts()
                 }
-                Lost::Final(error) => error.is_temporary() && attempt <= others,
+                TransportError::NotSent(_) | TransportError::Unknown(_) => attempt <= others,
+                // The node or its index lags behind a height that this client has seen, and will
+                // catch up.
+                TransportError::Final(error)
+                    if matches!(error.code(), Some("behind" | "index_behind")) =>
+                {
+                    attempt < self.attempts()
+                }
+                TransportError::Final(error) => error.is_temporary() && attempt <= others,
             };
-            if !again {
+            if !should_retry {
                 return Err(lost.into_error());
             }
-            self.go_on_from(&base);
+            self.fail_over_from(&base);
         }
     }
 
@@ -251,25 +263,29 @@ impl Transport {
     }
 
     pub(crate) fn parse_json<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, ClientError> {
-        serde_json::from_slice(bytes).map_err(|error| self.bad_answer(&error.to_string()))
+        serde_json::from_slice(bytes).map_err(|error| self.bad_response(&error.to_string()))
     }
 
-    pub(crate) fn bad_answer(&self, problem: &str) -> ClientError {
-        ClientError::BadAnswer { url: self.base().to_owned(), problem: problem.to_owned() }
+    pub(crate) fn bad_response(&self, problem: &str) -> ClientError {
+        ClientError::BadResponse { url: self.base().to_owned(), problem: problem.to_owned() }
     }
 
-    fn read_answer(&self, answer: Response<Body>, allowed: Duration) -> Result<Vec<u8>, Lost> {
-        let status = answer.status();
-        let bytes = answer
+    fn read_response(
+        &self,
+        response: Response<Body>,
+        time_limit: Duration,
+    ) -> Result<Vec<u8>, TransportError> {
+        let status = response.status();
+        let bytes = response
             .into_body()
             .into_with_config()
-            .limit(self.limits.answer_bytes_max)
+            .limit(self.limits.response_bytes_max)
             .read_to_vec()
-            .map_err(|error| self.lost(error, allowed))?;
+            .map_err(|error| self.classify_error(error, time_limit))?;
         if status.is_success() {
             return Ok(bytes);
         }
-        Err(Lost::Final(match serde_json::from_slice::<ErrorBody>(&bytes) {
+        Err(TransportError::Final(match serde_json::from_slice::<ErrorBody>(&bytes) {
             Ok(body) => ClientError::Refused { status: status.as_u16(), body },
             Err(_) => {
                 let start: String = String::from_utf8_lossy(&bytes).chars().take(120).collect();
@@ -278,37 +294,39 @@ impl Transport {
                     status.as_u16(),
                     start.trim()
                 );
-                self.bad_answer(&problem)
+                self.bad_response(&problem)
             }
         }))
     }
 
-    fn lost(&self, error: ureq::Error, allowed: Duration) -> Lost {
+    fn classify_error(&self, error: ureq::Error, time_limit: Duration) -> TransportError {
         let unreachable =
             |reason: String| ClientError::Unreachable { url: self.base().to_owned(), reason };
-        let timeout = |allowed: Duration| ClientError::Timeout {
+        let timeout = |time_limit: Duration| ClientError::Timeout {
             url: self.base().to_owned(),
-            after_ms: u64::try_from(allowed.as_millis()).unwrap_or(u64::MAX),
+            after_ms: u64::try_from(time_limit.as_millis()).unwrap_or(u64::MAX),
         };
         match error {
             ureq::Error::Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => {
-                Lost::NotSent(timeout(self.limits.connect))
+                TransportError::NotSent(timeout(self.limits.connect))
             }
-            ureq::Error::Timeout(_) => Lost::Unknown(timeout(allowed)),
+            ureq::Error::Timeout(_) => TransportError::Unknown(timeout(time_limit)),
             ureq::Error::HostNotFound => {
-                Lost::NotSent(unreachable("this host name is not known".to_owned()))
+                TransportError::NotSent(unreachable("unknown host name".to_owned()))
             }
             ureq::Error::ConnectionFailed => {
-                Lost::NotSent(unreachable("connection failed".to_owned()))
+                TransportError::NotSent(unreachable("connection failed".to_owned()))
             }
             ureq::Error::Io(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-                Lost::NotSent(unreachable("connection refused; nothing listens there".to_owned()))
+                TransportError::NotSent(unreachable(
+                    "connection refused; nothing is listening there".to_owned(),
+                ))
             }
-            ureq::Error::Io(error) => Lost::Unknown(unreachable(error.to_string())),
-            ureq::Error::Protocol(error) => {
-                Lost::Unknown(unreachable(format!("the connection broke off ({error})")))
-            }
-            other => Lost::Final(self.bad_answer(&other.to_string())),
+            ureq::Error::Io(error) => TransportError::Unknown(unreachable(error.to_string())),
+            ureq::Error::Protocol(error) => TransportError::Unknown(unreachable(format!(
+                "the connection was interrupted ({error})"
+            ))),
+            other => TransportError::Final(self.bad_response(&other.to_string())),
         }
     }
 }
@@ -317,21 +335,21 @@ fn bad_url(url: &str, problem: &'static str) -> ClientError {
     ClientError::BadUrl { url: url.chars().take(200).collect(), problem }
 }
 
-/// Accepts `http://host[:port]` with an optional trailing slash.
+/// Validates a URL of the form `http://host[:port]` and returns it without a trailing slash.
 fn check_url(url: &str) -> Result<String, ClientError> {
     let bad = |problem| bad_url(url, problem);
     let trimmed = url.trim().trim_end_matches('/');
     if trimmed.starts_with("https://") {
-        return Err(bad("this client speaks plain HTTP; put a TLS proxy or tunnel in between"));
+        return Err(bad("this client supports only plain HTTP; use a TLS proxy or tunnel"));
     }
     let rest = trimmed
         .strip_prefix("http://")
         .ok_or_else(|| bad("it must look like http://127.0.0.1:8480"))?;
     if rest.is_empty() || rest.contains(['/', '?', '#', ' ']) {
-        return Err(bad("give scheme, host and port only, such as http://127.0.0.1:8480"));
+        return Err(bad("use only a scheme, host and port, such as http://127.0.0.1:8480"));
     }
     if trimmed.parse::<ureq::http::Uri>().is_err() {
-        return Err(bad("host or port can't be read; it must look like http://127.0.0.1:8480"));
+        return Err(bad("invalid host or port; it must look like http://127.0.0.1:8480"));
     }
     Ok(trimmed.to_owned())
 }
@@ -349,11 +367,11 @@ mod tests {
     }
 
     #[test]
-    fn waits_double_up_to_a_bound() {
+    fn backoff_doubles_up_to_the_maximum() {
         let limits = Limits::default();
-        let waits: Vec<u128> = (0..8).map(|n| limits.wait_before(n).as_millis()).collect();
+        let waits: Vec<u128> = (0..8).map(|n| limits.backoff_before(n).as_millis()).collect();
         assert_eq!(waits, [0, 50, 100, 200, 400, 800, 1600, 2000]);
-        assert_eq!(limits.wait_before(100), limits.backoff_max);
+        assert_eq!(limits.backoff_before(100), limits.backoff_max);
     }
 
     #[test]

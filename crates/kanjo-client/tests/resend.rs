@@ -1,11 +1,12 @@
-//! A payment is never made twice and never lost sight of, whatever happens to the connection.
+//! Retry and failover tests: a payment is never made twice and its outcome is never lost, whatever
+//! happens to the connection.
 //!
-//! The node here is a script: for each connection, what to do after reading the request.
+//! The node is a mock that follows a script, with one step per connection.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "tests fail by panicking")]
 
-use kanjo_api::{ErrorBody, OUTCOMES_MAX, SubmitAnswer, SubmitOutcome, frames};
-use kanjo_client::{Client, ClientError, Draft, Limits};
+use kanjo_api::{BatchSubmitResponse, ErrorBody, OUTCOMES_MAX, SubmitOutcome, frames};
+use kanjo_client::{Client, ClientError, Limits, TransactionBuilder};
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::transaction::SignedTransaction;
@@ -15,11 +16,11 @@ use std::net::{TcpListener, TcpStream};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-enum Act {
-    /// Read the request, close without an answer.
+enum Step {
+    /// Read the request and close the connection without responding.
     Drop,
-    /// Answer with this status and body.
-    Answer(u16, Vec<u8>),
+    /// Respond with this status and body.
+    Respond(u16, Vec<u8>),
 }
 
 struct Request {
@@ -52,22 +53,23 @@ fn read_request(stream: &TcpStream) -> Request {
     Request { line: line.trim().to_owned(), at_least, body }
 }
 
-/// A client of one such node.
-fn node(acts: Vec<Act>) -> (Client, JoinHandle<Vec<Request>>) {
-    let (url, handle) = server(acts);
+/// Starts a mock node and returns a client for it.
+fn node(steps: Vec<Step>) -> (Client, JoinHandle<Vec<Request>>) {
+    let (url, handle) = server(steps);
     (client(&url), handle)
 }
 
-/// A node that does one act for each connection and then ends.
-fn server(acts: Vec<Act>) -> (String, JoinHandle<Vec<Request>>) {
+/// Starts a mock node that performs one step per connection and then exits. Its thread returns the
+/// requests that it received.
+fn server(steps: Vec<Step>) -> (String, JoinHandle<Vec<Request>>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
     let url = format!("http://{}", listener.local_addr().expect("address"));
     let handle = std::thread::spawn(move || {
         let mut requests = Vec::new();
-        for act in acts {
+        for step in steps {
             let (mut stream, _) = listener.accept().expect("a connection");
             requests.push(read_request(&stream));
-            if let Act::Answer(status, body) = act {
+            if let Step::Respond(status, body) = step {
                 let head = format!(
                     "HTTP/1.1 {status} x\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
                     body.len()
@@ -91,12 +93,12 @@ fn client(urls: &str) -> Client {
     Client::with_limits(urls, limits).expect("url")
 }
 
-/// Where nothing listens.
-const NOBODY: &str = "http://127.0.0.1:1";
+/// An address at which nothing is listening.
+const UNREACHABLE_URL: &str = "http://127.0.0.1:1";
 
 fn payment() -> SignedTransaction {
     let key = SecretKey::from_seed(KeyKind::Ed25519, [1; 32]).expect("key");
-    Draft::new(ChainId::default(), UserId::default())
+    TransactionBuilder::new(ChainId::default(), UserId::default())
         .operation(Operation::CreateWallet { owner: UserId::default(), number: 0 })
         .sign(&key)
         .expect("signed")
@@ -111,9 +113,9 @@ fn error(code: &str) -> Vec<u8> {
     json(&ErrorBody { code, message, field: None })
 }
 
-/// An answer to a look-up of outcomes.
-fn found(outcomes: &[SubmitOutcome]) -> Act {
-    Act::Answer(200, json(&SubmitAnswer { outcomes: outcomes.to_vec() }))
+/// Returns the response to a look-up of outcomes.
+fn outcomes_response(outcomes: &[SubmitOutcome]) -> Step {
+    Step::Respond(200, json(&BatchSubmitResponse { outcomes: outcomes.to_vec() }))
 }
 
 fn recorded(signed: &SignedTransaction) -> SubmitOutcome {
@@ -127,13 +129,13 @@ fn recorded(signed: &SignedTransaction) -> SubmitOutcome {
 }
 
 #[test]
-fn a_lost_answer_is_found_again() {
+fn a_lost_response_is_recovered() {
     let signed = payment();
     let (client, node) = node(vec![
-        Act::Drop,
-        Act::Answer(409, error("already_used")),
-        found(&[]),
-        found(&[recorded(&signed)]),
+        Step::Drop,
+        Step::Respond(409, error("already_used")),
+        outcomes_response(&[]),
+        outcomes_response(&[recorded(&signed)]),
     ]);
     assert_eq!(client.submit(&signed), Ok(recorded(&signed)));
     let requests = node.join().expect("node");
@@ -142,112 +144,118 @@ fn a_lost_answer_is_found_again() {
 }
 
 #[test]
-fn ones_own_repetition_is_told_as_it_is() {
+fn a_callers_own_duplicate_is_reported_as_already_used() {
     let signed = payment();
-    let (client, _node) = node(vec![Act::Answer(409, error("already_used"))]);
+    let (client, _node) = node(vec![Step::Respond(409, error("already_used"))]);
     let answer = client.submit(&signed).expect_err("refused");
     assert_eq!(answer.code(), Some("already_used"));
 }
 
 #[test]
-fn lost_answers_of_many_are_found_again() {
+fn lost_batch_outcomes_are_recovered() {
     let (a, b) = (payment(), payment());
     let mut request = Vec::new();
     frames::append(&codec::to_bytes(&a), &mut request);
     frames::append(&codec::to_bytes(&b), &mut request);
     let used = SubmitOutcome::Refused { refusal: Refusal::AlreadyUsed, field: "id".to_owned() };
-    let answer = SubmitAnswer { outcomes: vec![used, recorded(&b)] };
-    let (client, _node) =
-        node(vec![Act::Drop, Act::Answer(200, codec::to_bytes(&answer)), found(&[recorded(&a)])]);
+    let answer = BatchSubmitResponse { outcomes: vec![used, recorded(&b)] };
+    let (client, _node) = node(vec![
+        Step::Drop,
+        Step::Respond(200, codec::to_bytes(&answer)),
+        outcomes_response(&[recorded(&a)]),
+    ]);
     let outcomes = client.submit_frames(&request).expect("answered").outcomes;
     assert_eq!(outcomes, [recorded(&a), recorded(&b)]);
 }
 
 #[test]
-fn lost_answers_of_a_thousand_take_ten_questions() {
+fn a_thousand_lost_outcomes_take_ten_lookups() {
     let all: Vec<SignedTransaction> = (0..1_000).map(|_| payment()).collect();
     let mut request = Vec::new();
     for signed in &all {
         frames::append(&codec::to_bytes(signed), &mut request);
     }
     let used = SubmitOutcome::Refused { refusal: Refusal::AlreadyUsed, field: "id".to_owned() };
-    let answer = SubmitAnswer { outcomes: vec![used; all.len()] };
+    let answer = BatchSubmitResponse { outcomes: vec![used; all.len()] };
     let outcomes: Vec<SubmitOutcome> = all.iter().map(recorded).collect();
-    let mut acts = vec![Act::Drop, Act::Answer(200, codec::to_bytes(&answer))];
-    acts.extend(outcomes.chunks(OUTCOMES_MAX).map(found));
-    let (client, node) = node(acts);
+    let mut steps = vec![Step::Drop, Step::Respond(200, codec::to_bytes(&answer))];
+    steps.extend(outcomes.chunks(OUTCOMES_MAX).map(outcomes_response));
+    let (client, node) = node(steps);
     assert_eq!(client.submit_frames(&request).expect("answered").outcomes, outcomes);
     let requests = node.join().expect("node");
     assert_eq!(requests.len(), 12);
-    assert!(requests.iter().all(|request| request.line.len() < 8_000), "proxies take it");
+    assert!(
+        requests.iter().all(|request| request.line.len() < 8_000),
+        "the URL is short enough for proxies"
+    );
 }
 
 #[test]
-fn sending_again_has_a_bound() {
-    let (client, node) = node(vec![Act::Drop, Act::Drop, Act::Drop, Act::Drop]);
+fn retries_are_bounded() {
+    let (client, node) = node(vec![Step::Drop, Step::Drop, Step::Drop, Step::Drop]);
     let error = client.submit(&payment()).expect_err("no answer");
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
     assert_eq!(node.join().expect("node").len(), 4);
 }
 
 #[test]
-fn an_overloaded_node_is_asked_again() {
+fn an_overloaded_node_is_retried() {
     let signed = payment();
     let (client, _node) = node(vec![
-        Act::Answer(503, error("overloaded")),
-        Act::Answer(200, json(&recorded(&signed))),
+        Step::Respond(503, error("overloaded")),
+        Step::Respond(200, json(&recorded(&signed))),
     ]);
     assert_eq!(client.submit(&signed), Ok(recorded(&signed)));
 }
 
 #[test]
-fn what_is_no_node_is_said_so() {
-    let (client, _node) = node(vec![Act::Answer(404, b"<html>nginx</html>".to_vec())]);
+fn a_foreign_server_is_a_bad_response() {
+    let (client, _node) = node(vec![Step::Respond(404, b"<html>nginx</html>".to_vec())]);
     let error = client.status().expect_err("no node");
-    assert!(matches!(error, ClientError::BadAnswer { .. }), "{error:?}");
+    assert!(matches!(error, ClientError::BadResponse { .. }), "{error:?}");
 }
 
 #[test]
 fn no_leader_is_temporary() {
     let signed = payment();
     let (client, node) = node(vec![
-        Act::Answer(503, error("no_leader")),
-        Act::Answer(503, error("no_leader")),
-        Act::Answer(200, json(&recorded(&signed))),
+        Step::Respond(503, error("no_leader")),
+        Step::Respond(503, error("no_leader")),
+        Step::Respond(200, json(&recorded(&signed))),
     ]);
     assert_eq!(client.submit(&signed), Ok(recorded(&signed)));
     assert_eq!(node.join().expect("node").len(), 3);
 }
 
 #[test]
-fn what_a_gateway_does_not_know_is_asked_again() {
+fn an_unknown_outcome_from_a_gateway_is_retried() {
     let signed = payment();
     let (client, _node) = node(vec![
-        Act::Answer(504, error("outcome_unknown")),
-        Act::Answer(409, error("already_used")),
-        found(&[recorded(&signed)]),
+        Step::Respond(504, error("outcome_unknown")),
+        Step::Respond(409, error("already_used")),
+        outcomes_response(&[recorded(&signed)]),
     ]);
     assert_eq!(client.submit(&signed), Ok(recorded(&signed)));
 }
 
 #[test]
-fn what_expired_after_it_was_recorded_is_recorded() {
+fn an_expired_retry_reports_the_recorded_outcome() {
     let signed = payment();
-    let expired = || Act::Answer(422, error("expired"));
-    let (taken, _node) = node(vec![Act::Drop, expired(), found(&[recorded(&signed)])]);
+    let expired = || Step::Respond(422, error("expired"));
+    let (taken, _node) = node(vec![Step::Drop, expired(), outcomes_response(&[recorded(&signed)])]);
     assert_eq!(taken.submit(&signed), Ok(recorded(&signed)));
-    let (other, _node) = node(vec![Act::Drop, expired(), found(&[])]);
+    let (other, _node) = node(vec![Step::Drop, expired(), outcomes_response(&[])]);
     assert_eq!(other.submit(&signed).expect_err("refused").code(), Some("expired"));
 }
 
 #[test]
-fn those_of_many_that_found_no_leader_go_again_and_the_rest_stays() {
+fn a_batch_retry_after_no_leader_keeps_recorded_outcomes() {
     let (a, b) = (payment(), payment());
     let mut request = Vec::new();
     frames::append(&codec::to_bytes(&a), &mut request);
     frames::append(&codec::to_bytes(&b), &mut request);
     let refused = |refusal| SubmitOutcome::Refused { refusal, field: "x".to_owned() };
-    let answer = |outcomes| Act::Answer(200, codec::to_bytes(&SubmitAnswer { outcomes }));
+    let answer = |outcomes| Step::Respond(200, codec::to_bytes(&BatchSubmitResponse { outcomes }));
     let (client, node) = node(vec![
         answer(vec![recorded(&a), refused(Refusal::NoLeader)]),
         answer(vec![refused(Refusal::AlreadyUsed), recorded(&b)]),
@@ -259,44 +267,44 @@ fn those_of_many_that_found_no_leader_go_again_and_the_rest_stays() {
 }
 
 #[test]
-fn the_next_address_is_spoken_to_when_one_fails() {
+fn submissions_fail_over_to_the_next_address() {
     let signed = payment();
-    let (first, one) = server(vec![Act::Drop]);
+    let (first, one) = server(vec![Step::Drop]);
     let (second, two) = server(vec![
-        Act::Answer(409, error("already_used")),
-        found(&[recorded(&signed)]),
-        Act::Answer(200, b"[]".to_vec()),
+        Step::Respond(409, error("already_used")),
+        outcomes_response(&[recorded(&signed)]),
+        Step::Respond(200, b"[]".to_vec()),
     ]);
-    let client = client(&format!("{NOBODY},{first},{second}"));
+    let client = client(&format!("{UNREACHABLE_URL},{first},{second}"));
     assert_eq!(client.submit(&signed), Ok(recorded(&signed)));
-    assert_eq!(client.url(), second, "and stays there");
+    assert_eq!(client.url(), second, "the client stays with the working address");
     assert_eq!(client.tokens(), Ok(Vec::new()));
     let (one, two) = (one.join().expect("node"), two.join().expect("node"));
     assert_eq!(one[0].body, two[0].body);
-    assert_eq!(two[2].at_least, Some(7), "an answer must know what was recorded");
+    assert_eq!(two[2].at_least, Some(7), "reads must see the recorded transaction");
 }
 
 #[test]
-fn a_question_goes_to_the_next_address() {
-    let behind = Act::Answer(503, error("behind"));
+fn reads_fail_over_to_the_next_address() {
+    let behind = Step::Respond(503, error("behind"));
     let (first, _one) = server(vec![behind]);
-    let (second, _two) = server(vec![Act::Answer(200, b"[]".to_vec())]);
-    let client = client(&format!("{NOBODY}, {first},{second}/"));
+    let (second, _two) = server(vec![Step::Respond(200, b"[]".to_vec())]);
+    let client = client(&format!("{UNREACHABLE_URL}, {first},{second}/"));
     assert_eq!(client.tokens(), Ok(Vec::new()));
 }
 
 #[test]
-fn a_node_that_lags_behind_is_asked_again() {
+fn a_lagging_node_is_retried() {
     for code in ["behind", "index_behind"] {
         let (client, _node) =
-            node(vec![Act::Answer(503, error(code)), Act::Answer(200, b"[]".to_vec())]);
+            node(vec![Step::Respond(503, error(code)), Step::Respond(200, b"[]".to_vec())]);
         assert_eq!(client.tokens(), Ok(Vec::new()), "{code}");
     }
 }
 
 #[test]
-fn when_all_addresses_fail_it_ends() {
-    let client = client(&format!("{NOBODY},{NOBODY}"));
+fn requests_fail_when_all_addresses_are_unreachable() {
+    let client = client(&format!("{UNREACHABLE_URL},{UNREACHABLE_URL}"));
     let error = client.tokens().expect_err("nobody");
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
     let error = client.submit(&payment()).expect_err("nobody");
@@ -304,33 +312,36 @@ fn when_all_addresses_fail_it_ends() {
 }
 
 #[test]
-fn a_node_that_takes_nothing_says_nothing_about_an_attempt_that_was_lost() {
+fn an_unavailable_node_leaves_a_lost_attempt_unresolved() {
     let signed = payment();
-    let no_leader = || Act::Answer(503, error("no_leader"));
-    let (one, _node) = node(vec![Act::Drop, no_leader(), no_leader(), no_leader()]);
+    let no_leader = || Step::Respond(503, error("no_leader"));
+    let (one, _node) = node(vec![Step::Drop, no_leader(), no_leader(), no_leader()]);
     let error = one.submit(&signed).expect_err("lost");
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
 
     let mut request = Vec::new();
     frames::append(&codec::to_bytes(&signed), &mut request);
     let refused = || SubmitOutcome::Refused { refusal: Refusal::NoLeader, field: "x".to_owned() };
-    let answer = || Act::Answer(200, codec::to_bytes(&SubmitAnswer { outcomes: vec![refused()] }));
-    let (many, _node) = node(vec![Act::Drop, answer(), answer(), answer(), answer()]);
+    let answer =
+        || Step::Respond(200, codec::to_bytes(&BatchSubmitResponse { outcomes: vec![refused()] }));
+    let (many, _node) = node(vec![Step::Drop, answer(), answer(), answer(), answer()]);
     let error = many.submit_frames(&request).expect_err("lost");
     assert_eq!(error.code(), Some("outcome_unknown"), "{error:?}");
 
     let (never, _node) = node(vec![answer(), answer(), answer(), answer()]);
     let outcomes = never.submit_frames(&request).expect("answered").outcomes;
-    assert_eq!(outcomes, [refused()], "nothing was lost: it is refused");
+    assert_eq!(outcomes, [refused()], "no attempt was lost, so the refusal is definitive");
 }
 
 #[test]
 fn a_full_disk_sends_clients_to_the_next_address() {
     let signed = payment();
-    let full = || Act::Answer(507, error("storage_full"));
+    let full = || Step::Respond(507, error("storage_full"));
     let (first, _one) = server(vec![full(), full()]);
-    let (second, _two) =
-        server(vec![Act::Answer(200, json(&recorded(&signed))), Act::Answer(200, b"[]".to_vec())]);
+    let (second, _two) = server(vec![
+        Step::Respond(200, json(&recorded(&signed))),
+        Step::Respond(200, b"[]".to_vec()),
+    ]);
     let both = client(&format!("{first},{second}"));
     assert_eq!(both.submit(&signed), Ok(recorded(&signed)));
     let other = client(&format!("{first},{second}"));

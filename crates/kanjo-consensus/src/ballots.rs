@@ -1,35 +1,35 @@
-//! Collects votes and makes certificates (pure: no clock but the time it is told, no I/O, no hash
-//! maps).
+//! Vote aggregation: collects votes on block headers into quorum certificates. Deterministic: the
+//! caller supplies the time, and there is no I/O and no hash map.
 //!
 //! ```text
-//!  votes of all members ──▶ vote() ──┐   early ones wait, bounded
-//!  own header, challenge ──▶ expect() ┼─▶ checked votes, by header ──▶ Certified, by height
-//!  time, for a witness ────▶ tick() ──┘
-//!                                                         ├──▶ WitnessMaySign, by height
-//!                                                         ├──▶ Differs, Contradicted, Equivocation
-//!                                                         └──▶ Strengthened, later
+//!  members' votes ────────▶ vote() ───┐  (early votes wait in a bounded buffer)
+//!  own header, challenge ─▶ expect() ─┼─▶ verified votes ─┬─▶ Certified, in height order
+//!  time (witness only) ───▶ tick() ───┘   by header       ├─▶ WitnessMaySign, in height order
+//!                                                         ├─▶ Dissent, Diverged, Equivocation
+//!                                                         └─▶ Strengthened, on late votes
 //! ```
-//! # What a witness signs
-//! A witness computes nothing: its vote says that the entry of this header was committed, and the
-//! executors say what its result is. It votes for a header
-//! - that more than half of the executors voted for: at once, whatever the others say;
-//! - that fewer voted for, when no executor voted for another one, and their votes with those of
-//!   all witnesses are a quorum: once the missing executors had [`WITNESS_WAIT_MS`]. An executor
-//!   that let it pass is not waited for again until it votes, or the membership changes. Nor is
-//!   one that just [answered no call](Ballots::unanswered) for as long.
+//! # Witness voting rule
+//! A witness does not execute blocks. Its vote attests that the header's log entry was committed;
+//! the executors attest to the result. It votes for a header:
+//! - immediately, if a majority of executors voted for it, regardless of the other votes;
+//! - after waiting [`WITNESS_WAIT_MS`] for the missing executors, if fewer voted for it, no
+//!   executor voted for another header, and their votes plus those of all witnesses form a quorum.
+//!   An executor that missed this timeout is not waited for again until it votes or the membership
+//!   changes. Neither is one that recently [failed liveness probes](VoteAggregator::unresponsive)
+//!   for that long.
 //!
-//! So one lying executor of three, beside one witness, can't stop the cluster and can't have its
-//! header certified. Where an executor and the witnesses are a quorum, they go on when the others
-//! are gone, or when that executor leads and keeps a block from them. Then the result rests on it.
+//! So with three executors and one witness, one Byzantine executor can neither halt the cluster nor
+//! get its own header certified. Where one executor and the witnesses form a quorum, they make
+//! progress when the other executors are offline, or when that executor leads and withholds a block
+//! from them. The result then depends on that executor alone.
 //!
 //! # Invariants
-//! - [`Event::Certified`] comes once for each height, in the order of heights, and what it carries
-//!   passes [`Membership::check`]: more than half of the voters, an executor among them.
-//! - After [`Event::Contradicted`] nothing is certified any more: this replica is wrong, or most
-//!   others are, and it must stop.
-//! - Memory is bounded: votes for heights that are not expected yet wait only within
-//!   [`AHEAD_HEIGHTS`], two for each voter and height; certified heights are kept for
-//!   [`KEPT_HEIGHTS`].
+//! - [`Event::Certified`] is emitted once per height, in height order, and its certificate passes
+//!   [`Membership::check`]: a majority of the voters, including an executor.
+//! - Nothing is certified after [`Event::Diverged`]: either this replica or a majority is wrong, so
+//!   the node must stop.
+//! - Memory is bounded. Early votes are buffered only within [`EARLY_VOTE_HEIGHTS`], at most two
+//!   per voter and height. Certified heights are retained for [`RETAINED_HEIGHTS`].
 
 use crate::vote::SignedVote;
 use kanjo_types::block::{Certificate, Vote, integrity_answer};
@@ -39,137 +39,140 @@ use kanjo_types::membership::{MEMBERS_MAX, Membership, Notice};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How far above the last certified height votes may wait for [`Ballots::expect`].
-pub const AHEAD_HEIGHTS: u64 = 1_024;
-/// How many certified heights take later votes.
-pub const KEPT_HEIGHTS: u64 = 64;
+/// Number of heights above the last certified one for which votes are buffered until
+/// [`VoteAggregator::expect`] is called.
+pub const EARLY_VOTE_HEIGHTS: u64 = 1_024;
+/// Number of certified heights that still accept late votes.
+pub const RETAINED_HEIGHTS: u64 = 64;
 /// How long a witness waits for executors that have not voted, in milliseconds.
 pub const WITNESS_WAIT_MS: u64 = 500;
-/// For how many milliseconds calls in vain count when no height comes: long enough for an election.
-pub const UNANSWERED_COUNTS_MS: u64 = 2_000;
-/// Votes of one voter that may wait for one height: a lie and the truth.
+/// Milliseconds after which a failed liveness probe expires if no new height arrives. Long enough
+/// to cover a leader election.
+pub const UNRESPONSIVE_TTL_MS: u64 = 2_000;
+/// Maximum early votes buffered per voter and height: enough for one false and one correct vote.
 const EARLY_VOTES_MAX: usize = 2;
-/// Headers that one voter may vote for at one height: the second one proves its guilt.
+/// Maximum headers recorded per voter and height. The second one proves equivocation.
 const HEADERS_MAX: usize = 2;
 
-/// What this node knows of a height.
+/// This node's local view of a committed height, against which votes are checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Expected {
-    /// The header it found; `None` for a witness, which finds none of its own.
+pub struct Expectation {
+    /// The header this node computed. `None` on a witness, which does not execute blocks.
     pub header: Option<Hash>,
-    /// [`challenge`](kanjo_types::block::challenge) of parent and proposal.
+    /// The [`challenge`](kanjo_types::block::challenge) derived from the parent and the proposal.
     pub challenge: Hash,
-    /// The membership that votes: the newest one made below the height.
+    /// The voting membership: the latest one created below this height.
     pub membership: Arc<Membership>,
-    /// For a witness: the headers that the committed entry can have, that of its block and that of
-    /// an empty height. Others it never signs.
+    /// Witness only: the headers the committed entry can result in, namely its block's header and
+    /// the empty header. A witness never signs any other.
     pub signable: Vec<Hash>,
 }
 
-/// What came of votes.
+/// An outcome of processing votes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The height is final.
     Certified {
-        /// Which.
+        /// The certified height.
         height: u64,
-        /// Its header.
+        /// The certified header's hash.
         header: Hash,
-        /// Who says so.
+        /// The quorum certificate.
         certificate: Certificate,
     },
-    /// A vote came for a height that is certified already.
+    /// A late vote was added to an existing certificate.
     Strengthened {
-        /// Which.
+        /// The certified height.
         height: u64,
         /// The certificate with all votes so far.
         certificate: Certificate,
     },
-    /// A vote that counts for nothing.
+    /// An invalid vote, which is ignored.
     BadVote {
-        /// Whose it says it is; nobody has checked that.
+        /// The claimed voter; not authenticated.
         voter: u16,
-        /// For which height.
+        /// The height voted on.
         height: u64,
-        /// What is wrong.
+        /// The reason the vote is invalid.
         why: String,
     },
-    /// A voter voted for another header than the certified one.
-    Differs {
-        /// A [`Notice::Doubt`].
+    /// A voter voted for a header other than the certified one.
+    Dissent {
+        /// The [`Notice::Doubt`] that quarantines the voter.
         notice: Notice,
     },
-    /// Another header than this node's is certified. The node must stop.
-    Contradicted {
-        /// Where.
+    /// The certified header differs from the one this node computed. The node must stop.
+    Diverged {
+        /// The height of the divergence.
         height: u64,
         /// The certified header.
         certified: Hash,
-        /// By whom.
+        /// The certificate for that header.
         certificate: Certificate,
-        /// This node's.
+        /// The header this node computed.
         ours: Hash,
     },
-    /// Two headers have a quorum each at one height: proof that voters signed twice. The first one
-    /// stays certified.
+    /// Two headers each have a quorum at one height, which proves that voters signed twice. The
+    /// first header stays certified.
     Equivocation {
-        /// Where.
+        /// The height of the conflict.
         height: u64,
-        /// The certified one.
+        /// The certified header and its certificate.
         first: (Hash, Certificate),
-        /// The other one.
+        /// The conflicting header and its certificate.
         second: (Hash, Certificate),
     },
-    /// A witness may vote for this header now; by ascending height.
+    /// A witness may now vote for this header. Emitted in ascending height order.
     WitnessMaySign {
-        /// Which height.
+        /// The height to vote on.
         height: u64,
-        /// The header that executors voted for, one of [`Expected::signable`].
+        /// The header that executors voted for, one of [`Expectation::signable`].
         header: Hash,
     },
 }
 
-/// What is known of one height.
+/// The voting state of one height.
 #[derive(Default)]
-struct Height {
-    expected: Option<Expected>,
-    /// Votes that wait for `expected`.
+struct HeightVotes {
+    expected: Option<Expectation>,
+    /// Votes buffered until `expected` is set.
     early: BTreeMap<u16, Vec<SignedVote>>,
-    /// Checked votes by header and voter.
+    /// Verified votes by header and voter.
     votes: BTreeMap<Hash, BTreeMap<u16, Vote>>,
-    /// The header that has a certificate, whether it was emitted or not.
+    /// The first header to reach a quorum, whether or not `Certified` has been emitted yet.
     chosen: Option<Hash>,
-    /// Two quorums were reported.
+    /// Whether an equivocation has been reported.
     equivocated: bool,
-    /// When a witness began to wait for executors.
-    waits_since: Option<u64>,
+    /// The time at which the witness started waiting for executors, in milliseconds.
+    waiting_since: Option<u64>,
 }
 
-/// What a witness does at a height.
-enum Witness {
-    Signs(Hash),
-    /// Once these executors have voted, or had time to.
-    WaitsFor(BTreeSet<u16>),
-    Nothing,
+/// A witness's decision at one height.
+enum WitnessDecision {
+    Sign(Hash),
+    /// Sign once these executors have voted or timed out.
+    WaitFor(BTreeSet<u16>),
+    Abstain,
 }
 
-impl Height {
+impl HeightVotes {
     fn certificate(&self, epoch: u64, header: &Hash) -> Certificate {
         let votes = self.votes.get(header).into_iter().flat_map(BTreeMap::values);
         Certificate { epoch, votes: votes.copied().collect() }
     }
 
-    /// Do the votes for this header make a certificate?
+    /// Returns whether the votes for `header` form a certificate.
     fn has_quorum(&self, membership: &Membership, header: &Hash) -> bool {
         let Some(votes) = self.votes.get(header) else { return false };
         let executes = |voter: &u16| membership.member(*voter).is_some_and(|m| m.executes());
         votes.len() >= membership.quorum() && votes.keys().any(executes)
     }
 
-    /// What a witness does here; see the [module](self). Nobody waits for those who are `away`.
-    fn for_witness(&self, away: &BTreeSet<u16>) -> Witness {
-        let Some(Expected { membership, signable, .. }) = &self.expected else {
-            return Witness::Nothing;
+    /// Applies the witness voting rule of the [module](self), without waiting for `offline`
+    /// executors.
+    fn witness_decision(&self, offline: &BTreeSet<u16>) -> WitnessDecision {
+        let Some(Expectation { membership, signable, .. }) = &self.expected else {
+            return WitnessDecision::Abstain;
         };
         let of_kind = |executes| {
             let members = membership.voters().filter(move |(_, m)| m.executes() == executes);
@@ -182,40 +185,49 @@ impl Height {
             (*header, by)
         });
         let voted: Vec<(Hash, BTreeSet<u16>)> = voted.filter(|(_, by)| !by.is_empty()).collect();
-        let most = voted.iter().find(|(_, by)| by.len() * 2 > executors.len());
-        if let Some((header, _)) = most {
+        let majority = voted.iter().find(|(_, by)| by.len() * 2 > executors.len());
+        if let Some((header, _)) = majority {
             let is_committed = signable.contains(header);
-            return if is_committed { Witness::Signs(*header) } else { Witness::Nothing };
+            return if is_committed {
+                WitnessDecision::Sign(*header)
+            } else {
+                WitnessDecision::Abstain
+            };
         }
-        let [(header, by)] = voted.as_slice() else { return Witness::Nothing };
+        let [(header, by)] = voted.as_slice() else { return WitnessDecision::Abstain };
         if !signable.contains(header) || by.len() + witnesses.len() < membership.quorum() {
-            return Witness::Nothing;
+            return WitnessDecision::Abstain;
         }
         let missing: BTreeSet<u16> =
-            executors.into_iter().filter(|e| !by.contains(e) && !away.contains(e)).collect();
-        if missing.is_empty() { Witness::Signs(*header) } else { Witness::WaitsFor(missing) }
+            executors.into_iter().filter(|e| !by.contains(e) && !offline.contains(e)).collect();
+        if missing.is_empty() {
+            WitnessDecision::Sign(*header)
+        } else {
+            WitnessDecision::WaitFor(missing)
+        }
     }
 }
 
-/// Votes by height; see the [module](self).
-pub struct Ballots {
+/// Aggregates votes into certificates; see the [module](self).
+pub struct VoteAggregator {
     chain: ChainId,
     /// The lowest height that is not certified.
     next: u64,
-    /// The lowest height that no witness was told of.
+    /// The lowest height for which `WitnessMaySign` may still be emitted.
     next_for_witness: u64,
     stopped: bool,
-    heights: BTreeMap<u64, Height>,
-    /// The epoch in which executors let a witness wait in vain, and those who did.
-    away: (u64, BTreeSet<u16>),
-    /// Who answered no call, and when that was found. They are away from the next height on.
-    unanswered: BTreeMap<u16, u64>,
-    /// When the last vote of each came; `None` until the time is told.
+    heights: BTreeMap<u64, HeightVotes>,
+    /// The executors that the witness no longer waits for, and the epoch to which that applies.
+    offline: (u64, BTreeSet<u16>),
+    /// Executors that failed liveness probes, with the time of the report. They count as offline
+    /// from the next height on.
+    unresponsive: BTreeMap<u16, u64>,
+    /// Arrival time of each voter's latest vote; `None` until the next `tick`.
     voted_ms: BTreeMap<u16, Option<u64>>,
 }
 
-impl Ballots {
-    /// Begins at `next_height`, the lowest height that has no certificate yet.
+impl VoteAggregator {
+    /// Creates an aggregator that starts at `next_height`, the lowest uncertified height.
     #[must_use]
     pub fn new(chain: ChainId, next_height: u64) -> Self {
         Self {
@@ -224,19 +236,19 @@ impl Ballots {
             next_for_witness: next_height,
             stopped: false,
             heights: BTreeMap::new(),
-            away: (0, BTreeSet::new()),
-            unanswered: BTreeMap::new(),
+            offline: (0, BTreeSet::new()),
+            unresponsive: BTreeMap::new(),
             voted_ms: BTreeMap::new(),
         }
     }
 
-    /// The lowest height that is not certified.
+    /// Returns the lowest uncertified height.
     #[must_use]
     pub fn next_height(&self) -> u64 {
         self.next
     }
 
-    /// The certificate of a recent height, with all votes so far.
+    /// Returns the header and certificate of a recent height, with all votes received so far.
     #[must_use]
     pub fn certificate(&self, height: u64) -> Option<(Hash, Certificate)> {
         let entry = self.heights.get(&height)?;
@@ -244,12 +256,13 @@ impl Ballots {
         Some((header, entry.certificate(epoch, &header)))
     }
 
-    fn is_kept(&self, height: u64) -> bool {
-        height.saturating_add(KEPT_HEIGHTS) >= self.next
+    fn is_retained(&self, height: u64) -> bool {
+        height.saturating_add(RETAINED_HEIGHTS) >= self.next
     }
 
-    /// Says what this node found at a committed height. Only the first call for a height counts.
-    pub fn expect(&mut self, height: u64, expected: Expected) -> Vec<Event> {
+    /// Records this node's result for a committed height and counts the buffered votes. Only the
+    /// first call for a height has an effect.
+    pub fn expect(&mut self, height: u64, expected: Expectation) -> Vec<Event> {
         let mut events = Vec::new();
         if height < self.next {
             return events;
@@ -261,31 +274,36 @@ impl Ballots {
         entry.expected = Some(expected);
         let early = std::mem::take(&mut entry.early);
         for vote in early.into_values().flatten() {
-            self.take(&vote, &mut events);
+            self.count_vote(&vote, &mut events);
         }
         self.advance(&mut events);
         events
     }
 
-    /// Takes a vote. Hand in only votes that came from the voter itself or in a certificate, so
-    /// that nobody can use up the places of another's early votes.
+    /// Processes a vote. Pass only votes received from the voter itself or in a certificate, so
+    /// that nobody can fill another voter's early-vote slots.
     pub fn vote(&mut self, vote: &SignedVote) -> Vec<Event> {
         let mut events = Vec::new();
-        if !self.is_kept(vote.height) {
+        if !self.is_retained(vote.height) {
             return events;
         }
-        let is_expected = |height: &Height| height.expected.is_some();
+        let is_expected = |height: &HeightVotes| height.expected.is_some();
         if self.heights.get(&vote.height).is_some_and(is_expected) {
-            self.take(vote, &mut events);
+            self.count_vote(vote, &mut events);
             self.advance(&mut events);
-        } else if vote.height >= self.next && vote.height - self.next < AHEAD_HEIGHTS {
-            self.keep_early(vote);
+        } else if vote.height >= self.next && vote.height - self.next < EARLY_VOTE_HEIGHTS {
+            self.buffer_early_vote(vote);
         }
         events
     }
 
-    /// Takes the votes of a certificate that another node sent.
-    pub fn votes_of(&mut self, height: u64, header: Hash, certificate: &Certificate) -> Vec<Event> {
+    /// Processes the votes of a certificate received from another node.
+    pub fn add_certificate(
+        &mut self,
+        height: u64,
+        header: Hash,
+        certificate: &Certificate,
+    ) -> Vec<Event> {
         let epoch = certificate.epoch;
         let votes = certificate.votes.iter().take(MEMBERS_MAX);
         votes
@@ -293,37 +311,39 @@ impl Ballots {
             .collect()
     }
 
-    /// Tells a witness the time in milliseconds, since whenever. Others need not be told.
+    /// Advances the clock (milliseconds from any fixed origin). Only witnesses need to call this.
     pub fn tick(&mut self, now_ms: u64) -> Vec<Event> {
         let mut events = Vec::new();
         self.voted_ms.values_mut().for_each(|at| *at = at.or(Some(now_ms)));
-        self.unanswered.retain(|_, at| now_ms.saturating_sub(*at) < UNANSWERED_COUNTS_MS);
+        self.unresponsive.retain(|_, at| now_ms.saturating_sub(*at) < UNRESPONSIVE_TTL_MS);
         let Some(height) = self.heights.get_mut(&self.next_for_witness) else { return events };
-        if let Witness::WaitsFor(missing) = height.for_witness(&self.away.1) {
-            let since = *height.waits_since.get_or_insert(now_ms);
+        if let WitnessDecision::WaitFor(missing) = height.witness_decision(&self.offline.1) {
+            let since = *height.waiting_since.get_or_insert(now_ms);
             if now_ms.saturating_sub(since) >= WITNESS_WAIT_MS {
-                self.away.1.extend(missing);
-                self.tell_witness(&mut events);
+                self.offline.1.extend(missing);
+                self.advance_witness(&mut events);
             }
         }
         events
     }
 
-    /// Tells a witness that it called an executor for [`WITNESS_WAIT_MS`] in vain. So the wait for
-    /// a leader that is gone passes during the election, and not after it. It counts for
-    /// nothing when a vote of that one came meanwhile, and no longer than [`UNANSWERED_COUNTS_MS`]
-    /// unless a height comes. The time is that of [`Ballots::tick`].
-    pub fn unanswered(&mut self, executor: u16, now_ms: u64) -> Vec<Event> {
+    /// Reports that an executor has not answered this witness's probes for [`WITNESS_WAIT_MS`], so
+    /// that the wait for a failed leader overlaps the election instead of following it.
+    ///
+    /// The report is ignored if a vote from that executor arrived in that period, and expires after
+    /// [`UNRESPONSIVE_TTL_MS`] unless a new height arrives. `now_ms` uses the clock of
+    /// [`VoteAggregator::tick`].
+    pub fn unresponsive(&mut self, executor: u16, now_ms: u64) -> Vec<Event> {
         let mut events = Vec::new();
         let is_old = |at: u64| now_ms.saturating_sub(at) >= WITNESS_WAIT_MS;
         if self.voted_ms.get(&executor).is_none_or(|at| at.is_some_and(is_old)) {
-            self.unanswered.insert(executor, now_ms);
-            self.tell_witness(&mut events);
+            self.unresponsive.insert(executor, now_ms);
+            self.advance_witness(&mut events);
         }
         events
     }
 
-    fn keep_early(&mut self, vote: &SignedVote) {
+    fn buffer_early_vote(&mut self, vote: &SignedVote) {
         if usize::from(vote.vote.voter) >= MEMBERS_MAX {
             return;
         }
@@ -334,28 +354,28 @@ impl Ballots {
         }
     }
 
-    /// Checks a vote for an expected height and counts it.
-    fn take(&mut self, vote: &SignedVote, events: &mut Vec<Event>) {
+    /// Verifies and counts a vote for an expected height.
+    fn count_vote(&mut self, vote: &SignedVote, events: &mut Vec<Event>) {
         let Some(entry) = self.heights.get_mut(&vote.height) else { return };
         let Some(expected) = &entry.expected else { return };
         let (height, header, voter) = (vote.height, vote.header, vote.vote.voter);
-        // The same vote again is no news; the first one stays, whatever the signature's form.
+        // Ignore duplicates. The first vote stays, even if the signature bytes differ.
         if entry.votes.get(&header).is_some_and(|votes| votes.contains_key(&voter)) {
             return;
         }
-        if let Err(why) = check(self.chain, expected, vote) {
+        if let Err(why) = verify_vote(self.chain, expected, vote) {
             events.push(Event::BadVote { voter, height, why });
             return;
         }
         let voted = entry.votes.values().filter(|votes| votes.contains_key(&voter)).count();
         if voted >= HEADERS_MAX {
-            let why = format!("it voted for {voted} other headers at this height");
+            let why = format!("the voter already voted for {voted} other headers at this height");
             events.push(Event::BadVote { voter, height, why });
             return;
         }
         entry.votes.entry(header).or_default().insert(voter, vote.vote);
-        self.away.1.remove(&voter);
-        self.unanswered.remove(&voter);
+        self.offline.1.remove(&voter);
+        self.unresponsive.remove(&voter);
         self.voted_ms.insert(voter, None);
         let membership = expected.membership.clone();
         match entry.chosen {
@@ -363,7 +383,7 @@ impl Ballots {
                 entry.chosen = Some(header);
             }
             None => {}
-            // Reported together with the certificate, if that is still to come.
+            // Reported later, together with the certificate.
             Some(_) if height >= self.next => {}
             Some(chosen) if chosen == header => {
                 let certificate = entry.certificate(membership.epoch, &header);
@@ -371,14 +391,14 @@ impl Ballots {
             }
             Some(chosen) => {
                 let certificate = entry.certificate(membership.epoch, &chosen);
-                events.push(doubt(height, (header, vote.vote), (chosen, certificate)));
+                events.push(dissent(height, (header, vote.vote), (chosen, certificate)));
             }
         }
-        self.equivocation(height, header, events);
+        self.report_equivocation(height, header, events);
     }
 
-    /// Reports a second header with a quorum, once.
-    fn equivocation(&mut self, height: u64, header: Hash, events: &mut Vec<Event>) {
+    /// Reports, at most once per height, that a second header has a quorum.
+    fn report_equivocation(&mut self, height: u64, header: Hash, events: &mut Vec<Event>) {
         let Some(entry) = self.heights.get_mut(&height) else { return };
         let (Some(expected), Some(chosen)) = (&entry.expected, entry.chosen) else { return };
         let membership = &expected.membership;
@@ -391,7 +411,7 @@ impl Ballots {
         events.push(Event::Equivocation { height, first, second });
     }
 
-    /// Emits what can be said in the order of heights.
+    /// Emits all events that are ready, in height order.
     fn advance(&mut self, events: &mut Vec<Event>) {
         while !self.stopped {
             let height = self.next;
@@ -400,53 +420,58 @@ impl Ballots {
             let certificate = entry.certificate(expected.membership.epoch, &header);
             if let Some(ours) = expected.header.filter(|ours| *ours != header) {
                 self.stopped = true;
-                events.push(Event::Contradicted { height, certified: header, certificate, ours });
+                events.push(Event::Diverged { height, certified: header, certificate, ours });
                 break;
             }
             events.push(Event::Certified { height, header, certificate: certificate.clone() });
             for (voted, votes) in entry.votes.iter().filter(|(voted, _)| **voted != header) {
                 let differs =
-                    |vote: &Vote| doubt(height, (*voted, *vote), (header, certificate.clone()));
+                    |vote: &Vote| dissent(height, (*voted, *vote), (header, certificate.clone()));
                 events.extend(votes.values().map(differs));
             }
             self.next += 1;
         }
-        let kept_from = self.next.saturating_sub(KEPT_HEIGHTS);
-        self.heights = self.heights.split_off(&kept_from);
-        self.tell_witness(events);
+        let retained_from = self.next.saturating_sub(RETAINED_HEIGHTS);
+        self.heights = self.heights.split_off(&retained_from);
+        self.advance_witness(events);
     }
 
-    fn tell_witness(&mut self, events: &mut Vec<Event>) {
+    fn advance_witness(&mut self, events: &mut Vec<Event>) {
         self.next_for_witness = self.next_for_witness.max(self.next);
         while !self.stopped {
             let height = self.next_for_witness;
             let Some(entry) = self.heights.get(&height) else { break };
             let Some(epoch) = entry.expected.as_ref().map(|it| it.membership.epoch) else { break };
-            if epoch != self.away.0 {
-                self.away = (epoch, BTreeSet::new());
+            if epoch != self.offline.0 {
+                self.offline = (epoch, BTreeSet::new());
             }
-            self.away.1.extend(std::mem::take(&mut self.unanswered).into_keys());
-            let Witness::Signs(header) = entry.for_witness(&self.away.1) else { break };
+            self.offline.1.extend(std::mem::take(&mut self.unresponsive).into_keys());
+            let WitnessDecision::Sign(header) = entry.witness_decision(&self.offline.1) else {
+                break;
+            };
             events.push(Event::WitnessMaySign { height, header });
             self.next_for_witness += 1;
         }
     }
 }
 
-fn doubt(
+fn dissent(
     height: u64,
     (voted, vote): (Hash, Vote),
     (certified, certificate): (Hash, Certificate),
 ) -> Event {
-    Event::Differs { notice: Notice::Doubt { height, voted, vote, certified, certificate } }
+    Event::Dissent { notice: Notice::Doubt { height, voted, vote, certified, certificate } }
 }
 
-/// Epoch, voter, signature, and that the answer is that of an allowed program.
-fn check(chain: ChainId, expected: &Expected, vote: &SignedVote) -> Result<(), String> {
-    let Expected { membership, challenge, .. } = expected;
+/// Verifies a vote's epoch, voter and signature, and that its integrity answer matches an allowed
+/// binary.
+fn verify_vote(chain: ChainId, expected: &Expectation, vote: &SignedVote) -> Result<(), String> {
+    let Expectation { membership, challenge, .. } = expected;
     if vote.epoch != membership.epoch {
         let (found, epoch) = (vote.epoch, membership.epoch);
-        return Err(format!("it is of membership epoch {found}; the height is of epoch {epoch}"));
+        return Err(format!(
+            "the vote is for membership epoch {found}, but the height is in epoch {epoch}"
+        ));
     }
     let member = membership
         .check_vote(vote.height, &vote.header, &vote.vote)
@@ -460,5 +485,5 @@ fn check(chain: ChainId, expected: &Expected, vote: &SignedVote) -> Result<(), S
     if allowed.iter().any(|measurement| answer(&measurement.program) == vote.vote.answer) {
         return Ok(());
     }
-    Err("its answer to the challenge is that of no allowed program".to_owned())
+    Err("the vote's challenge answer matches no allowed binary".to_owned())
 }

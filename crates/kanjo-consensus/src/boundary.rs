@@ -1,13 +1,14 @@
-//! What the engine asks of the node around it.
+//! Traits through which the Raft layer calls the node: proposal signing, proposal validation and
+//! delivery of committed entries.
 
 use crate::entry::{Content, EntryHead};
 use kanjo_link::bus::BoxFuture;
 use kanjo_types::hash::Hash;
 
-/// A proposal to sign.
+/// A request to sign a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProposalRequest {
-    /// Term of the leader.
+    /// The leader's term.
     pub term: u64,
     /// Height of the entry.
     pub height: u64,
@@ -15,63 +16,65 @@ pub struct ProposalRequest {
     pub content: Hash,
 }
 
-/// No signatures came.
+/// A failure to sign proposals.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotaryError {
-    /// The sentinel has signed another proposal for this term and height.
-    #[error("the sentinel refuses: {0}")]
+pub enum ProposalSignerError {
+    /// The sentinel has already signed a different proposal for this term and height.
+    #[error("the sentinel refused to sign: {0}")]
     Refused(String),
-    /// The sentinel can't be reached.
-    #[error("the sentinel can't be reached: {0}")]
+    /// The sentinel is unreachable.
+    #[error("the sentinel is unreachable: {0}")]
     Unreachable(String),
 }
 
-/// Signs what this node proposes as leader: its sentinel.
+/// Signs the entries that this node proposes as leader. Backed by the node's sentinel.
 ///
-/// An error ends the engine, because a leader that can't sign must not lead: retry inside, and give
-/// up late. While it is asked, the engine sends no heartbeats, so others take over soon.
-pub trait Notary: Send + Sync {
-    /// Signs [`proposal_digest`](kanjo_types::block::proposal_digest) of each request, in order.
+/// An error stops Raft, because a leader that cannot sign must not lead, so implementations should
+/// retry for a long time before giving up. Raft sends no heartbeats while a call is pending, so
+/// another node soon takes over.
+pub trait ProposalSigner: Send + Sync {
+    /// Signs the [`proposal_digest`](kanjo_types::block::proposal_digest) of each request, in
+    /// order.
     fn sign(
         &self,
         requests: Vec<ProposalRequest>,
-    ) -> BoxFuture<'static, Result<Vec<[u8; 64]>, NotaryError>>;
+    ) -> BoxFuture<'static, Result<Vec<[u8; 64]>, ProposalSignerError>>;
 
-    /// Does it wait for a sentinel that is away? The engine stands still meanwhile, so calls of
-    /// other nodes are refused at once instead of piling up.
-    fn waits(&self) -> bool {
+    /// Returns whether signing is blocked on an unreachable sentinel. Raft stalls during that time,
+    /// so incoming RPCs are rejected immediately instead of queueing up.
+    fn is_blocked(&self) -> bool {
         false
     }
 }
 
-/// Says whether the entries that another node sends may be appended.
+/// Validates entries received from another node before they are appended.
 pub trait ProposalCheck: Send + Sync {
-    /// `from` is the leader that sends, which need not be the proposer.
+    /// Checks one entry. `from` is the sending leader, which may differ from the proposer.
     ///
     /// # Errors
-    /// Why the entry must not be appended.
+    /// Returns the reason why the entry must not be appended.
     fn check(&self, from: u16, entry: &EntryHead) -> Result<(), String>;
 }
 
-/// An entry that will never change again.
+/// A log entry that Raft has committed and that can no longer change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedEntry {
-    /// Its height.
+    /// The log index, which is also the height.
     pub index: u64,
     /// Term of the leader that wrote it.
     pub term: u64,
-    /// Number of the member that proposed it.
+    /// Member number of the proposer.
     pub proposer: u16,
-    /// Of the proposer's sentinel; the challenge of the height comes from it.
+    /// Signature of the proposer's sentinel. The height's challenge is derived from it.
     pub signature: [u8; 64],
-    /// What it holds.
+    /// The entry's payload.
     pub content: Content,
 }
 
-/// Takes committed entries.
+/// A consumer of committed entries.
 pub trait Sink: Send + Sync {
-    /// Called for each committed entry in the order of heights, the first one above `applied` of
-    /// [`Engine::start`](crate::engine::Engine::start). The engine waits for the future before it
-    /// gives the next, so that a slow receiver bounds what waits.
+    /// Handles a committed entry. Called in height order, starting after the `applied` height
+    /// passed to [`RaftNode::start`](crate::engine::RaftNode::start). Raft awaits the future before
+    /// delivering the next entry, which gives a slow consumer backpressure.
     fn committed(&self, entry: CommittedEntry) -> BoxFuture<'static, ()>;
 }

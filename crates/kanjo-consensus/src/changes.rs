@@ -1,12 +1,12 @@
-//! Changes of the engine's voters, step by step.
+//! Raft membership changes through joint consensus.
 //!
 //! ```text
 //!   {0 1 2} ──▶ {0 1 2} and {0 1 3} ──▶ {0 1 3}     two entries: joint, then uniform
-//!                        └ a leader that dies here leaves it to the next one
+//!                        └ if the leader fails here, the next leader completes the change
 //! ```
 
-use crate::engine::EngineError;
-use crate::machine::Machine;
+use crate::engine::ConsensusError;
+use crate::machine::StateMachine;
 use crate::types::{Types, Voters};
 use openraft::errors::{ChangeMembershipError, ClientWriteError, Fatal, RaftError};
 use openraft::{AsyncRuntime, ChangeMembers, EmptyNode, Raft};
@@ -15,25 +15,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Steps of one change: end an interrupted one, learners and voters, leave nodes out; and some
-/// more, when somebody else changes something between.
+/// Maximum steps per change. It needs up to three (complete an interrupted change, set learners and
+/// voters, remove nodes); the rest allow for concurrent changes.
 const STEPS_MAX: usize = 8;
 
-/// How long to wait before trying again to end an interrupted change, and how often.
-const FINISH_WAIT: Duration = Duration::from_millis(20);
+/// Retry delay and maximum attempts for completing an interrupted change.
+const FINISH_RETRY_DELAY: Duration = Duration::from_millis(20);
 const FINISH_TRIES_MAX: usize = 500;
 
-/// What there shall be.
-pub(crate) struct Goal {
+/// The target Raft configuration.
+pub(crate) struct TargetConfig {
     pub(crate) voters: BTreeSet<u64>,
     pub(crate) learners: BTreeSet<u64>,
 }
 
 type Change = ChangeMembers<u64, EmptyNode>;
 
-impl Goal {
-    /// The next step from here, and whether voters that it takes out still follow.
-    fn step_from(&self, current: &Voters) -> Option<(Change, bool)> {
+impl TargetConfig {
+    /// Returns the next step from `current`, and whether the voters it removes remain as learners.
+    /// Returns `None` once the target is reached.
+    fn next_step(&self, current: &Voters) -> Option<(Change, bool)> {
         let nodes: BTreeSet<u64> = current.nodes().map(|(node, _)| *node).collect();
         let wanted: BTreeSet<u64> = self.voters.union(&self.learners).copied().collect();
         let missing = added(wanted.difference(&nodes));
@@ -44,9 +45,9 @@ impl Goal {
             }
             [voters] if *voters == self.voters => Some((Change::AddNodes(missing), true)),
             [voters] => {
-                let stays = voters.difference(&self.voters).any(|node| wanted.contains(node));
+                let retain = voters.difference(&self.voters).any(|node| wanted.contains(node));
                 let replace = Change::ReplaceAllVoters(self.voters.clone());
-                Some((Change::Batch(vec![Change::AddNodes(missing), replace]), stays))
+                Some((Change::Batch(vec![Change::AddNodes(missing), replace]), retain))
             }
             _ => Some((end_joint(), true)),
         }
@@ -57,124 +58,127 @@ fn added<'a>(nodes: impl Iterator<Item = &'a u64>) -> BTreeMap<u64, EmptyNode> {
     nodes.map(|node| (*node, EmptyNode {})).collect()
 }
 
-/// No change, which the engine takes as the second step of a joint one.
+/// Returns an empty change, which openraft treats as the transition out of a joint configuration.
 fn end_joint() -> Change {
     Change::AddVoterIds(BTreeSet::new())
 }
 
-/// Makes changes, one at a time.
-pub(crate) struct Changes<R: AsyncRuntime> {
-    raft: Raft<Types<R>, Machine<R>>,
+/// Applies membership changes, one at a time.
+pub(crate) struct Reconfigurator<R: AsyncRuntime> {
+    raft: Raft<Types<R>, StateMachine<R>>,
     busy: AtomicBool,
 }
 
-/// While it lives, nobody else makes a change.
-struct Turn<'a>(&'a AtomicBool);
+/// A guard that excludes concurrent changes.
+struct ChangeGuard<'a>(&'a AtomicBool);
 
-impl Drop for Turn<'_> {
+impl Drop for ChangeGuard<'_> {
     fn drop(&mut self) {
         self.0.store(false, Ordering::Release);
     }
 }
 
-impl<R: AsyncRuntime> Changes<R> {
-    pub(crate) fn new(raft: Raft<Types<R>, Machine<R>>) -> Self {
+impl<R: AsyncRuntime> Reconfigurator<R> {
+    pub(crate) fn new(raft: Raft<Types<R>, StateMachine<R>>) -> Self {
         Self { raft, busy: AtomicBool::new(false) }
     }
 
-    fn turn(&self) -> Result<Turn<'_>, EngineError> {
+    fn try_lock(&self) -> Result<ChangeGuard<'_>, ConsensusError> {
         if self.busy.swap(true, Ordering::AcqRel) {
-            return Err(EngineError::InProgress);
+            return Err(ConsensusError::InProgress);
         }
-        Ok(Turn(&self.busy))
+        Ok(ChangeGuard(&self.busy))
     }
 
-    async fn current(&self) -> Result<Voters, EngineError> {
+    async fn current(&self) -> Result<Voters, ConsensusError> {
         let current =
             self.raft.with_raft_state(|s| s.membership_state.effective().membership().clone());
         current.await.map_err(stopped)
     }
 
-    async fn step(&self, change: Change, stays: bool) -> Result<(), EngineError> {
-        let done = self.raft.change_membership(change, stays).await;
+    async fn step(&self, change: Change, retain: bool) -> Result<(), ConsensusError> {
+        let done = self.raft.change_membership(change, retain).await;
         done.map(drop).map_err(refused)
     }
 
-    pub(crate) async fn change(&self, goal: &Goal) -> Result<(), EngineError> {
-        if goal.voters.is_empty() || !goal.voters.is_disjoint(&goal.learners) {
-            let text = "there must be voters, and none of them is a learner";
-            return Err(EngineError::Refused(text.to_owned()));
+    pub(crate) async fn change(&self, target: &TargetConfig) -> Result<(), ConsensusError> {
+        if target.voters.is_empty() || !target.voters.is_disjoint(&target.learners) {
+            let text = "the voter set must be non-empty and disjoint from the learners";
+            return Err(ConsensusError::Refused(text.to_owned()));
         }
-        let _turn = self.turn()?;
+        let _guard = self.try_lock()?;
         for _ in 0..STEPS_MAX {
-            match goal.step_from(&self.current().await?) {
-                Some((change, stays)) => self.step(change, stays).await?,
+            match target.next_step(&self.current().await?) {
+                Some((change, retain)) => self.step(change, retain).await?,
                 None => return Ok(()),
             }
         }
-        Err(EngineError::InProgress)
+        Err(ConsensusError::InProgress)
     }
 
-    pub(crate) async fn add_learner(&self, node: u64) -> Result<(), EngineError> {
-        let _turn = self.turn()?;
+    pub(crate) async fn add_learner(&self, node: u64) -> Result<(), ConsensusError> {
+        let _guard = self.try_lock()?;
         if self.current().await?.get_node(&node).is_some() {
             return Ok(());
         }
         self.step(Change::AddNodes(added([node].iter())), true).await
     }
 
-    /// Ends a joint change that a leader before began, if this node still leads and nobody else
-    /// makes a change.
-    async fn finish(&self) -> Result<(), EngineError> {
-        let _turn = self.turn()?;
+    /// Completes a joint change started by an earlier leader, provided this node still leads and no
+    /// other change is in progress.
+    async fn finish(&self) -> Result<(), ConsensusError> {
+        let _guard = self.try_lock()?;
         for _ in 0..FINISH_TRIES_MAX {
             if self.current().await?.get_joint_config().len() < 2 {
                 return Ok(());
             }
             match self.step(end_joint(), true).await {
-                // Until the joint entry itself is committed.
-                Err(EngineError::InProgress) => R::sleep(FINISH_WAIT).await,
+                // Retry until the joint entry itself is committed.
+                Err(ConsensusError::InProgress) => R::sleep(FINISH_RETRY_DELAY).await,
                 Err(error) => {
-                    // Asking changes the engine's state, which brings the next try: a leader that
-                    // hands over and refuses everything would be asked without end.
-                    R::sleep(FINISH_WAIT).await;
+                    // Each attempt changes the Raft state, which triggers the next attempt. Without
+                    // this delay, a leader that rejects all writes during a leadership transfer
+                    // would busy-loop.
+                    R::sleep(FINISH_RETRY_DELAY).await;
                     return Err(error);
                 }
                 Ok(()) => return Ok(()),
             }
         }
-        Err(EngineError::InProgress)
+        Err(ConsensusError::InProgress)
     }
 }
 
-/// Ends a joint change that nobody is at any more.
-pub(crate) fn finish_interrupted<R: AsyncRuntime>(changes: &Arc<Changes<R>>) {
+/// Spawns a task that completes an abandoned joint change, unless a change is in progress.
+pub(crate) fn finish_interrupted<R: AsyncRuntime>(changes: &Arc<Reconfigurator<R>>) {
     if changes.busy.load(Ordering::Acquire) {
         return;
     }
     let changes = changes.clone();
     let finish = async move {
-        // What fails is tried again when the engine's state changes next, by the leader of then.
+        // On failure, the current leader retries at the next Raft state change.
         if let Err(error) = changes.finish().await {
-            tracing::debug!(%error, "an interrupted change of voters is not ended yet");
+            tracing::debug!(%error, "could not complete an interrupted membership change yet");
         }
     };
     drop(R::spawn(finish));
 }
 
-fn stopped<R: AsyncRuntime>(error: Fatal<Types<R>>) -> EngineError {
-    EngineError::Stopped(error.to_string())
+fn stopped<R: AsyncRuntime>(error: Fatal<Types<R>>) -> ConsensusError {
+    ConsensusError::Stopped(error.to_string())
 }
 
-fn refused<R: AsyncRuntime>(error: RaftError<Types<R>, ClientWriteError<Types<R>>>) -> EngineError {
+fn refused<R: AsyncRuntime>(
+    error: RaftError<Types<R>, ClientWriteError<Types<R>>>,
+) -> ConsensusError {
     match error {
         RaftError::Fatal(error) => stopped(error),
         RaftError::APIError(
             ClientWriteError::ForwardToLeader(to) | ClientWriteError::LogEntryDiscarded(to),
-        ) => EngineError::NotLeader(to.leader_id.and_then(|leader| u16::try_from(leader).ok())),
+        ) => ConsensusError::NotLeader(to.leader_id.and_then(|leader| u16::try_from(leader).ok())),
         RaftError::APIError(ClientWriteError::ChangeMembershipError(
             ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
-        )) => EngineError::InProgress,
-        RaftError::APIError(error) => EngineError::Refused(error.to_string()),
+        )) => ConsensusError::InProgress,
+        RaftError::APIError(error) => ConsensusError::Refused(error.to_string()),
     }
 }

@@ -1,25 +1,25 @@
-//! The engine as the node uses it.
+//! The Raft node: wraps openraft behind the interface that Kanjo's node uses.
 //!
 //! ```text
-//!  propose(block) ─────▶ ┌────────┐ ──▶ Sink::committed(entry), by height
-//!  change_voters, … ───▶ │ Engine │ ──▶ state(): role, term, leader, voters, how far others are
-//!  handle(call) ───────▶ └────────┘ ──▶ Bus
+//!  propose(block) ─────▶ ┌──────────┐ ──▶ Sink::committed(entry), in height order
+//!  change_voters, … ───▶ │ RaftNode │ ──▶ subscribe(): role, term, leader, voters, progress
+//!  handle(request) ────▶ └──────────┘ ──▶ Bus
 //! ```
-//! # What the node can rely on
-//! - Committed entries come in the order of heights, without gaps, and never change.
-//! - A block is at the height it was proposed for, or it was not taken, or it is **void**: it can
-//!   land higher when the engine's voters change meanwhile. So let all proposals be committed
-//!   before you change voters.
-//! - Blocks proposed in a term are in the log in the order of the calls, or left out from some
-//!   point on. When [`EngineState::term`] or [`EngineState::role`] changes, what is not committed
-//!   may be lost; the next committed entries say.
-//! - A new leader's first entry is blank, and takes a height.
+//! # Guarantees
+//! - Committed entries are delivered in height order, without gaps, and never change.
+//! - A proposed block lands at its intended height, is dropped, or becomes **void**: a concurrent
+//!   membership change can push it to a greater height. Wait until all proposals are committed
+//!   before changing voters.
+//! - The log holds a prefix of the blocks proposed in a term, in call order. When
+//!   [`RaftStatus::term`] or [`RaftStatus::role`] changes, uncommitted proposals may be lost; the
+//!   next committed entries show which.
+//! - A new leader's first entry is blank and takes a height.
 
-use crate::boundary::{Notary, ProposalCheck, Sink};
-use crate::changes::{Changes, Goal, finish_interrupted};
+use crate::boundary::{ProposalCheck, ProposalSigner, Sink};
+use crate::changes::{Reconfigurator, TargetConfig, finish_interrupted};
 use crate::entry::{ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES, Entry, Proposal};
-use crate::log::{Log, LogParts, LogReader, Writing};
-use crate::machine::Machine;
+use crate::log::{Log, LogParts, LogReader, WriteMode};
+use crate::machine::StateMachine;
 use crate::network::{Network, Server};
 use crate::types::{Leader, Types};
 use bytes::Bytes;
@@ -39,55 +39,57 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Proposals, and calls of other nodes, that may wait for the engine.
-const PROPOSALS_WAITING_MAX: u64 = 256;
+/// Capacity of Raft's input queue, shared by proposals and incoming RPCs.
+const REQUEST_QUEUE_MAX: u64 = 256;
 
-/// For snapshots, of which there are none.
+/// Required by openraft, although snapshots are never sent.
 const SNAPSHOT_TIMEOUT_MS: u64 = 10_000;
 
-/// How the engine behaves. Times are milliseconds.
+/// Raft settings. Times are in milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EngineConfig {
-    /// How often a leader says that it is there.
+pub struct RaftConfig {
+    /// Interval between the leader's heartbeats.
     pub heartbeat_ms: u64,
-    /// A follower wants to lead when a leader was silent for `election_max_ms`, and then for a
-    /// random time between the two.
+    /// Lower bound of the randomised election timeout. A follower starts an election once the
+    /// leader has been silent for `election_max_ms` plus a random time between the two bounds.
     pub election_min_ms: u64,
-    /// See `election_min_ms`. For so long after the last sign of a leader, nobody else gets a vote.
+    /// Upper bound of the election timeout, and the leader lease: a follower votes for no other
+    /// node for this long after it last heard from the leader.
     pub election_max_ms: u64,
-    /// How long a few entries may take to another node's disk; large ones get more time. After an
-    /// answer that got lost, a follower waits so long for the next entries.
+    /// Timeout for replicating a small batch to a follower's disk; large batches get longer. If a
+    /// response is lost, the follower receives no further entries for this long.
     pub append_timeout_ms: u64,
-    /// Most entries of one message.
+    /// Maximum entries per AppendEntries request.
     pub entries_per_append: u64,
-    /// Who writes the log.
-    pub writing: Writing,
+    /// Whether the log is written by a dedicated thread or inline.
+    pub write_mode: WriteMode,
 }
 
-impl Default for EngineConfig {
+impl Default for RaftConfig {
     fn default() -> Self {
         Self {
             heartbeat_ms: 50,
-            // On a busy machine a leader can be silent for a quarter of a second, and to lose one
-            // that is well costs more than to wait a little longer for one that is gone.
+            // On a busy machine a leader can stall for 250 ms. Deposing a healthy leader costs more
+            // than waiting slightly longer for a failed one.
             election_min_ms: 500,
             election_max_ms: 1_000,
             append_timeout_ms: 500,
             entries_per_append: 256,
-            writing: Writing::Thread,
+            write_mode: WriteMode::Thread,
         }
     }
 }
 
-impl EngineConfig {
-    /// For a witness: executors should lead, so it is the last to want to. The longest silence
-    /// stays as it is: for so long a voter grants nobody its vote, and nobody leads without.
+impl RaftConfig {
+    /// Adapts the settings for a witness, which starts elections last because executors should
+    /// lead. `election_max_ms` is unchanged: it is also the lease during which this node withholds
+    /// its vote, so raising it would delay every failover that needs that vote.
     #[must_use]
-    pub fn of_witness(self) -> Self {
+    pub fn for_witness(self) -> Self {
         Self { election_min_ms: self.election_max_ms.saturating_sub(1), ..self }
     }
 
-    fn of_engine(&self) -> Result<openraft::Config, openraft::ConfigError> {
+    fn to_openraft(&self) -> Result<openraft::Config, openraft::ConfigError> {
         openraft::Config {
             cluster_name: "kanjo".to_owned(),
             heartbeat_interval: self.heartbeat_ms,
@@ -95,19 +97,20 @@ impl EngineConfig {
             election_timeout_max: self.election_max_ms,
             max_payload_entries: self.entries_per_append,
             max_append_entries: Some(self.entries_per_append),
-            // Whoever proposes more waits.
-            api_channel_size: Some(PROPOSALS_WAITING_MAX),
-            // Logs are complete, so nobody ever needs a snapshot.
+            // Backpressure: further proposals wait.
+            api_channel_size: Some(REQUEST_QUEUE_MAX),
+            // Logs are never purged, so snapshots are never needed.
             snapshot_policy: SnapshotPolicy::Never,
             replication_lag_threshold: u64::MAX,
             max_in_snapshot_log_to_keep: u64::MAX,
             install_snapshot_timeout: SNAPSHOT_TIMEOUT_MS,
-            // A node that was away does not disturb a leader that others hear.
+            // Pre-vote keeps a rejoining node from deposing a healthy leader.
             enable_pre_vote: Some(true),
-            // A leader that hears no majority falls silent, so that others can elect one.
+            // A leader that has lost its quorum stops sending, so the others can elect a new one.
             quorum_loss_probe_interval: Some(self.election_max_ms.saturating_mul(2)),
             backoff: "20ms 40ms 80ms ..1s".to_owned(),
-            // Its sentinel may have signed a proposal that never reached the disk.
+            // The sentinel may have signed a proposal that never reached the disk, so a restarted
+            // leader must not resume its old term.
             enable_leader_restore: Some(false),
             ..openraft::Config::default()
         }
@@ -115,207 +118,222 @@ impl EngineConfig {
     }
 }
 
-/// What a node is in the engine.
+/// A node's Raft role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Gets entries and has no vote.
+    /// Receives entries but does not vote.
     Learner,
-    /// Gets entries and votes.
+    /// Receives entries and votes.
     Follower,
-    /// Wants to lead.
+    /// Is running for election.
     Candidate,
-    /// Orders.
+    /// Orders and replicates entries.
     Leader,
-    /// The engine has stopped, see [`EngineState::stopped`].
+    /// Raft has stopped; see [`RaftStatus::stopped`].
     Stopped,
 }
 
-/// What is known of the engine.
+/// A snapshot of the Raft node's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EngineState {
-    /// What this node is.
+pub struct RaftStatus {
+    /// This node's role.
     pub role: Role,
-    /// The term.
+    /// The current term.
     pub term: u64,
-    /// Who leads, if that is known.
+    /// The current leader, if known.
     pub leader: Option<u16>,
-    /// Height of the last entry of this node's log.
+    /// Height of the last entry in this node's log.
     pub last_log: Option<u64>,
-    /// Height up to which entries are committed, as far as this node knows.
+    /// The highest height that this node knows to be committed.
     pub committed: Option<u64>,
-    /// The voters: one set, or the old and the new one while they change.
+    /// The voters: one set, or the old and new sets during joint consensus.
     pub voters: Vec<BTreeSet<u16>>,
-    /// Those that get entries and have no vote.
+    /// Members that receive entries but do not vote.
     pub learners: BTreeSet<u16>,
-    /// On a leader: up to which height each other node is known to have the same log on disk.
+    /// Leader only: each node's match index, the height up to which its durable log is known to
+    /// match the leader's.
     pub progress: BTreeMap<u16, Option<u64>>,
-    /// Why the engine has stopped.
+    /// The fatal error that stopped Raft, if any.
     pub stopped: Option<String>,
 }
 
-impl EngineState {
-    /// Do the voters change at present?
+impl RaftStatus {
+    /// Returns whether a joint configuration is in effect.
     #[must_use]
     pub fn is_joint(&self) -> bool {
         self.voters.len() > 1
     }
 }
 
-/// Something was not done.
+/// An error from a Raft operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum EngineError {
-    /// Another node leads, or nobody.
-    #[error("this node does not lead; the leader is {0:?}")]
+pub enum ConsensusError {
+    /// This node is not the leader. Holds the leader, if known.
+    #[error("this node is not the leader; the leader is {0:?}")]
     NotLeader(Option<u16>),
-    /// Too long for one entry.
-    #[error("the block has {found} bytes; an entry takes {max}")]
+    /// The block does not fit in one log entry.
+    #[error("the block has {found} bytes, but a log entry holds at most {max}")]
     TooLarge {
-        /// Of the block.
+        /// The block's size in bytes.
         found: usize,
-        /// The bound.
+        /// The limit in bytes.
         max: usize,
     },
-    /// The voters change already.
-    #[error("another change of voters is under way")]
+    /// Another membership change is in progress.
+    #[error("another change of voters is in progress")]
     InProgress,
-    /// The engine does not do this.
+    /// Raft rejected the request.
     #[error("refused: {0}")]
     Refused(String),
-    /// The engine has stopped.
-    #[error("the engine has stopped: {0}")]
+    /// Raft has stopped.
+    #[error("Raft has stopped: {0}")]
     Stopped(String),
 }
 
-/// What the engine is made of.
-pub struct Parts {
-    /// Number of this member.
+/// The identity, storage and callbacks that a Raft node is started with.
+pub struct RaftParts {
+    /// This node's member number.
     pub id: u16,
-    /// How many voters the genesis has: members 0 … n − 1.
+    /// Number of voters in the genesis: members 0 … n − 1.
     pub genesis_voters: u16,
-    /// The height up to which the node has its state; entries above come to the sink. `None`: begin
-    /// with the genesis entry at height 0.
+    /// The height up to which the node has applied entries; the sink receives the later ones.
+    /// `None` starts with the genesis entry at height 0.
     pub applied: Option<u64>,
-    /// The log.
+    /// The log storage.
     pub log: LogParts,
-    /// To other nodes.
+    /// The transport to other nodes.
     pub bus: Arc<dyn Bus>,
-    /// The sentinel.
-    pub notary: Arc<dyn Notary>,
-    /// Who may propose.
+    /// Signs this node's proposals through its sentinel.
+    pub signer: Arc<dyn ProposalSigner>,
+    /// Validates the proposals of other nodes.
     pub check: Arc<dyn ProposalCheck>,
-    /// Where committed entries go.
+    /// The consumer of committed entries.
     pub sink: Arc<dyn Sink>,
 }
 
-/// Follows [`EngineState`].
-pub type StateReceiver<R> = WatchReceiverOf<Types<R>, EngineState>;
+/// A watch channel receiver for [`RaftStatus`].
+pub type StatusReceiver<R> = WatchReceiverOf<Types<R>, RaftStatus>;
 
-/// A running engine; clones are the same one. See the [module](self).
-pub struct Engine<R: AsyncRuntime> {
+/// A cloneable handle to a running Raft node; see the [module](self).
+pub struct RaftNode<R: AsyncRuntime> {
     inner: Arc<Inner<R>>,
 }
 
 struct Inner<R: AsyncRuntime> {
     id: u16,
-    raft: Raft<Types<R>, Machine<R>>,
+    raft: Raft<Types<R>, StateMachine<R>>,
     server: Server<R>,
-    changes: Arc<Changes<R>>,
+    changes: Arc<Reconfigurator<R>>,
     reader: LogReader,
-    state: StateReceiver<R>,
-    /// Says that the state machine has let go of its files.
-    gone: Mutex<Option<oneshot::Receiver<()>>>,
-    /// Threads to wait for at the end.
+    state: StatusReceiver<R>,
+    /// Resolves once the state machine has been dropped and has released its files.
+    machine_dropped: Mutex<Option<oneshot::Receiver<()>>>,
+    /// Threads to join on shutdown.
     threads: Mutex<Vec<JoinHandle<()>>>,
-    /// Ends the engine's own thread, if it has one.
-    end: Mutex<Option<oneshot::Sender<()>>>,
+    /// Stops the dedicated Raft thread, if there is one.
+    shutdown: Mutex<Option<oneshot::Sender<()>>>,
 }
 
-impl<R: AsyncRuntime> Clone for Engine<R> {
+impl<R: AsyncRuntime> Clone for RaftNode<R> {
     fn clone(&self) -> Self {
         Self { inner: self.inner.clone() }
     }
 }
 
-fn start_error(error: impl std::fmt::Display) -> EngineError {
-    EngineError::Stopped(error.to_string())
+fn start_error(error: impl std::fmt::Display) -> ConsensusError {
+    ConsensusError::Stopped(error.to_string())
 }
 
-impl<R: AsyncRuntime> Engine<R> {
-    /// Starts the engine on the runtime that polls this.
+impl<R: AsyncRuntime> RaftNode<R> {
+    /// Starts Raft on the current runtime.
     ///
     /// # Errors
-    /// [`EngineError::Stopped`] when the log can't be opened or the configuration is wrong.
-    pub async fn start(config: EngineConfig, parts: Parts) -> Result<Self, EngineError> {
-        let Parts { id, genesis_voters, applied, log, bus, notary, check, sink } = parts;
+    /// Returns [`ConsensusError::Stopped`] if the log cannot be opened or the configuration is
+    /// invalid.
+    pub async fn start(config: RaftConfig, parts: RaftParts) -> Result<Self, ConsensusError> {
+        let RaftParts { id, genesis_voters, applied, log, bus, signer, check, sink } = parts;
         let genesis = Entry::genesis(genesis_voters);
-        let of_engine = config.of_engine().map_err(start_error)?;
+        let to_openraft = config.to_openraft().map_err(start_error)?;
         let (mut log, history) =
-            Log::<R>::open(id, log, Some(&genesis), notary.clone(), config.writing)
+            Log::<R>::open(id, log, Some(&genesis), signer.clone(), config.write_mode)
                 .map_err(start_error)?;
         let reader = log.reader();
-        let threads = Mutex::new(log.closed().into_iter().collect());
-        let (machine, gone) = Machine::new(&reader, history, applied, sink).map_err(start_error)?;
-        let gone = Mutex::new(Some(gone));
+        let threads = Mutex::new(log.take_writer_thread().into_iter().collect());
+        let (machine, machine_dropped) =
+            StateMachine::new(&reader, history, applied, sink).map_err(start_error)?;
+        let machine_dropped = Mutex::new(Some(machine_dropped));
         let append_timeout = Duration::from_millis(config.append_timeout_ms);
         let network = Network { id, bus, append_timeout, runtime: PhantomData };
-        let raft = Raft::new(u64::from(id), Arc::new(of_engine), network, log, machine);
+        let raft = Raft::new(u64::from(id), Arc::new(to_openraft), network, log, machine);
         let raft = raft.await.map_err(start_error)?;
         let (log, hold_max) = (reader.clone(), append_timeout / 2);
-        let server = Server { raft: raft.clone(), check, notary, genesis, log, hold_max };
-        let (sender, state) = Types::<R>::watch_channel(state_of(&raft.metrics().borrow_watched()));
-        let changes = Arc::new(Changes::new(raft.clone()));
-        drop(R::spawn(follow::<R>(raft.metrics(), sender, Arc::downgrade(&changes))));
+        let server =
+            Server { raft: raft.clone(), check, signer, genesis, log, throttle_max: hold_max };
+        let (sender, state) =
+            Types::<R>::watch_channel(status_from_metrics(&raft.metrics().borrow_watched()));
+        let changes = Arc::new(Reconfigurator::new(raft.clone()));
+        drop(R::spawn(publish_status::<R>(raft.metrics(), sender, Arc::downgrade(&changes))));
         let end = Mutex::new(None);
-        let inner = Inner { id, raft, server, changes, reader, state, gone, threads, end };
+        let inner = Inner {
+            id,
+            raft,
+            server,
+            changes,
+            reader,
+            state,
+            machine_dropped,
+            threads,
+            shutdown: end,
+        };
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// Do entries wait because the disk is full? The engine goes on when there is room.
+    /// Returns whether appends are blocked by a full disk. They resume when space is available.
     #[must_use]
-    pub fn is_full(&self) -> bool {
-        self.inner.reader.is_full()
+    pub fn is_disk_full(&self) -> bool {
+        self.inner.reader.is_disk_full()
     }
 
-    /// Number of this member.
+    /// Returns this node's member number.
     #[must_use]
     pub fn id(&self) -> u16 {
         self.inner.id
     }
 
-    /// Reads entries of the log.
+    /// Returns a reader for the Raft log.
     #[must_use]
     pub fn log(&self) -> LogReader {
         self.inner.reader.clone()
     }
 
-    /// Follows what is known of the engine.
+    /// Subscribes to status changes.
     #[must_use]
-    pub fn state(&self) -> StateReceiver<R> {
+    pub fn subscribe(&self) -> StatusReceiver<R> {
         self.inner.state.clone()
     }
 
-    /// What is known of the engine now.
+    /// Returns the current status.
     #[must_use]
-    pub fn now(&self) -> EngineState {
+    pub fn status(&self) -> RaftStatus {
         self.inner.state.borrow_watched().clone()
     }
 
-    /// On a leader: how long each other node has not answered, longest when it never has in this
-    /// term. Empty on others.
+    /// Returns the time since each node last responded to this leader, or `None` for a node that
+    /// has not responded in this term. The map is empty on a non-leader.
     #[must_use]
-    pub fn silences(&self) -> BTreeMap<u16, Option<Duration>> {
+    pub fn time_since_response(&self) -> BTreeMap<u16, Option<Duration>> {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
         let now = Types::<R>::now();
-        let heard = metrics.heartbeat.iter().flatten();
+        let heartbeats = metrics.heartbeat.iter().flatten();
         let silence = |(node, at): (&u64, &Option<SerdeInstantOf<Types<R>>>)| {
             let node = u16::try_from(*node).ok()?;
             Some((node, at.as_ref().map(|at| now - **at)))
         };
-        heard.filter_map(silence).collect()
+        heartbeats.filter_map(silence).collect()
     }
 
-    /// Answers a call of another node on topic append, elect, transfer or snapshot.
+    /// Handles an RPC from another node on the `append`, `elect`, `transfer` or `snapshot` topic.
     pub fn handle(
         &self,
         from: u16,
@@ -323,122 +341,131 @@ impl<R: AsyncRuntime> Engine<R> {
         body: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, String>> {
         let inner = self.inner.clone();
-        Box::pin(async move { inner.server.answer(from, topic, body).await })
+        Box::pin(async move { inner.server.handle(from, topic, body).await })
     }
 
-    /// Puts a block into the log, behind those proposed before in `term`. Call it again only when
-    /// it has returned. That it was taken shows when it is committed.
+    /// Submits a block to the log, after those proposed earlier in `term`. Do not call this
+    /// concurrently. Success only means that the block was queued: it is accepted once it is
+    /// committed.
     ///
     /// # Errors
-    /// [`EngineError::NotLeader`] when this node does not lead in this term, as far as it knows;
-    /// [`EngineError::TooLarge`]; [`EngineError::Stopped`].
+    /// - [`ConsensusError::NotLeader`] if this node knows that it is not the leader of `term`.
+    /// - [`ConsensusError::TooLarge`] if the block does not fit in one entry.
+    /// - [`ConsensusError::Stopped`] if Raft has stopped.
     pub async fn propose(
         &self,
         term: u64,
         height: u64,
         proposal: Proposal,
-    ) -> Result<(), EngineError> {
+    ) -> Result<(), ConsensusError> {
         let max = ENTRY_BYTES_MAX - ENTRY_HEAD_BYTES;
         let found = proposal.bytes.len();
         if found > max {
-            return Err(EngineError::TooLarge { found, max });
+            return Err(ConsensusError::TooLarge { found, max });
         }
-        let state = self.now();
+        let state = self.status();
         if state.role != Role::Leader || state.term != term {
-            return Err(EngineError::NotLeader(state.leader.filter(|leader| *leader != self.id())));
+            return Err(ConsensusError::NotLeader(
+                state.leader.filter(|leader| *leader != self.id()),
+            ));
         }
         tracing::trace!(term, height, %proposal, "propose");
         let write = self.inner.raft.write(proposal).with_leader(Leader::new(term));
         write.await.map_err(start_error)
     }
 
-    /// Sets the voters and those that follow without a vote; others are sent nothing any more.
-    /// Goes through a joint change if need be, and ends one that was interrupted first. When this
-    /// returns, the change is committed and the sink has it.
+    /// Sets the voters and learners, and stops replicating to all other nodes. Completes any
+    /// interrupted change first, and uses joint consensus if needed. On return the change is
+    /// committed and delivered to the sink.
     ///
-    /// Each step takes a height: none when nothing changes, two for a change of voters, one more
-    /// for nodes that are left out.
+    /// Each step takes a height: none if nothing changes, two for a change of voters, and one more
+    /// to remove nodes.
     ///
     /// # Errors
-    /// [`EngineError::NotLeader`], [`EngineError::InProgress`], [`EngineError::Refused`],
-    /// [`EngineError::Stopped`]. Some steps may have been taken; call it again on the leader.
+    /// Returns [`ConsensusError::NotLeader`], [`ConsensusError::InProgress`],
+    /// [`ConsensusError::Refused`] or [`ConsensusError::Stopped`]. Some steps may have been
+    /// applied; retry on the leader.
     pub async fn change_voters(
         &self,
         voters: BTreeSet<u16>,
         learners: BTreeSet<u16>,
-    ) -> Result<(), EngineError> {
+    ) -> Result<(), ConsensusError> {
         let wanted = |numbers: BTreeSet<u16>| numbers.into_iter().map(u64::from).collect();
         self.inner
             .changes
-            .change(&Goal { voters: wanted(voters), learners: wanted(learners) })
+            .change(&TargetConfig { voters: wanted(voters), learners: wanted(learners) })
             .await
     }
 
-    /// Lets a node follow, without a vote. A voter stays one.
+    /// Adds a node as a learner. Does nothing if it is already a voter or learner.
     ///
     /// # Errors
-    /// As [`Engine::change_voters`].
-    pub async fn add_learner(&self, node: u16) -> Result<(), EngineError> {
+    /// See [`RaftNode::change_voters`].
+    pub async fn add_learner(&self, node: u16) -> Result<(), ConsensusError> {
         self.inner.changes.add_learner(u64::from(node)).await
     }
 
-    /// Asks another voter to lead. Whether it does shows in the state.
+    /// Starts a leadership transfer to another voter. Watch the status for the outcome.
     ///
     /// # Errors
-    /// [`EngineError::Stopped`].
-    pub async fn transfer_leader(&self, to: u16) -> Result<(), EngineError> {
+    /// Returns [`ConsensusError::Stopped`] if Raft has stopped.
+    pub async fn transfer_leader(&self, to: u16) -> Result<(), ConsensusError> {
         self.inner.raft.trigger().transfer_leader(u64::from(to)).await.map_err(start_error)
     }
 
-    /// Follows `leader` only until somebody else wants to lead, which is this node when it `asks`:
-    /// for when that leader's links have broken, so that nobody waits for the end of its silence.
-    /// Those who hear it still refuse, and it goes on.
+    /// Releases the lease of `leader` so that this node can vote for another candidate immediately,
+    /// and starts an election if `campaign` is set.
+    ///
+    /// Used for fast failover when the connections to the leader break, instead of waiting for the
+    /// election timeout. Nodes that still hear from the leader deny their votes, so a healthy
+    /// leader stays in office.
     ///
     /// # Errors
-    /// [`EngineError::Stopped`].
-    pub async fn succeed(&self, leader: u16, asks: bool) -> Result<(), EngineError> {
+    /// Returns [`ConsensusError::Stopped`] if Raft has stopped.
+    pub async fn release_leader(&self, leader: u16, campaign: bool) -> Result<(), ConsensusError> {
         let raft = &self.inner.raft;
         let vote = raft.metrics().borrow_watched().vote;
         if *vote.leader_id().node_id() != u64::from(leader) {
             return Ok(());
         }
-        // The engine takes it for a hand-over to a node that does not exist: this node's vote is
-        // free then.
+        // A leadership transfer to a non-existent node makes openraft release the lease, which
+        // frees this node's vote.
         let nobody = u64::MAX;
         let left = TransferLeaderRequest::new(vote, nobody, None);
         let _ = raft.handle_transfer_leader(left).await.map_err(start_error)?;
-        if asks {
+        if campaign {
             raft.trigger().elect(true).await.map_err(start_error)?;
         }
         Ok(())
     }
 
-    /// Stops the engine. When this returns, the log is closed and may be opened again. Don't wait
-    /// for it inside the sink or the notary: the engine waits for them.
+    /// Stops Raft. On return the log is closed and may be reopened.
+    ///
+    /// Awaiting this inside the sink or the proposal signer deadlocks, because Raft waits for them.
     pub async fn stop(&self) {
-        // An engine that has stopped by itself says so again; there is nothing to do about it.
+        // An error only means that Raft had already stopped.
         let _ = self.inner.raft.shutdown().await;
-        let gone = self.inner.gone.lock().take();
-        if let Some(gone) = gone {
-            // It says so by being dropped.
-            let _ = gone.await;
+        let machine_dropped = self.inner.machine_dropped.lock().take();
+        if let Some(machine_dropped) = machine_dropped {
+            // The sender signals by being dropped.
+            let _ = machine_dropped.await;
         }
-        drop(self.inner.end.lock().take());
+        drop(self.inner.shutdown.lock().take());
         let threads = std::mem::take(&mut *self.inner.threads.lock());
         for thread in threads {
-            // A thread that panicked has said so.
+            // A panic has already been reported by the thread itself.
             let _ = thread.join();
         }
     }
 }
 
-impl Engine<TokioRuntime> {
-    /// Starts the engine on a thread and a runtime of its own, so that the node's work never
-    /// delays a heartbeat. Blocks until it runs.
+impl RaftNode<TokioRuntime> {
+    /// Starts Raft on a dedicated thread and runtime, so that the node's other work never delays a
+    /// heartbeat. Blocks until Raft is running.
     ///
     /// # Errors
-    /// As [`Engine::start`].
-    pub fn start_thread(config: EngineConfig, parts: Parts) -> Result<Self, EngineError> {
+    /// See [`RaftNode::start`].
+    pub fn start_thread(config: RaftConfig, parts: RaftParts) -> Result<Self, ConsensusError> {
         let (started, result) = std::sync::mpsc::sync_channel(1);
         let (end, ended) = oneshot::channel::<()>();
         let run = move || {
@@ -450,10 +477,10 @@ impl Engine<TokioRuntime> {
             runtime.block_on(async {
                 let engine = Self::start(config, parts).await;
                 let runs = engine.is_ok();
-                // The caller waits for it.
+                // Cannot fail: the caller is waiting for the result.
                 drop(started.send(engine));
                 if runs {
-                    // Dropped without a word when the engine is stopped, or forgotten.
+                    // The sender is dropped when the node is stopped or dropped.
                     let _ = ended.await;
                 }
             });
@@ -462,24 +489,24 @@ impl Engine<TokioRuntime> {
         let thread = std::thread::Builder::new().name(name).spawn(run).map_err(start_error)?;
         let engine = result.recv().map_err(start_error)??;
         engine.inner.threads.lock().push(thread);
-        *engine.inner.end.lock() = Some(end);
+        *engine.inner.shutdown.lock() = Some(end);
         Ok(engine)
     }
 }
 
-async fn follow<R: AsyncRuntime>(
+async fn publish_status<R: AsyncRuntime>(
     mut metrics: WatchReceiverOf<Types<R>, RaftMetrics<Types<R>>>,
-    sender: WatchSenderOf<Types<R>, EngineState>,
-    changes: Weak<Changes<R>>,
+    sender: WatchSenderOf<Types<R>, RaftStatus>,
+    changes: Weak<Reconfigurator<R>>,
 ) {
     loop {
-        let state = state_of::<R>(&metrics.borrow_and_update());
+        let state = status_from_metrics::<R>(&metrics.borrow_and_update());
         if state.role == Role::Leader && state.is_joint() {
             changes.upgrade().inspect(finish_interrupted);
         }
         sender.send_if_different(state);
         if metrics.changed().await.is_err() {
-            let mut state = state_of::<R>(&metrics.borrow_and_update());
+            let mut state = status_from_metrics::<R>(&metrics.borrow_and_update());
             state.role = Role::Stopped;
             sender.send_if_different(state);
             return;
@@ -487,13 +514,13 @@ async fn follow<R: AsyncRuntime>(
     }
 }
 
-fn state_of<R: AsyncRuntime>(metrics: &RaftMetrics<Types<R>>) -> EngineState {
+fn status_from_metrics<R: AsyncRuntime>(metrics: &RaftMetrics<Types<R>>) -> RaftStatus {
     let number = |node: u64| u16::try_from(node).ok();
     let voters = metrics.membership_config.membership();
     let sets = voters.get_joint_config().iter();
     let progress = metrics.replication.iter().flatten();
     let stopped = metrics.running_state.as_ref().err().map(ToString::to_string);
-    EngineState {
+    RaftStatus {
         role: match metrics.state {
             _ if stopped.is_some() => Role::Stopped,
             ServerState::Learner => Role::Learner,

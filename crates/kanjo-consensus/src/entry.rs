@@ -1,16 +1,16 @@
-//! Entries of the replicated log: one for each height, and the bytes that the log keeps of it.
+//! Raft log entries (one per height) and their storage encoding.
 //!
 //! ```text
 //! entry  := format:u8=3  kind:u8  term:u64  proposer:u16  signature:64  content
 //! kind 0 := blank, a new leader's first entry; no content
-//! kind 1 := a block; content is the block's encoding, its certificate without votes
-//! kind 2 := a change of the engine's voters:
+//! kind 1 := a block; content is the encoded block, with no votes in its certificate
+//! kind 2 := a Raft membership change:
 //!           sets:u8=1|2  (count:u16 number:u16*count)*sets  learners:u16 number:u16*learners
 //! ```
-//! Integers are little-endian; numbers ascend. The index is not in the bytes: it is the height of
-//! their place in the block log.
+//! Integers are little-endian and member numbers are in ascending order. The index is not encoded:
+//! it is the entry's height in the block log.
 
-use crate::bytes::{Input, Malformed};
+use crate::bytes::{DecodeError, Input};
 use crate::types::{EntryId, Leader, Voters, entry_id};
 use bytes::Bytes;
 use kanjo_types::block::proposal_digest;
@@ -23,21 +23,21 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::OnceLock;
 
-/// The format of stored entries.
+/// Format version of stored entries.
 pub const ENTRY_FORMAT: u8 = 3;
-/// Bytes before the content.
+/// Size of the fixed header that precedes the content.
 pub const ENTRY_HEAD_BYTES: usize = 76;
-/// Most bytes of an entry; one with a few more bytes around it fits a message of 48 MiB.
+/// Maximum size of an entry. Leaves space for framing within a 48 MiB message.
 pub const ENTRY_BYTES_MAX: usize = (48 << 20) - 4_096;
 
-const _: () = assert!(ENTRY_HEAD_BYTES == 1 + 1 + 8 + 2 + 64, "the parts of the head");
+const _: () = assert!(ENTRY_HEAD_BYTES == 1 + 1 + 8 + 2 + 64, "sum of the header's fields");
 
-/// A block that the leader puts into the log.
+/// A block that the leader proposes for the log.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Proposal {
-    /// Hash of its header; for people.
+    /// Hash of the block's header, for diagnostics only.
     pub header: Hash,
-    /// The block's encoding, its certificate without votes.
+    /// The encoded block, with no votes in its certificate.
     pub bytes: Bytes,
 }
 
@@ -53,14 +53,14 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// What an entry holds.
+/// The payload of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// Nothing: a new leader's first entry.
+    /// No payload: a new leader's first entry.
     Blank,
-    /// The encoding of a block.
+    /// An encoded block.
     Block(Bytes),
-    /// Voters of the engine from here on.
+    /// The Raft configuration from this entry on.
     Voters(Voters),
 }
 
@@ -81,7 +81,7 @@ impl Content {
         }
     }
 
-    fn decode(kind: u8, bytes: Bytes) -> Result<Self, Malformed> {
+    fn decode(kind: u8, bytes: Bytes) -> Result<Self, DecodeError> {
         let content = match kind {
             0 if bytes.is_empty() => Self::Blank,
             0 => return Err(malformed("a blank entry with content")),
@@ -92,10 +92,11 @@ impl Content {
         Ok(content)
     }
 
-    /// What a proposal's signature covers: BLAKE3 of the kind and every byte of the content, so
-    /// that nobody can put other bytes beside a header that was signed. A block has up to 20 MiB,
-    /// and heartbeats wait while it is hashed: SHA-256 takes a tenth of a second for it on some
-    /// processors.
+    /// Returns the digest that a proposal's signature covers: BLAKE3 of the kind and the entire
+    /// content, so that no byte can be swapped under a signed header.
+    ///
+    /// BLAKE3 is used because heartbeats stall during hashing, and SHA-256 takes 100 ms on some
+    /// CPUs for a maximum-size block (20 MiB).
     #[must_use]
     pub fn digest(&self) -> Hash {
         let mut hasher = blake3::Hasher::new();
@@ -104,40 +105,40 @@ impl Content {
     }
 }
 
-fn malformed(why: impl Into<String>) -> Malformed {
-    Malformed { what: "entry", why: why.into() }
+fn malformed(why: impl Into<String>) -> DecodeError {
+    DecodeError { what: "entry", why: why.into() }
 }
 
-/// An entry of the log. One that its leader has not signed yet has no signature.
+/// A Raft log entry. It is unsigned until the leader's sentinel has signed it.
 #[derive(Clone)]
 pub struct Entry {
     id: EntryId,
     proposer: u16,
     signature: Option<[u8; 64]>,
-    /// Made when it is first asked for: who reads a log to send it on needs none.
+    /// Computed lazily, because reading entries for replication does not need it.
     digest: OnceLock<Hash>,
     content: Content,
-    /// The encoding; empty while there is no signature.
+    /// The encoded entry; empty while unsigned.
     stored: Bytes,
 }
 
-/// What the signature of an entry is checked against.
+/// The fields needed to verify an entry's signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntryHead {
-    /// Term of its leader.
+    /// Term of the leader that wrote the entry.
     pub term: u64,
-    /// Its height.
+    /// The log index, which is also the height.
     pub index: u64,
-    /// Number of the member that proposed it.
+    /// Member number of the proposer.
     pub proposer: u16,
     /// [`Content::digest`].
     pub content: Hash,
-    /// Of the proposer's sentinel over the [`EntryHead::proposal`].
+    /// Signature of the proposer's sentinel over [`EntryHead::proposal`].
     pub signature: [u8; 64],
 }
 
 impl EntryHead {
-    /// What the signature is over.
+    /// Returns the digest that the signature covers.
     #[must_use]
     pub fn proposal(&self, chain: ChainId) -> Hash {
         proposal_digest(chain, self.term, self.index, &self.content)
@@ -145,9 +146,9 @@ impl EntryHead {
 }
 
 impl Entry {
-    /// The first entry of every log, at height 0: members 0 … n − 1 vote.
+    /// Returns the first entry of every log, at height 0, which makes members 0 … n − 1 voters.
     ///
-    /// Nobody signs it, because every node makes the same from the genesis file.
+    /// Its signature is all zeros, because every node derives the same entry from the genesis file.
     #[must_use]
     pub fn genesis(voters: u16) -> Self {
         let numbers: BTreeSet<u64> = (0..voters).map(u64::from).collect();
@@ -162,61 +163,61 @@ impl Entry {
         Self { id, proposer: 0, signature: None, digest, content, stored: Bytes::new() }
     }
 
-    /// Its term and index.
+    /// Returns the term and index.
     #[must_use]
     pub fn id(&self) -> EntryId {
         self.id
     }
 
-    /// Its height.
+    /// Returns the log index, which is also the height.
     #[must_use]
     pub fn index(&self) -> u64 {
         self.id.index
     }
 
-    /// The term of the leader that wrote it.
+    /// Returns the term of the leader that wrote the entry.
     #[must_use]
     pub fn term(&self) -> u64 {
         self.id.leader_id.term
     }
 
-    /// Number of the member that proposed it.
+    /// Returns the proposer's member number.
     #[must_use]
     pub fn proposer(&self) -> u16 {
         self.proposer
     }
 
-    /// The signature of the proposer's sentinel.
+    /// Returns the signature of the proposer's sentinel, or `None` if unsigned.
     #[must_use]
     pub fn signature(&self) -> Option<&[u8; 64]> {
         self.signature.as_ref()
     }
 
-    /// [`Content::digest`].
+    /// Returns the cached [`Content::digest`].
     #[must_use]
     pub fn digest(&self) -> Hash {
         *self.digest.get_or_init(|| self.content.digest())
     }
 
-    /// What it holds.
+    /// Returns the payload.
     #[must_use]
     pub fn content(&self) -> &Content {
         &self.content
     }
 
-    /// What it holds, without a copy.
+    /// Consumes the entry and returns its payload.
     #[must_use]
     pub fn into_content(self) -> Content {
         self.content
     }
 
-    /// The encoding; empty while there is no signature.
+    /// Returns the encoded entry, which is empty while unsigned.
     #[must_use]
     pub fn stored(&self) -> &Bytes {
         &self.stored
     }
 
-    /// What its signature is checked against; `None` while there is none.
+    /// Returns the fields needed to verify the signature, or `None` if unsigned.
     #[must_use]
     pub fn head(&self) -> Option<EntryHead> {
         let signature = self.signature?;
@@ -225,7 +226,7 @@ impl Entry {
         Some(EntryHead { term, index, proposer: self.proposer, content, signature })
     }
 
-    /// Puts the leader's signature on an entry, and makes its encoding.
+    /// Attaches the leader's signature and encodes the entry.
     pub fn sign(&mut self, proposer: u16, signature: [u8; 64]) {
         let content = self.content.encode();
         let mut out = Vec::with_capacity(ENTRY_HEAD_BYTES + content.len());
@@ -237,25 +238,27 @@ impl Entry {
         self.stored = out.into();
         self.proposer = proposer;
         self.signature = Some(signature);
-        // The block's bytes are kept once.
+        // Share the encoded buffer so that the block is held in memory only once.
         if let Content::Block(bytes) = &mut self.content {
             *bytes = self.stored.slice(ENTRY_HEAD_BYTES..);
         }
     }
 
-    /// Reads the encoding of the entry at `index`.
+    /// Decodes the entry stored at `index`.
     ///
     /// # Errors
-    /// [`Malformed`] when it is not the encoding of one entry of a known format.
-    pub fn decode(index: u64, stored: Bytes) -> Result<Self, Malformed> {
+    /// Returns [`DecodeError`] unless the bytes are exactly one entry in a supported format.
+    pub fn decode(index: u64, stored: Bytes) -> Result<Self, DecodeError> {
         if stored.len() > ENTRY_BYTES_MAX {
             let found = stored.len();
-            return Err(malformed(format!("{found} bytes; at most {ENTRY_BYTES_MAX} are taken")));
+            return Err(malformed(format!("{found} bytes; at most {ENTRY_BYTES_MAX} are allowed")));
         }
         let mut input = Input::new("entry", stored.clone());
         let format = input.u8()?;
         if format != ENTRY_FORMAT {
-            return Err(malformed(format!("format {format}; this software knows {ENTRY_FORMAT}")));
+            return Err(malformed(format!(
+                "unsupported format {format}; this version reads format {ENTRY_FORMAT}"
+            )));
         }
         let kind = input.u8()?;
         let (term, proposer) = (input.u64()?, input.u16()?);
@@ -276,17 +279,17 @@ impl PartialEq for Entry {
 impl Eq for Entry {}
 
 fn append_numbers(numbers: impl Iterator<Item = u64>, out: &mut Vec<u8>) {
-    // Ids of the engine are numbers of members.
+    // Raft node ids are member numbers, so they fit in `u16`.
     let numbers: Vec<u16> = numbers.filter_map(|number| u16::try_from(number).ok()).collect();
     let count = u16::try_from(numbers.len()).unwrap_or(u16::MAX);
     out.extend_from_slice(&count.to_le_bytes());
     numbers.iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
 }
 
-fn take_numbers(input: &mut Input) -> Result<BTreeSet<u64>, Malformed> {
+fn take_numbers(input: &mut Input) -> Result<BTreeSet<u64>, DecodeError> {
     let count = input.u16()?;
     if usize::from(count) > MEMBERS_MAX {
-        return Err(input.error(format!("{count} members; at most {MEMBERS_MAX} there are")));
+        return Err(input.error(format!("{count} members; at most {MEMBERS_MAX} are allowed")));
     }
     let mut numbers = BTreeSet::new();
     for _ in 0..count {
@@ -299,7 +302,7 @@ fn take_numbers(input: &mut Input) -> Result<BTreeSet<u64>, Malformed> {
     Ok(numbers)
 }
 
-/// The encoding of the engine's voters.
+/// Encodes a Raft configuration.
 #[must_use]
 pub fn encode_voters(voters: &Voters) -> Vec<u8> {
     let sets = voters.get_joint_config();
@@ -309,11 +312,11 @@ pub fn encode_voters(voters: &Voters) -> Vec<u8> {
     out
 }
 
-/// Reads the engine's voters.
+/// Decodes a Raft configuration.
 ///
 /// # Errors
-/// [`Malformed`] when it is not the encoding of voters.
-pub fn decode_voters(bytes: Bytes) -> Result<Voters, Malformed> {
+/// Returns [`DecodeError`] if the bytes are not a valid configuration.
+pub fn decode_voters(bytes: Bytes) -> Result<Voters, DecodeError> {
     let mut input = Input::new("voters", bytes);
     let count = input.u8()?;
     if count > 2 {
@@ -362,7 +365,7 @@ impl RaftEntry for Entry {
     }
 
     fn set_log_id(&mut self, new: EntryId) {
-        // A signature is for one place in the log.
+        // The signature covers the term and index, so it is no longer valid.
         self.id = new;
         self.signature = None;
         self.stored = Bytes::new();

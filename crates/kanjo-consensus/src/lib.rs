@@ -1,31 +1,30 @@
-//! Order, votes and certificates.
+//! Consensus: Raft orders the blocks, and quorum certificates over their results make them final.
 //!
 //! ```text
-//!            leader                             follower                    every replica
-//! propose▶ engine ─▶ log.rs: sentinel signs ─▶ network.rs ─▶ proposal's   ┌─▶ Sink::committed
-//!          (openraft)  (term, height, content)  topic append   signature   │   execute, sentinel
-//!                      write + sync                            checked     │   signs the header
-//!                           │                                  write, sync │        │ topic votes
-//!                           └──── a majority has it on disk: committed ────┘        ▼
-//!                                                               ballots.rs: certificate, final
+//!  leader                        follower                  every replica
+//!  propose ─▶ Raft (openraft) ─▶ checks the proposal's  ┌─▶ Sink::committed
+//!  sentinel signs                signature              │   execute; the sentinel
+//!  (term, height, content)       write + fsync          │   signs the header
+//!  write + fsync                       │                │        │ topic `votes`
+//!        │                             │                │        ▼
+//!        └── on a majority's disks ────┴── committed ───┘   certificate: final
 //! ```
-//! The engine fixes one order; the votes over what came of it make it final. An entry of the log
-//! is a height, always: index 0 is the genesis, and blanks and changes of the engine's voters take
-//! a height each, with the empty header that every node makes alike.
+//! Every Raft log entry is one height. Index 0 is the genesis. Blank entries and Raft membership
+//! changes also take one height each, with an empty header that every node derives identically.
 //!
 //! # Invariants
-//! - index == height: entries are kept in a `kanjo_store` block log that is written once for engine
-//!   and ledger (`entry.rs`, `log`).
-//! - Nothing is appended without the signature of its proposer's sentinel, and a leader's sentinel
-//!   signs one content for each (term, height).
-//! - What is acknowledged to the engine is on disk: entries, and the vote for a leader.
-//! - A leader that was restarted leads in a new term only.
-//! - Two certificates never form at a height while sentinels sign one header for each
-//!   (`ballots.rs`).
-//! - The engine never needs a snapshot of its own: logs are complete, and a new node copies blocks
-//!   before it follows.
-//! - One code base for production and simulation: everything is generic over the runtime, and takes
-//!   time and randomness from it only.
+//! - Raft index == block height. Entries are stored in a `kanjo_store` block log, which serves as
+//!   both the Raft log and the ledger's log (`entry.rs`, `log`).
+//! - No entry is appended without the signature of its proposer's sentinel, and a leader's sentinel
+//!   signs only one content per (term, height).
+//! - Entries and election votes are durable before they are acknowledged to Raft.
+//! - A restarted leader can only lead again in a new term.
+//! - Two conflicting certificates cannot form at a height as long as each sentinel signs only one
+//!   header per height (`aggregator.rs`).
+//! - Raft snapshots are never needed: logs are never purged, and a new node catches up by copying
+//!   blocks.
+//! - Production and simulation share this code: it is generic over the async runtime, which is its
+//!   only source of time and randomness.
 #![forbid(unsafe_code)]
 
 pub mod ballots;
@@ -41,5 +40,5 @@ pub mod types;
 pub mod vote;
 mod wire;
 
-pub use crate::bytes::Malformed;
+pub use crate::bytes::DecodeError;
 pub use kanjo_link::bus;

@@ -1,4 +1,4 @@
-//! The engine's state machine: hands committed entries to the node, in order.
+//! The Raft state machine: delivers committed entries to the node, in order.
 
 use crate::boundary::{CommittedEntry, Sink};
 use crate::entry::Content;
@@ -14,21 +14,21 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// Knows how far the node has come; the state itself is the node's.
-pub(crate) struct Machine<R> {
+/// Tracks the last applied entry and the configuration. The ledger state itself lives in the node.
+pub(crate) struct StateMachine<R> {
     applied: Option<EntryId>,
     voters: StoredVoters,
     history: VoterHistory,
     reader: LogReader,
     sink: Arc<dyn Sink>,
-    /// Dropped last: then the files are free.
+    /// Declared after the fields that hold files, so that its drop signals their release.
     _alive: oneshot::Sender<()>,
     runtime: PhantomData<fn() -> R>,
 }
 
-impl<R: AsyncRuntime> Machine<R> {
-    /// `applied` is the height up to which the node has its state. The receiver says when the
-    /// machine is gone.
+impl<R: AsyncRuntime> StateMachine<R> {
+    /// Creates a state machine for a node that has applied entries up to `applied`. The returned
+    /// receiver resolves when the state machine is dropped.
     pub(crate) fn new(
         reader: &LogReader,
         history: VoterHistory,
@@ -38,19 +38,19 @@ impl<R: AsyncRuntime> Machine<R> {
         let (mut id, mut voters) = (None, StoredVoters::default());
         if let Some(height) = applied {
             let entry = reader.entry(height)?.ok_or_else(|| {
-                io::Error::other(format!("the state is at height {height}, the log ends below it"))
+                io::Error::other(format!("the state is at height {height}, beyond the log's end"))
             })?;
             id = Some(entry.id());
             voters = history.at(height, reader)?;
-            reader.note_applied(height);
+            reader.mark_applied(height);
         }
-        let (_alive, gone) = oneshot::channel();
+        let (_alive, dropped) = oneshot::channel();
         let (reader, runtime) = (reader.clone(), PhantomData);
-        Ok((Self { applied: id, voters, history, reader, sink, _alive, runtime }, gone))
+        Ok((Self { applied: id, voters, history, reader, sink, _alive, runtime }, dropped))
     }
 }
 
-impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for Machine<R> {
+impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachine<R> {
     type SnapshotData = ();
     type SnapshotBuilder = NoSnapshots;
 
@@ -72,14 +72,14 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for Machine<R> {
             let content = entry.into_content();
             if let Content::Voters(voters) = &content {
                 self.voters = StoredVoters::new(Some(id), voters.clone());
-                // On disk before the node hears of it: what the node has, the history has.
+                // Persist before delivery, so that the history covers all applied entries.
                 self.history.push(&self.voters)?;
             }
             let (index, term) = (id.index, id.leader_id.term);
             let committed = CommittedEntry { index, term, proposer, signature, content };
             self.sink.committed(committed).await;
             self.applied = Some(id);
-            self.reader.note_applied(index);
+            self.reader.mark_applied(index);
             if let Some(responder) = responder {
                 responder.send(());
             }
@@ -87,7 +87,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for Machine<R> {
         Ok(())
     }
 
-    // The engine may always ask for a builder; it never gets a snapshot out of it.
+    // openraft may ask for a builder at any time; this one never produces a snapshot.
     async fn get_snapshot_builder(&mut self) -> NoSnapshots {
         NoSnapshots
     }
@@ -105,7 +105,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for Machine<R> {
     }
 }
 
-/// Builds nothing.
+/// A snapshot builder that always fails.
 pub(crate) struct NoSnapshots;
 
 impl<R: AsyncRuntime> RaftSnapshotBuilder<Types<R>> for NoSnapshots {

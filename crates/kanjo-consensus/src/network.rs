@@ -1,18 +1,18 @@
-//! The engine's calls over the bus, and its answers to those of others.
+//! Raft RPC client and server on top of the bus.
 //!
 //! ```text
-//!  engine ─▶ Peer ── topic append: entries ─────────▶ bus ─▶ answer(): proposals checked ─▶ engine
-//!               ├─── topic elect: heartbeats, votes
-//!               └─── topic transfer
+//!  Raft ─▶ Peer ─┬─ topic append: entries ──────────┬─▶ Server: checks proposals ─▶ Raft
+//!                ├─ topic elect: heartbeats, votes ─┤
+//!                └─ topic transfer ─────────────────┘
 //! ```
-//! A topic is a lane of its own, so entries never hold up a heartbeat.
+//! Each topic is a separate lane, so entries never cause head-of-line blocking for heartbeats.
 
-use crate::boundary::{Notary, ProposalCheck};
+use crate::boundary::{ProposalCheck, ProposalSigner};
 use crate::entry::Entry;
 use crate::log::LogReader;
-use crate::machine::Machine;
+use crate::machine::StateMachine;
 use crate::types::{LeaderVote, Types};
-use crate::wire::{self, Elect};
+use crate::wire::{self, ElectKind};
 use bytes::Bytes;
 use kanjo_link::bus::{Bus, BusError, Topic};
 use openraft::alias::SnapshotOf;
@@ -35,23 +35,24 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Entries get a millisecond more for each so many bytes: a slow link and disk, 16 MiB in a second.
+/// The append timeout grows by 1 ms for this many bytes, which allows for a slow network and disk
+/// (about 16 MiB/s).
 const BYTES_PER_MS: usize = 16 << 10;
 
-/// How often a node that is given entries faster than it applies them looks for room.
-const LOOK_FOR_ROOM: Duration = Duration::from_millis(10);
+/// Interval at which a throttled follower rechecks its apply backlog.
+const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Makes a [`Peer`] for each node.
+/// Creates a [`Peer`] for each target node.
 pub(crate) struct Network<R> {
     pub(crate) id: u16,
     pub(crate) bus: Arc<dyn Bus>,
-    /// How long a few entries may take, to be on the other's disk, too. The engine's own limit is a
-    /// heartbeat's, which is too short for a large block.
+    /// Timeout for a small append, including the follower's fsync. openraft's default is the
+    /// heartbeat timeout, which is too short for a large block.
     pub(crate) append_timeout: Duration,
     pub(crate) runtime: PhantomData<fn() -> R>,
 }
 
-/// Calls one node.
+/// The RPC client for one node.
 pub(crate) struct Peer<R> {
     id: u16,
     to: u16,
@@ -65,7 +66,7 @@ impl<R> Network<R> {
     fn peer(&self, target: u64, heartbeats: bool) -> Peer<R> {
         Peer {
             id: self.id,
-            // A number that no member has is a node that can't be reached.
+            // An out-of-range id maps to a number that no member has, so it is unreachable.
             to: u16::try_from(target).unwrap_or(u16::MAX),
             bus: self.bus.clone(),
             append_timeout: self.append_timeout,
@@ -100,13 +101,13 @@ impl<R: AsyncRuntime> Peer<R> {
                 let (id, target) = (u64::from(self.id), u64::from(self.to));
                 RPCError::Timeout(Timeout { action, id, target, timeout: ttl })
             }
-            // The engine waits before it tries again, longer each time.
+            // `Unreachable` makes openraft retry with backoff.
             error => RPCError::Unreachable(Unreachable::new(&error)),
         })
     }
 }
 
-fn malformed<R: AsyncRuntime>(error: crate::Malformed) -> RPCError<Types<R>> {
+fn malformed<R: AsyncRuntime>(error: crate::DecodeError) -> RPCError<Types<R>> {
     RPCError::Network(NetworkError::new(&error))
 }
 
@@ -120,9 +121,9 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
     ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
         let action = RPCTypes::AppendEntries;
         if self.heartbeats && request.entries.is_empty() {
-            let body = wire::encode_append(Some(Elect::Heartbeat), &request, &[]);
+            let body = wire::encode_append(Some(ElectKind::Heartbeat), &request, &[]);
             let answer = self.call(Topic::Elect, action, body, option.soft_ttl()).await?;
-            return wire::decode_appended(answer).map_err(malformed);
+            return wire::decode_append_response(answer).map_err(malformed);
         }
         let count = wire::entries_that_fit(&request.entries);
         let entries = request.entries.get(..count).unwrap_or_default();
@@ -130,7 +131,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
         let for_size = Duration::from_millis((body.len() / BYTES_PER_MS) as u64);
         let ttl = self.append_timeout.max(option.soft_ttl()) + for_size;
         let answer = self.call(Topic::Append, action, body, ttl).await?;
-        let response = wire::decode_appended(answer).map_err(malformed)?;
+        let response = wire::decode_append_response(answer).map_err(malformed)?;
         let last = entries.last().map(Entry::id);
         match response {
             AppendEntriesResponse::Success if count < request.entries.len() => {
@@ -139,8 +140,8 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
             AppendEntriesResponse::PartialSuccess(to)
                 if !entries.iter().any(|entry| Some(entry.id()) == to) =>
             {
-                let why = "it took entries that were not sent".to_owned();
-                Err(malformed(crate::Malformed { what: "answer to append", why }))
+                let why = "the follower acknowledged entries that were not sent".to_owned();
+                Err(malformed(crate::DecodeError { what: "append response", why }))
             }
             response => Ok(response),
         }
@@ -151,20 +152,20 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
         request: VoteRequest<Types<R>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
-        let body = wire::encode_ballot(Elect::Vote, &request);
+        let body = wire::encode_vote_request(ElectKind::Vote, &request);
         let answer = self.call(Topic::Elect, RPCTypes::Vote, body, option.soft_ttl()).await?;
-        wire::decode_answer(answer).map_err(malformed)
+        wire::decode_vote_response(answer).map_err(malformed)
     }
 
-    // Left out, the engine would count it as granted by everyone.
+    // Must be overridden: the default implementation treats every pre-vote as granted.
     async fn pre_vote(
         &mut self,
         request: VoteRequest<Types<R>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
-        let body = wire::encode_ballot(Elect::PreVote, &request);
+        let body = wire::encode_vote_request(ElectKind::PreVote, &request);
         let answer = self.call(Topic::Elect, RPCTypes::Vote, body, option.soft_ttl()).await?;
-        wire::decode_answer(answer).map_err(malformed)
+        wire::decode_vote_response(answer).map_err(malformed)
     }
 
     async fn full_snapshot(
@@ -185,101 +186,101 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
         let body = wire::encode_transfer(&request);
         let (topic, action) = (Topic::Transfer, RPCTypes::TransferLeader);
         let answer = self.call(topic, action, body, option.soft_ttl()).await?;
-        wire::decode_handed(answer).map_err(malformed)
+        wire::decode_transfer_response(answer).map_err(malformed)
     }
 }
 
-/// Why there is no snapshot: asked for one, something is wrong with a log.
+/// Returns the error for snapshot requests. Such a request means that a log is damaged.
 pub(crate) fn no_snapshots() -> io::Error {
-    let text =
-        "the engine makes no snapshots: logs are complete, and a new node copies blocks first";
+    let text = "Raft snapshots are not supported: logs are never purged, and new nodes copy blocks";
     io::Error::new(io::ErrorKind::Unsupported, text)
 }
 
-/// The engine as others call it.
+/// The handler for incoming Raft RPCs.
 pub(crate) struct Server<R: AsyncRuntime> {
-    pub(crate) raft: Raft<Types<R>, Machine<R>>,
+    pub(crate) raft: Raft<Types<R>, StateMachine<R>>,
     pub(crate) check: Arc<dyn ProposalCheck>,
-    pub(crate) notary: Arc<dyn Notary>,
+    pub(crate) signer: Arc<dyn ProposalSigner>,
     /// The first entry of every log.
     pub(crate) genesis: Entry,
     pub(crate) log: LogReader,
-    /// Longest that committed entries are held: well within the time that the leader gives them.
-    pub(crate) hold_max: Duration,
+    /// Maximum time for which a catch-up append is delayed; well below the leader's timeout.
+    pub(crate) throttle_max: Duration,
 }
 
 impl<R: AsyncRuntime> Server<R> {
-    /// Answers a call on `append`, `elect`, `transfer` or `snapshot`.
-    pub(crate) async fn answer(
+    /// Handles a request on `append`, `elect`, `transfer` or `snapshot`.
+    pub(crate) async fn handle(
         &self,
         from: u16,
         topic: Topic,
         body: Bytes,
     ) -> Result<Bytes, String> {
-        if self.notary.waits() {
-            return Err("the engine waits for the sentinel of this node".to_owned());
+        if self.signer.is_blocked() {
+            return Err("Raft is waiting for this node's sentinel".to_owned());
         }
         match topic {
             Topic::Append => self.append(from, body).await,
             Topic::Elect => {
-                let (kind, body) = Elect::take(body).map_err(text)?;
+                let (kind, body) = ElectKind::take(body).map_err(text)?;
                 match kind {
-                    Elect::Heartbeat => self.append(from, body).await,
-                    Elect::Vote => {
-                        let request = wire::decode_ballot(body).map_err(text)?;
-                        same_node(from, &request.vote)?;
+                    ElectKind::Heartbeat => self.append(from, body).await,
+                    ElectKind::Vote => {
+                        let request = wire::decode_vote_request(body).map_err(text)?;
+                        check_sender(from, &request.vote)?;
                         let response = self.raft.vote(request).await.map_err(text)?;
-                        Ok(wire::encode_answer(&response))
+                        Ok(wire::encode_vote_response(&response))
                     }
-                    Elect::PreVote => {
-                        let request = wire::decode_ballot(body).map_err(text)?;
-                        same_node(from, &request.vote)?;
+                    ElectKind::PreVote => {
+                        let request = wire::decode_vote_request(body).map_err(text)?;
+                        check_sender(from, &request.vote)?;
                         let response = self.raft.pre_vote(request).await.map_err(text)?;
-                        Ok(wire::encode_answer(&response))
+                        Ok(wire::encode_vote_response(&response))
                     }
                 }
             }
             Topic::Transfer => {
                 let request = wire::decode_transfer(body).map_err(text)?;
-                same_node(from, request.from_leader())?;
+                check_sender(from, request.from_leader())?;
                 let response = self.raft.handle_transfer_leader(request).await.map_err(text)?;
-                Ok(wire::encode_handed(&response))
+                Ok(wire::encode_transfer_response(&response))
             }
             Topic::Snapshot => Err(no_snapshots().to_string()),
-            other => Err(format!("the engine takes no calls on topic {other}")),
+            other => Err(format!("Raft does not handle requests on topic {other}")),
         }
     }
 
-    /// A node that was away takes entries about as fast as it applies them. Gigabytes taken at once
-    /// would have to be read back, and hold up the leader and the disk meanwhile. Only those wait
-    /// that are committed without this node.
-    async fn wait_for_room(&self, request: &AppendEntriesRequest<Types<R>>) {
+    /// Applies backpressure, so that a lagging replica receives entries about as fast as it applies
+    /// them. Otherwise it would have to read gigabytes back from disk, and would load the leader
+    /// and the disk meanwhile. Only entries that are already committed without this node are
+    /// delayed.
+    async fn throttle_catch_up(&self, request: &AppendEntriesRequest<Types<R>>) {
         let is_committed = |last: &Entry| request.leader_commit >= Some(last.id());
         if !request.entries.last().is_some_and(is_committed) {
             return;
         }
-        let until = Types::<R>::now() + self.hold_max;
-        while self.log.is_far_ahead() && Types::<R>::now() < until {
-            R::sleep(LOOK_FOR_ROOM).await;
+        let until = Types::<R>::now() + self.throttle_max;
+        while self.log.has_apply_backlog() && Types::<R>::now() < until {
+            R::sleep(BACKLOG_POLL_INTERVAL).await;
         }
     }
 
     async fn append(&self, from: u16, body: Bytes) -> Result<Bytes, String> {
         let mut request = wire::decode_append::<R>(body).map_err(text)?;
-        same_node(from, &request.vote)?;
-        self.wait_for_room(&request).await;
+        check_sender(from, &request.vote)?;
+        self.throttle_catch_up(&request).await;
         let term = request.vote.leader_id().term();
         let checked = request.entries.iter().map(|entry| self.check(from, term, entry));
         let refused = checked.enumerate().find_map(|(at, check)| Some((at, check.err()?)));
-        // What comes before an entry that is refused is taken: it may hold the membership that
-        // names the proposer.
-        let mut taken = None;
+        // Accept the entries before a rejected one: they may contain the membership that introduces
+        // its proposer.
+        let mut accepted = None;
         if let Some((at, why)) = refused {
             request.entries.truncate(at);
-            taken = Some(request.entries.last().ok_or(why)?.id());
+            accepted = Some(request.entries.last().ok_or(why)?.id());
         }
         let response = self.raft.append_entries(request).await.map_err(text)?;
-        Ok(wire::encode_appended(&match (response, taken) {
+        Ok(wire::encode_append_response(&match (response, accepted) {
             (AppendEntriesResponse::Success, Some(to)) => {
                 AppendEntriesResponse::PartialSuccess(Some(to))
             }
@@ -290,12 +291,13 @@ impl<R: AsyncRuntime> Server<R> {
     fn check(&self, from: u16, term: u64, entry: &Entry) -> Result<(), String> {
         if entry.index() == 0 {
             let same = *entry == self.genesis;
-            return same.then_some(()).ok_or_else(|| "another genesis".to_owned());
+            return same.then_some(()).ok_or_else(|| "the genesis entry differs".to_owned());
         }
-        let (of, proposer) = (entry.term(), entry.proposer());
-        if of > term || (of == term && proposer != from) {
+        let (entry_term, proposer) = (entry.term(), entry.proposer());
+        if entry_term > term || (entry_term == term && proposer != from) {
             return Err(format!(
-                "member {from} leads term {term}; the entry is of {proposer}, {of}"
+                "member {from} leads term {term}, but the entry is by member {proposer} in \
+                    term {entry_term}"
             ));
         }
         let head = entry.head().ok_or_else(|| "an entry without a signature".to_owned())?;
@@ -303,13 +305,13 @@ impl<R: AsyncRuntime> Server<R> {
     }
 }
 
-/// Nobody speaks for another node: the link says who it is.
-fn same_node(from: u16, vote: &LeaderVote) -> Result<(), String> {
+/// Rejects impersonation: the node named in `vote` must be the authenticated sender.
+fn check_sender(from: u16, vote: &LeaderVote) -> Result<(), String> {
     let named = *vote.leader_id().node_id();
     if named == u64::from(from) {
         return Ok(());
     }
-    Err(format!("member {from} speaks for node {named}"))
+    Err(format!("member {from} claims to be node {named}"))
 }
 
 fn text(error: impl std::fmt::Display) -> String {

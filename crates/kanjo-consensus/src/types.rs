@@ -1,4 +1,4 @@
-//! The engine's type parameters, for any runtime.
+//! openraft's type configuration, generic over the async runtime.
 
 use crate::entry::{Entry, Proposal};
 use openraft::impls::{BoxedErrorSource, InlineBatch, ProgressResponder};
@@ -6,19 +6,19 @@ use openraft::vote::leader_id_std;
 use openraft::{AsyncRuntime, EmptyNode, EntryPayload, LogId, OptionalSend, RaftTypeConfig};
 use std::marker::PhantomData;
 
-/// Types of the engine over the runtime `R`: [`openraft_rt_tokio::TokioRuntime`] in production,
-/// `openraft_rt_sim::SimRuntime` in simulation.
+/// The openraft type configuration for runtime `R`: [`openraft_rt_tokio::TokioRuntime`] in
+/// production, `openraft_rt_sim::SimRuntime` in simulation.
 pub struct Types<R>(PhantomData<fn() -> R>);
 
-/// Which leader wrote an entry: its term, because a term has one leader at most.
+/// The leader that wrote an entry, identified by its term, since a term has at most one leader.
 pub type Leader = leader_id_std::CommittedLeaderId<u64>;
 /// Term and index of an entry.
 pub type EntryId = LogId<Leader>;
-/// Voters of the engine, one set or two while they change, and learners.
+/// A Raft configuration: one voter set (two during joint consensus) and the learners.
 pub type Voters = openraft::Membership<u64, EmptyNode>;
-/// The voters and the entry that made them so.
+/// A configuration and the id of the entry that introduced it.
 pub type StoredVoters = openraft::StoredMembership<Leader, u64, EmptyNode>;
-/// A vote for a leader.
+/// A Raft election vote.
 pub type LeaderVote = openraft::Vote<leader_id_std::LeaderId<u64, u64>>;
 
 impl<R: AsyncRuntime> RaftTypeConfig for Types<R> {
@@ -43,13 +43,13 @@ impl<R: AsyncRuntime> RaftTypeConfig for Types<R> {
     type ErrorSource = BoxedErrorSource;
 }
 
-/// The id of an entry.
+/// Returns the entry id for a term and index.
 #[must_use]
 pub fn entry_id(term: u64, index: u64) -> EntryId {
     EntryId::new(Leader::new(term), index)
 }
 
-// Derived impls would ask the same of `R`, which is only a name here.
+// Implemented by hand: deriving would put the same bounds on `R`, which is only a marker.
 impl<R> Clone for Types<R> {
     fn clone(&self) -> Self {
         *self

@@ -1,4 +1,4 @@
-//! Votes as they travel on topic `votes`.
+//! Wire format of block votes on the `votes` topic.
 //!
 //! ```text
 //! message := count:u16  vote*count
@@ -6,26 +6,26 @@
 //! ```
 //! Integers are little-endian.
 
-use crate::bytes::{Input, Malformed};
+use crate::bytes::{DecodeError, Input};
 use bytes::Bytes;
 use kanjo_types::block::Vote;
 use kanjo_types::hash::Hash;
 
-/// Bytes of one vote.
+/// Encoded size of one vote.
 pub const VOTE_BYTES: usize = 146;
-/// Most votes of one message.
+/// Maximum votes per message.
 pub const VOTES_MAX: usize = 256;
 
-/// A vote and what it is for.
+/// A vote with the epoch, height and header that it signs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SignedVote {
     /// Membership epoch of the height.
     pub epoch: u64,
-    /// The height.
+    /// The height voted on.
     pub height: u64,
-    /// Hash of the header that the voter found there.
+    /// Hash of the header voted for.
     pub header: Hash,
-    /// Voter, answer and signature.
+    /// The voter, its integrity answer and its signature.
     pub vote: Vote,
 }
 
@@ -39,14 +39,14 @@ impl SignedVote {
         out.extend_from_slice(&self.vote.signature);
     }
 
-    fn take(input: &mut Input) -> Result<Self, Malformed> {
+    fn take(input: &mut Input) -> Result<Self, DecodeError> {
         let (epoch, height, header) = (input.u64()?, input.u64()?, Hash(input.array()?));
         let (voter, answer, signature) = (input.u16()?, Hash(input.array()?), input.array()?);
         Ok(Self { epoch, height, header, vote: Vote { voter, answer, signature } })
     }
 }
 
-/// A message of votes; of more than [`VOTES_MAX`], the first ones.
+/// Encodes a vote message. Votes beyond [`VOTES_MAX`] are dropped.
 #[must_use]
 pub fn encode_votes(votes: &[SignedVote]) -> Bytes {
     let count = votes.len().min(VOTES_MAX);
@@ -56,15 +56,15 @@ pub fn encode_votes(votes: &[SignedVote]) -> Bytes {
     out.into()
 }
 
-/// Reads a message of votes.
+/// Decodes a vote message.
 ///
 /// # Errors
-/// [`Malformed`] when it is not one.
-pub fn decode_votes(bytes: Bytes) -> Result<Vec<SignedVote>, Malformed> {
+/// Returns [`DecodeError`] if the message is malformed.
+pub fn decode_votes(bytes: Bytes) -> Result<Vec<SignedVote>, DecodeError> {
     let mut input = Input::new("votes", bytes);
     let count = usize::from(input.u16()?);
     if count > VOTES_MAX {
-        return Err(input.error(format!("{count} votes; at most {VOTES_MAX} are taken")));
+        return Err(input.error(format!("{count} votes; at most {VOTES_MAX} are allowed")));
     }
     let votes = (0..count).map(|_| SignedVote::take(&mut input)).collect::<Result<_, _>>()?;
     input.end()?;

@@ -1,19 +1,24 @@
-//! Messages of the engine. The parts that carry entries are made by hand: entries travel as they
-//! are stored, and the receiver's share the memory of the message.
+//! Wire format of Raft RPCs. The codec is hand-written so that entries travel in their stored
+//! encoding and are decoded without copying.
 //!
 //! ```text
-//! call on append   := append          call on elect := 0:u8 append (a heartbeat)
-//! call on transfer := transfer                       | 1:u8 ballot | 2:u8 ballot (asks only)
-//! append   := vote prev:option-id commit:option-id count:u32 (length:u32 entry)*count
-//! appended := 0:u8 | 1:u8 (conflict) | 2:u8 vote (a higher one) | 3:u8 option-id (up to here)
-//! ballot   := vote last:option-id transfer:flag        answer := vote granted:flag last:option-id
-//! transfer := vote to:u16 last:option-id
-//! handed   := 0:u8 | 1:u8 vote vote | 2:u8 option-id option-id
-//! vote := term:u64 number:u16 committed:flag     option-id := 0:u8 | 1:u8 term:u64 index:u64
+//! topic append   := append
+//! topic elect    := 0:u8 append (heartbeat) | 1:u8 vote-req | 2:u8 vote-req (pre-vote)
+//! topic transfer := transfer
+//!
+//! append        := vote prev:option-id commit:option-id count:u32 (length:u32 entry)*count
+//! append-resp   := 0:u8 (success) | 1:u8 (conflict) | 2:u8 vote (higher vote)
+//!                | 3:u8 option-id (accepted up to here)
+//! vote-req      := vote last:option-id transfer:flag
+//! vote-resp     := vote granted:flag last:option-id
+//! transfer      := vote to:u16 last:option-id
+//! transfer-resp := 0:u8 | 1:u8 vote vote | 2:u8 option-id option-id
+//! vote          := term:u64 number:u16 committed:flag
+//! option-id     := 0:u8 | 1:u8 term:u64 index:u64
 //! ```
-//! The index of an entry follows from `prev`: they are consecutive.
+//! Entry indexes are implicit: they follow `prev` consecutively.
 
-use crate::bytes::{Input, Malformed};
+use crate::bytes::{DecodeError, Input};
 use crate::entry::{ENTRY_BYTES_MAX, Entry};
 use crate::types::{EntryId, LeaderVote, Types, entry_id};
 use bytes::Bytes;
@@ -24,30 +29,30 @@ use openraft::raft::{
 };
 use openraft::vote::{RaftLeaderId, RaftVote, leader_id_std};
 
-/// Most bytes of a message with entries.
+/// Maximum size of an append request.
 pub(crate) const APPEND_BYTES_MAX: usize = 48 << 20;
-/// Most entries of a message.
+/// Maximum entries per append request.
 const APPEND_ENTRIES_MAX: u32 = 4_096;
-/// Most bytes around the entries of a message.
+/// Upper bound on the size of an append request's fixed fields.
 const APPEND_HEAD_BYTES_MAX: usize = 64;
 
 const _: () = assert!(ENTRY_BYTES_MAX + APPEND_HEAD_BYTES_MAX + 4 <= APPEND_BYTES_MAX);
 
-/// What a call on topic `elect` is.
+/// The kind of a request on the `elect` topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Elect {
+pub(crate) enum ElectKind {
     /// A heartbeat: an append without entries.
     Heartbeat = 0,
-    /// A request for a vote.
+    /// A RequestVote RPC.
     Vote = 1,
-    /// Would you vote for me?
+    /// A pre-vote: asks whether the receiver would grant its vote.
     PreVote = 2,
 }
 
-impl Elect {
-    /// Splits the kind from the rest.
-    pub(crate) fn take(body: Bytes) -> Result<(Self, Bytes), Malformed> {
+impl ElectKind {
+    /// Splits a request into its kind and its body.
+    pub(crate) fn take(body: Bytes) -> Result<(Self, Bytes), DecodeError> {
         let mut input = Input::new("elect", body);
         let kind = match input.u8()? {
             0 => Self::Heartbeat,
@@ -60,7 +65,7 @@ impl Elect {
 }
 
 fn number_of(node: u64) -> u16 {
-    // Ids of the engine are numbers of members.
+    // Raft node ids are member numbers, so they fit in `u16`.
     u16::try_from(node).unwrap_or(u16::MAX)
 }
 
@@ -71,7 +76,7 @@ pub(crate) fn append_vote(vote: &LeaderVote, out: &mut Vec<u8>) {
     out.push(u8::from(vote.is_committed()));
 }
 
-pub(crate) fn take_vote(input: &mut Input) -> Result<LeaderVote, Malformed> {
+pub(crate) fn take_vote(input: &mut Input) -> Result<LeaderVote, DecodeError> {
     let (term, number) = (input.u64()?, u64::from(input.u16()?));
     let leader = leader_id_std::LeaderId::new(term, number);
     Ok(LeaderVote::from_leader_id(leader, input.flag()?))
@@ -85,7 +90,7 @@ fn append_id(id: Option<&EntryId>, out: &mut Vec<u8>) {
     }
 }
 
-fn take_id(input: &mut Input) -> Result<Option<EntryId>, Malformed> {
+fn take_id(input: &mut Input) -> Result<Option<EntryId>, DecodeError> {
     if !input.flag()? {
         return Ok(None);
     }
@@ -93,20 +98,20 @@ fn take_id(input: &mut Input) -> Result<Option<EntryId>, Malformed> {
     Ok(Some(entry_id(term, input.u64()?)))
 }
 
-/// How many of these entries go into one message; at least one.
+/// Returns how many leading entries fit in one request: at least one, unless there are none.
 pub(crate) fn entries_that_fit(entries: &[Entry]) -> usize {
     let mut bytes = APPEND_HEAD_BYTES_MAX;
     let fits = |entry: &&Entry| {
         bytes += 4 + entry.stored().len();
         bytes <= APPEND_BYTES_MAX
     };
-    let most = usize::try_from(APPEND_ENTRIES_MAX).unwrap_or(usize::MAX);
-    entries.iter().take(most).take_while(fits).count().max(1).min(entries.len())
+    let count_max = usize::try_from(APPEND_ENTRIES_MAX).unwrap_or(usize::MAX);
+    entries.iter().take(count_max).take_while(fits).count().max(1).min(entries.len())
 }
 
-/// An append of these entries, which are the first ones of the request's.
+/// Encodes an append request with `entries`, which must be a prefix of `request.entries`.
 pub(crate) fn encode_append<R: AsyncRuntime>(
-    kind: Option<Elect>,
+    kind: Option<ElectKind>,
     request: &AppendEntriesRequest<Types<R>>,
     entries: &[Entry],
 ) -> Bytes {
@@ -128,7 +133,7 @@ pub(crate) fn encode_append<R: AsyncRuntime>(
 
 pub(crate) fn decode_append<R: AsyncRuntime>(
     body: Bytes,
-) -> Result<AppendEntriesRequest<Types<R>>, Malformed> {
+) -> Result<AppendEntriesRequest<Types<R>>, DecodeError> {
     let mut input = Input::new("append", body);
     let vote = take_vote(&mut input)?;
     let (prev_log_id, leader_commit) = (take_id(&mut input)?, take_id(&mut input)?);
@@ -137,7 +142,7 @@ pub(crate) fn decode_append<R: AsyncRuntime>(
         return Err(input.error(format!("{count} entries")));
     }
     let mut index = match prev_log_id {
-        Some(id) => id.index.checked_add(1).ok_or_else(|| input.error("an index without end"))?,
+        Some(id) => id.index.checked_add(1).ok_or_else(|| input.error("log index overflow"))?,
         None => 0,
     };
     let mut entries = Vec::new();
@@ -145,13 +150,13 @@ pub(crate) fn decode_append<R: AsyncRuntime>(
         let length = usize::try_from(input.u32()?).unwrap_or(usize::MAX);
         let entry = Entry::decode(index, input.take(length)?)?;
         entries.push(entry);
-        index = index.checked_add(1).ok_or_else(|| input.error("an index without end"))?;
+        index = index.checked_add(1).ok_or_else(|| input.error("log index overflow"))?;
     }
     input.end()?;
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-pub(crate) fn encode_appended<R: AsyncRuntime>(
+pub(crate) fn encode_append_response<R: AsyncRuntime>(
     response: &AppendEntriesResponse<Types<R>>,
 ) -> Bytes {
     let mut out = Vec::with_capacity(20);
@@ -170,23 +175,23 @@ pub(crate) fn encode_appended<R: AsyncRuntime>(
     out.into()
 }
 
-pub(crate) fn decode_appended<R: AsyncRuntime>(
+pub(crate) fn decode_append_response<R: AsyncRuntime>(
     body: Bytes,
-) -> Result<AppendEntriesResponse<Types<R>>, Malformed> {
-    let mut input = Input::new("answer to append", body);
+) -> Result<AppendEntriesResponse<Types<R>>, DecodeError> {
+    let mut input = Input::new("append response", body);
     let response = match input.u8()? {
         0 => AppendEntriesResponse::Success,
         1 => AppendEntriesResponse::Conflict,
         2 => AppendEntriesResponse::HigherVote(take_vote(&mut input)?),
         3 => AppendEntriesResponse::PartialSuccess(take_id(&mut input)?),
-        other => return Err(input.error(format!("unknown answer {other}"))),
+        other => return Err(input.error(format!("unknown response kind {other}"))),
     };
     input.end()?;
     Ok(response)
 }
 
-pub(crate) fn encode_ballot<R: AsyncRuntime>(
-    kind: Elect,
+pub(crate) fn encode_vote_request<R: AsyncRuntime>(
+    kind: ElectKind,
     request: &VoteRequest<Types<R>>,
 ) -> Bytes {
     let mut out = vec![kind as u8];
@@ -196,10 +201,10 @@ pub(crate) fn encode_ballot<R: AsyncRuntime>(
     out.into()
 }
 
-pub(crate) fn decode_ballot<R: AsyncRuntime>(
+pub(crate) fn decode_vote_request<R: AsyncRuntime>(
     body: Bytes,
-) -> Result<VoteRequest<Types<R>>, Malformed> {
-    let mut input = Input::new("request for a vote", body);
+) -> Result<VoteRequest<Types<R>>, DecodeError> {
+    let mut input = Input::new("vote request", body);
     let vote = take_vote(&mut input)?;
     let last_log_id = take_id(&mut input)?;
     let leadership_transfer = input.flag()?;
@@ -207,7 +212,7 @@ pub(crate) fn decode_ballot<R: AsyncRuntime>(
     Ok(VoteRequest { vote, last_log_id, leadership_transfer })
 }
 
-pub(crate) fn encode_answer<R: AsyncRuntime>(response: &VoteResponse<Types<R>>) -> Bytes {
+pub(crate) fn encode_vote_response<R: AsyncRuntime>(response: &VoteResponse<Types<R>>) -> Bytes {
     let mut out = Vec::with_capacity(32);
     append_vote(&response.vote, &mut out);
     out.push(u8::from(response.vote_granted));
@@ -215,10 +220,10 @@ pub(crate) fn encode_answer<R: AsyncRuntime>(response: &VoteResponse<Types<R>>) 
     out.into()
 }
 
-pub(crate) fn decode_answer<R: AsyncRuntime>(
+pub(crate) fn decode_vote_response<R: AsyncRuntime>(
     body: Bytes,
-) -> Result<VoteResponse<Types<R>>, Malformed> {
-    let mut input = Input::new("answer to a request for a vote", body);
+) -> Result<VoteResponse<Types<R>>, DecodeError> {
+    let mut input = Input::new("vote response", body);
     let vote = take_vote(&mut input)?;
     let vote_granted = input.flag()?;
     let last_log_id = take_id(&mut input)?;
@@ -236,7 +241,7 @@ pub(crate) fn encode_transfer<R: AsyncRuntime>(request: &TransferLeaderRequest<T
 
 pub(crate) fn decode_transfer<R: AsyncRuntime>(
     body: Bytes,
-) -> Result<TransferLeaderRequest<Types<R>>, Malformed> {
+) -> Result<TransferLeaderRequest<Types<R>>, DecodeError> {
     let mut input = Input::new("transfer", body);
     let from = take_vote(&mut input)?;
     let to = u64::from(input.u16()?);
@@ -245,7 +250,9 @@ pub(crate) fn decode_transfer<R: AsyncRuntime>(
     Ok(TransferLeaderRequest::new(from, to, last))
 }
 
-pub(crate) fn encode_handed<R: AsyncRuntime>(response: &TransferLeaderResponse<Types<R>>) -> Bytes {
+pub(crate) fn encode_transfer_response<R: AsyncRuntime>(
+    response: &TransferLeaderResponse<Types<R>>,
+) -> Bytes {
     let mut out = Vec::with_capacity(40);
     match response {
         Ok(()) => out.push(0),
@@ -263,10 +270,10 @@ pub(crate) fn encode_handed<R: AsyncRuntime>(response: &TransferLeaderResponse<T
     out.into()
 }
 
-pub(crate) fn decode_handed<R: AsyncRuntime>(
+pub(crate) fn decode_transfer_response<R: AsyncRuntime>(
     body: Bytes,
-) -> Result<TransferLeaderResponse<Types<R>>, Malformed> {
-    let mut input = Input::new("answer to transfer", body);
+) -> Result<TransferLeaderResponse<Types<R>>, DecodeError> {
+    let mut input = Input::new("transfer response", body);
     let response = match input.u8()? {
         0 => Ok(()),
         1 => {
@@ -277,7 +284,7 @@ pub(crate) fn decode_handed<R: AsyncRuntime>(
             let (expected, actual) = (take_id(&mut input)?, take_id(&mut input)?);
             Err(TransferLeaderError::LogNotFlushed { expected, actual })
         }
-        other => return Err(input.error(format!("unknown answer {other}"))),
+        other => return Err(input.error(format!("unknown response kind {other}"))),
     };
     input.end()?;
     Ok(response)
@@ -300,11 +307,11 @@ mod tests {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// Reads back, and no other length does.
-    fn only_whole<T: PartialEq + std::fmt::Debug>(
+    /// Asserts that `bytes` decodes to `value`, and that truncated or extended input is rejected.
+    fn assert_decodes_exactly<T: PartialEq + std::fmt::Debug>(
         bytes: &Bytes,
         value: &T,
-        decode: impl Fn(Bytes) -> Result<T, Malformed>,
+        decode: impl Fn(Bytes) -> Result<T, DecodeError>,
     ) {
         assert_eq!(&decode(bytes.clone()).unwrap(), value);
         for end in 0..bytes.len() {
@@ -331,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn appends_read_back_with_consecutive_indexes() {
+    fn appends_round_trip_with_consecutive_indexes() {
         for (prev, count) in [(Some(8), 3), (None, 2), (Some(8), 0)] {
             let request = request(prev, count);
             let bytes = encode_append(None, &request, &request.entries);
@@ -339,12 +346,12 @@ mod tests {
                 (r.vote, r.prev_log_id, r.leader_commit, r.entries)
             };
             let decode = |bytes| decode_append::<R>(bytes).map(parts);
-            only_whole(&bytes, &parts(request), decode);
+            assert_decodes_exactly(&bytes, &parts(request), decode);
         }
     }
 
     #[test]
-    fn the_form_of_an_append_is_pinned() {
+    fn append_encoding_is_pinned() {
         let request = request(Some(8), 1);
         let vote = "0500000000000000020001";
         let prev = "0104000000000000000800000000000000";
@@ -353,15 +360,15 @@ mod tests {
         let text = [vote, prev, commit, "01000000", "4c000000", &entry].concat();
         assert_eq!(hex(&encode_append(None, &request, &request.entries)), text);
         let heartbeat = ["00", vote, prev, commit, "00000000"].concat();
-        assert_eq!(hex(&encode_append(Some(Elect::Heartbeat), &request, &[])), heartbeat);
+        assert_eq!(hex(&encode_append(Some(ElectKind::Heartbeat), &request, &[])), heartbeat);
     }
 
     #[test]
-    fn an_append_with_an_index_beyond_all_is_refused() {
+    fn an_append_whose_index_overflows_is_rejected() {
         let mut request = request(None, 1);
         request.prev_log_id = Some(entry_id(1, u64::MAX));
         let bytes = encode_append(None, &request, &request.entries);
-        assert!(decode_append::<R>(bytes).unwrap_err().to_string().contains("without end"));
+        assert!(decode_append::<R>(bytes).unwrap_err().to_string().contains("index overflow"));
     }
 
     #[test]
@@ -384,49 +391,57 @@ mod tests {
     }
 
     #[test]
-    fn answers_to_appends_read_back() {
+    fn append_responses_round_trip() {
         for response in [
             AppendEntriesResponse::Success,
             AppendEntriesResponse::Conflict,
             AppendEntriesResponse::HigherVote(vote()),
             AppendEntriesResponse::PartialSuccess(Some(entry_id(4, 9))),
         ] {
-            let bytes = encode_appended::<R>(&response);
-            only_whole(&bytes, &response, decode_appended::<R>);
+            let bytes = encode_append_response::<R>(&response);
+            assert_decodes_exactly(&bytes, &response, decode_append_response::<R>);
         }
     }
 
     #[test]
-    fn ballots_and_answers_read_back() {
+    fn vote_requests_and_responses_round_trip() {
         for last_log_id in [None, Some(entry_id(4, 9))] {
             for leadership_transfer in [false, true] {
                 let request =
                     VoteRequest::<Types<R>> { vote: vote(), last_log_id, leadership_transfer };
-                let bytes = encode_ballot(Elect::PreVote, &request);
-                let (kind, rest) = Elect::take(bytes).unwrap();
-                assert_eq!(kind, Elect::PreVote);
-                only_whole(&rest, &request, decode_ballot::<R>);
+                let bytes = encode_vote_request(ElectKind::PreVote, &request);
+                let (kind, rest) = ElectKind::take(bytes).unwrap();
+                assert_eq!(kind, ElectKind::PreVote);
+                assert_decodes_exactly(&rest, &request, decode_vote_request::<R>);
                 let vote_granted = leadership_transfer;
                 let answer = VoteResponse::<Types<R>> { vote: vote(), vote_granted, last_log_id };
-                only_whole(&encode_answer(&answer), &answer, decode_answer::<R>);
+                assert_decodes_exactly(
+                    &encode_vote_response(&answer),
+                    &answer,
+                    decode_vote_response::<R>,
+                );
             }
         }
-        assert!(Elect::take(Bytes::from_static(&[3])).is_err());
-        assert!(Elect::take(Bytes::new()).is_err());
+        assert!(ElectKind::take(Bytes::from_static(&[3])).is_err());
+        assert!(ElectKind::take(Bytes::new()).is_err());
     }
 
     #[test]
-    fn transfers_and_answers_read_back() {
+    fn transfer_requests_and_responses_round_trip() {
         let (last, none) = (Some(entry_id(4, 9)), None);
         let request = TransferLeaderRequest::<Types<R>>::new(vote(), 6, last);
-        only_whole(&encode_transfer(&request), &request, decode_transfer::<R>);
+        assert_decodes_exactly(&encode_transfer(&request), &request, decode_transfer::<R>);
         let responses: [TransferLeaderResponse<Types<R>>; 3] = [
             Ok(()),
             Err(TransferLeaderError::VoteChanged { expected: vote(), actual: vote() }),
             Err(TransferLeaderError::LogNotFlushed { expected: last, actual: none }),
         ];
         for response in responses {
-            only_whole(&encode_handed::<R>(&response), &response, decode_handed::<R>);
+            assert_decodes_exactly(
+                &encode_transfer_response::<R>(&response),
+                &response,
+                decode_transfer_response::<R>,
+            );
         }
     }
 }

@@ -1,19 +1,20 @@
-//! A cluster of engines in one process: order survives crashes, cuts and changes of voters.
+//! Simulated Raft clusters: the committed order survives crashes, partitions and membership
+//! changes.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
     clippy::too_many_lines,
-    reason = "a test may end itself"
+    reason = "tests may panic"
 )]
 
 mod harness;
 
-use harness::{Cluster, block, ms, propose, said, simulate, sleep};
+use harness::{Cluster, block, height_and_number, ms, propose, simulate, sleep};
 use kanjo_consensus::boundary::CommittedEntry;
 use kanjo_consensus::bus::Topic;
-use kanjo_consensus::engine::{EngineError, Role};
+use kanjo_consensus::engine::{ConsensusError, Role};
 use kanjo_consensus::entry::Content;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,13 +22,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 fn numbers(entries: &[CommittedEntry]) -> Vec<u64> {
-    entries.iter().filter_map(said).map(|(_, number)| number).collect()
+    entries.iter().filter_map(height_and_number).map(|(_, number)| number).collect()
 }
 
-/// Every block is at the height it says.
-fn at_their_heights(entries: &[CommittedEntry]) {
+/// Asserts that every block was committed at the height in its header.
+fn assert_heights_match(entries: &[CommittedEntry]) {
     for entry in entries {
-        if let Some((height, number)) = said(entry) {
+        if let Some((height, number)) = height_and_number(entry) {
             assert_eq!(entry.index, height, "block {number}");
         }
     }
@@ -45,14 +46,14 @@ fn a_thousand_blocks_survive_a_crash_of_the_leader() {
             done.extend(propose(&cluster, 300, &mut next).await);
             let (other, later) = cluster.leader().await;
             assert!(other != leader && later > term);
-            cluster.up(leader).await;
+            cluster.start_node(leader).await;
             done.extend(propose(&cluster, 200, &mut next).await);
-            cluster.settled(done.len() as u64).await;
-            let entries = cluster.agree();
-            at_their_heights(&entries);
+            cluster.converged(done.len() as u64).await;
+            let entries = cluster.assert_agreement();
+            assert_heights_match(&entries);
             let found: BTreeSet<u64> = numbers(&entries).into_iter().collect();
-            assert!(found.is_superset(&done), "a committed block is gone");
-            assert_eq!(found.len(), numbers(&entries).len(), "none is there twice");
+            assert!(found.is_superset(&done), "a committed block was lost");
+            assert_eq!(found.len(), numbers(&entries).len(), "no duplicates");
             cluster.stop().await;
         });
     }
@@ -71,7 +72,7 @@ fn the_same_seed_gives_the_same_history() {
             let (leader, _) = cluster.leader().await;
             cluster.crash(leader, 3).await;
             propose(&cluster, 50, &mut next).await;
-            *taken.lock().unwrap() = cluster.agree();
+            *taken.lock().unwrap() = cluster.assert_agreement();
             cluster.stop().await;
         });
         history.lock().unwrap().clone()
@@ -82,16 +83,16 @@ fn the_same_seed_gives_the_same_history() {
 }
 
 #[test]
-fn a_leader_that_is_cut_off_loses_only_what_was_not_committed() {
+fn a_partitioned_leader_loses_only_uncommitted_entries() {
     simulate(2, async {
         let mut cluster = Cluster::start(3, 0).await;
         let mut next = 0;
         let mut done = propose(&cluster, 50, &mut next).await;
         let (leader, term) = cluster.leader().await;
         cluster.net.isolate(leader, (0..3).filter(|id| *id != leader));
-        // Nobody else ever sees these.
+        // These blocks never reach another node.
         let engine = cluster.engine(leader).clone();
-        let height = engine.now().last_log.unwrap() + 1;
+        let height = engine.status().last_log.unwrap() + 1;
         for lost in 0..5 {
             let block = harness::block(height + lost, 1_000_000 + lost);
             engine.propose(term, height + lost, block).await.unwrap();
@@ -103,25 +104,25 @@ fn a_leader_that_is_cut_off_loses_only_what_was_not_committed() {
                 break new;
             }
         };
-        assert!(cluster.engine(new).now().term > term);
+        assert!(cluster.engine(new).status().term > term);
         done.extend(propose(&cluster, 50, &mut next).await);
         cluster.net.heal();
-        cluster.settled(done.len() as u64).await;
-        let entries = cluster.agree();
-        at_their_heights(&entries);
+        cluster.converged(done.len() as u64).await;
+        let entries = cluster.assert_agreement();
+        assert_heights_match(&entries);
         let found = numbers(&entries);
         assert!(found.iter().all(|number| *number < 1_000_000));
         assert!(done.iter().all(|number| found.contains(number)));
-        let follower = engine.now();
+        let follower = engine.status();
         assert_eq!((follower.role, follower.leader), (Role::Follower, Some(new)));
         let late = engine.propose(term, height, harness::block(height, 1)).await;
-        assert_eq!(late, Err(EngineError::NotLeader(Some(new))));
+        assert_eq!(late, Err(ConsensusError::NotLeader(Some(new))));
         cluster.stop().await;
     });
 }
 
 #[test]
-fn without_a_majority_nothing_is_committed_and_it_goes_on_afterwards() {
+fn commits_stall_without_a_majority_and_then_resume() {
     simulate(3, async {
         let mut cluster = Cluster::start(3, 0).await;
         let mut next = 0;
@@ -129,33 +130,33 @@ fn without_a_majority_nothing_is_committed_and_it_goes_on_afterwards() {
         let (leader, term) = cluster.leader().await;
         cluster.net.isolate(0, [1, 2]);
         cluster.net.isolate(1, [0, 2]);
-        let before = cluster.agree().len();
-        let height = cluster.engine(leader).now().last_log.unwrap() + 1;
+        let before = cluster.assert_agreement().len();
+        let height = cluster.engine(leader).status().last_log.unwrap() + 1;
         let block = harness::block(height, 1_000_000);
         cluster.engine(leader).propose(term, height, block).await.unwrap();
         sleep(ms(2_000)).await;
-        assert_eq!(cluster.agree().len(), before);
+        assert_eq!(cluster.assert_agreement().len(), before);
         cluster.net.heal();
         propose(&cluster, 20, &mut next).await;
-        at_their_heights(&cluster.agree());
+        assert_heights_match(&cluster.assert_agreement());
         cluster.stop().await;
     });
 }
 
 #[test]
-fn a_cut_in_one_direction_does_not_stop_the_others() {
+fn an_asymmetric_partition_does_not_stop_the_majority() {
     simulate(4, async {
         let mut cluster = Cluster::start(3, 0).await;
         let mut next = 0;
         propose(&cluster, 10, &mut next).await;
         let (leader, _) = cluster.leader().await;
-        // The leader hears nobody, and everybody hears the leader.
+        // Asymmetric partition: the leader can send but receives nothing.
         for other in (0..3).filter(|id| *id != leader) {
             cluster.net.cut(other, leader);
         }
         sleep(ms(1_500)).await;
         let mut others = cluster.nodes.iter().filter(|node| node.id != leader);
-        assert!(others.any(|node| node.engine.as_ref().unwrap().now().role == Role::Leader));
+        assert!(others.any(|node| node.engine.as_ref().unwrap().status().role == Role::Leader));
         cluster.net.heal();
         propose(&cluster, 10, &mut next).await;
         cluster.stop().await;
@@ -163,7 +164,7 @@ fn a_cut_in_one_direction_does_not_stop_the_others() {
 }
 
 #[test]
-fn a_leader_that_hears_nobody_does_not_hold_the_others_up_by_what_it_sends_again() {
+fn retransmissions_from_a_partitioned_leader_do_not_block_an_election() {
     simulate(4, async {
         let mut cluster = Cluster::start(3, 0).await;
         let mut next = 0;
@@ -172,10 +173,10 @@ fn a_leader_that_hears_nobody_does_not_hold_the_others_up_by_what_it_sends_again
         for other in (0..3).filter(|id| *id != leader) {
             cluster.net.cut(other, leader);
         }
-        // Entries are on their way and more come; no answer does, and the leader sends them again.
+        // The leader keeps proposing, gets no responses, and retransmits.
         let engine = cluster.engine(leader).clone();
-        let mut height = engine.now().last_log.unwrap() + 1;
-        let leads = |id: &u16| cluster.engine(*id).now().role == Role::Leader;
+        let mut height = engine.status().last_log.unwrap() + 1;
+        let leads = |id: &u16| cluster.engine(*id).status().role == Role::Leader;
         let mut waited = 0;
         while !(0..3).filter(|id| *id != leader).any(|id| leads(&id)) {
             if engine.propose(term, height, block(height, 1_000 + height)).await.is_ok() {
@@ -192,7 +193,7 @@ fn a_leader_that_hears_nobody_does_not_hold_the_others_up_by_what_it_sends_again
 }
 
 #[test]
-fn entries_before_one_that_is_refused_are_taken() {
+fn entries_before_a_rejected_one_are_appended() {
     simulate(5, async {
         let mut cluster = Cluster::start(3, 0).await;
         let mut next = 0;
@@ -202,12 +203,12 @@ fn entries_before_one_that_is_refused_are_taken() {
         cluster.crash(late, 0).await;
         propose(&cluster, 40, &mut next).await;
         *cluster.net.unknown_from.lock().unwrap() = Some(30);
-        cluster.up(late).await;
+        cluster.start_node(late).await;
         sleep(ms(2_000)).await;
-        assert_eq!(cluster.engine(late).now().last_log, Some(29));
+        assert_eq!(cluster.engine(late).status().last_log, Some(29));
         *cluster.net.unknown_from.lock().unwrap() = None;
         propose(&cluster, 10, &mut next).await;
-        at_their_heights(&cluster.agree());
+        assert_heights_match(&cluster.assert_agreement());
         cluster.stop().await;
     });
 }
@@ -222,21 +223,21 @@ fn voters_are_added_and_removed() {
         let engine = cluster.engine(leader).clone();
         engine.add_learner(3).await.unwrap();
         engine.add_learner(3).await.unwrap();
-        assert_eq!(engine.now().learners, BTreeSet::from([3]));
+        assert_eq!(engine.status().learners, BTreeSet::from([3]));
         engine.change_voters(BTreeSet::from([0, 1, 2, 3]), BTreeSet::from([4])).await.unwrap();
         propose(&cluster, 30, &mut next).await;
-        cluster.settled(60).await;
+        cluster.converged(60).await;
         let out = (0..3).find(|id| *id != leader).unwrap();
         let rest: BTreeSet<u16> = (0..4).filter(|id| *id != out).collect();
         engine.change_voters(rest.clone(), BTreeSet::new()).await.unwrap();
-        assert_eq!(engine.now().voters, vec![rest.clone()]);
-        assert!(engine.now().learners.is_empty());
-        let height = engine.now().last_log;
+        assert_eq!(engine.status().voters, vec![rest.clone()]);
+        assert!(engine.status().learners.is_empty());
+        let height = engine.status().last_log;
         engine.change_voters(rest.clone(), BTreeSet::new()).await.unwrap();
-        assert_eq!(engine.now().last_log, height, "no change takes no height");
+        assert_eq!(engine.status().last_log, height, "a no-op change appends nothing");
         cluster.crash(out, 0).await;
         cluster.crash(4, 0).await;
-        // The leader leaves, too, and hands over.
+        // The leader removes itself as well and steps down.
         let rest: BTreeSet<u16> = rest.into_iter().filter(|id| *id != leader).collect();
         engine.change_voters(rest.clone(), BTreeSet::new()).await.unwrap();
         sleep(ms(1_000)).await;
@@ -244,17 +245,18 @@ fn voters_are_added_and_removed() {
         assert!(rest.contains(&new));
         cluster.crash(leader, 0).await;
         propose(&cluster, 30, &mut next).await;
-        let entries = cluster.agree();
-        at_their_heights(&entries);
+        let entries = cluster.assert_agreement();
+        assert_heights_match(&entries);
         let changes = entries.iter().filter(|entry| matches!(entry.content, Content::Voters(_)));
-        // Genesis; learner; two for 3, with 4 as learner; two, and one that leaves 4 out; two.
+        // Entries: genesis (1), add learner 3 (1), promote 3 and add learner 4 (2), remove a voter
+        // (2) and learner 4 (1), remove the leader (2).
         assert_eq!(changes.count(), 1 + 1 + 2 + 3 + 2);
         cluster.stop().await;
     });
 }
 
 #[test]
-fn a_change_of_voters_that_was_interrupted_is_ended_by_the_next_leader() {
+fn the_next_leader_completes_an_interrupted_membership_change() {
     simulate(6, async {
         let mut cluster = Cluster::start(3, 1).await;
         let mut next = 0;
@@ -266,26 +268,26 @@ fn a_change_of_voters_that_was_interrupted_is_ended_by_the_next_leader() {
             changing.change_voters(BTreeSet::from([0, 1, 2, 3]), BTreeSet::new()).await
         };
         drop(<harness::R as openraft::AsyncRuntime>::spawn(change));
-        // As soon as another node has the joint entry, the leader dies.
+        // Crash the leader as soon as another node has the joint entry.
         let other = (0..3).find(|id| *id != leader).unwrap();
-        while !cluster.engine(other).now().is_joint() {
+        while !cluster.engine(other).status().is_joint() {
             sleep(ms(1)).await;
         }
         cluster.crash(leader, 0).await;
         let (new, _) = cluster.leader().await;
-        while cluster.engine(new).now().is_joint() {
+        while cluster.engine(new).status().is_joint() {
             sleep(ms(5)).await;
         }
-        assert_eq!(cluster.engine(new).now().voters, vec![BTreeSet::from([0, 1, 2, 3])]);
+        assert_eq!(cluster.engine(new).status().voters, vec![BTreeSet::from([0, 1, 2, 3])]);
         propose(&cluster, 10, &mut next).await;
-        cluster.up(leader).await;
-        cluster.settled(20).await;
+        cluster.start_node(leader).await;
+        cluster.converged(20).await;
         cluster.stop().await;
     });
 }
 
 #[test]
-fn a_leader_that_hands_over_amid_a_change_of_voters_does_not_ask_without_end() {
+fn leadership_transfer_during_a_membership_change_does_not_busy_loop() {
     simulate(6, async {
         let mut cluster = Cluster::start(3, 1).await;
         let mut next = 0;
@@ -297,12 +299,11 @@ fn a_leader_that_hands_over_amid_a_change_of_voters_does_not_ask_without_end() {
             changing.change_voters(BTreeSet::from([0, 1, 2, 3]), BTreeSet::new()).await
         };
         drop(<harness::R as openraft::AsyncRuntime>::spawn(change));
-        while !engine.now().is_joint() {
+        while !engine.status().is_joint() {
             sleep(ms(1)).await;
         }
-        // The one that is to lead never hears of it, and until others elect somebody the leader
-        // refuses everything. Simulated time stands still while tasks ask without a pause, and the
-        // runtime ends that.
+        // The transfer target never gets the request, so the leader rejects all writes until a new
+        // election. A busy loop would stop simulated time, which makes the runtime abort the test.
         let to = (0..3).find(|id| *id != leader).unwrap();
         cluster.net.isolate(to, (0..4).filter(|id| *id != to));
         engine.transfer_leader(to).await.unwrap();
@@ -310,17 +311,17 @@ fn a_leader_that_hands_over_amid_a_change_of_voters_does_not_ask_without_end() {
             sleep(ms(5)).await;
         }
         cluster.net.heal();
-        while cluster.nodes.iter().any(|node| node.engine.as_ref().unwrap().now().is_joint()) {
+        while cluster.nodes.iter().any(|node| node.engine.as_ref().unwrap().status().is_joint()) {
             sleep(ms(5)).await;
         }
         propose(&cluster, 10, &mut next).await;
-        cluster.settled(20).await;
+        cluster.converged(20).await;
         cluster.stop().await;
     });
 }
 
 #[test]
-fn leadership_is_handed_over_when_asked() {
+fn leadership_is_transferred_on_request() {
     simulate(7, async {
         let mut cluster = Cluster::start(3, 0).await;
         let mut next = 0;
@@ -329,32 +330,32 @@ fn leadership_is_handed_over_when_asked() {
         let to = (leader + 1) % 3;
         cluster.engine(leader).transfer_leader(to).await.unwrap();
         sleep(ms(50)).await;
-        assert_eq!(cluster.leader().await.0, to, "without waiting for a silence");
+        assert_eq!(cluster.leader().await.0, to, "without an election timeout");
         propose(&cluster, 10, &mut next).await;
         cluster.stop().await;
     });
 }
 
 #[test]
-fn a_leader_that_is_gone_is_succeeded_before_its_silence_ends() {
+fn fast_failover_does_not_wait_for_the_election_timeout() {
     simulate(8, async {
         let mut cluster = Cluster::start(3, 0).await;
         let mut next = 0;
         propose(&cluster, 10, &mut next).await;
         let (leader, term) = cluster.leader().await;
-        let (heir, other) = ((leader + 1) % 3, (leader + 2) % 3);
-        cluster.engine(heir).succeed(leader, true).await.unwrap();
+        let (successor, other) = ((leader + 1) % 3, (leader + 2) % 3);
+        cluster.engine(successor).release_leader(leader, true).await.unwrap();
         sleep(ms(50)).await;
-        assert_eq!(cluster.leader().await, (leader, term), "another one hears it: it stays");
+        assert_eq!(cluster.leader().await, (leader, term), "a reachable leader stays");
         cluster.crash(leader, 0).await;
-        cluster.engine(other).succeed(leader, false).await.unwrap();
-        cluster.engine(heir).succeed(leader, true).await.unwrap();
+        cluster.engine(other).release_leader(leader, false).await.unwrap();
+        cluster.engine(successor).release_leader(leader, true).await.unwrap();
         sleep(ms(50)).await;
-        assert_eq!(cluster.engine(heir).now().role, Role::Leader);
-        // Too late: it is about a leader of the past.
-        cluster.engine(other).succeed(leader, true).await.unwrap();
+        assert_eq!(cluster.engine(successor).status().role, Role::Leader);
+        // A stale request about a former leader has no effect.
+        cluster.engine(other).release_leader(leader, true).await.unwrap();
         sleep(ms(50)).await;
-        assert_eq!(cluster.leader().await.0, heir);
+        assert_eq!(cluster.leader().await.0, successor);
         propose(&cluster, 10, &mut next).await;
         cluster.stop().await;
     });
@@ -368,10 +369,10 @@ fn a_proposal_with_a_wrong_signature_is_not_appended() {
         propose(&cluster, 10, &mut next).await;
         let (leader, term) = cluster.leader().await;
         let victim = (leader + 1) % 3;
-        let spoilt = Arc::new(AtomicU64::new(0));
-        let count = spoilt.clone();
+        let corrupted = Arc::new(AtomicU64::new(0));
+        let count = corrupted.clone();
         *cluster.net.tamper.lock().unwrap() = Some(Box::new(move |_, to, topic, body| {
-            // A bit of the first entry's signature.
+            // Flip one bit in the first entry's signature.
             if to != victim || topic != Topic::Append || body.len() < 200 {
                 return body;
             }
@@ -381,24 +382,24 @@ fn a_proposal_with_a_wrong_signature_is_not_appended() {
             bytes[11 + 17 + 17 + 4 + 4 + 2 + 8 + 2 + 20] ^= 1;
             bytes.into()
         }));
-        let height = cluster.engine(leader).now().last_log.unwrap() + 1;
+        let height = cluster.engine(leader).status().last_log.unwrap() + 1;
         for more in 0..5 {
             let block = harness::block(height + more, 500 + more);
             cluster.engine(leader).propose(term, height + more, block).await.unwrap();
         }
         sleep(ms(1_000)).await;
-        assert!(spoilt.load(Ordering::Relaxed) > 0);
+        assert!(corrupted.load(Ordering::Relaxed) > 0);
         assert_eq!(cluster.engine(victim).log().next_index(), height, "nothing was appended");
-        assert_eq!(cluster.agree().len() as u64, height + 5, "the others went on");
+        assert_eq!(cluster.assert_agreement().len() as u64, height + 5, "the others made progress");
         *cluster.net.tamper.lock().unwrap() = None;
-        cluster.settled(height + 4).await;
-        cluster.agree();
+        cluster.converged(height + 4).await;
+        cluster.assert_agreement();
         cluster.stop().await;
     });
 }
 
 #[test]
-fn a_whole_cluster_that_lost_power_goes_on_in_a_new_term() {
+fn a_cluster_resumes_in_a_new_term_after_total_power_loss() {
     simulate(9, async {
         let mut cluster = Cluster::start(3, 0).await;
         let mut next = 0;
@@ -408,19 +409,19 @@ fn a_whole_cluster_that_lost_power_goes_on_in_a_new_term() {
             cluster.crash(id, 40).await;
         }
         for id in 0..3 {
-            cluster.up(id).await;
+            cluster.start_node(id).await;
         }
         done.extend(propose(&cluster, 20, &mut next).await);
         assert!(cluster.leader().await.1 > term);
-        cluster.settled(done.len() as u64).await;
-        let found = numbers(&cluster.agree());
+        cluster.converged(done.len() as u64).await;
+        let found = numbers(&cluster.assert_agreement());
         assert!(done.iter().all(|number| found.contains(number)));
         cluster.stop().await;
     });
 }
 
 #[test]
-fn an_engine_that_has_stopped_has_let_go_of_its_files() {
+fn a_stopped_node_releases_its_files() {
     simulate(12, async {
         let mut cluster = Cluster::start(3, 0).await;
         let mut next = 0;
@@ -428,17 +429,17 @@ fn an_engine_that_has_stopped_has_let_go_of_its_files() {
             let (leader, _) = cluster.leader().await;
             let old = cluster.engine(leader).clone();
             cluster.restart(leader).await;
-            assert_eq!(old.now().role, Role::Stopped);
+            assert_eq!(old.status().role, Role::Stopped);
             propose(&cluster, 5, &mut next).await;
         }
-        cluster.settled(30).await;
-        at_their_heights(&cluster.agree());
+        cluster.converged(30).await;
+        assert_heights_match(&cluster.assert_agreement());
         cluster.stop().await;
     });
 }
 
 #[test]
-fn a_leader_knows_who_is_silent_and_how_far_others_are() {
+fn a_leader_tracks_follower_liveness_and_progress() {
     simulate(10, async {
         let mut cluster = Cluster::start(3, 0).await;
         let mut next = 0;
@@ -451,19 +452,19 @@ fn a_leader_knows_who_is_silent_and_how_far_others_are() {
         propose(&cluster, 10, &mut next).await;
         sleep(ms(100)).await;
         let engine = cluster.engine(leader);
-        let silences = engine.silences();
+        let silences = engine.time_since_response();
         assert!(silences[&silent].unwrap() > ms(400), "{silences:?}");
         assert!(silences[&other].unwrap() < ms(100), "{silences:?}");
-        let state = engine.now();
+        let state = engine.status();
         assert_eq!(state.progress[&other], state.last_log);
         assert!(state.progress[&silent] < state.last_log);
-        assert!(cluster.engine(other).silences().is_empty());
+        assert!(cluster.engine(other).time_since_response().is_empty());
         cluster.stop().await;
     });
 }
 
 #[test]
-fn whatever_happens_nothing_committed_is_lost_or_changed() {
+fn random_faults_never_lose_or_change_committed_entries() {
     let more = std::env::var("KANJO_SEEDS").ok().and_then(|text| text.parse().ok());
     for seed in 100..100 + more.unwrap_or(30) {
         println!("seed {seed}");
@@ -480,23 +481,23 @@ fn whatever_happens_nothing_committed_is_lost_or_changed() {
                 *cluster.net.loss.lock().unwrap() = [0, 10, 30][usize::try_from(below(3)).unwrap()];
                 let node = u16::try_from(below(3)).unwrap();
                 let other = (node + 1) % 3;
-                let act = below(5);
-                println!("{act} on {node}, with loss {}", cluster.net.loss.lock().unwrap());
-                match act {
+                let fault = below(5);
+                println!("{fault} on {node}, with loss {}", cluster.net.loss.lock().unwrap());
+                match fault {
                     0 => cluster.net.isolate(node, [other, (node + 2) % 3]),
                     1 => cluster.net.cut(node, other),
                     2 => {
                         let lost = usize::try_from(below(20)).unwrap();
                         cluster.crash(node, lost).await;
                         sleep(ms(below(400))).await;
-                        cluster.up(node).await;
+                        cluster.start_node(node).await;
                     }
                     3 => {
                         for id in 0..3 {
                             cluster.crash(id, 5).await;
                         }
                         for id in 0..3 {
-                            cluster.up(id).await;
+                            cluster.start_node(id).await;
                         }
                     }
                     _ => {
@@ -505,29 +506,29 @@ fn whatever_happens_nothing_committed_is_lost_or_changed() {
                     }
                 }
                 sleep(ms(below(300))).await;
-                cluster.agree();
+                cluster.assert_agreement();
                 cluster.net.heal();
             }
             *cluster.net.loss.lock().unwrap() = 0;
             done.extend(propose(&cluster, 5, &mut next).await);
-            cluster.settled(done.len() as u64).await;
-            let entries = cluster.agree();
-            at_their_heights(&entries);
+            cluster.converged(done.len() as u64).await;
+            let entries = cluster.assert_agreement();
+            assert_heights_match(&entries);
             let found: BTreeSet<u64> = numbers(&entries).into_iter().collect();
-            assert!(found.is_superset(&done), "seed {seed}: a committed block is gone");
+            assert!(found.is_superset(&done), "seed {seed}: a committed block was lost");
             cluster.stop().await;
         });
     }
 }
 
-/// Entries of a mebibyte each.
+/// Number of 1 MiB entries to propose.
 const LARGE: u64 = 48;
 
-/// Proposes them one after the other, each when the leader has applied the one before.
+/// Proposes `LARGE` entries, each after the leader has applied the previous one.
 async fn propose_large(cluster: &Cluster) {
     let (leader, term) = cluster.leader().await;
     let (engine, ledger) = (cluster.engine(leader), &cluster.node(leader).ledger);
-    let first = engine.now().last_log.unwrap() + 1;
+    let first = engine.status().last_log.unwrap() + 1;
     for height in first..first + LARGE {
         let mut proposal = block(height, height);
         proposal.bytes = [&proposal.bytes[..], &vec![0; 1 << 20]].concat().into();
@@ -538,36 +539,37 @@ async fn propose_large(cluster: &Cluster) {
     }
 }
 
-/// A node comes back, and takes `pause` for each entry. Gives the most by which its log was ahead
-/// of its state until it had all.
-async fn lead_of_the_log(pause: Duration) -> u64 {
+/// Restarts a lagging node that takes `pause` to apply each entry. Returns its largest backlog of
+/// unapplied entries during catch-up.
+async fn max_apply_backlog(pause: Duration) -> u64 {
     let mut cluster = Cluster::start(3, 0).await;
     cluster.leader().await;
     cluster.crash(2, 0).await;
     propose_large(&cluster).await;
     let (all, ledger) = (cluster.engine(0).log().next_index(), cluster.node(2).ledger.clone());
     *ledger.pause.lock().unwrap() = pause;
-    cluster.up(2).await;
-    let (log, mut most) = (cluster.engine(2).log(), 0);
+    cluster.start_node(2).await;
+    let (log, mut backlog_max) = (cluster.engine(2).log(), 0);
     for _ in 0..10_000 {
-        most = most.max(log.next_index() - ledger.entries.lock().unwrap().len() as u64);
+        backlog_max =
+            backlog_max.max(log.next_index() - ledger.entries.lock().unwrap().len() as u64);
         if log.next_index() == all {
             cluster.stop().await;
-            return most;
+            return backlog_max;
         }
         sleep(ms(1)).await;
     }
-    panic!("the log has come to {}", log.next_index());
+    panic!("the log only reached index {}", log.next_index());
 }
 
 #[test]
-fn a_node_that_was_away_takes_no_more_entries_than_stay_in_memory_until_they_are_applied() {
-    simulate(21, async { assert!(lead_of_the_log(ms(20)).await < 16) });
+fn catch_up_is_throttled_so_that_the_backlog_stays_cached() {
+    simulate(21, async { assert!(max_apply_backlog(ms(20)).await < 16) });
 }
 
 #[test]
-fn a_node_that_hardly_applies_is_not_kept_from_the_log() {
-    simulate(22, async { assert!(lead_of_the_log(ms(1_000)).await > 32) });
+fn throttling_does_not_starve_a_very_slow_node() {
+    simulate(22, async { assert!(max_apply_backlog(ms(1_000)).await > 32) });
 }
 
 #[test]
@@ -577,7 +579,7 @@ fn commits_do_not_wait_until_a_voter_has_applied() {
         let other = cluster.node(1 - cluster.leader().await.0).ledger.clone();
         *other.pause.lock().unwrap() = ms(100);
         propose_large(&cluster).await;
-        assert!(other.entries.lock().unwrap().len() < 16, "they did not go at its pace");
+        assert!(other.entries.lock().unwrap().len() < 16, "commits waited for the slow voter");
         cluster.stop().await;
     });
 }

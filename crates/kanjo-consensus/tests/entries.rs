@@ -1,11 +1,11 @@
-//! Stored entries: their form is pinned, and other bytes are refused.
+//! Log entry encoding: the format is pinned, and malformed input is rejected.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
     clippy::too_many_lines,
-    reason = "a test may end itself"
+    reason = "tests may panic"
 )]
 
 use bytes::Bytes;
@@ -57,7 +57,7 @@ fn signed(payload: EntryPayload<Proposal, u64, openraft::EmptyNode>) -> Entry {
 }
 
 #[test]
-fn the_form_of_entries_is_pinned() {
+fn entry_encoding_is_pinned() {
     let head = |kind: &str| format!("03{kind}02010000000000000403{}", "ab".repeat(64));
     assert_eq!(hex(signed(EntryPayload::Blank).stored()), head("00"));
     let sets = vec![BTreeSet::from([0, 2]), BTreeSet::from([2, 5])];
@@ -79,7 +79,7 @@ fn the_genesis_entry_is_pinned() {
 }
 
 #[test]
-fn what_is_signed_covers_the_kind_and_every_byte_of_the_content() {
+fn the_digest_covers_the_kind_and_the_entire_content() {
     let covered = |entry: &Entry| {
         let (kind, content) = (entry.stored()[1], &entry.stored()[ENTRY_HEAD_BYTES..]);
         *blake3::hash(&[&[kind], content].concat()).as_bytes()
@@ -87,7 +87,7 @@ fn what_is_signed_covers_the_kind_and_every_byte_of_the_content() {
     let entry = signed(EntryPayload::Normal(block()));
     assert_eq!(entry.digest().0, covered(&entry));
     assert_eq!(Entry::decode(9, entry.stored().clone()).unwrap().digest(), entry.digest());
-    // Other bytes under the same header are another entry.
+    // Different bytes under the same header give a different digest.
     let mut proposal = block();
     let mut bytes = proposal.bytes.to_vec();
     *bytes.last_mut().unwrap() ^= 1;
@@ -100,14 +100,14 @@ fn what_is_signed_covers_the_kind_and_every_byte_of_the_content() {
 }
 
 #[test]
-fn a_signature_is_for_one_place() {
+fn changing_the_log_id_clears_the_signature() {
     let mut entry = signed(EntryPayload::Blank);
     entry.set_log_id(entry_id(3, 10));
     assert_eq!((entry.signature(), entry.stored().len()), (None, 0));
 }
 
 #[test]
-fn entries_of_other_forms_are_refused() {
+fn malformed_entries_are_rejected() {
     let good = signed(EntryPayload::Blank).stored().to_vec();
     assert!(Entry::decode(9, good.clone().into()).is_ok());
     let with = |at: usize, value: u8| {
@@ -128,7 +128,7 @@ fn entries_of_other_forms_are_refused() {
 }
 
 #[test]
-fn voters_of_other_forms_are_refused() {
+fn malformed_voters_are_rejected() {
     let decode = |bytes: &[u8]| decode_voters(bytes.to_vec().into()).map_err(|e| e.to_string());
     assert!(decode(&[1, 1, 0, 4, 0, 0, 0]).is_ok());
     assert!(decode(&[3]).unwrap_err().contains("3 sets"));
@@ -141,7 +141,7 @@ fn voters_of_other_forms_are_refused() {
 
 proptest! {
     #[test]
-    fn voters_read_back(
+    fn voters_round_trip(
         sets in prop::collection::vec(prop::collection::btree_set(0u64..50, 1..20), 1..3),
         learners in prop::collection::btree_set(50u64..99, 0..9),
     ) {
@@ -150,7 +150,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_panic(bytes in prop::collection::vec(any::<u8>(), 0..300), kind in 0u8..3) {
+    fn decoding_arbitrary_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..300), kind in 0u8..3) {
         let _ = Entry::decode(1, bytes.clone().into());
         let mut entry = vec![2, kind];
         entry.extend(bytes);

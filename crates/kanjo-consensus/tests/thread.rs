@@ -1,19 +1,19 @@
-//! The engine on a thread of its own, with real files.
+//! Raft on a dedicated thread, with real files.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
     clippy::too_many_lines,
-    reason = "a test may end itself"
+    reason = "tests may panic"
 )]
 
 use bytes::Bytes;
 use kanjo_consensus::boundary::{
-    CommittedEntry, Notary, NotaryError, ProposalCheck, ProposalRequest, Sink,
+    CommittedEntry, ProposalCheck, ProposalRequest, ProposalSigner, ProposalSignerError, Sink,
 };
 use kanjo_consensus::bus::{BoxFuture, Bus, BusError, Topic};
-use kanjo_consensus::engine::{Engine, EngineConfig, EngineError, Parts, Role};
+use kanjo_consensus::engine::{ConsensusError, RaftConfig, RaftNode, RaftParts, Role};
 use kanjo_consensus::entry::{Content, ENTRY_BYTES_MAX, EntryHead, Proposal};
 use kanjo_consensus::log::LogParts;
 use kanjo_store::disk::RealDisk;
@@ -27,9 +27,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-struct Alone;
+struct NoPeers;
 
-impl Bus for Alone {
+impl Bus for NoPeers {
     fn call(
         &self,
         to: u16,
@@ -37,7 +37,7 @@ impl Bus for Alone {
         _body: Bytes,
         _ttl: Duration,
     ) -> BoxFuture<'static, Result<Bytes, BusError>> {
-        let why = "there is nobody".to_owned();
+        let why = "there are no peers".to_owned();
         Box::pin(async move { Err(BusError::Unreachable { to, why }) })
     }
 
@@ -46,18 +46,18 @@ impl Bus for Alone {
     fn publish(&self, _topic: Topic, _body: Bytes) {}
 }
 
-impl Notary for Alone {
+impl ProposalSigner for NoPeers {
     fn sign(
         &self,
         requests: Vec<ProposalRequest>,
-    ) -> BoxFuture<'static, Result<Vec<[u8; 64]>, NotaryError>> {
+    ) -> BoxFuture<'static, Result<Vec<[u8; 64]>, ProposalSignerError>> {
         Box::pin(async move { Ok(requests.iter().map(|_| [1; 64]).collect()) })
     }
 }
 
-impl ProposalCheck for Alone {
+impl ProposalCheck for NoPeers {
     fn check(&self, from: u16, _entry: &EntryHead) -> Result<(), String> {
-        Err(format!("nobody expects entries of {from}"))
+        Err(format!("unexpected entries from member {from}"))
     }
 }
 
@@ -72,11 +72,11 @@ impl Sink for Ledger {
 }
 
 impl Ledger {
-    /// Waits until an entry of this height is there.
+    /// Waits until the entry at `height` is committed.
     fn wait(&self, height: u64) {
         let until = Instant::now() + Duration::from_secs(30);
         while self.0.lock().unwrap().last().is_none_or(|entry| entry.index < height) {
-            assert!(Instant::now() < until, "nothing is committed");
+            assert!(Instant::now() < until, "timed out waiting for a commit");
             std::thread::sleep(Duration::from_millis(2));
         }
     }
@@ -104,42 +104,42 @@ fn block(height: u64) -> Proposal {
     Proposal { header: hash, bytes: encode_block(&block).into() }
 }
 
-fn start(dir: &Path, applied: Option<u64>) -> (Engine<TokioRuntime>, Arc<Ledger>) {
+fn start(dir: &Path, applied: Option<u64>) -> (RaftNode<TokioRuntime>, Arc<Ledger>) {
     let (disk, ledger) = (Arc::new(RealDisk), Arc::new(Ledger::default()));
     let options = LogOptions { segment_bytes: 1 << 20, first_height: 0 };
     let (log, _) = BlockLog::open(disk.clone(), &dir.join("log"), [1; 32], options).unwrap();
-    let parts = Parts {
+    let parts = RaftParts {
         id: 0,
         genesis_voters: 1,
         applied,
         log: LogParts { log, dir: dir.to_owned(), disk },
-        bus: Arc::new(Alone),
-        notary: Arc::new(Alone),
-        check: Arc::new(Alone),
+        bus: Arc::new(NoPeers),
+        signer: Arc::new(NoPeers),
+        check: Arc::new(NoPeers),
         sink: ledger.clone(),
     };
-    (Engine::start_thread(EngineConfig::default(), parts).unwrap(), ledger)
+    (RaftNode::start_thread(RaftConfig::default(), parts).unwrap(), ledger)
 }
 
 #[test]
-fn one_voter_orders_stops_and_goes_on() {
+fn a_single_voter_commits_stops_and_restarts() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, ledger) = start(dir.path(), None);
     let caller = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    // Genesis, and the blank of the first term.
+    // Wait for the genesis and the first term's blank entry.
     ledger.wait(1);
-    let state = engine.now();
+    let state = engine.status();
     assert_eq!((state.role, state.leader, state.last_log), (Role::Leader, Some(0), Some(1)));
     caller.block_on(async {
         for height in 2..200 {
             engine.propose(state.term, height, block(height)).await.unwrap();
         }
         let other_term = engine.propose(state.term + 1, 200, block(200)).await;
-        assert_eq!(other_term, Err(EngineError::NotLeader(None)));
+        assert_eq!(other_term, Err(ConsensusError::NotLeader(None)));
         let bytes = vec![0; ENTRY_BYTES_MAX].into();
         let too_large =
             engine.propose(state.term, 200, Proposal { header: Hash::ZERO, bytes }).await;
-        assert!(matches!(too_large, Err(EngineError::TooLarge { .. })));
+        assert!(matches!(too_large, Err(ConsensusError::TooLarge { .. })));
     });
     ledger.wait(199);
     let first: Vec<CommittedEntry> = ledger.0.lock().unwrap().clone();
@@ -147,10 +147,11 @@ fn one_voter_orders_stops_and_goes_on() {
     caller.block_on(engine.stop());
     let stopped = caller.block_on(engine.propose(state.term, 200, block(200)));
     assert!(stopped.is_err());
-    assert_eq!(engine.now().role, Role::Stopped);
+    assert_eq!(engine.status().role, Role::Stopped);
     drop(engine);
 
-    // The directory is free again, and what was committed comes again from where the state is.
+    // The directory can be reopened, and committed entries above the applied height are
+    // redelivered.
     let (engine, ledger) = start(dir.path(), Some(150));
     ledger.wait(200);
     let again: Vec<CommittedEntry> = ledger.0.lock().unwrap().clone();
@@ -167,5 +168,5 @@ fn a_state_beyond_the_log_is_refused() {
     let caller = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     caller.block_on(engine.stop());
     let result = std::panic::catch_unwind(|| start(dir.path(), Some(1_000)));
-    assert!(result.is_err(), "the log lost its end");
+    assert!(result.is_err(), "a log that ends below the state must be rejected");
 }

@@ -1,10 +1,10 @@
-//! The binary forms of the HTTP API.
+//! Fuzz targets for the binary formats of the HTTP API.
 
 use crate::binary::decode;
-use kanjo_api::{SubmitAnswer, frames};
+use kanjo_api::{BatchSubmitResponse, frames};
 
-/// A submit request: the ranges lie in the input, one behind the other, and framed again they are
-/// the input.
+/// Fuzzes the framing of a submit request: the ranges must tile the input, and re-framing them must
+/// reproduce it.
 pub fn http_frames(data: &[u8]) {
     let Ok(ranges) = frames::split(data) else { return };
     let mut end = 0;
@@ -13,17 +13,17 @@ pub fn http_frames(data: &[u8]) {
         assert!(end + 4 == range.start && range.start <= range.end, "{range:?} after {end}");
         end = range.end;
         let transaction = data.get(range);
-        assert!(transaction.is_some(), "a range outside the request");
+        assert!(transaction.is_some(), "a range lies outside the request");
         frames::append(transaction.unwrap_or_default(), &mut again);
     }
-    assert!(end == data.len() && again == data, "framed again it is another request");
+    assert!(end == data.len() && again == data, "re-framing produced a different request");
 }
 
-/// The answer to a submit request.
+/// Fuzzes the response to a submit request.
 pub fn submit_answer(data: &[u8]) {
-    let Some(answer) = decode::<SubmitAnswer>(data) else { return };
+    let Some(answer) = decode::<BatchSubmitResponse>(data) else { return };
     let text = serde_json::to_string(&answer);
-    assert!(text.is_ok(), "what was read can't be written");
-    let again = serde_json::from_str::<SubmitAnswer>(&text.unwrap_or_default());
-    assert!(again.is_ok_and(|again| again == answer), "another answer in JSON");
+    assert!(text.is_ok(), "a decoded value cannot be serialised");
+    let again = serde_json::from_str::<BatchSubmitResponse>(&text.unwrap_or_default());
+    assert!(again.is_ok_and(|again| again == answer), "the JSON round trip changed the response");
 }

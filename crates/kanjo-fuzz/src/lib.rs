@@ -1,19 +1,18 @@
-//! Fuzz entry points: what Kanjo reads from outside never panics, and what it accepts has one form.
+//! Fuzz targets for every parser of untrusted input.
 //!
-//! Each function takes any bytes and asserts two properties: the reader returns (a value or an
-//! error, never a panic), and a value that was read writes the same bytes again. They need no
-//! fuzzer: `tests/bounded.rs` runs all of [`TARGETS`] on mutated valid encodings, `fuzz/` gives
-//! each to libFuzzer.
+//! Each target takes arbitrary bytes and asserts two properties: the parser never panics, and an
+//! accepted value re-encodes to the same bytes (canonical encoding). Targets do not depend on a
+//! fuzzer: `tests/bounded.rs` runs all of [`TARGETS`] on mutated valid encodings, and `fuzz/` wraps
+//! each one for libFuzzer.
 //!
 //! # Adding a target
 //! 1. Write a `pub fn name(data: &[u8])` in a module of this crate.
 //! 2. Add `("name", name)` to [`TARGETS`], in alphabetical order.
 //! 3. Copy a file in `fuzz/fuzz_targets/` under the new name, and add its `[[bin]]` to
 //!    `fuzz/Cargo.toml`.
+//! 4. Add valid inputs for it to `tests/corpus/mod.rs`.
 //!
-//! 4. Put valid inputs for it into `tests/corpus/mod.rs`.
-//!
-//! A test fails when these disagree.
+//! A test fails if these are out of sync.
 #![forbid(unsafe_code)]
 
 pub mod api;

@@ -1,14 +1,15 @@
-//! What banks that net send each other and post.
+//! Fuzz target for the messages that banks exchange and post during netting.
 
 use crate::binary::decode;
 use kanjo_netting::Obligation;
 use kanjo_netting::chain::{Acceptance, Offer};
 use kanjo_netting::hidden::Sum;
 use kanjo_netting::ring::NettingTransaction;
-use kanjo_netting::round::{Message, Said};
+use kanjo_netting::round::{Body, Message};
 use kanjo_netting::settlement::{Payout, Settlement};
 
-/// Any of them. What becomes of one that can be read is tested where terminals are.
+/// Fuzzes the decoders of all netting messages. The handling of decodable messages is tested with
+/// the terminals.
 pub fn netting_message(data: &[u8]) {
     let check = |one: &Obligation| {
         assert!(one.check().is_ok_and(|()| one.amount > 0) || !one.hash().is_zero());
@@ -16,11 +17,11 @@ pub fn netting_message(data: &[u8]) {
     if let Some(offer) = decode::<Offer>(data) {
         offer.obligations.iter().for_each(check);
     }
-    if let Some(Message { said: Said::Here { tallies, limits }, .. }) = decode::<Message>(data) {
+    if let Some(Message { body: Body::Join { tallies, limits }, .. }) = decode::<Message>(data) {
         let totals = tallies.iter().map(|one| one.tally.total);
-        for hidden in totals.chain(limits.iter().map(|limit| limit.most)) {
-            // Opening refuses, or gives back the one encoding there is.
-            assert!(Sum::of(&hidden).is_none_or(|sum| sum.commitment() == hidden));
+        for hidden in totals.chain(limits.iter().map(|limit| limit.max)) {
+            // Parsing a commitment either fails or round-trips to the same encoding.
+            assert!(Sum::decompress(&hidden).is_none_or(|sum| sum.commitment() == hidden));
         }
     }
     let _ = (decode::<Acceptance>(data), decode::<NettingTransaction>(data));
@@ -28,7 +29,7 @@ pub fn netting_message(data: &[u8]) {
         let _ = payout.check(1);
     }
     if let Some(settlement) = decode::<Settlement>(data) {
-        // Most are refused before the first proof is looked at.
+        // Most inputs are rejected before the first proof is verified.
         let _ = settlement.check();
     }
 }

@@ -1,39 +1,42 @@
-//! Proofs from anybody, checked against a fixed ledger: whatever checks must be true of that
-//! ledger.
+//! Fuzz targets for proof verification against a fixed ledger. They assert soundness: every
+//! statement that verifies must be true of that ledger.
 
 use crate::binary::decode;
 use crate::sample::{Sample, sample};
 use kanjo_ledger::block::rows_root;
-use kanjo_proof::trust::Final;
-use kanjo_proof::{Carried, Fact, ProofFile, Statement, check_bytes};
+use kanjo_proof::trust::VerifiedHeader;
+use kanjo_proof::{Fact, ProofBundle, ProofFile, Statement, check_bytes};
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Block, genesis_receipt};
 use kanjo_types::{Receipt, Record, Table, TokenId, codec};
 
-/// A proof in its binary form.
+/// Fuzzes the binary form of a proof.
 pub fn proof_bytes(data: &[u8]) {
-    let proof = decode::<Carried>(data);
+    let proof = decode::<ProofBundle>(data);
     match check_bytes(data, &sample().genesis) {
         Ok(statement) => {
-            assert!(proof.is_some(), "checked, but not one of its encodings");
+            assert!(proof.is_some(), "the proof verified but is not canonically encoded");
             assert_true(&statement);
         }
         Err(error) => assert!(!error.to_string().is_empty()),
     }
 }
 
-/// A proof file.
+/// Fuzzes a JSON proof file.
 pub fn proof_json(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     let Ok(file) = ProofFile::from_json(text) else { return };
     let own = file.to_json();
-    assert!(own.is_ok(), "what was read can't be written");
+    assert!(own.is_ok(), "a decoded proof cannot be serialised");
     assert!(ProofFile::from_json(&own.unwrap_or_default()).as_ref() == Ok(&file));
     let genesis = &sample().genesis;
     match file.check(genesis) {
         Ok(statement) => {
             let binary = check_bytes(&codec::to_bytes(&(&file.memberships, &file.proof)), genesis);
-            assert!(binary.is_ok_and(|same| same == statement), "the two forms differ");
+            assert!(
+                binary.is_ok_and(|same| same == statement),
+                "the JSON and binary forms disagree"
+            );
             assert_true(&statement);
         }
         Err(error) => assert!(!error.to_string().is_empty()),
@@ -42,17 +45,17 @@ pub fn proof_json(data: &[u8]) {
 
 fn assert_true(statement: &Statement) {
     let sample = sample();
-    assert!(statement.chain == sample.genesis.chain_id(), "of another ledger");
+    assert!(statement.chain == sample.genesis.chain_id(), "the statement is about another ledger");
     assert!(is_header(sample, &statement.at), "no such header: {:?}", statement.at);
-    assert!(is_true(sample, statement) == Some(true), "a proof of a falsehood: {statement}");
+    assert!(is_true(sample, statement) == Some(true), "a false statement was proven: {statement}");
     assert!(!statement.to_string().is_empty());
 }
 
-fn block_at<'a>(sample: &'a Sample, at: &Final) -> Option<&'a Block> {
+fn block_at<'a>(sample: &'a Sample, at: &VerifiedHeader) -> Option<&'a Block> {
     sample.blocks.get(usize::try_from(at.height).ok()?)
 }
 
-fn is_header(sample: &Sample, at: &Final) -> bool {
+fn is_header(sample: &Sample, at: &VerifiedHeader) -> bool {
     block_at(sample, at).is_some_and(|block| {
         block.header.hash() == at.header
             && block.header.time_ms == at.time_ms
@@ -61,7 +64,7 @@ fn is_header(sample: &Sample, at: &Final) -> bool {
     })
 }
 
-/// Every version made in a block, with the receipt.
+/// Returns every record version created in a block, with its receipt.
 fn versions(block: &Block) -> Vec<(&Record, Receipt)> {
     let rows = &block.genesis_rows;
     let receipt = genesis_receipt(block.header.chain, rows.len(), rows_root(rows));
@@ -82,7 +85,7 @@ fn is_true(sample: &Sample, statement: &Statement) -> Option<bool> {
         all.map(|(_, record)| record.clone()).collect::<Vec<_>>()
     };
     Some(match &statement.fact {
-        Fact::State { record } => rows.get(&record.place()?) == Some(record),
+        Fact::State { record } => rows.get(&record.table_and_key()?) == Some(record),
         Fact::Absence { table, key } => !rows.contains_key(&(*table, *key)),
         Fact::Range { rows: table, from, to, records } => listed(*table, *from, *to) == *records,
         Fact::Ranges { lists } => {
@@ -129,7 +132,7 @@ fn is_true(sample: &Sample, statement: &Statement) -> Option<bool> {
                     && entry.receipt(rows_root(&entry.rows)) == *receipt
             });
             let is_row = |record: Record| {
-                record.place().is_some_and(|place| rows.get(&place) == Some(&record))
+                record.table_and_key().is_some_and(|place| rows.get(&place) == Some(&record))
             };
             is_made
                 && is_header(sample, made_at)

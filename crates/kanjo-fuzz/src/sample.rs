@@ -1,8 +1,9 @@
-//! A small real ledger: a genesis with one voter, and one block with two payments, a failed one,
-//! and a change of the membership.
-//! Two rows are put in by hand: that the first payment was reversed, and by which act.
+//! A small real ledger for the fuzz targets: a genesis with one voter, and one block with two
+//! payments, a failed payment and a membership change. Two rows are inserted by hand: a reversal of
+//! the first payment, and the action that ordered it.
 //!
-//! Proofs are checked against it, and whatever checks is compared with what it really holds.
+//! Proofs are verified against this ledger, and every verified statement is compared with its
+//! actual contents.
 
 use bytes::Bytes;
 use kanjo_ledger::block::{genesis_block, roots};
@@ -12,14 +13,14 @@ use kanjo_proof::state::StateTree;
 use kanjo_proof::trust::SignedHeader;
 use kanjo_types::block::{HEADER_VERSION, Vote, vote_digest};
 use kanjo_types::genesis::{
-    Cluster, FirstToken, FirstUser, FirstWallet, GENESIS_VERSION, Rules, Voter,
+    Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
 use kanjo_types::membership::{Measurement, MembershipChange};
-use kanjo_types::money::{Act, Reason};
+use kanjo_types::money::{AdminAction, Reason};
 use kanjo_types::policy::Policy;
 use kanjo_types::record::RowKey;
 use kanjo_types::signature::{KeyKind, SecretKey};
-use kanjo_types::standing::{ActRecord, ActStatus, Links, ReversalKind, ReversalRecord};
+use kanjo_types::standing::{ActionRecord, ActionStatus, Links, ReversalKind, ReversalRecord};
 use kanjo_types::stored::{Block, Entry, Location, Row};
 use kanjo_types::{
     Access, ActId, Amount, Certificate, Genesis, Hash, Header, Operation, PublicKey, Record, Table,
@@ -33,26 +34,26 @@ pub type Rows = BTreeMap<(Table, RowKey), Record>;
 
 /// A ledger of two blocks.
 pub struct Sample {
-    /// What proofs are checked against.
+    /// The genesis that proofs are verified against.
     pub genesis: Genesis,
     /// Blocks 0 and 1, signed by the voter.
     pub blocks: Vec<Block>,
     /// The ledger after block 1.
     pub ledger: Ledger,
-    /// Its trees.
+    /// The state trees after block 1.
     pub trees: StateTree,
     /// All rows after each block.
     pub rows: Vec<Rows>,
 }
 
-static SAMPLE: LazyLock<Option<Sample>> = LazyLock::new(Sample::make);
+static SAMPLE: LazyLock<Option<Sample>> = LazyLock::new(Sample::build);
 
-/// The sample, made once.
+/// Returns the sample ledger, which is built on first use.
 ///
 /// # Panics
-/// When the ledger refuses what it is made from, which the first test of this crate would show.
+/// Panics if the ledger rejects the fixed sample data, which any test of this crate would reveal.
 pub fn sample() -> &'static Sample {
-    #[allow(clippy::expect_used, reason = "fixed content, shown by every test")]
+    #[allow(clippy::expect_used, reason = "fixed content, exercised by every test")]
     SAMPLE.as_ref().expect("the sample ledger is valid")
 }
 
@@ -66,7 +67,7 @@ fn genesis() -> Option<Genesis> {
     let shared = [KeyKind::Ed25519, KeyKind::P256, KeyKind::Secp256k1];
     let shared = shared.map(|kind| secret(kind, 2).map(|key| key.public()));
     let bob = Access::new(2, shared.into_iter().collect::<Option<Vec<_>>>()?).ok()?;
-    let token = |symbol: &str, decimals| FirstToken {
+    let token = |symbol: &str, decimals| GenesisToken {
         symbol: symbol.to_owned(),
         name: format!("{symbol} of the sample"),
         decimals,
@@ -76,7 +77,7 @@ fn genesis() -> Option<Genesis> {
     let balances = |pairs: &[(&str, u128)]| {
         pairs.iter().map(|(symbol, amount)| ((*symbol).to_owned(), Amount(*amount))).collect()
     };
-    let wallet = |owner: &str, number, pairs: &[(&str, u128)]| FirstWallet {
+    let wallet = |owner: &str, number, pairs: &[(&str, u128)]| GenesisWallet {
         owner: owner.to_owned(),
         number,
         balances: balances(pairs),
@@ -91,15 +92,15 @@ fn genesis() -> Option<Genesis> {
             open_tokens: false,
             operators: vec!["alice".to_owned()],
         },
-        voters: vec![Voter::alone("voter", voter)],
+        voters: vec![Voter::standalone("voter", voter)],
         cluster: Cluster {
             governors: vec!["alice".to_owned()],
             threshold: 1,
             measurements: Vec::new(),
         },
         users: vec![
-            FirstUser { name: "alice".to_owned(), access: alice },
-            FirstUser { name: "bob".to_owned(), access: bob },
+            GenesisUser { name: "alice".to_owned(), access: alice },
+            GenesisUser { name: "bob".to_owned(), access: bob },
         ],
         tokens: vec![token("JPY", 0), token("GOLD", 6)],
         wallets: vec![
@@ -110,7 +111,7 @@ fn genesis() -> Option<Genesis> {
     })
 }
 
-/// The voter's certificate for a header.
+/// Returns the voter's certificate for a header.
 fn sign(header: &Header) -> Option<Certificate> {
     let answer = Hash([9; 32]);
     let digest = vote_digest(0, header.height, &header.hash(), &answer);
@@ -118,7 +119,7 @@ fn sign(header: &Header) -> Option<Certificate> {
     Some(Certificate { epoch: 0, votes: vec![Vote { voter: 0, answer, signature }] })
 }
 
-/// What alice signs in block 1; the third one fails, the last one begins epoch 1.
+/// Returns alice's transactions for block 1. The third fails, and the last starts epoch 1.
 fn operations(genesis: &Genesis) -> Option<[Vec<Operation>; 4]> {
     let wallet = |owner, number| genesis.wallet_id(owner, number);
     let pay = |from: WalletId, to: WalletId, token, amount| Operation::Transfer {
@@ -141,7 +142,7 @@ fn operations(genesis: &Genesis) -> Option<[Vec<Operation>; 4]> {
 }
 
 impl Sample {
-    fn make() -> Option<Self> {
+    fn build() -> Option<Self> {
         let genesis = genesis()?;
         let (mut block, mut ledger, mut trees) = genesis_block(&genesis);
         block.certificate = sign(&block.header)?;
@@ -169,8 +170,9 @@ impl Sample {
             supply: effects.supply,
         };
         let certificate = sign(&header)?;
-        let placed =
-            |record: &Record| record.place().map(|(table, key)| ((table, key), record.clone()));
+        let placed = |record: &Record| {
+            record.table_and_key().map(|(table, key)| ((table, key), record.clone()))
+        };
         let first: Rows = block.genesis_rows.iter().filter_map(|row| placed(&row.record)).collect();
         let mut second = first.clone();
         let made = entries.iter().flat_map(|entry| &entry.rows);
@@ -180,20 +182,20 @@ impl Sample {
         Some(Self { genesis, blocks, ledger, trees, rows })
     }
 
-    /// The newest header.
+    /// Returns the latest signed header.
     #[must_use]
-    pub fn at(&self) -> Option<SignedHeader> {
+    pub fn latest_header(&self) -> Option<SignedHeader> {
         self.blocks.last().map(signed)
     }
 
-    /// A user's id by its name in the genesis.
+    /// Returns the id of the user with this name in the genesis.
     #[must_use]
     pub fn user(&self, name: &str) -> Option<UserId> {
         self.genesis.user_id(name)
     }
 }
 
-/// Puts in the second transaction's rows that it reversed the first one, by an act.
+/// Adds rows to the second transaction which record that an action reversed the first one.
 fn put_reversal(
     entries: &mut [Entry],
     ledger: &mut Ledger,
@@ -203,10 +205,10 @@ fn put_reversal(
     let [original, by, ..] = entries else { return None };
     let (id, token, transaction) = (original.record.id, TokenId(1), by.hash);
     let links = Links { version: 1, previous: Hash::ZERO, transaction };
-    let act = ActRecord {
+    let act = ActionRecord {
         id: ActId::derive(by.record.id, 0, 0),
         links,
-        act: Act::Reverse { token, originals: vec![id], trail: vec![] },
+        act: AdminAction::Reverse { token, originals: vec![id], trail: vec![] },
         reason: Reason { code: "ERROR".to_owned(), reference: String::new() },
         maker: UserId([1; 16]),
         agreed: vec![UserId([1; 16])],
@@ -214,7 +216,7 @@ fn put_reversal(
         expires_ms: header.time_ms,
         authority: Hash::ZERO,
         token_record: Hash::ZERO,
-        status: ActStatus::Done,
+        status: ActionStatus::Done,
     };
     let reversal = ReversalRecord {
         original: id,
@@ -229,9 +231,9 @@ fn put_reversal(
     let records = [Record::Act(Box::new(act)), Record::Reversal(Box::new(reversal))];
     let made = records.map(|record| {
         let (hash, previous_at) = (record.hash(), Location::default());
-        Row { record, hash, previous_at, named: false }
+        Row { record, hash, previous_at, implied: false }
     });
-    // As after a restart: rows that a block says were made are taken in without executing it.
+    // Install the rows without executing the block, as crash recovery does.
     let alone = Entry { raw: Bytes::new(), rows: made.to_vec().into(), ..by.clone() };
     let block = Block {
         header: header.clone(),
@@ -240,7 +242,7 @@ fn put_reversal(
         genesis_rows: Vec::new(),
     };
     ledger.redo(&block, |_| true);
-    for (table, key) in made.iter().filter_map(|row| row.record.place()) {
+    for (table, key) in made.iter().filter_map(|row| row.record.table_and_key()) {
         let leaves = ledger.leaves(table, key.partition());
         trees.load_partition(table, key.partition(), leaves);
     }
@@ -248,7 +250,7 @@ fn put_reversal(
     Some(())
 }
 
-/// A block's header with its certificate.
+/// Returns a block's header with its certificate.
 #[must_use]
 pub fn signed(block: &Block) -> SignedHeader {
     SignedHeader { header: block.header.clone(), certificate: block.certificate.clone() }

@@ -1,11 +1,11 @@
-//! What is read back from disk.
+//! Fuzz targets for the on-disk formats.
 
 use crate::binary::decode;
 use kanjo_ledger::PartitionSnapshot;
 use kanjo_store::log::{FrameHeader, decode_frame};
 use kanjo_store::slots::{self, FILE_BYTES, PAYLOAD_BYTES_MAX};
 
-/// A frame of the block log, and its header alone.
+/// Fuzzes a frame of the block log, and its header on its own.
 pub fn log_frame(data: &[u8]) {
     let header = FrameHeader::decode(data);
     let frame = match decode_frame(data) {
@@ -15,25 +15,28 @@ pub fn log_frame(data: &[u8]) {
             return;
         }
     };
-    assert!(header == Ok(frame.header), "two headers of one frame");
+    assert!(header == Ok(frame.header), "the two header decoders disagree");
     let header = frame.header;
-    assert!(header.extent_bytes() <= data.len() as u64, "a frame longer than its bytes");
+    assert!(header.extent_bytes() <= data.len() as u64, "a frame is longer than its input");
     assert!(frame.header_hashes().count() as u64 == u64::from(header.block_count));
     let mut bytes = 0;
     for number in 0..u64::from(header.block_count) {
         let block = frame.block(header.first_height + number);
         assert!(block.is_some(), "block {number} is missing");
-        // Each block has its height, hash and length in front.
+        // Each block is prefixed with its height, hash and length.
         bytes += 44 + block.map_or(0, |(_, block)| block.len() as u64);
     }
-    assert!(bytes == header.payload_bytes, "blocks of {bytes} bytes");
+    assert!(
+        bytes == header.payload_bytes,
+        "block sizes add up to {bytes} bytes, not the payload size"
+    );
     let end = header.first_height + u64::from(header.block_count);
     assert!(
         frame.block(end).is_none() && frame.block(header.first_height.wrapping_sub(1)).is_none()
     );
 }
 
-/// A checkpoint file.
+/// Fuzzes a checkpoint file.
 pub fn checkpoint(data: &[u8]) {
     let (chain, checkpoint) = match kanjo_store::checkpoint::decode(data) {
         Ok(decoded) => decoded,
@@ -50,12 +53,12 @@ pub fn checkpoint(data: &[u8]) {
     assert!(field(56, checkpoint.payload.len()) == checkpoint.payload);
 }
 
-/// A slot file: the two records of a voter.
+/// Fuzzes a slot file, which holds the last two versions of a voter's record.
 pub fn slot_file(data: &[u8]) {
     match slots::decode(data) {
         Ok(Some(record)) => {
             assert!(data.len() == FILE_BYTES && record.payload.len() <= PAYLOAD_BYTES_MAX);
-            // Its first sector lies in the slot of its sequence, and says the sequence.
+            // The sequence number selects the slot, whose first sector must contain that number.
             let start = FILE_BYTES / 2 * usize::from(record.sequence % 2 == 1);
             let sequence = data.get(start + 8..start + 16).unwrap_or_default();
             assert!(sequence == record.sequence.to_le_bytes());
@@ -65,7 +68,7 @@ pub fn slot_file(data: &[u8]) {
     }
 }
 
-/// The state of a partition, as checkpoints carry it.
+/// Fuzzes the state of a partition, as stored in checkpoints.
 pub fn partition_snapshot(data: &[u8]) {
     let _ = decode::<PartitionSnapshot>(data);
 }

@@ -1,4 +1,5 @@
-//! Readers of text: JSON from clients and files, ids, keys and amounts that people type.
+//! Fuzz targets for text parsers: JSON from clients and files, and user-typed ids, keys and
+//! amounts.
 
 use kanjo_types::{
     ActId, Amount, BundleId, ChainId, ClaimId, Genesis, Hash, Header, PendingId, PublicKey, Record,
@@ -9,15 +10,15 @@ use serde::de::DeserializeOwned;
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
-/// Reads JSON and asserts that the value written again is the same value with the same canonical
-/// bytes. (The text itself may differ: spaces, the order of fields, escapes.)
+/// Parses JSON and asserts that a round trip preserves the value and its canonical bytes. The text
+/// itself may differ in whitespace, field order and escapes.
 fn json<T>(data: &[u8]) -> Option<T>
 where
     T: DeserializeOwned + Serialize + PartialEq + Debug + borsh::BorshSerialize,
 {
     let value: T = serde_json::from_slice(data).ok()?;
     let text = serde_json::to_string(&value);
-    assert!(text.is_ok(), "what was read can't be written");
+    assert!(text.is_ok(), "a decoded value cannot be serialised");
     let again = serde_json::from_str::<T>(&text.unwrap_or_default());
     assert!(again.as_ref().is_ok_and(|again| *again == value), "{value:?} became {again:?}");
     let bytes = codec::to_bytes(&value);
@@ -25,7 +26,7 @@ where
     Some(value)
 }
 
-/// The genesis file.
+/// Fuzzes the genesis file.
 pub fn genesis_json(data: &[u8]) {
     if let Some(genesis) = json::<Genesis>(data) {
         let _ = genesis.chain_id();
@@ -40,40 +41,40 @@ pub fn genesis_json(data: &[u8]) {
     }
 }
 
-/// A transaction as the JSON interface takes it.
+/// Fuzzes a transaction as accepted by the JSON API.
 pub fn transaction_json(data: &[u8]) {
     if let Some(signed) = json::<SignedTransaction>(data) {
         let bytes = codec::to_bytes(&signed);
         assert!(codec::from_bytes::<SignedTransaction>(&bytes).is_ok_and(|same| same == signed));
-        let _ = (signed.body.check_shape(), signed.body.id(), signed.witness());
+        let _ = (signed.body.validate(), signed.body.id(), signed.witness());
     }
 }
 
-/// A record as clients get it.
+/// Fuzzes a record as returned to clients.
 pub fn record_json(data: &[u8]) {
     if let Some(record) = json::<Record>(data) {
-        let _ = (record.hash(), record.place());
+        let _ = (record.hash(), record.table_and_key());
     }
 }
 
-/// A header as clients get it.
+/// Fuzzes a header as returned to clients.
 pub fn header_json(data: &[u8]) {
     if let Some(header) = json::<Header>(data) {
         let _ = header.hash();
     }
 }
 
-/// Reads a text form and asserts that the value's own text is the given one but for capitals and
-/// spaces around.
+/// Parses `given` and asserts that the value prints as the same text, apart from case and
+/// surrounding whitespace. Returns whether it parsed.
 fn text<T: FromStr + Display + PartialEq>(given: &str) -> bool {
     let Ok(value) = given.parse::<T>() else { return false };
     let own = value.to_string();
-    assert!(own.eq_ignore_ascii_case(given.trim()), "'{given}' is also '{own}'");
+    assert!(own.eq_ignore_ascii_case(given.trim()), "'{given}' prints as '{own}'");
     assert!(own.parse::<T>().is_ok_and(|again| again == value));
     true
 }
 
-/// Ids and hashes.
+/// Fuzzes the text forms of ids and hashes.
 pub fn ids_text(data: &[u8]) {
     let Ok(given) = std::str::from_utf8(data) else { return };
     text::<ChainId>(given);
@@ -89,25 +90,25 @@ pub fn ids_text(data: &[u8]) {
         text::<ClaimId>(given),
     ];
     let named = kinds.into_iter().filter(|named| *named).count();
-    assert!(named <= 1, "'{given}' names {named} things");
+    assert!(named <= 1, "'{given}' parses as {named} kinds of id");
 }
 
-/// Public keys.
+/// Fuzzes the text form of public keys.
 pub fn keys_text(data: &[u8]) {
     if let Ok(given) = std::str::from_utf8(data) {
         text::<PublicKey>(given);
     }
 }
 
-/// Amounts; the first byte is the number of decimals.
+/// Fuzzes decimal amounts. The first byte is the number of decimal places.
 pub fn amount_text(data: &[u8]) {
     let Some((decimals, digits)) = data.split_first() else { return };
     let Ok(given) = std::str::from_utf8(digits) else { return };
     if let Ok(amount) = Amount::parse_decimal(given, *decimals) {
         let own = amount.to_decimal(*decimals);
         assert!(Amount::parse_decimal(&own, *decimals) == Ok(amount), "'{own}'");
-        // Equal but for zeros in front and behind the point.
-        assert!(plain(&own) == plain(given.trim()), "'{given}' was read as {own}");
+        // Equal apart from leading zeros and trailing fractional zeros.
+        assert!(normalized(&own) == normalized(given.trim()), "'{given}' was read as {own}");
     }
     if let Ok(amount) = given.parse::<Amount>() {
         assert!(amount.to_string().parse::<Amount>() == Ok(amount));
@@ -115,7 +116,7 @@ pub fn amount_text(data: &[u8]) {
     }
 }
 
-fn plain(number: &str) -> (&str, &str) {
+fn normalized(number: &str) -> (&str, &str) {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     (whole.trim_start_matches('0'), fraction.trim_end_matches('0'))
 }

@@ -1,32 +1,32 @@
-//! What SQL clients send over the PostgreSQL wire.
+//! Fuzz target for client messages of the PostgreSQL wire protocol.
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use kanjo_access::message::{First, decode, decode_first};
+use kanjo_access::message::{StartupRequest, decode, decode_first};
 
-/// A message: its kind, then its body. Kind 0 stands for the first message of a connection, which
-/// has none.
+/// Fuzzes a message given as a type byte and a body. Type 0 stands for the start-up message, which
+/// has no type byte.
 pub fn wire_message(data: &[u8]) {
     let Some((kind, body)) = data.split_first() else { return };
     let body = Bytes::copy_from_slice(body);
     if *kind == 0 {
-        return first(body);
+        return startup_message(body);
     }
     match decode(*kind, body.clone()) {
         Ok(message) => {
             let mut again = BytesMut::new();
-            // Long names are read and never written.
+            // Overlong names can be decoded but not encoded.
             if message.encode(&mut again).is_ok() {
                 again.advance(5);
-                assert!(again == body, "a message has two forms");
+                assert!(again == body, "a message has two encodings");
             }
         }
         Err(bad) => assert!(bad.code.len() == 5 && !bad.message.is_empty()),
     }
 }
 
-fn first(body: Bytes) {
+fn startup_message(body: Bytes) {
     match decode_first(body) {
-        Ok(First::Start(startup)) => {
+        Ok(StartupRequest::Start(startup)) => {
             let mut again = vec![0, 3];
             again.extend_from_slice(&startup.protocol_number_minor.to_be_bytes());
             for text in startup.parameters.iter().flat_map(|(name, value)| [name, value]) {
@@ -35,9 +35,9 @@ fn first(body: Bytes) {
             }
             again.push(0);
             let read = decode_first(again.into());
-            assert!(matches!(read, Ok(First::Start(read)) if read == startup));
+            assert!(matches!(read, Ok(StartupRequest::Start(read)) if read == startup));
         }
         Ok(_) => {}
-        Err(bad) => assert!(bad.is_fatal, "nothing follows a bad first message"),
+        Err(bad) => assert!(bad.is_fatal, "an invalid start-up message must be fatal"),
     }
 }

@@ -1,10 +1,10 @@
-//! A bounded, deterministic run of every fuzz target: no fuzzer, the same inputs every time.
+//! A bounded, deterministic run of every fuzz target, without a fuzzer.
 //!
-//! `KANJO_FUZZ_SECONDS=60` goes on for that long, with the inputs that come after the fixed ones.
+//! `KANJO_FUZZ_SECONDS=60` runs for that long instead, continuing past the fixed inputs.
 //!
-//! The corpus is the valid encodings in `vectors/` and what a small real ledger gives (`corpus`). A
-//! failure prints the target and the input; put the input into `regressions` below when it is
-//! mended.
+//! The corpus consists of the valid encodings in `vectors/` and data from a small real ledger
+//! (`corpus`). A failure prints the target and the input; once it is fixed, add the input to
+//! `regressions` below.
 #![allow(
     missing_docs,
     clippy::expect_used,
@@ -22,11 +22,11 @@ use rand_chacha::rand_core::{Rng, SeedableRng};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-/// Rounds of the fixed run; each has its own seed. A run for some seconds takes as many as fit.
+/// Rounds of the fixed run, each with its own seed. A timed run does as many as fit.
 const ROUNDS: u64 = 60;
-/// Mutated inputs over all targets in one round.
+/// Mutated inputs per round, over all targets.
 const ROUND_INPUTS: usize = 30_000;
-/// Longest input; mutations that copy stop here.
+/// Maximum input length. Mutations that grow an input are truncated to it.
 const BYTES_MAX: usize = 16 * 1_024;
 
 // ---- The mutator ----
@@ -46,8 +46,8 @@ impl Mutator {
         start..start + self.below((length - start).min(64) + 1)
     }
 
-    /// One change of one kind.
-    fn change(&mut self, bytes: &mut Vec<u8>, other: &[u8]) {
+    /// Applies one random mutation.
+    fn mutate(&mut self, bytes: &mut Vec<u8>, other: &[u8]) {
         let (length, kind) = (bytes.len(), self.below(12));
         if length == 0 {
             bytes.extend_from_slice(&other[..other.len().min(64)]);
@@ -60,7 +60,7 @@ impl Mutator {
             4 => bytes[at] = bytes[at].wrapping_add(if self.below(2) == 0 { 1 } else { 0xff }),
             5 => bytes.truncate(at),
             6 => {
-                // A length that lies: small, large, or one off, in 1, 2, 4 or 8 little-endian
+                // Write a bogus length (small, large or random) as 1, 2, 4 or 8 little-endian
                 // bytes.
                 let value = [0, 1, 0x7f, 0xffff, 0x7fff_ffff, u64::MAX, self.random.next_u64()];
                 let value = value[self.below(7)].to_le_bytes();
@@ -68,15 +68,15 @@ impl Mutator {
                 bytes.iter_mut().skip(at).zip(&value[..width]).for_each(|(to, from)| *to = *from);
             }
             7 => {
-                let gone = self.range(length);
-                bytes.drain(gone);
+                let removed = self.range(length);
+                bytes.drain(removed);
             }
             8 => {
                 let piece = self.range(other.len());
                 bytes.splice(at..at, other[piece].iter().copied());
             }
             9 => {
-                // A field of another valid input in the same place.
+                // Copy a range from another valid input at the same offset.
                 let range = self.range(length.min(other.len()));
                 bytes[range.clone()].copy_from_slice(&other[range]);
             }
@@ -92,7 +92,7 @@ impl Mutator {
         bytes.truncate(BYTES_MAX);
     }
 
-    /// A mutated input for the target `name`, whose valid ones are `own`.
+    /// Returns a mutated input for the target `name`, whose valid inputs are `own`.
     fn input(&mut self, name: &str, own: &[&Vec<u8>], corpus: &Corpus) -> Vec<u8> {
         let mut input = own[self.below(own.len())].clone();
         // One in sixteen starts from another target's input.
@@ -101,7 +101,7 @@ impl Mutator {
         }
         let other = own[self.below(own.len())];
         for _ in 0..=self.below(4) {
-            self.change(&mut input, other);
+            self.mutate(&mut input, other);
         }
         if self.below(4) > 0 {
             repair(name, &mut input);
@@ -120,7 +120,7 @@ fn run(name: &str, target: Target, input: &[u8]) {
     }
 }
 
-/// How often a target gets an input, against the others: what is slow gets fewer.
+/// Returns a target's relative share of the inputs. Slow targets get fewer.
 fn share(name: &str) -> usize {
     match name {
         "verify_signatures" => 1,
@@ -134,9 +134,9 @@ fn wanted_seconds() -> Option<u64> {
     Some(text.parse().expect("KANJO_FUZZ_SECONDS is a whole number of seconds"))
 }
 
-/// What a target has had.
+/// Statistics for one target.
 #[derive(Default)]
-struct Had {
+struct TargetStats {
     inputs: usize,
     time: Duration,
 }
@@ -145,7 +145,7 @@ struct Had {
 fn mutated_inputs_never_break_a_target() {
     let (corpus, seconds) = (corpus(), wanted_seconds().map(Duration::from_secs));
     let shares: usize = TARGETS.iter().map(|(name, _)| share(name)).sum();
-    let mut had: Vec<Had> = TARGETS.iter().map(|_| Had::default()).collect();
+    let mut stats: Vec<TargetStats> = TARGETS.iter().map(|_| TargetStats::default()).collect();
     let started = Instant::now();
     for seed in 1.. {
         let over = seconds.map_or(seed > ROUNDS, |seconds| started.elapsed() >= seconds);
@@ -153,7 +153,7 @@ fn mutated_inputs_never_break_a_target() {
             break;
         }
         let mut mutator = Mutator { random: ChaCha8Rng::seed_from_u64(seed) };
-        for ((name, target), had) in TARGETS.iter().zip(&mut had) {
+        for ((name, target), stats) in TARGETS.iter().zip(&mut stats) {
             let own: Vec<&Vec<u8>> =
                 corpus.iter().filter(|(of, _)| of == name).map(|(_, bytes)| bytes).collect();
             assert!(!own.is_empty(), "no corpus for {name}");
@@ -161,20 +161,20 @@ fn mutated_inputs_never_break_a_target() {
             for _ in 0..inputs {
                 run(name, *target, &mutator.input(name, &own, &corpus));
             }
-            had.inputs += inputs;
-            had.time += started.elapsed();
+            stats.inputs += inputs;
+            stats.time += started.elapsed();
         }
     }
-    for ((name, _), had) in TARGETS.iter().zip(&had) {
-        println!("{name:26} {:>10} inputs {:>7} ms", had.inputs, had.time.as_millis());
+    for ((name, _), stats) in TARGETS.iter().zip(&stats) {
+        println!("{name:26} {:>10} inputs {:>7} ms", stats.inputs, stats.time.as_millis());
     }
-    let inputs: usize = had.iter().map(|had| had.inputs).sum();
+    let inputs: usize = stats.iter().map(|stats| stats.inputs).sum();
     println!("{:26} {inputs:>10} inputs {:>7} ms", "all", started.elapsed().as_millis());
 }
 
-/// Otherwise the comparison of what checks with what is true would compare nothing.
+/// Guards against a vacuous soundness test, which needs some mutated proofs that still verify.
 #[test]
-fn some_changed_proofs_still_check() {
+fn some_mutated_proofs_still_verify() {
     let corpus = corpus();
     let of_target = corpus.iter().filter(|(of, _)| *of == "proof_bytes");
     let own: Vec<&Vec<u8>> = of_target.map(|(_, bytes)| bytes).collect();
@@ -183,7 +183,7 @@ fn some_changed_proofs_still_check() {
     let inputs = (0..10_000).map(|_| mutator.input("proof_bytes", &own, &corpus));
     let changed = inputs.filter(|input| !own.contains(&input));
     let checked = changed.filter(|input| kanjo_proof::check_bytes(input, genesis).is_ok()).count();
-    println!("{checked} of 10,000 changed proofs check");
+    println!("{checked} of 10,000 mutated proofs verify");
     assert!(checked > 20, "{checked}");
 }
 
@@ -212,10 +212,10 @@ fn short_inputs_never_break_a_target() {
 }
 
 #[test]
-fn inputs_that_once_failed_stay_mended() {
+fn regression_inputs_pass() {
     // (target, input in hexadecimal)
     let regressions: &[(&str, &str)] = &[
-        // A wallet id with a right checksum over non-zero padding bits.
+        // A wallet id with a valid checksum over non-zero padding bits.
         ("ids_text", "6b6a77317175727377706338717572737770633871757273777063387161686137797a30"),
     ];
     for (name, input) in regressions {
@@ -226,9 +226,9 @@ fn inputs_that_once_failed_stay_mended() {
 #[test]
 fn every_target_has_its_libfuzzer_file_and_every_file_a_target() {
     let fuzz = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz");
-    // A copy of the workspace without the libFuzzer crate has nothing to compare.
+    // Nothing to compare in a copy of the workspace that lacks the libFuzzer crate.
     let Ok(manifest) = std::fs::read_to_string(format!("{fuzz}/Cargo.toml")) else { return };
-    assert!(TARGETS.is_sorted_by(|(a, _), (b, _)| a < b), "in alphabetical order, each once");
+    assert!(TARGETS.is_sorted_by(|(a, _), (b, _)| a < b), "TARGETS must be sorted and unique");
     for (name, _) in TARGETS {
         assert!(manifest.contains(&format!("name = \"{name}\"")), "no [[bin]] for {name}");
         let file = format!("{fuzz}/fuzz_targets/{name}.rs");

@@ -1,9 +1,8 @@
-//! Connections of an HTTP server, within bounds: how many there are at a time, from all and from
-//! one address, how long the head of a request may take, how long a connection may stand idle, how
-//! long a stop waits.
+//! HTTP accept loop with connection limits: total and per-address connection counts, header and
+//! idle timeouts, and a grace period on shutdown.
 //!
-//! Nodes and gateways serve with this. Without bounds a few thousand connections that send a byte
-//! now and then would take all files that a process may open.
+//! Nodes and gateways both use it. Without these limits, a few thousand slow clients (a Slowloris
+//! attack) could exhaust the file descriptors of the process.
 
 use axum::Router;
 use axum::extract::ConnectInfo;
@@ -20,56 +19,58 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
-/// Longest time for a request's head to arrive, and for a connection without requests.
-const HEAD_TIME_MAX: Duration = Duration::from_secs(60);
-/// How long a stop waits for requests under way.
+/// Timeout for receiving the request headers, which is also the idle timeout of a connection.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long shutdown waits for in-flight requests.
 const STOP_GRACE: Duration = Duration::from_secs(5);
-/// After a failure to accept (such as too many open files).
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Most connections at one time, unless told otherwise; more wait.
+/// Delay after a failed `accept`, for example because of too many open files.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Default limit on concurrent connections. Further connections wait in the listen backlog.
 pub const CONNECTIONS_MAX: usize = 4_096;
 
-/// How many connections there are at one time.
+/// Limits on concurrent connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Places {
-    /// From all addresses; more wait.
-    pub all: usize,
-    /// From one address; more are closed. Whoever takes them and never reads an answer keeps nobody
-    /// else out. Gateways come from one address for all their clients.
-    pub from_one: usize,
+pub struct ConnectionLimits {
+    /// Limit across all addresses. Further connections wait in the listen backlog.
+    pub total: usize,
+    /// Limit for one address. Further connections are closed, so a client that opens connections
+    /// and never reads its responses cannot lock others out. Note that a gateway uses one address
+    /// for all of its clients.
+    pub per_address: usize,
 }
 
-/// Connections by where they come from.
+/// Number of open connections per source address.
 struct Origins {
-    most: usize,
+    limit: usize,
     open: Mutex<HashMap<IpAddr, usize>>,
 }
 
 impl Origins {
-    /// A place for a connection from `address`, until it is dropped; none when it has too many.
-    fn enter(self: &Arc<Self>, address: IpAddr) -> Option<Entered> {
+    /// Counts a connection from `address` until the returned permit is dropped. Returns `None` if
+    /// the address is at its limit.
+    fn acquire(self: &Arc<Self>, address: IpAddr) -> Option<OriginPermit> {
         let origin = match address.to_canonical() {
-            // Whoever has one address of a network of IPv6 has 2⁶⁴ of them.
+            // Count IPv6 clients per /64 prefix: one client usually controls all 2⁶⁴ addresses.
             IpAddr::V6(v6) => IpAddr::V6((v6.to_bits() >> 64 << 64).into()),
             v4 => v4,
         };
         let mut open = self.open.lock();
         let count = open.entry(origin).or_default();
-        if *count >= self.most {
+        if *count >= self.limit {
             return None;
         }
         *count += 1;
-        Some(Entered { origins: self.clone(), origin })
+        Some(OriginPermit { origins: self.clone(), origin })
     }
 }
 
-/// A connection that is counted.
-struct Entered {
+/// Counts one connection against its source address until dropped.
+struct OriginPermit {
     origins: Arc<Origins>,
     origin: IpAddr,
 }
 
-impl Drop for Entered {
+impl Drop for OriginPermit {
     fn drop(&mut self) {
         let mut open = self.origins.open.lock();
         if let Some(count) = open.get_mut(&self.origin) {
@@ -81,55 +82,55 @@ impl Drop for Entered {
     }
 }
 
-/// Is told of every connection that was opened (true) or closed (false).
-pub type Watcher = Arc<dyn Fn(bool) + Send + Sync>;
+/// Callback invoked when a connection is opened (`true`) or closed (`false`).
+pub type ConnectionObserver = Arc<dyn Fn(bool) + Send + Sync>;
 
-/// Serves `router` on `listener` until `stopped` says true, and then for a little longer those
-/// requests that are under way. Handlers get the caller's address as [`ConnectInfo`].
+/// Serves `router` on `listener` until `stopped` becomes `true`, then gives in-flight requests a
+/// short grace period. Handlers receive the client's address as [`ConnectInfo`].
 pub async fn serve_connections(
     listener: TcpListener,
     router: Router,
-    places: Places,
+    limits: ConnectionLimits,
     mut stopped: watch::Receiver<bool>,
-    watcher: Watcher,
+    observer: ConnectionObserver,
 ) {
-    let room = Arc::new(Semaphore::new(places.all));
-    let all = u32::try_from(places.all).unwrap_or(u32::MAX);
-    let origins = Arc::new(Origins { most: places.from_one, open: Mutex::default() });
+    let permits = Arc::new(Semaphore::new(limits.total));
+    let all = u32::try_from(limits.total).unwrap_or(u32::MAX);
+    let origins = Arc::new(Origins { limit: limits.per_address, open: Mutex::default() });
     loop {
-        // A place first: connections beyond them wait in the system's queue.
-        let place = tokio::select! {
-            place = room.clone().acquire_owned() => place,
+        // Acquire a permit before accepting, so excess connections wait in the kernel's backlog.
+        let permit = tokio::select! {
+            permit = permits.clone().acquire_owned() => permit,
             _ = stopped.wait_for(|stopped| *stopped) => break,
         };
-        let Ok(place) = place else { return };
+        let Ok(permit) = permit else { return };
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
             _ = stopped.wait_for(|stopped| *stopped) => break,
         };
         match accepted {
             Ok((stream, from)) => {
-                let Some(entered) = origins.enter(from.ip()) else {
-                    tracing::debug!(%from, "too many connections from there");
+                let Some(origin_permit) = origins.acquire(from.ip()) else {
+                    tracing::debug!(%from, "too many connections from this address");
                     continue;
                 };
                 let serving = serve(stream, from, router.clone(), stopped.clone());
-                let watcher = watcher.clone();
+                let observer = observer.clone();
                 tokio::spawn(async move {
-                    watcher(true);
+                    observer(true);
                     serving.await;
-                    watcher(false);
-                    drop((entered, place));
+                    observer(false);
+                    drop((origin_permit, permit));
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "a connection was not taken");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tracing::warn!(%error, "failed to accept a connection");
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
-    // Until the last one has ended.
-    let _ = room.acquire_many(all).await;
+    // Wait until all connections have closed.
+    let _ = permits.acquire_many(all).await;
 }
 
 async fn serve(
@@ -146,7 +147,7 @@ async fn serve(
     });
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_TIME_MAX)
+        .header_read_timeout(HEADER_TIMEOUT)
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
     tokio::select! {
@@ -161,7 +162,7 @@ async fn serve(
 
 fn log_end(ended: Result<(), hyper::Error>) {
     if let Err(error) = ended {
-        tracing::debug!(%error, "a connection ended");
+        tracing::debug!(%error, "connection closed with an error");
     }
 }
 
@@ -170,9 +171,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_gets_more_places_than_one_may_have() {
-        let origins = Arc::new(Origins { most: 2, open: Mutex::default() });
-        let from = |text: &str| origins.enter(text.parse().expect("an address"));
+    fn connections_are_limited_per_address() {
+        let origins = Arc::new(Origins { limit: 2, open: Mutex::default() });
+        let from = |text: &str| origins.acquire(text.parse().expect("an address"));
         let held = [from("192.0.2.1"), from("::ffff:192.0.2.1")];
         assert!(held.iter().all(Option::is_some) && from("192.0.2.1").is_none());
         let others = [from("192.0.2.2"), from("2001:db8::1"), from("2001:db8::2:0:0:1")];

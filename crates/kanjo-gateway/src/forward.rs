@@ -1,15 +1,17 @@
-//! Brings a submission to the leader: does what [`crate::route`] decides.
+//! Forwards submissions to the leader by performing the actions that [`crate::route`] returns.
 
 use crate::nodes::Directory;
-use crate::route::{Action, Answer, Event, Submission, Verdict};
-use crate::upstream::{Failed, Upstream};
-use crate::wire::{self, Answered, Form};
+use crate::route::{Action, Event, NodeResponse, Submission, Verdict};
+use crate::upstream::{Upstream, UpstreamError};
+use crate::wire::{self, BufferedResponse, WireFormat};
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::StreamExt;
-use kanjo_api::{FORWARDED_HEADER, OUTCOMES_MAX, SubmitAnswer, SubmitOutcome, outcomes_path};
+use kanjo_api::{
+    BatchSubmitResponse, FORWARDED_HEADER, OUTCOMES_MAX, SubmitOutcome, outcomes_path,
+};
 use kanjo_types::TransactionId;
 use kanjo_types::outcome::Refusal;
 use std::sync::Arc;
@@ -17,24 +19,25 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Requests for receipts that are under way at one time; a node reads few blocks at once.
-const LOOK_UPS_AT_ONCE: usize = 4;
-/// Longest wait for the answer to one of them.
-const LOOK_UP_MAX: Duration = Duration::from_secs(5);
-/// How often the directory is asked who leads while nobody does.
-const LEADER_STEP: Duration = Duration::from_millis(20);
-/// How often it is asked whether the one that was sent to still leads.
-const STILL_STEP: Duration = Duration::from_millis(25);
-/// After so many steps without it, its answer is waited for no longer: one that hands over says at
-/// once what became final, one that hangs says nothing.
-const STILL_STEPS_MAX: u32 = 4;
+/// Limit on concurrent receipt look-ups, because a node reads only a few blocks at a time.
+const CONCURRENT_LOOK_UPS_MAX: usize = 4;
+/// Timeout of one receipt look-up.
+const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval for polling the directory while no leader is known.
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Interval for checking that the node with the in-flight request is still the leader.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(25);
+/// Number of consecutive checks that must find a different leader before the request is abandoned.
+/// A leader that hands over responds promptly with what became final; one that hangs never
+/// responds.
+const STALE_LEADER_CHECKS_MAX: u32 = 4;
 
-/// How submissions are brought to the leader.
+/// Options for forwarding submissions to the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ForwardOptions {
-    /// Longest time for one submission, from its arrival to its answer.
+    /// Time limit for one submission, from its arrival to its response, including all retries.
     pub deadline: Duration,
-    /// Tells nodes that this request was passed on by a node, so that it goes no further.
+    /// Marks requests as forwarded by a node, so that the receiver does not forward them again.
     pub is_node: bool,
 }
 
@@ -44,22 +47,22 @@ impl Default for ForwardOptions {
     }
 }
 
-/// What was done so far.
+/// Forwarding metrics.
 #[derive(Debug, Default)]
 pub struct ForwardCounts {
-    /// Submissions taken in.
+    /// Submissions received.
     pub submissions: AtomicU64,
-    /// Attempts after the first of a submission.
+    /// Attempts beyond the first of each submission.
     pub retries: AtomicU64,
-    /// Receipts asked for.
+    /// Receipts looked up.
     pub look_ups: AtomicU64,
-    /// Submissions whose outcome was not known at the deadline.
+    /// Submissions whose outcome was still unknown at the deadline.
     pub unknown: AtomicU64,
-    /// Submissions under way.
+    /// Submissions currently in flight.
     pub in_flight: AtomicU64,
 }
 
-/// Counts one submission as long as it lives, however it ends.
+/// Guard that counts one submission as in flight until dropped.
 struct InFlight(Arc<ForwardCounts>);
 
 impl InFlight {
@@ -76,16 +79,16 @@ impl Drop for InFlight {
     }
 }
 
-/// An answer to a submission.
+/// The result of forwarding a submission.
 #[derive(Debug)]
-pub struct Submitted {
-    /// What goes to the client.
+pub struct SubmitResponse {
+    /// The HTTP response for the client.
     pub response: Response,
-    /// The highest block that it speaks of; 0 for none.
+    /// The highest block height in the outcomes, or 0 if there is none.
     pub height: u64,
 }
 
-/// Brings submissions to the leader, and the same bytes to the next one when it falls.
+/// Forwards submissions to the leader and resends the same bytes to its successor after a failover.
 #[derive(Clone)]
 pub struct Forwarder {
     pub(crate) upstream: Upstream,
@@ -94,22 +97,22 @@ pub struct Forwarder {
     counts: Arc<ForwardCounts>,
 }
 
-/// One submission and what is kept of it.
+/// The state of one submission that is being forwarded.
 struct Job<'a> {
     forwarder: &'a Forwarder,
-    form: Form,
+    form: WireFormat,
     headers: HeaderMap,
     body: Bytes,
     count: usize,
-    until: Instant,
-    last: Option<Answered>,
+    deadline: Instant,
+    last_response: Option<BufferedResponse>,
     height: u64,
-    /// Who was sent to last.
-    asked: Option<Arc<str>>,
+    /// The node that the latest attempt was sent to.
+    last_target: Option<Arc<str>>,
 }
 
 impl Forwarder {
-    /// Sends to the leader that `directory` names.
+    /// Creates a forwarder that sends to the leader reported by `directory`.
     #[must_use]
     pub fn new(directory: Arc<dyn Directory>, options: ForwardOptions) -> Self {
         Self {
@@ -120,44 +123,45 @@ impl Forwarder {
         }
     }
 
-    /// What was done so far.
+    /// Returns the forwarding metrics.
     #[must_use]
     pub fn counts(&self) -> &ForwardCounts {
         &self.counts
     }
 
-    /// Brings the body of a submit request to the leader; `headers` are those of the request. The
-    /// answer is that of a node, or `outcome_unknown` at the deadline.
-    pub async fn submit(&self, headers: &HeaderMap, body: Bytes) -> Submitted {
+    /// Forwards the body of a submit request to the leader. `headers` are the headers of that
+    /// request. Returns the outcomes or the refusal reported by the cluster, or `outcome_unknown`
+    /// if a transaction is still in doubt at the deadline.
+    pub async fn submit(&self, headers: &HeaderMap, body: Bytes) -> SubmitResponse {
         let _in_flight = InFlight::of(&self.counts);
-        let form = Form::of(headers);
+        let form = WireFormat::of(headers);
         let mut job = Job {
             forwarder: self,
             form,
             headers: self.headers(headers),
             count: form.count(&body),
             body,
-            until: Instant::now() + self.options.deadline,
-            last: None,
+            deadline: Instant::now() + self.options.deadline,
+            last_response: None,
             height: 0,
-            asked: None,
+            last_target: None,
         };
         let verdict = job.run().await;
-        let (last, height) = (job.last, job.height);
+        let (last, height) = (job.last_response, job.height);
         let response = match verdict {
-            Verdict::AsAnswered => last.map_or_else(wire::unknown_answer, pass_on),
+            Verdict::RelayResponse => last.map_or_else(wire::unknown_response, relay),
             Verdict::Outcomes(outcomes) => {
                 let height = height.max(wire::height_of(&outcomes));
-                let response = wire::outcomes_answer(form, outcomes);
-                return Submitted { response, height };
+                let response = wire::outcomes_response(form, outcomes);
+                return SubmitResponse { response, height };
             }
-            Verdict::NotTaken(refusal) => wire::refusal_answer(refusal),
+            Verdict::NotAccepted(refusal) => wire::refusal_response(refusal),
             Verdict::Unknown => {
                 self.counts.unknown.fetch_add(1, Ordering::Relaxed);
-                wire::unknown_answer()
+                wire::unknown_response()
             }
         };
-        Submitted { response, height }
+        SubmitResponse { response, height }
     }
 
     fn headers(&self, from: &HeaderMap) -> HeaderMap {
@@ -173,12 +177,12 @@ impl Forwarder {
         headers
     }
 
-    /// What came of transactions, each with its place: as the leader knows it, or another node when
-    /// that one does not.
+    /// Looks up the outcomes of transactions, each paired with its position in the request. Queries
+    /// the leader first, then the other nodes for those that are still missing.
     async fn receipts(
         &self,
         mut open: Vec<(usize, TransactionId)>,
-        until: Instant,
+        deadline: Instant,
     ) -> Vec<(usize, SubmitOutcome)> {
         self.counts.look_ups.fetch_add(open.len() as u64, Ordering::Relaxed);
         let mut found = Vec::new();
@@ -186,13 +190,16 @@ impl Forwarder {
         let others = self.directory.readers().into_iter();
         let others = others.filter(|node| Some(node) != leader.as_ref());
         for node in leader.clone().into_iter().chain(others) {
-            let until = until.min(Instant::now() + LOOK_UP_MAX);
+            let deadline = deadline.min(Instant::now() + LOOK_UP_TIMEOUT);
             let ids: Vec<TransactionId> = open.iter().map(|(_, id)| *id).collect();
             let url = format!("{node}{}", outcomes_path(&ids));
             let none = (HeaderMap::new(), Bytes::new());
-            let answer = self.upstream.whole(Method::GET, &url, none.0, none.1, until).await;
+            let answer =
+                self.upstream.send_buffered(Method::GET, &url, none.0, none.1, deadline).await;
             let Ok(answer) = answer else { continue };
-            let Ok(answer) = serde_json::from_slice::<SubmitAnswer>(&answer.body) else { continue };
+            let Ok(answer) = serde_json::from_slice::<BatchSubmitResponse>(&answer.body) else {
+                continue;
+            };
             let recorded = answer.recorded();
             open.retain(|(at, id)| {
                 let outcome = recorded.get(id).cloned();
@@ -223,8 +230,8 @@ impl Job<'_> {
                         false => Event::Deadline,
                     }
                 }
-                Action::LookUp { places, pause_ms } => match self.pause(pause_ms).await {
-                    true => self.look_up(&places).await,
+                Action::LookUp { positions, pause_ms } => match self.pause(pause_ms).await {
+                    true => self.look_up(&positions).await,
                     false => Event::Deadline,
                 },
             };
@@ -232,26 +239,26 @@ impl Job<'_> {
         }
     }
 
-    /// Waits; false when no time is left.
+    /// Sleeps for `ms` milliseconds. Returns `false` if the deadline has passed.
     async fn pause(&self, ms: u64) -> bool {
         if ms > 0 {
             tokio::time::sleep(Duration::from_millis(ms)).await;
         }
-        Instant::now() < self.until
+        Instant::now() < self.deadline
     }
 
-    /// As [`Job::pause`], but no longer than until another node leads: payments of all clients wait
-    /// for that.
+    /// Sleeps like [`Job::pause`], but wakes early when a new leader appears, because this delay
+    /// adds to the failover time that every client sees.
     async fn pause_for_leader(&self, ms: u64) -> bool {
-        let until = self.until.min(Instant::now() + Duration::from_millis(ms));
-        let another_leads = || {
+        let deadline = self.deadline.min(Instant::now() + Duration::from_millis(ms));
+        let leader_changed = || {
             let leader = self.forwarder.directory.leader();
-            leader.is_some() && self.asked.is_some() && leader != self.asked
+            leader.is_some() && self.last_target.is_some() && leader != self.last_target
         };
-        while Instant::now() < until && !another_leads() {
-            tokio::time::sleep_until(until.min(Instant::now() + LEADER_STEP)).await;
+        while Instant::now() < deadline && !leader_changed() {
+            tokio::time::sleep_until(deadline.min(Instant::now() + LEADER_POLL_INTERVAL)).await;
         }
-        Instant::now() < self.until
+        Instant::now() < self.deadline
     }
 
     async fn send(&mut self) -> Event {
@@ -259,86 +266,92 @@ impl Job<'_> {
             if let Some(leader) = self.forwarder.directory.leader() {
                 break leader;
             }
-            if Instant::now() >= self.until {
+            if Instant::now() >= self.deadline {
                 return Event::Deadline;
             }
-            tokio::time::sleep(LEADER_STEP).await;
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         };
-        self.asked = Some(leader.clone());
+        self.last_target = Some(leader.clone());
         let directory = &self.forwarder.directory;
         match self.attempt(&leader).await {
             Ok(answer) => {
                 let read = answer.read(self.form, self.count);
-                self.last = Some(answer);
-                if let Some(Answer::Outcomes(outcomes)) = &read {
+                self.last_response = Some(answer);
+                if let Some(NodeResponse::Outcomes(outcomes)) = &read {
                     self.height = self.height.max(wire::height_of(outcomes));
                 }
-                if read.as_ref().is_none_or(leads_no_more) {
+                if read.as_ref().is_none_or(indicates_lost_leadership) {
                     directory.suspect(&leader);
                 }
                 read.map_or(Event::Lost, Event::Answered)
             }
             Err(failed) => {
-                tracing::debug!(node = &*leader, error = %failed, "a submission goes again");
+                tracing::debug!(node = &*leader, error = %failed, "retrying a submission");
                 directory.suspect(&leader);
                 match failed {
-                    Failed::NotSent(_) => Event::NotSent,
-                    Failed::Lost(_) => Event::Lost,
+                    UpstreamError::NotSent(_) => Event::NotSent,
+                    UpstreamError::Lost(_) => Event::Lost,
                 }
             }
         }
     }
 
-    /// Sends once, and waits for the answer as long as the node leads.
-    async fn attempt(&self, leader: &Arc<str>) -> Result<Answered, Failed> {
+    /// Sends the submission once and waits for the response as long as the node remains the leader.
+    async fn attempt(&self, leader: &Arc<str>) -> Result<BufferedResponse, UpstreamError> {
         let url = format!("{leader}/v1/transactions");
         let (headers, body) = (self.headers.clone(), self.body.clone());
         let upstream = &self.forwarder.upstream;
-        let mut sent =
-            std::pin::pin!(upstream.whole(Method::POST, &url, headers, body, self.until));
+        let mut sent = std::pin::pin!(upstream.send_buffered(
+            Method::POST,
+            &url,
+            headers,
+            body,
+            self.deadline
+        ));
         let mut steps = 0;
         loop {
             tokio::select! {
                 answer = &mut sent => return answer,
-                () = tokio::time::sleep(STILL_STEP) => {}
+                () = tokio::time::sleep(LEADER_CHECK_INTERVAL) => {}
             }
             let now = self.forwarder.directory.leader();
             steps = if now.is_some_and(|now| now != *leader) { steps + 1 } else { 0 };
-            if steps >= STILL_STEPS_MAX {
-                return Err(Failed::Lost("another node leads now".to_owned()));
+            if steps >= STALE_LEADER_CHECKS_MAX {
+                return Err(UpstreamError::Lost("the leader has changed".to_owned()));
             }
         }
     }
 
-    async fn look_up(&self, places: &[usize]) -> Event {
-        let ids = self.form.ids(&self.body, places);
+    async fn look_up(&self, positions: &[usize]) -> Event {
+        let ids = self.form.ids(&self.body, positions);
         let parts = ids.chunks(OUTCOMES_MAX).map(<[_]>::to_vec).collect::<Vec<_>>();
-        let receipts = parts.into_iter().map(|ids| self.forwarder.receipts(ids, self.until));
-        let receipts = futures_util::stream::iter(receipts).buffer_unordered(LOOK_UPS_AT_ONCE);
+        let receipts = parts.into_iter().map(|ids| self.forwarder.receipts(ids, self.deadline));
+        let receipts =
+            futures_util::stream::iter(receipts).buffer_unordered(CONCURRENT_LOOK_UPS_MAX);
         let found: Vec<_> = receipts.collect().await;
         let found: Vec<_> = found.into_iter().flatten().collect();
-        tracing::debug!(asked = places.len(), found = found.len(), "receipts");
+        tracing::debug!(asked = positions.len(), found = found.len(), "receipts");
         Event::LookedUp(found)
     }
 }
 
-fn leads_no_more(answer: &Answer) -> bool {
+fn indicates_lost_leadership(answer: &NodeResponse) -> bool {
     let gone = |refusal: &Refusal| matches!(refusal, Refusal::NoLeader | Refusal::Stopping);
     match answer {
-        Answer::NotTaken(refusal) => gone(refusal),
-        Answer::Outcomes(outcomes) => outcomes.iter().any(
+        NodeResponse::NotAccepted(refusal) => gone(refusal),
+        NodeResponse::Outcomes(outcomes) => outcomes.iter().any(
             |outcome| matches!(outcome, SubmitOutcome::Refused { refusal, .. } if gone(refusal)),
         ),
-        Answer::Improper => false,
+        NodeResponse::Invalid => false,
     }
 }
 
-/// A node's answer, as it is.
-fn pass_on(answered: Answered) -> Response {
-    let mut response = Response::new(Body::from(answered.body));
-    *response.status_mut() = answered.status;
+/// Relays a node's response unchanged.
+fn relay(upstream: BufferedResponse) -> Response {
+    let mut response = Response::new(Body::from(upstream.body));
+    *response.status_mut() = upstream.status;
     for name in [header::CONTENT_TYPE, header::RETRY_AFTER] {
-        if let Some(value) = answered.headers.get(&name) {
+        if let Some(value) = upstream.headers.get(&name) {
             response.headers_mut().insert(name, value.clone());
         }
     }

@@ -1,23 +1,25 @@
-//! A gateway to a Kanjo cluster (mission C5): clients speak to any gateway as to a node.
+//! Stateless HTTP reverse proxy for a Kanjo cluster. Clients use a gateway exactly like a node.
 //!
 //! ```text
-//!  client ─▶ gateway ── submissions ─▶ leader        (finds it, and the next one when it falls)
-//!                   └── questions ───▶ any executor  (in turn; another one when one is silent)
+//!  client ─▶ gateway ── submissions ─▶ leader        (discovered; follows failover)
+//!                   └── queries ─────▶ any executor  (round-robin; skips unresponsive nodes)
 //! ```
-//! It holds no key, no ledger and no state that outlives it, so any number of them can stand
-//! anywhere. Nodes that do not lead pass submissions on with the same code ([`Forwarder`]).
+//! A gateway holds no keys, no ledger and no persistent state, so any number of them can run
+//! anywhere. Followers forward submissions to the leader with the same code ([`Forwarder`]).
 //!
-//! # Place in the flow
-//! In front of `kanjo-node`, on the other side of HTTP. [`route`] decides (pure: the simulator
-//! drives it), [`Forwarder`] does, [`Nodes`] knows who leads, [`start`] serves.
+//! # Structure
+//! The gateway is an HTTP client of `kanjo-node`. [`route`] is the retry state machine (pure, so
+//! the simulator can drive it), [`Forwarder`] performs its I/O, [`Nodes`] tracks the leader, and
+//! [`start`] runs the server.
 //!
 //! # Invariants
-//! - The bytes of a submission are never changed; a repetition is the very same request. The ledger
-//!   takes an id once, so that it happens at most once however often it is sent.
-//! - A transaction has one outcome: that of its receipt.
-//! - What may have happened is never told as refused: it is `outcome_unknown`.
-//! - Who submits here and then asks here sees what was answered: questions name the height that
-//!   their answer must know ([`kanjo_api::AT_LEAST_HEADER`]).
+//! - Retries are idempotent: they resend the unchanged bytes of the submission, and the ledger
+//!   records an id only once, so a transaction executes at most once.
+//! - A transaction has exactly one outcome, the one in its receipt.
+//! - A transaction that may have been recorded is never reported as refused. It is reported as
+//!   `outcome_unknown`.
+//! - Read-your-writes on one gateway: each query carries the highest block height that the gateway
+//!   has returned for a submission ([`kanjo_api::AT_LEAST_HEADER`]).
 #![forbid(unsafe_code)]
 
 mod connections;
@@ -31,7 +33,7 @@ mod upstream;
 mod watch;
 mod wire;
 
-pub use connections::{CONNECTIONS_MAX, Places, Watcher, serve_connections};
-pub use forward::{ForwardCounts, ForwardOptions, Forwarder, Submitted};
-pub use nodes::{Directory, Leader, Nodes, Seen};
-pub use server::{Config, Running, StartError, start};
+pub use connections::{CONNECTIONS_MAX, ConnectionLimits, ConnectionObserver, serve_connections};
+pub use forward::{ForwardCounts, ForwardOptions, Forwarder, SubmitResponse};
+pub use nodes::{Directory, Leader, NodeHealth, Nodes};
+pub use server::{Config, GatewayHandle, StartError, start};

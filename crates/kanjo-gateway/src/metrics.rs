@@ -1,4 +1,4 @@
-//! What a gateway counts.
+//! Prometheus metrics of the gateway.
 
 use crate::server::Gateway;
 use prometheus_client::encoding::text::encode;
@@ -7,20 +7,20 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Counters beside those of submissions.
+/// Metrics other than those of the forwarder.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     /// HTTP requests.
     pub requests: AtomicU64,
-    /// Questions that went to another node.
+    /// Queries retried on another node.
     pub failovers: AtomicU64,
-    /// Submissions refused because there was no room for their body.
+    /// Submissions refused because the memory budget for request bodies was exhausted.
     pub overloaded: AtomicU64,
-    /// Connections open.
+    /// Open connections.
     pub connections: AtomicU64,
 }
 
-/// The text that Prometheus scrapes.
+/// Renders all metrics in the OpenMetrics text format.
 pub(crate) fn render(gateway: &Gateway) -> String {
     let mut registry = Registry::with_prefix("kanjo_gateway");
     let load = |value: &AtomicU64| value.load(Ordering::Relaxed);
@@ -28,21 +28,29 @@ pub(crate) fn render(gateway: &Gateway) -> String {
     for (name, help, value) in [
         ("requests", "HTTP requests", load(&own.requests)),
         ("submissions", "Submit requests", load(&forward.submissions)),
-        ("retries", "Submit requests sent to a node again", load(&forward.retries)),
-        ("look_ups", "Receipts asked for after a repetition", load(&forward.look_ups)),
-        ("outcome_unknown", "Submit requests without an outcome in time", load(&forward.unknown)),
-        ("overloaded", "Submit requests without room for them", load(&own.overloaded)),
-        ("failovers", "Questions that went to another node", load(&own.failovers)),
-        ("leader_changes", "How often another node led", load(&gateway.nodes.leader_changes)),
+        ("retries", "Retries of submit requests", load(&forward.retries)),
+        ("look_ups", "Receipts looked up after a retry", load(&forward.look_ups)),
+        (
+            "outcome_unknown",
+            "Submit requests whose outcome was unknown at the deadline",
+            load(&forward.unknown),
+        ),
+        (
+            "overloaded",
+            "Submit requests refused because the memory budget was exhausted",
+            load(&own.overloaded),
+        ),
+        ("failovers", "Queries retried on another node", load(&own.failovers)),
+        ("leader_changes", "Leader changes observed", load(&gateway.nodes.leader_changes)),
     ] {
         let counter = Counter::<u64>::default();
         counter.inc_by(value);
         registry.register(name, help, counter);
     }
     for (name, help, value) in [
-        ("in_flight", "Submit requests under way", load(&forward.in_flight)),
-        ("connections", "Connections open", load(&own.connections)),
-        ("nodes_healthy", "Nodes that answer questions", gateway.nodes.healthy() as u64),
+        ("in_flight", "Submit requests in flight", load(&forward.in_flight)),
+        ("connections", "Open connections", load(&own.connections)),
+        ("nodes_healthy", "Nodes that can serve queries", gateway.nodes.healthy() as u64),
         ("has_leader", "1 while the leader is known", u64::from(gateway.leader().is_some())),
     ] {
         let gauge: Gauge = Gauge::default();

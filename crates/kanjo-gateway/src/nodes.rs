@@ -1,71 +1,72 @@
-//! Which nodes there are, who leads, and who answers questions.
+//! Node directory: tracks the leader and the nodes that can serve queries.
 
 use parking_lot::RwLock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-/// Who leads and who can be asked.
+/// Source of routing information: the current leader and the nodes that can serve queries.
 pub trait Directory: Send + Sync + 'static {
-    /// Base URL of the API of the node that leads, as far as is known.
+    /// Returns the API base URL of the leader, if one is known.
     fn leader(&self) -> Option<Arc<str>>;
 
-    /// Nodes that hold the tables, in the order in which to ask them.
+    /// Returns the nodes that hold the ledger state, in the order in which to try them.
     fn readers(&self) -> Vec<Arc<str>>;
 
-    /// The node did not do what a leader does, or did not answer.
+    /// Reports that `node` did not respond or no longer acts as the leader.
     fn suspect(&self, node: &str);
 }
 
-/// What one node says of the cluster.
+/// The result of polling one node for its status.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Seen {
-    /// It answers.
+pub struct NodeHealth {
+    /// Whether the node responded.
     pub is_up: bool,
-    /// It takes part, and is not stopping.
+    /// Whether the node participates in the cluster and is not shutting down.
     pub is_ready: bool,
-    /// It holds the tables.
+    /// Whether the node is an executor and so holds the ledger state.
     pub executes: bool,
-    /// Its number.
+    /// The node's member number.
     pub number: Option<u16>,
-    /// The term that it is in.
+    /// The node's current Raft term.
     pub term: u64,
-    /// The leader, as it knows.
+    /// The leader according to this node.
     pub leader: Option<Leader>,
 }
 
-/// Who leads.
+/// The identity and address of the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leader {
-    /// Its number.
+    /// The leader's member number.
     pub number: u16,
-    /// Base URL of its API, as the membership has it.
+    /// The leader's API base URL, as recorded in the membership.
     pub api: Arc<str>,
 }
 
-struct Known {
-    nodes: Vec<(Arc<str>, Seen)>,
+struct DirectoryState {
+    nodes: Vec<(Arc<str>, NodeHealth)>,
     leader: Option<Arc<str>>,
-    /// The last one that was known.
-    led: Option<Arc<str>>,
+    /// The most recent known leader, kept while `leader` is `None`.
+    last_leader: Option<Arc<str>>,
 }
 
-/// The nodes that a gateway was given, as they were seen last.
+/// The nodes that the gateway is configured with, and the latest status of each.
 pub struct Nodes {
-    known: RwLock<Known>,
-    turn: AtomicUsize,
-    /// How often the leader became another one.
+    known: RwLock<DirectoryState>,
+    round_robin: AtomicUsize,
+    /// Number of leader changes observed.
     pub(crate) leader_changes: AtomicU64,
 }
 
 impl Nodes {
-    /// Nodes of which nothing is known yet but their base URLs.
+    /// Creates a directory from base URLs. Nodes count as healthy until they are first polled.
     #[must_use]
     pub fn new(urls: &[String]) -> Self {
-        let fresh = Seen { is_up: true, is_ready: true, executes: true, ..Seen::default() };
+        let fresh =
+            NodeHealth { is_up: true, is_ready: true, executes: true, ..NodeHealth::default() };
         let nodes = urls.iter().map(|url| (Arc::from(url.as_str()), fresh.clone())).collect();
         Self {
-            known: RwLock::new(Known { nodes, leader: None, led: None }),
-            turn: AtomicUsize::new(0),
+            known: RwLock::new(DirectoryState { nodes, leader: None, last_leader: None }),
+            round_robin: AtomicUsize::new(0),
             leader_changes: AtomicU64::new(0),
         }
     }
@@ -74,40 +75,41 @@ impl Nodes {
         self.known.read().nodes.iter().map(|(url, _)| url.clone()).collect()
     }
 
-    /// Nodes that answer questions.
+    /// Returns the number of nodes that can serve queries.
     pub(crate) fn healthy(&self) -> usize {
-        self.known.read().nodes.iter().filter(|(_, seen)| is_reader(seen)).count()
+        self.known.read().nodes.iter().filter(|(_, health)| is_reader(health)).count()
     }
 
-    /// Takes in what questions found; the highest term says who leads.
-    pub fn update(&self, round: Vec<(Arc<str>, Seen)>) {
+    /// Applies poll results. The node with the highest term determines the leader.
+    pub fn update(&self, round: Vec<(Arc<str>, NodeHealth)>) {
         let mut known = self.known.write();
-        for (url, seen) in round {
+        for (url, health) in round {
             if let Some(entry) = known.nodes.iter_mut().find(|(known, _)| *known == url) {
-                entry.1 = seen;
+                entry.1 = health;
             }
         }
-        let named = known.nodes.iter().filter(|(_, seen)| seen.is_up && seen.leader.is_some());
-        let newest = named.max_by_key(|(_, seen)| seen.term);
-        // The address that was given here goes before that of the membership: it may be another
-        // one.
-        let leader = newest.and_then(|(_, seen)| seen.leader.as_ref()).map(|leader| {
-            let is_it = |seen: &Seen| seen.is_up && seen.number == Some(leader.number);
-            let given = known.nodes.iter().find(|(_, seen)| is_it(seen));
-            given.map_or_else(|| leader.api.clone(), |(url, _)| url.clone())
+        let named =
+            known.nodes.iter().filter(|(_, health)| health.is_up && health.leader.is_some());
+        let newest = named.max_by_key(|(_, health)| health.term);
+        // Prefer the configured address: it may differ from the one in the membership.
+        let leader = newest.and_then(|(_, health)| health.leader.as_ref()).map(|leader| {
+            let is_leader =
+                |health: &NodeHealth| health.is_up && health.number == Some(leader.number);
+            let configured = known.nodes.iter().find(|(_, health)| is_leader(health));
+            configured.map_or_else(|| leader.api.clone(), |(url, _)| url.clone())
         });
-        // A leader that was given up and is named again is no other one.
-        if leader.is_some() && leader != known.led {
+        // A suspected leader that is reported again does not count as a leader change.
+        if leader.is_some() && leader != known.last_leader {
             tracing::info!(leader = leader.as_deref(), "leader");
             self.leader_changes.fetch_add(1, Ordering::Relaxed);
-            known.led.clone_from(&leader);
+            known.last_leader.clone_from(&leader);
         }
         known.leader = leader;
     }
 }
 
-fn is_reader(seen: &Seen) -> bool {
-    seen.is_up && seen.is_ready && seen.executes
+fn is_reader(health: &NodeHealth) -> bool {
+    health.is_up && health.is_ready && health.executes
 }
 
 impl Directory for Nodes {
@@ -115,20 +117,23 @@ impl Directory for Nodes {
         self.known.read().leader.clone()
     }
 
-    /// In turn; those that are not well come last, for what is known may be old.
+    /// Rotates round-robin. Unhealthy nodes come last but are included, as their status may be
+    /// stale.
     fn readers(&self) -> Vec<Arc<str>> {
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        let round_robin = self.round_robin.fetch_add(1, Ordering::Relaxed);
         let known = self.known.read();
-        let executing = || known.nodes.iter().filter(|(_, seen)| seen.executes);
-        let mut well: Vec<Arc<str>> =
-            executing().filter(|(_, seen)| is_reader(seen)).map(|(url, _)| url.clone()).collect();
-        if !well.is_empty() {
-            let start = turn % well.len();
-            well.rotate_left(start);
+        let executing = || known.nodes.iter().filter(|(_, health)| health.executes);
+        let mut ordered: Vec<Arc<str>> = executing()
+            .filter(|(_, health)| is_reader(health))
+            .map(|(url, _)| url.clone())
+            .collect();
+        if !ordered.is_empty() {
+            let start = round_robin % ordered.len();
+            ordered.rotate_left(start);
         }
-        let rest = executing().filter(|(_, seen)| !is_reader(seen)).map(|(url, _)| url.clone());
-        well.extend(rest);
-        well
+        let rest = executing().filter(|(_, health)| !is_reader(health)).map(|(url, _)| url.clone());
+        ordered.extend(rest);
+        ordered
     }
 
     fn suspect(&self, node: &str) {
@@ -136,10 +141,10 @@ impl Directory for Nodes {
         if known.leader.as_deref() == Some(node) {
             known.leader = None;
         }
-        // Until the next round: a leader that others name is asked again then.
-        for (url, seen) in &mut known.nodes {
+        // This lasts until the next poll, which restores the leader if the nodes still report it.
+        for (url, health) in &mut known.nodes {
             if &**url == node {
-                seen.is_ready = false;
+                health.is_ready = false;
             }
         }
     }
@@ -149,32 +154,39 @@ impl Directory for Nodes {
 mod tests {
     use super::*;
 
-    fn seen(term: u64, leader: &str) -> Seen {
+    fn health(term: u64, leader: &str) -> NodeHealth {
         let leader = Leader { number: 7, api: Arc::from(leader) };
         let number = None;
-        Seen { is_up: true, is_ready: true, executes: true, number, term, leader: Some(leader) }
+        NodeHealth {
+            is_up: true,
+            is_ready: true,
+            executes: true,
+            number,
+            term,
+            leader: Some(leader),
+        }
     }
 
     #[test]
-    fn the_newest_term_says_who_leads_and_a_suspect_leads_no_more() {
+    fn highest_term_determines_the_leader_until_it_is_suspected() {
         let nodes = Nodes::new(&["a".to_owned(), "b".to_owned()]);
         assert_eq!(nodes.leader(), None);
-        nodes.update(vec![("a".into(), seen(3, "a")), ("b".into(), seen(4, "b"))]);
+        nodes.update(vec![("a".into(), health(3, "a")), ("b".into(), health(4, "b"))]);
         assert_eq!(nodes.leader().as_deref(), Some("b"));
         nodes.suspect("a");
         assert_eq!(nodes.leader().as_deref(), Some("b"));
         nodes.suspect("b");
         assert_eq!(nodes.leader(), None);
-        nodes.update(vec![("a".into(), seen(4, "b"))]);
+        nodes.update(vec![("a".into(), health(4, "b"))]);
         assert_eq!(nodes.leader().as_deref(), Some("b"));
         let changes = || nodes.leader_changes.load(Ordering::Relaxed);
-        assert_eq!(changes(), 1, "the same one, named again");
-        nodes.update(vec![("a".into(), seen(5, "a"))]);
+        assert_eq!(changes(), 1, "the same leader was reported again");
+        nodes.update(vec![("a".into(), health(5, "a"))]);
         assert_eq!((nodes.leader().as_deref(), changes()), (Some("a"), 2));
     }
 
     #[test]
-    fn questions_go_round_and_the_unwell_come_last() {
+    fn readers_rotate_and_unhealthy_nodes_come_last() {
         let nodes = Nodes::new(&["a".to_owned(), "b".to_owned(), "c".to_owned()]);
         let first: Vec<_> = (0..3).map(|_| nodes.readers()[0].clone()).collect();
         assert_eq!(first.iter().map(|url| &**url).collect::<Vec<_>>(), ["a", "b", "c"]);
@@ -182,15 +194,15 @@ mod tests {
         for _ in 0..4 {
             assert_eq!(nodes.readers().last().map(|url| &**url), Some("b"));
         }
-        let witness = Seen { executes: false, ..seen(1, "a") };
+        let witness = NodeHealth { executes: false, ..health(1, "a") };
         nodes.update(vec![("c".into(), witness)]);
         assert!(nodes.readers().iter().all(|url| &**url != "c"));
     }
 
     #[test]
-    fn the_address_given_goes_before_that_of_the_membership() {
+    fn configured_address_overrides_membership_address() {
         let nodes = Nodes::new(&["a".to_owned()]);
-        let own = Seen { number: Some(7), ..seen(1, "http://inside") };
+        let own = NodeHealth { number: Some(7), ..health(1, "http://inside") };
         nodes.update(vec![("a".into(), own)]);
         assert_eq!(nodes.leader().as_deref(), Some("a"));
     }

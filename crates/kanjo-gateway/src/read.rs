@@ -1,4 +1,4 @@
-//! Questions: passed on to any node that holds the tables, their answers streamed back.
+//! Read path: proxies queries to any executor and streams the responses back.
 
 use crate::server::Gateway;
 use crate::wire;
@@ -13,10 +13,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Longest wait for a node to begin its answer.
-const BEGIN_MAX: Duration = Duration::from_secs(30);
-/// Headers that hold for one connection only.
-const OF_ONE_CONNECTION: [&str; 9] = [
+/// Timeout for receiving the response headers, across all nodes tried.
+const RESPONSE_HEADER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Hop-by-hop headers, which a proxy must not forward.
+const HOP_BY_HOP_HEADERS: [&str; 9] = [
     "connection",
     "keep-alive",
     "proxy-authenticate",
@@ -28,39 +28,39 @@ const OF_ONE_CONNECTION: [&str; 9] = [
     "upgrade",
 ];
 
-/// Passes a question on; another node is asked when one does not begin to answer.
+/// Proxies a query. Fails over to the next node if one does not start to respond.
 pub(crate) async fn read(State(gateway): State<Arc<Gateway>>, request: Request) -> Response {
     let (parts, _) = request.into_parts();
     if !matches!(parts.method, Method::GET | Method::HEAD) {
-        let sentence = "A gateway takes POST /v1/transactions and questions (GET); speak to a node \
-                        for anything else.";
+        let message = "A gateway accepts only POST /v1/transactions and GET requests; send other \
+            requests directly to a node.";
         let status = StatusCode::METHOD_NOT_ALLOWED;
-        return wire::error_answer(status, "method_not_allowed", sentence, "method");
+        return wire::error_response(status, "method_not_allowed", message, "method");
     }
     let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
-    let headers = gateway.question_headers(&parts.headers);
-    let until = Instant::now() + BEGIN_MAX;
+    let headers = gateway.query_headers(&parts.headers);
+    let deadline = Instant::now() + RESPONSE_HEADER_TIMEOUT;
     let mut refused = None;
-    for (position, node) in gateway.nodes_to_ask().into_iter().enumerate() {
+    for (position, node) in gateway.readers().into_iter().enumerate() {
         if position > 0 {
             gateway.counts.failovers.fetch_add(1, Ordering::Relaxed);
         }
         let (method, url) = (parts.method.clone(), format!("{node}{path}"));
         let asked =
-            gateway.forwarder.upstream.open(method, &url, headers.clone(), Bytes::new(), until);
+            gateway.forwarder.upstream.send(method, &url, headers.clone(), Bytes::new(), deadline);
         match asked.await {
-            Ok(answer) if is_temporary(answer.status()) => refused = Some(answer),
-            Ok(answer) => return stream(answer),
+            Ok(response) if is_temporary(response.status()) => refused = Some(response),
+            Ok(response) => return stream(response),
             Err(error) => {
-                tracing::debug!(node = &*node, %error, "a question goes to another node");
+                tracing::debug!(node = &*node, %error, "retrying a query on another node");
                 gateway.suspect(&node);
             }
         }
     }
-    refused.map_or_else(nobody, stream)
+    refused.map_or_else(no_node_response, stream)
 }
 
-/// Another node may do better.
+/// Returns `true` if the request may succeed on another node.
 fn is_temporary(status: StatusCode) -> bool {
     matches!(
         status,
@@ -71,15 +71,16 @@ fn is_temporary(status: StatusCode) -> bool {
     )
 }
 
-fn nobody() -> Response {
-    let sentence = "No node answers at the moment; try again shortly.";
-    wire::error_answer(StatusCode::SERVICE_UNAVAILABLE, "no_node", sentence, "gateway")
+fn no_node_response() -> Response {
+    let message = "No node is available at the moment; try again shortly.";
+    wire::error_response(StatusCode::SERVICE_UNAVAILABLE, "no_node", message, "gateway")
 }
 
 impl Gateway {
-    /// The headers of a question, with the height that its answer must know.
-    fn question_headers(&self, from: &HeaderMap) -> HeaderMap {
-        let mut headers = without_connection(from);
+    /// Builds the upstream headers of a query, including the minimum height that the response must
+    /// reflect.
+    fn query_headers(&self, from: &HeaderMap) -> HeaderMap {
+        let mut headers = strip_hop_by_hop(from);
         headers.remove(header::HOST);
         headers.remove(header::CONTENT_LENGTH);
         let asked = headers.get(AT_LEAST_HEADER).and_then(|value| value.to_str().ok());
@@ -92,19 +93,19 @@ impl Gateway {
     }
 }
 
-fn without_connection(from: &HeaderMap) -> HeaderMap {
+fn strip_hop_by_hop(from: &HeaderMap) -> HeaderMap {
     let named = from.get(header::CONNECTION).and_then(|value| value.to_str().ok()).unwrap_or("");
     let is_named = |name: &HeaderName| {
         named.split(',').any(|named| named.trim().eq_ignore_ascii_case(name.as_str()))
     };
-    let stays = |name: &HeaderName| !OF_ONE_CONNECTION.contains(&name.as_str()) && !is_named(name);
+    let stays = |name: &HeaderName| !HOP_BY_HOP_HEADERS.contains(&name.as_str()) && !is_named(name);
     let kept = from.iter().filter(|(name, _)| stays(name));
     kept.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-/// The answer as it comes; it may have no end.
-fn stream(answer: Response<hyper::body::Incoming>) -> Response {
-    let (mut parts, body) = answer.into_parts();
-    parts.headers = without_connection(&parts.headers);
+/// Streams the response through without buffering, because it may be endless.
+fn stream(response: Response<hyper::body::Incoming>) -> Response {
+    let (mut parts, body) = response.into_parts();
+    parts.headers = strip_hop_by_hop(&parts.headers);
     Response::from_parts(parts, Body::new(body))
 }

@@ -1,292 +1,315 @@
-//! The decisions about one submission, without time and network: what to do after each thing that
-//! happens, and what to answer in the end.
+//! Retry state machine for one submission. It uses no clock and no network: it maps each event to
+//! the next action, and finally to the response for the client.
 //!
 //! ```text
-//!            ┌──────────────── Send, after a pause ◀───────────────┐
+//!            ┌──────────────── Send, after backoff ◀───────────────┐
 //!            ▼                                                     │
-//!  start ─▶ Send ─▶ answered ─▶ all settled? ── yes ─▶ Finish      │ no leader, stopping, lost
+//!  start ─▶ Send ─▶ response ─▶ all resolved? ─ yes ─▶ Finish      │ no leader, stopping, lost
 //!            │                       └── no ──────────────────────▶┤
 //!            ├──▶ not sent / lost ────────────────────────────────▶┘
-//!            └──▶ used on a repetition ─▶ LookUp ─▶ receipt: settled; none yet: again
+//!            └──▶ id already used on a retry ─▶ LookUp ─▶ receipt: resolved; none yet: repeat
 //!  deadline in any state ─▶ Finish
 //! ```
 //! # Invariants
-//! - What was recorded stays what it is: a later answer never replaces it.
-//! - A transaction that an attempt *may* have brought to the ledger is in doubt until its receipt
-//!   is seen. It is never told as refused, whatever a node says of a repetition: that node may lag
-//!   behind, or the transaction may have expired meanwhile. Only a refusal that follows from the
-//!   bytes alone counts, for it would have met every attempt.
-//! - At the deadline, anything in doubt makes the answer *unknown*.
+//! - A recorded outcome is final: a later response never replaces it.
+//! - A transaction that an attempt *may* have delivered to the ledger is in doubt until its receipt
+//!   is seen. It is never reported as refused, whatever a node responds to a retry, because that
+//!   node may be lagging or the transaction may have expired in the meantime. The only exception is
+//!   a refusal that follows from the bytes alone, since it would have applied to every attempt.
+//! - If any transaction is in doubt at the deadline, the result is *unknown*.
 
 use kanjo_api::SubmitOutcome;
 use kanjo_types::outcome::Refusal;
 
-/// The pause before the first repetition, in milliseconds; doubled each time.
-const PAUSE_FIRST_MS: u64 = 10;
-/// The longest pause between two attempts.
-const PAUSE_MAX_MS: u64 = 500;
-/// So many look-ups without a receipt, then the bytes are sent again: what a fallen leader had in
-/// flight may be gone.
+/// Initial delay of the exponential backoff, in milliseconds. It doubles on each retry.
+const BACKOFF_INITIAL_MS: u64 = 10;
+/// Upper limit of the backoff delay, in milliseconds.
+const BACKOFF_MAX_MS: u64 = 500;
+/// Number of unsuccessful look-ups after which the submission is resent, because a failed leader
+/// may have lost its in-flight transactions.
 const LOOK_UPS_MAX: u32 = 4;
 
-/// What a node answered to one attempt.
+/// A node's response to one attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Answer {
-    /// An outcome for each transaction.
+pub enum NodeResponse {
+    /// One outcome per transaction.
     Outcomes(Vec<SubmitOutcome>),
-    /// Refused as a whole because of its bytes: every node refuses it, always.
-    Improper,
-    /// Refused as a whole; this attempt brought nothing to the ledger.
-    NotTaken(Refusal),
+    /// The whole request is invalid. Every node will always refuse these bytes.
+    Invalid,
+    /// The whole request was refused. This attempt delivered nothing to the ledger.
+    NotAccepted(Refusal),
 }
 
-/// What happened.
+/// An input of the state machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// The attempt was answered.
-    Answered(Answer),
+    /// A node responded to the attempt.
+    Answered(NodeResponse),
     /// No node received the attempt.
     NotSent,
-    /// A node may have received the attempt, and what it did is not known.
+    /// A node may have received the attempt, but the result is unknown.
     Lost,
-    /// The receipts asked for: for each transaction with one, its place and what came of it.
+    /// The result of a look-up: the request position and outcome of each transaction that has a
+    /// receipt.
     LookedUp(Vec<(usize, SubmitOutcome)>),
-    /// No time is left.
+    /// The deadline has passed.
     Deadline,
 }
 
-/// What to do next.
+/// The next step for the driver of the state machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Find the leader and send it the very same bytes, after a pause.
+    /// Wait, then send the same bytes to the current leader.
     Send {
-        /// How long to wait before.
+        /// The delay before sending, in milliseconds.
         pause_ms: u64,
     },
-    /// Ask for the receipts of the transactions at these places, after a pause.
+    /// Wait, then look up the receipts of the given transactions.
     LookUp {
-        /// Places in the request.
-        places: Vec<usize>,
-        /// How long to wait before.
+        /// Positions of the transactions in the request.
+        positions: Vec<usize>,
+        /// The delay before the look-up, in milliseconds.
         pause_ms: u64,
     },
-    /// Answer.
+    /// Respond to the client.
     Finish(Verdict),
 }
 
-/// The answer to the client.
+/// The final result for the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// What the node answered last, as it is.
-    AsAnswered,
-    /// An outcome for each transaction.
+    /// Relay the latest node response unchanged.
+    RelayResponse,
+    /// One outcome per transaction.
     Outcomes(Vec<SubmitOutcome>),
-    /// Nothing of it is on the ledger or on its way there.
-    NotTaken(Refusal),
-    /// Some of it may be on the ledger. Sending the same again is safe.
+    /// No transaction was recorded, and none is in flight.
+    NotAccepted(Refusal),
+    /// Some transactions may have been recorded. Resending the same request is safe.
     Unknown,
 }
 
-/// One transaction of the request.
+/// The state of one transaction in the request.
 #[derive(Debug, Clone, Default)]
-struct Place {
+struct TransactionState {
     recorded: Option<SubmitOutcome>,
     refused: Option<SubmitOutcome>,
-    /// An attempt may have brought it to the ledger.
+    /// An attempt may have delivered the transaction to the ledger.
     in_doubt: bool,
-    /// There may be a receipt: a node knows its id, or refuses what it may have taken before.
-    is_used: bool,
+    /// A receipt may exist: a node reported the id as used, or refused a transaction that it may
+    /// have accepted earlier.
+    needs_look_up: bool,
 }
 
-/// One submission under way.
+/// The retry state of one in-flight submission.
 #[derive(Debug, Clone)]
 pub struct Submission {
-    places: Vec<Place>,
+    transactions: Vec<TransactionState>,
     attempts: u32,
-    pauses: u32,
+    backoff_exponent: u32,
     look_ups: u32,
-    /// The whole was refused at the last attempt.
-    whole: Option<Refusal>,
-    /// Did anything but the node's last answer go into the outcomes?
+    /// The refusal of the whole request in the latest attempt, if any.
+    request_refusal: Option<Refusal>,
+    /// Whether the outcomes draw on anything other than the latest response.
     is_composed: bool,
-    /// No node has answered since an attempt came to nothing.
-    is_astray: bool,
+    /// Whether an attempt has failed and no node has returned outcomes since.
+    last_attempt_failed: bool,
 }
 
 impl Submission {
-    /// A submission of `count` transactions. The first thing to do is [`Action::Send`].
+    /// Creates the state for `count` transactions. The caller starts with [`Action::Send`].
     #[must_use]
     pub fn new(count: usize) -> Self {
         Self {
-            places: vec![Place::default(); count],
+            transactions: vec![TransactionState::default(); count],
             attempts: 1,
-            pauses: 0,
+            backoff_exponent: 0,
             look_ups: 0,
-            whole: None,
+            request_refusal: None,
             is_composed: false,
-            is_astray: false,
+            last_attempt_failed: false,
         }
     }
 
-    /// Attempts so far, the one under way included.
+    /// Returns the number of attempts so far, including the one in flight.
     #[must_use]
     pub fn attempts(&self) -> u32 {
         self.attempts
     }
 
-    /// Takes in what happened.
+    /// Handles an event and returns the next action.
     pub fn on(&mut self, event: Event) -> Action {
         match event {
-            Event::Answered(Answer::Outcomes(outcomes)) => self.outcomes(outcomes),
-            Event::Answered(Answer::Improper) => Action::Finish(Verdict::AsAnswered),
-            Event::Answered(Answer::NotTaken(refusal)) => self.not_taken(refusal),
-            Event::NotSent => self.go_astray(),
-            Event::Lost => self.lost(),
-            Event::LookedUp(receipts) => self.looked_up(receipts),
+            Event::Answered(NodeResponse::Outcomes(outcomes)) => self.on_outcomes(outcomes),
+            Event::Answered(NodeResponse::Invalid) => Action::Finish(Verdict::RelayResponse),
+            Event::Answered(NodeResponse::NotAccepted(refusal)) => self.on_not_accepted(refusal),
+            Event::NotSent => self.retry_after_failure(),
+            Event::Lost => self.on_lost(),
+            Event::LookedUp(receipts) => self.on_looked_up(receipts),
             Event::Deadline => Action::Finish(self.at_deadline()),
         }
     }
 
-    fn outcomes(&mut self, outcomes: Vec<SubmitOutcome>) -> Action {
-        if outcomes.len() != self.places.len() {
-            // Not an answer to this request.
-            return self.lost();
+    fn on_outcomes(&mut self, outcomes: Vec<SubmitOutcome>) -> Action {
+        if outcomes.len() != self.transactions.len() {
+            // The response does not match this request.
+            return self.on_lost();
         }
-        self.whole = None;
-        if std::mem::take(&mut self.is_astray) {
-            // The pauses have grown while nobody led; what this node knows may be final at once.
-            self.pauses = 0;
+        self.request_refusal = None;
+        if std::mem::take(&mut self.last_attempt_failed) {
+            // The backoff grew while there was no leader. Reset it: receipts may be final right
+            // away.
+            self.backoff_exponent = 0;
         }
-        let is_repetition = self.attempts > 1;
-        for (place, outcome) in self.places.iter_mut().zip(outcomes) {
-            place.take(outcome, is_repetition);
+        let is_retry = self.attempts > 1;
+        for (transaction, outcome) in self.transactions.iter_mut().zip(outcomes) {
+            transaction.record_outcome(outcome, is_retry);
         }
-        self.settle()
+        self.next_action()
     }
 
-    fn not_taken(&mut self, refusal: Refusal) -> Action {
-        let is_clean = self.places.iter().all(|place| !place.in_doubt && place.recorded.is_none());
-        self.whole = Some(refusal);
-        if is_clean && !another_node_may_take(refusal) {
-            return Action::Finish(Verdict::AsAnswered);
+    fn on_not_accepted(&mut self, refusal: Refusal) -> Action {
+        let is_clean = self
+            .transactions
+            .iter()
+            .all(|transaction| !transaction.in_doubt && transaction.recorded.is_none());
+        self.request_refusal = Some(refusal);
+        if is_clean && !is_retryable_elsewhere(refusal) {
+            return Action::Finish(Verdict::RelayResponse);
         }
-        self.go_astray()
+        self.retry_after_failure()
     }
 
-    fn lost(&mut self) -> Action {
-        for place in &mut self.places {
-            if place.recorded.is_none() && !place.is_refused_for_good() {
-                place.in_doubt = true;
+    fn on_lost(&mut self) -> Action {
+        for transaction in &mut self.transactions {
+            if transaction.recorded.is_none() && !transaction.is_permanently_refused() {
+                transaction.in_doubt = true;
             }
         }
-        self.go_astray()
+        self.retry_after_failure()
     }
 
-    fn go_astray(&mut self) -> Action {
-        self.is_astray = true;
+    fn retry_after_failure(&mut self) -> Action {
+        self.last_attempt_failed = true;
         self.send_again()
     }
 
-    fn looked_up(&mut self, receipts: Vec<(usize, SubmitOutcome)>) -> Action {
+    fn on_looked_up(&mut self, receipts: Vec<(usize, SubmitOutcome)>) -> Action {
         for (at, outcome) in receipts {
-            if let Some(place) = self.places.get_mut(at)
+            if let Some(transaction) = self.transactions.get_mut(at)
                 && matches!(outcome, SubmitOutcome::Recorded { .. })
             {
-                place.recorded.get_or_insert(outcome);
+                transaction.recorded.get_or_insert(outcome);
             }
         }
-        self.settle()
+        self.next_action()
     }
 
-    /// After an answer to every transaction.
-    fn settle(&mut self) -> Action {
-        let open = |place: &Place| place.recorded.is_none() && place.is_open();
-        let used: Vec<usize> = self.found(|place| open(place) && place.is_used);
-        let others = self.places.iter().any(|place| open(place) && !place.is_used);
+    /// Chooses the next action once there is a response for every transaction.
+    fn next_action(&mut self) -> Action {
+        let open = |transaction: &TransactionState| {
+            transaction.recorded.is_none() && transaction.is_open()
+        };
+        let used: Vec<usize> =
+            self.positions_where(|transaction| open(transaction) && transaction.needs_look_up);
+        let others = self
+            .transactions
+            .iter()
+            .any(|transaction| open(transaction) && !transaction.needs_look_up);
         if others || (!used.is_empty() && self.look_ups >= LOOK_UPS_MAX) {
             self.look_ups = 0;
             return self.send_again();
         }
         if used.is_empty() {
-            return Action::Finish(self.settled());
+            return Action::Finish(self.final_verdict());
         }
-        // The first is at once: the receipt is most often there.
-        let pause_ms = if self.look_ups == 0 { 0 } else { self.pause_ms() };
+        // The first look-up is immediate, because the receipt usually exists already.
+        let pause_ms = if self.look_ups == 0 { 0 } else { self.next_backoff_ms() };
         self.look_ups += 1;
         self.is_composed = true;
-        Action::LookUp { places: used, pause_ms }
+        Action::LookUp { positions: used, pause_ms }
     }
 
-    fn found(&self, wanted: impl Fn(&Place) -> bool) -> Vec<usize> {
-        let places = self.places.iter().enumerate().filter(|(_, place)| wanted(place));
+    fn positions_where(&self, wanted: impl Fn(&TransactionState) -> bool) -> Vec<usize> {
+        let places =
+            self.transactions.iter().enumerate().filter(|(_, transaction)| wanted(transaction));
         places.map(|(at, _)| at).collect()
     }
 
-    fn settled(&self) -> Verdict {
-        let is_one_refused =
-            self.places.len() == 1 && self.places.iter().all(|place| place.recorded.is_none());
+    fn final_verdict(&self) -> Verdict {
+        let is_one_refused = self.transactions.len() == 1
+            && self.transactions.iter().all(|transaction| transaction.recorded.is_none());
         if !self.is_composed || is_one_refused {
-            return Verdict::AsAnswered;
+            return Verdict::RelayResponse;
         }
-        self.told().map_or(Verdict::Unknown, Verdict::Outcomes)
+        self.outcomes_so_far().map_or(Verdict::Unknown, Verdict::Outcomes)
     }
 
-    fn told(&self) -> Option<Vec<SubmitOutcome>> {
-        let told = |place: &Place| place.recorded.clone().or_else(|| place.refused.clone());
-        self.places.iter().map(told).collect()
+    fn outcomes_so_far(&self) -> Option<Vec<SubmitOutcome>> {
+        let outcomes_so_far = |transaction: &TransactionState| {
+            transaction.recorded.clone().or_else(|| transaction.refused.clone())
+        };
+        self.transactions.iter().map(outcomes_so_far).collect()
     }
 
     fn send_again(&mut self) -> Action {
         self.attempts = self.attempts.saturating_add(1);
-        self.is_composed |= self.places.iter().any(|place| place.recorded.is_some());
-        Action::Send { pause_ms: self.pause_ms() }
+        self.is_composed |=
+            self.transactions.iter().any(|transaction| transaction.recorded.is_some());
+        Action::Send { pause_ms: self.next_backoff_ms() }
     }
 
-    fn pause_ms(&mut self) -> u64 {
-        let doubled = PAUSE_FIRST_MS.checked_shl(self.pauses).unwrap_or(PAUSE_MAX_MS);
-        self.pauses = (self.pauses + 1).min(16);
-        doubled.min(PAUSE_MAX_MS)
+    fn next_backoff_ms(&mut self) -> u64 {
+        let doubled =
+            BACKOFF_INITIAL_MS.checked_shl(self.backoff_exponent).unwrap_or(BACKOFF_MAX_MS);
+        self.backoff_exponent = (self.backoff_exponent + 1).min(16);
+        doubled.min(BACKOFF_MAX_MS)
     }
 
     fn at_deadline(&self) -> Verdict {
-        let is_in_doubt = |place: &Place| place.recorded.is_none() && place.in_doubt;
-        if self.places.iter().any(is_in_doubt) {
+        let is_in_doubt =
+            |transaction: &TransactionState| transaction.recorded.is_none() && transaction.in_doubt;
+        if self.transactions.iter().any(is_in_doubt) {
             return Verdict::Unknown;
         }
-        match self.told() {
-            Some(outcomes) if self.places.len() > 1 => Verdict::Outcomes(outcomes),
+        match self.outcomes_so_far() {
+            Some(outcomes) if self.transactions.len() > 1 => Verdict::Outcomes(outcomes),
             _ => {
-                let mut refusals = self.places.iter().filter_map(Place::refusal);
-                let refusal =
-                    self.whole.or_else(|| refusals.next_back()).unwrap_or(Refusal::NoLeader);
-                Verdict::NotTaken(refusal)
+                let mut refusals = self.transactions.iter().filter_map(TransactionState::refusal);
+                let refusal = self
+                    .request_refusal
+                    .or_else(|| refusals.next_back())
+                    .unwrap_or(Refusal::NoLeader);
+                Verdict::NotAccepted(refusal)
             }
         }
     }
 }
 
-impl Place {
-    fn take(&mut self, outcome: SubmitOutcome, is_repetition: bool) {
+impl TransactionState {
+    fn record_outcome(&mut self, outcome: SubmitOutcome, is_retry: bool) {
         if self.recorded.is_some() {
             return;
         }
         match &outcome {
             SubmitOutcome::Recorded { .. } => self.recorded = Some(outcome),
-            SubmitOutcome::Refused { refusal, .. } if follows_from_bytes(*refusal) => {
+            SubmitOutcome::Refused { refusal, .. } if is_permanent_refusal(*refusal) => {
                 self.in_doubt = false;
                 self.refused = Some(outcome);
             }
             SubmitOutcome::Refused { refusal: Refusal::AlreadyUsed, .. } => {
-                // Told as it is when the first attempt said so: the client's own repetition.
-                let was_told = self.refusal() == Some(Refusal::AlreadyUsed) && !self.in_doubt;
-                let by_us = is_repetition && !was_told;
-                self.is_used = by_us;
-                self.in_doubt |= by_us;
+                // If the first attempt got this refusal, the client itself sent a duplicate: report
+                // it unchanged.
+                let was_client_duplicate =
+                    self.refusal() == Some(Refusal::AlreadyUsed) && !self.in_doubt;
+                let caused_by_retry = is_retry && !was_client_duplicate;
+                self.needs_look_up = caused_by_retry;
+                self.in_doubt |= caused_by_retry;
                 self.refused = Some(outcome);
             }
             SubmitOutcome::Refused { refusal, .. } => {
-                // One in doubt may have been taken before it expired, or its author changed keys.
-                self.is_used = self.in_doubt && !is_about_the_node(*refusal);
+                // A transaction in doubt may have been recorded before it expired or its author
+                // rotated keys.
+                self.needs_look_up = self.in_doubt && !is_node_condition(*refusal);
                 self.refused = Some(outcome);
             }
         }
@@ -299,30 +322,31 @@ impl Place {
         }
     }
 
-    fn is_refused_for_good(&self) -> bool {
-        self.refusal().is_some_and(follows_from_bytes)
+    fn is_permanently_refused(&self) -> bool {
+        self.refusal().is_some_and(is_permanent_refusal)
     }
 
-    /// Is more to be done for it?
+    /// Returns `true` if the transaction needs another attempt or a look-up.
     fn is_open(&self) -> bool {
-        self.in_doubt || self.refusal().is_none_or(another_node_may_take)
+        self.in_doubt || self.refusal().is_none_or(is_retryable_elsewhere)
     }
 }
 
-/// Refused because this node leads no more, while another one does or soon will.
-fn another_node_may_take(refusal: Refusal) -> bool {
+/// Returns `true` if the node refused because it is no longer the leader, so another node is or
+/// soon will be.
+fn is_retryable_elsewhere(refusal: Refusal) -> bool {
     matches!(refusal, Refusal::NoLeader | Refusal::Stopping)
 }
 
-/// Refused for what the node is, not for what the transaction is.
-fn is_about_the_node(refusal: Refusal) -> bool {
-    another_node_may_take(refusal) || matches!(refusal, Refusal::Overloaded | Refusal::StorageFull)
+/// Returns `true` if the refusal reflects the state of the node and not the transaction.
+fn is_node_condition(refusal: Refusal) -> bool {
+    is_retryable_elsewhere(refusal) || matches!(refusal, Refusal::Overloaded | Refusal::StorageFull)
 }
 
-/// True when the refusal follows from the bytes of the transaction and the genesis alone, so that
-/// every node says it at all times.
+/// Returns `true` if the refusal depends only on the transaction's bytes and the genesis, so that
+/// every node returns it at any time.
 #[must_use]
-pub fn follows_from_bytes(refusal: Refusal) -> bool {
+pub fn is_permanent_refusal(refusal: Refusal) -> bool {
     match refusal {
         Refusal::Expired
         | Refusal::ValidTooLong
@@ -336,7 +360,8 @@ pub fn follows_from_bytes(refusal: Refusal) -> bool {
         | Refusal::StorageFull
         | Refusal::Stopping
         | Refusal::NoLeader => false,
-        // Shape, size and chain; `TooLarge` of a request as a whole is no outcome of a transaction.
+        // Validity, size and chain id. `TooLarge` for a whole request is never the outcome of a
+        // single transaction.
         _ => true,
     }
 }

@@ -1,7 +1,9 @@
-//! The server: connections, limits, what goes where.
+//! The gateway's HTTP server: configuration, resource limits and routes.
 
-use crate::connections::{CONNECTIONS_MAX, Places, Watcher, serve_connections};
-use crate::forward::{ForwardOptions, Forwarder, Submitted};
+use crate::connections::{
+    CONNECTIONS_MAX, ConnectionLimits, ConnectionObserver, serve_connections,
+};
+use crate::forward::{ForwardOptions, Forwarder, SubmitResponse};
 use crate::metrics::{self, Counts};
 use crate::nodes::{Directory, Nodes};
 use crate::read::read;
@@ -25,28 +27,29 @@ use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch as told};
 use tokio::task::JoinHandle;
 
-/// Longest time for a body to arrive.
-const BODY_TIME_MAX: Duration = Duration::from_secs(30);
-/// How long a stop waits for requests under way.
+/// Timeout for receiving a request body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long shutdown waits for in-flight requests.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
-/// What a gateway is to do, within which bounds.
+/// Configuration of a gateway.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// Base URLs of nodes.
+    /// Base URLs of the nodes.
     pub nodes: Vec<String>,
-    /// Where to listen.
+    /// The address to listen on.
     pub listen: SocketAddr,
-    /// Longest time for one submission.
+    /// Time limit for one submission, including retries.
     pub deadline: Duration,
-    /// Most connections at one time, half of them from one address; more wait, or are closed.
+    /// Limit on concurrent connections, beyond which connections wait. One address may use half of
+    /// them; its further connections are closed.
     pub connections_max: usize,
-    /// Memory for bodies of submissions under way, all together, in KiB.
-    pub body_room_kib: usize,
+    /// Total memory budget for the bodies of in-flight submissions, in KiB.
+    pub body_budget_kib: usize,
 }
 
 impl Config {
-    /// A gateway to `nodes` on loopback, with the usual bounds.
+    /// Returns a configuration for `nodes` that listens on loopback and has the default limits.
     #[must_use]
     pub fn new(nodes: Vec<String>) -> Self {
         Self {
@@ -54,38 +57,39 @@ impl Config {
             listen: SocketAddr::from(([127, 0, 0, 1], 8470)),
             deadline: ForwardOptions::default().deadline,
             connections_max: CONNECTIONS_MAX,
-            body_room_kib: 512 << 10,
+            body_budget_kib: 512 << 10,
         }
     }
 }
 
-/// Why a gateway does not start.
+/// An error that prevents a gateway from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// No node was named.
+    /// No node was configured.
     #[error("a gateway needs at least one node")]
     NoNodes,
-    /// Not an address of a node.
+    /// A node URL is invalid.
     #[error("'{0}' is not a node address; it must look like http://127.0.0.1:8480")]
     BadNode(String),
-    /// The address can't be listened on.
+    /// Binding the listen address failed.
     #[error("can't listen on {address}: {error}")]
     Listen {
-        /// Which address.
+        /// The listen address.
         address: SocketAddr,
-        /// What the system said.
+        /// The operating system's error.
         error: std::io::Error,
     },
 }
 
-/// What handlers work with.
+/// State shared by the request handlers.
 pub(crate) struct Gateway {
     pub nodes: Arc<Nodes>,
     pub forwarder: Forwarder,
     pub counts: Counts,
-    /// The highest block that an answer to a submission spoke of: who submitted here reads it here.
+    /// The highest block height in any response to a submission. Provides read-your-writes
+    /// consistency.
     pub height: AtomicU64,
-    body_room: Arc<Semaphore>,
+    body_budget: Arc<Semaphore>,
 }
 
 impl Gateway {
@@ -93,7 +97,7 @@ impl Gateway {
         self.nodes.leader()
     }
 
-    pub(crate) fn nodes_to_ask(&self) -> Vec<Arc<str>> {
+    pub(crate) fn readers(&self) -> Vec<Arc<str>> {
         self.nodes.readers()
     }
 
@@ -102,39 +106,40 @@ impl Gateway {
     }
 }
 
-/// A gateway that serves.
+/// Handle to a running gateway.
 #[derive(Debug)]
-pub struct Running {
+pub struct GatewayHandle {
     address: SocketAddr,
     stop: told::Sender<bool>,
-    accepting: JoinHandle<()>,
-    watching: JoinHandle<()>,
+    accept_task: JoinHandle<()>,
+    poll_task: JoinHandle<()>,
 }
 
-impl Running {
-    /// Where it listens.
+impl GatewayHandle {
+    /// Returns the address that the gateway listens on.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Takes no more connections and waits a little for requests under way.
+    /// Stops accepting connections and waits briefly for in-flight requests.
     pub async fn stop(self) {
         self.stop.send_replace(true);
-        let _ = tokio::time::timeout(STOP_GRACE, self.accepting).await;
-        self.watching.abort();
+        let _ = tokio::time::timeout(STOP_GRACE, self.accept_task).await;
+        self.poll_task.abort();
     }
 }
 
-/// Starts a gateway on the current runtime.
+/// Starts a gateway on the current Tokio runtime.
 ///
 /// # Errors
-/// [`StartError`].
-pub async fn start(config: Config) -> Result<Running, StartError> {
+/// Returns [`StartError`] if the node list is empty or invalid, or the address cannot be bound.
+pub async fn start(config: Config) -> Result<GatewayHandle, StartError> {
     if config.nodes.is_empty() {
         return Err(StartError::NoNodes);
     }
-    let nodes = config.nodes.iter().map(|url| checked(url)).collect::<Result<Vec<_>, _>>()?;
+    let nodes =
+        config.nodes.iter().map(|url| validate_node_url(url)).collect::<Result<Vec<_>, _>>()?;
     let nodes = Arc::new(Nodes::new(&nodes));
     let options = ForwardOptions { deadline: config.deadline, is_node: false };
     let forwarder = Forwarder::new(nodes.clone(), options);
@@ -148,12 +153,12 @@ pub async fn start(config: Config) -> Result<Running, StartError> {
         forwarder,
         counts: Counts::default(),
         height: AtomicU64::new(0),
-        body_room: Arc::new(Semaphore::new(config.body_room_kib)),
+        body_budget: Arc::new(Semaphore::new(config.body_budget_kib)),
     });
     let (stop, stopped) = told::channel(false);
-    let watching = tokio::spawn(watch::watch(nodes, upstream));
+    let poll_task = tokio::spawn(watch::watch(nodes, upstream));
     let router = router(gateway.clone());
-    let watcher: Watcher = Arc::new(move |opened| {
+    let observer: ConnectionObserver = Arc::new(move |opened| {
         let open = &gateway.counts.connections;
         if opened {
             open.fetch_add(1, Ordering::Relaxed);
@@ -162,14 +167,14 @@ pub async fn start(config: Config) -> Result<Running, StartError> {
         }
     });
     let all = config.connections_max;
-    let places = Places { all, from_one: (all / 2).max(1) };
-    let serving = serve_connections(listener, router, places, stopped, watcher);
-    let accepting = tokio::spawn(serving);
-    Ok(Running { address, stop, accepting, watching })
+    let limits = ConnectionLimits { total: all, per_address: (all / 2).max(1) };
+    let serving = serve_connections(listener, router, limits, stopped, observer);
+    let accept_task = tokio::spawn(serving);
+    Ok(GatewayHandle { address, stop, accept_task, poll_task })
 }
 
-/// `http://host[:port]`, without a slash at the end.
-fn checked(url: &str) -> Result<String, StartError> {
+/// Validates that `url` has the form `http://host[:port]` and strips trailing slashes.
+fn validate_node_url(url: &str) -> Result<String, StartError> {
     let bad = || StartError::BadNode(url.chars().take(200).collect());
     let trimmed = url.trim().trim_end_matches('/');
     let host = trimmed.strip_prefix("http://").ok_or_else(bad)?;
@@ -197,7 +202,7 @@ async fn count(State(gateway): State<Arc<Gateway>>, request: Request, next: Next
     next.run(request).await
 }
 
-/// Ready when the leader is known and a node answers questions.
+/// Reports ready if the leader is known and at least one node can serve queries.
 async fn ready(State(gateway): State<Arc<Gateway>>) -> Response {
     let no = |why: &'static str| (StatusCode::SERVICE_UNAVAILABLE, why).into_response();
     match (gateway.leader(), gateway.nodes.healthy()) {
@@ -217,52 +222,52 @@ async fn submit(State(gateway): State<Arc<Gateway>>, request: Request) -> Respon
     let length = parts.headers.get(header::CONTENT_LENGTH);
     let length = length.and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
     if length.is_some_and(|length| length > SUBMIT_BYTES_MAX as u64) {
-        return wire::refusal_answer(Refusal::TooLarge);
+        return wire::refusal_response(Refusal::TooLarge);
     }
-    let read = tokio::time::timeout(BODY_TIME_MAX, gateway.read_body(body)).await;
-    let (body, _room) = match read {
+    let read = tokio::time::timeout(BODY_TIMEOUT, gateway.read_body(body)).await;
+    let (body, _permit) = match read {
         Ok(Ok(read)) => read,
         Ok(Err(refused)) => return refused,
         Err(_) => {
-            let sentence = "The request took more than 30 seconds to arrive; nothing was taken.";
+            let message = "The request took more than 30 seconds to arrive; nothing was submitted.";
             let status = StatusCode::REQUEST_TIMEOUT;
-            return wire::error_answer(status, "too_slow", sentence, "request");
+            return wire::error_response(status, "too_slow", message, "request");
         }
     };
-    let Submitted { response, height } = gateway.forwarder.submit(&parts.headers, body).await;
+    let SubmitResponse { response, height } = gateway.forwarder.submit(&parts.headers, body).await;
     gateway.height.fetch_max(height, Ordering::AcqRel);
     response
 }
 
 impl Gateway {
-    /// Reads a body within the room for all of them. Room is taken for what has arrived, not for
-    /// what is claimed.
+    /// Reads a request body within the shared memory budget. The budget is charged for the bytes
+    /// received, not for the declared length.
     async fn read_body(
         &self,
         body: Body,
     ) -> Result<(Bytes, Option<OwnedSemaphorePermit>), Response> {
         let mut bytes = BytesMut::new();
-        let mut room: Option<OwnedSemaphorePermit> = None;
+        let mut permit: Option<OwnedSemaphorePermit> = None;
         let mut chunks = body.into_data_stream();
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(|error| {
                 let status = StatusCode::BAD_REQUEST;
-                wire::error_answer(status, "bad_request", &error.to_string(), "request")
+                wire::error_response(status, "bad_request", &error.to_string(), "request")
             })?;
             if bytes.len() + chunk.len() > SUBMIT_BYTES_MAX {
-                return Err(wire::refusal_answer(Refusal::TooLarge));
+                return Err(wire::refusal_response(Refusal::TooLarge));
             }
             let kib = u32::try_from(chunk.len() / 1_024 + 1).unwrap_or(u32::MAX);
-            let Ok(more) = self.body_room.clone().try_acquire_many_owned(kib) else {
+            let Ok(more) = self.body_budget.clone().try_acquire_many_owned(kib) else {
                 self.counts.overloaded.fetch_add(1, Ordering::Relaxed);
-                return Err(wire::refusal_answer(Refusal::Overloaded));
+                return Err(wire::refusal_response(Refusal::Overloaded));
             };
-            match &mut room {
-                Some(room) => room.merge(more),
-                None => room = Some(more),
+            match &mut permit {
+                Some(permit) => permit.merge(more),
+                None => permit = Some(more),
             }
             bytes.extend_from_slice(&chunk);
         }
-        Ok((bytes.freeze(), room))
+        Ok((bytes.freeze(), permit))
     }
 }

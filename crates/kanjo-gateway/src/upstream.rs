@@ -1,6 +1,6 @@
-//! Requests to nodes: kept connections, bounded in time and size.
+//! HTTP client for requests to nodes, with connection pooling, timeouts and a response size limit.
 
-use crate::wire::Answered;
+use crate::wire::BufferedResponse;
 use axum::http::{HeaderMap, Method, Request, Response};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
@@ -10,27 +10,27 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Longest wait for a connection.
-const CONNECT_MAX: Duration = Duration::from_secs(2);
-/// Connections kept to one node without use.
+/// Timeout for establishing a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Limit on idle pooled connections per node.
 const IDLE_PER_NODE_MAX: usize = 256;
-/// How long they are kept.
-const IDLE_MAX: Duration = Duration::from_secs(20);
-/// Most bytes of an answer that is read whole.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+/// How long an idle connection stays in the pool.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Size limit of a buffered response, in bytes.
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
-/// Why there is no answer.
+/// The reason why a request got no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Failed {
-    /// No node received anything.
+pub(crate) enum UpstreamError {
+    /// The request did not reach the node.
     #[error("not sent: {0}")]
     NotSent(String),
-    /// It may have been received.
-    #[error("no answer: {0}")]
+    /// The node may have received the request.
+    #[error("no response: {0}")]
     Lost(String),
 }
 
-/// Connections to nodes. Cheap to clone; clones share them.
+/// A pool of connections to nodes. Clones are cheap and share the pool.
 #[derive(Debug, Clone)]
 pub(crate) struct Upstream {
     client: Client<HttpConnector, Full<Bytes>>,
@@ -39,60 +39,62 @@ pub(crate) struct Upstream {
 impl Upstream {
     pub(crate) fn new() -> Self {
         let mut connector = HttpConnector::new();
-        connector.set_connect_timeout(Some(CONNECT_MAX));
+        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
         connector.set_nodelay(true);
         let client = Client::builder(TokioExecutor::new())
-            .pool_idle_timeout(IDLE_MAX)
+            .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_timer(TokioTimer::new())
             .pool_max_idle_per_host(IDLE_PER_NODE_MAX)
             .build(connector);
         Self { client }
     }
 
-    /// Sends a request; the answer's body is still to come.
-    pub(crate) async fn open(
+    /// Sends a request and returns once the response headers have arrived.
+    pub(crate) async fn send(
         &self,
         method: Method,
         url: &str,
         headers: HeaderMap,
         body: Bytes,
-        until: Instant,
-    ) -> Result<Response<Incoming>, Failed> {
+        deadline: Instant,
+    ) -> Result<Response<Incoming>, UpstreamError> {
         let mut request = Request::new(Full::new(body));
         *request.method_mut() = method;
         *request.uri_mut() = url.parse().map_err(|_| {
-            Failed::NotSent(format!(
-                "'{}' is no address",
+            UpstreamError::NotSent(format!(
+                "'{}' is not a valid URL",
                 url.chars().take(200).collect::<String>()
             ))
         })?;
         *request.headers_mut() = headers;
-        match tokio::time::timeout_at(until, self.client.request(request)).await {
-            Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(error)) if error.is_connect() => Err(Failed::NotSent(with_cause(&error))),
-            Ok(Err(error)) => Err(Failed::Lost(with_cause(&error))),
-            Err(_) => Err(Failed::Lost("it took too long".to_owned())),
+        match tokio::time::timeout_at(deadline, self.client.request(request)).await {
+            Ok(Ok(response)) => Ok(response),
+            Ok(Err(error)) if error.is_connect() => Err(UpstreamError::NotSent(with_cause(&error))),
+            Ok(Err(error)) => Err(UpstreamError::Lost(with_cause(&error))),
+            Err(_) => Err(UpstreamError::Lost("the request timed out".to_owned())),
         }
     }
 
-    /// Sends a request and reads the whole answer.
-    pub(crate) async fn whole(
+    /// Sends a request and buffers the whole response.
+    pub(crate) async fn send_buffered(
         &self,
         method: Method,
         url: &str,
         headers: HeaderMap,
         body: Bytes,
-        until: Instant,
-    ) -> Result<Answered, Failed> {
-        let answer = self.open(method, url, headers, body, until).await?;
-        let (parts, body) = answer.into_parts();
-        let read = Limited::new(body, ANSWER_BYTES_MAX).collect();
-        match tokio::time::timeout_at(until, read).await {
-            Ok(Ok(body)) => {
-                Ok(Answered { status: parts.status, headers: parts.headers, body: body.to_bytes() })
-            }
-            Ok(Err(error)) => Err(Failed::Lost(error.to_string())),
-            Err(_) => Err(Failed::Lost("the answer took too long".to_owned())),
+        deadline: Instant,
+    ) -> Result<BufferedResponse, UpstreamError> {
+        let response = self.send(method, url, headers, body, deadline).await?;
+        let (parts, body) = response.into_parts();
+        let read = Limited::new(body, RESPONSE_BYTES_MAX).collect();
+        match tokio::time::timeout_at(deadline, read).await {
+            Ok(Ok(body)) => Ok(BufferedResponse {
+                status: parts.status,
+                headers: parts.headers,
+                body: body.to_bytes(),
+            }),
+            Ok(Err(error)) => Err(UpstreamError::Lost(error.to_string())),
+            Err(_) => Err(UpstreamError::Lost("reading the response timed out".to_owned())),
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Asks the nodes who leads: each second, and four times as often while nobody knows.
+//! Leader discovery: polls all nodes every second, or every 250 ms while no leader is known.
 
-use crate::nodes::{Directory, Leader, Nodes, Seen};
-use crate::upstream::{Failed, Upstream};
+use crate::nodes::{Directory, Leader, NodeHealth, Nodes};
+use crate::upstream::{Upstream, UpstreamError};
 use axum::http::{HeaderMap, Method, StatusCode};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
@@ -11,14 +11,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Between two rounds while the leader is known.
+/// Poll interval while the leader is known.
 const KNOWN_INTERVAL: Duration = Duration::from_secs(1);
-/// While it is not.
+/// Poll interval while no leader is known.
 const UNKNOWN_INTERVAL: Duration = Duration::from_millis(250);
-/// Longest wait for one node's answer.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// While the leader is known, it is looked at so often whether it still is.
-const STEP: Duration = Duration::from_millis(50);
+/// Timeout for one node's response.
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Interval for checking, between polls, whether the leader is still known.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The part of `/v1/cluster` that a gateway needs.
 #[derive(Debug, Deserialize)]
@@ -38,7 +38,7 @@ struct Member {
 }
 
 impl Cluster {
-    fn seen(self, url: &Arc<str>) -> Seen {
+    fn health(self, url: &Arc<str>) -> NodeHealth {
         let leads_alone = self.role == "alone";
         let of = |number: u16| self.nodes.iter().find(|member| member.number == number);
         let leader = if leads_alone { Some(self.me) } else { self.leader };
@@ -51,55 +51,56 @@ impl Cluster {
             Some(Leader { number, api })
         });
         let is_ready = self.role != "stopped";
-        Seen {
+        NodeHealth {
             is_up: true,
             is_ready,
             executes: of(self.me).is_none_or(|member| member.kind != "witness"),
             number: Some(self.me),
             term: self.term,
-            // What a stopped engine knows is old.
+            // A node whose Raft instance has stopped reports a stale leader.
             leader: leader.filter(|_| is_ready),
         }
     }
 }
 
-/// Runs until it is dropped.
+/// Polls the nodes until the future is dropped.
 pub(crate) async fn watch(nodes: Arc<Nodes>, upstream: Upstream) {
     loop {
         let started = Instant::now();
-        // A node that hangs must not hold up what others say.
+        // Apply each result as it arrives, so that a hung node does not delay the others.
         let mut round: FuturesUnordered<_> =
-            nodes.urls().into_iter().map(|url| ask(&upstream, url)).collect();
-        while let Some(seen) = round.next().await {
-            nodes.update(vec![seen]);
+            nodes.urls().into_iter().map(|url| poll_node(&upstream, url)).collect();
+        while let Some(health) = round.next().await {
+            nodes.update(vec![health]);
         }
         loop {
             let interval = if nodes.leader().is_some() { KNOWN_INTERVAL } else { UNKNOWN_INTERVAL };
             if started.elapsed() >= interval {
                 break;
             }
-            tokio::time::sleep(STEP).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 }
 
-async fn ask(upstream: &Upstream, url: Arc<str>) -> (Arc<str>, Seen) {
-    let until = Instant::now() + ANSWER_MAX;
+async fn poll_node(upstream: &Upstream, url: Arc<str>) -> (Arc<str>, NodeHealth) {
+    let deadline = Instant::now() + POLL_TIMEOUT;
     let path = format!("{url}/v1/cluster");
-    let asked = upstream.whole(Method::GET, &path, HeaderMap::new(), Bytes::new(), until).await;
-    let down = Seen { executes: true, ..Seen::default() };
-    let seen = match asked {
-        Ok(answer) if answer.status == StatusCode::OK => {
-            match serde_json::from_slice::<Cluster>(&answer.body) {
-                Ok(cluster) => cluster.seen(&url),
+    let result =
+        upstream.send_buffered(Method::GET, &path, HeaderMap::new(), Bytes::new(), deadline).await;
+    let down = NodeHealth { executes: true, ..NodeHealth::default() };
+    let health = match result {
+        Ok(response) if response.status == StatusCode::OK => {
+            match serde_json::from_slice::<Cluster>(&response.body) {
+                Ok(cluster) => cluster.health(&url),
                 Err(error) => {
-                    tracing::warn!(node = &*url, %error, "not understood");
+                    tracing::warn!(node = &*url, %error, "invalid cluster status response");
                     down
                 }
             }
         }
-        // A ledger of one node.
-        Ok(answer) if answer.status == StatusCode::NOT_FOUND => Seen {
+        // A single-node ledger has no cluster endpoint.
+        Ok(response) if response.status == StatusCode::NOT_FOUND => NodeHealth {
             is_up: true,
             is_ready: true,
             executes: true,
@@ -107,11 +108,11 @@ async fn ask(upstream: &Upstream, url: Arc<str>) -> (Arc<str>, Seen) {
             term: 0,
             leader: Some(Leader { number: 0, api: url.clone() }),
         },
-        Ok(_) => Seen { is_up: true, ..down },
-        Err(Failed::NotSent(error) | Failed::Lost(error)) => {
-            tracing::debug!(node = &*url, %error, "no answer");
+        Ok(_) => NodeHealth { is_up: true, ..down },
+        Err(UpstreamError::NotSent(error) | UpstreamError::Lost(error)) => {
+            tracing::debug!(node = &*url, %error, "no response");
             down
         }
     };
-    (url, seen)
+    (url, health)
 }

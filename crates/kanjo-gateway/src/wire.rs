@@ -1,11 +1,10 @@
-//! Submissions as they stand on the wire: transactions of a request, answers of a node, answers to
-//! the client.
+//! Wire formats of submissions: parses requests and node responses, and builds client responses.
 
-use crate::route::Answer;
+use crate::route::NodeResponse;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use kanjo_api::{BINARY_MEDIA_TYPE, ErrorBody, SubmitAnswer, SubmitOutcome, frames};
+use kanjo_api::{BINARY_MEDIA_TYPE, BatchSubmitResponse, ErrorBody, SubmitOutcome, frames};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::decode_signed;
 use kanjo_types::transaction::SignedTransaction;
@@ -13,20 +12,20 @@ use kanjo_types::{TransactionId, codec};
 
 const JSON: &str = "application/json";
 
-/// How a request is written and its answer wanted.
+/// The encodings of a request and of its response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum WireFormat {
     /// One transaction as JSON.
     Json,
-    /// Frames, answered in the binary form.
+    /// Binary frames, with a binary response.
     Frames,
-    /// Frames, answered as JSON.
+    /// Binary frames, with a JSON response.
     FramesToJson,
-    /// Neither: a node refuses it.
+    /// An unsupported media type, which nodes refuse.
     Other,
 }
 
-impl Form {
+impl WireFormat {
     pub(crate) fn of(headers: &HeaderMap) -> Self {
         let media_type = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let sent = media_type(header::CONTENT_TYPE).unwrap_or("");
@@ -37,8 +36,8 @@ impl Form {
         if sent.starts_with(JSON) { Self::Json } else { Self::Other }
     }
 
-    /// How many outcomes an answer has. A request that is no sequence of frames has none: nodes
-    /// refuse it as a whole.
+    /// Returns the number of outcomes to expect in the response. A malformed sequence of frames has
+    /// none, because nodes refuse it as a whole.
     pub(crate) fn count(self, body: &[u8]) -> usize {
         match self {
             Self::Json => 1,
@@ -47,14 +46,14 @@ impl Form {
         }
     }
 
-    /// Ids of the transactions at `places`, which must be ascending. One that can't be read has
-    /// none: it is on no ledger.
-    pub(crate) fn ids(self, body: &[u8], places: &[usize]) -> Vec<(usize, TransactionId)> {
+    /// Returns the ids of the transactions at `positions`, which must be ascending. Skips
+    /// transactions that cannot be decoded, since they cannot have been recorded.
+    pub(crate) fn ids(self, body: &[u8], positions: &[usize]) -> Vec<(usize, TransactionId)> {
         match self {
             Self::Json => {
                 let signed = serde_json::from_slice::<SignedTransaction>(body);
                 let id = signed.ok().map(|signed| signed.body.id());
-                places.first().copied().zip(id).into_iter().collect()
+                positions.first().copied().zip(id).into_iter().collect()
             }
             Self::Frames | Self::FramesToJson => {
                 let ranges = frames::split(body).unwrap_or_default();
@@ -62,73 +61,75 @@ impl Form {
                     let raw = body.get(ranges.get(*at)?.clone())?;
                     decode_signed(raw).ok().map(|(_, id)| (*at, id))
                 };
-                places.iter().filter_map(id).collect()
+                positions.iter().filter_map(id).collect()
             }
             Self::Other => Vec::new(),
         }
     }
 }
 
-/// A node's whole answer.
+/// A fully buffered response from a node.
 #[derive(Debug, Clone)]
-pub(crate) struct Answered {
+pub(crate) struct BufferedResponse {
     pub status: StatusCode,
     pub headers: HeaderMap,
     pub body: Bytes,
 }
 
-impl Answered {
-    /// What the answer says, or `None` when it leaves open what became of the request.
-    pub(crate) fn read(&self, form: Form, count: usize) -> Option<Answer> {
+impl BufferedResponse {
+    /// Interprets the response. Returns `None` if it leaves the outcome of the request unknown.
+    pub(crate) fn read(&self, form: WireFormat, count: usize) -> Option<NodeResponse> {
         if self.status == StatusCode::OK {
-            return self.outcomes(form).map(Answer::Outcomes);
+            return self.outcomes(form).map(NodeResponse::Outcomes);
         }
         let error: ErrorBody = serde_json::from_slice(&self.body).ok()?;
         let refusal = Refusal::ALL.iter().copied().find(|refusal| refusal.code() == error.code);
         match (form, refusal) {
-            // `too_large` of one transaction or of the request: the bytes are what they are.
-            (_, Some(refusal)) if crate::route::follows_from_bytes(refusal) => {
-                Some(Answer::Improper)
+            // `too_large` is permanent, whether it refers to one transaction or to the request.
+            (_, Some(refusal)) if crate::route::is_permanent_refusal(refusal) => {
+                Some(NodeResponse::Invalid)
             }
-            (Form::Json, Some(refusal)) if !is_of_the_whole(refusal) && count == 1 => {
+            (WireFormat::Json, Some(refusal)) if !refuses_whole_request(refusal) && count == 1 => {
                 let field = error.field.unwrap_or_default();
-                Some(Answer::Outcomes(vec![SubmitOutcome::Refused { refusal, field }]))
+                Some(NodeResponse::Outcomes(vec![SubmitOutcome::Refused { refusal, field }]))
             }
-            (_, Some(refusal)) => Some(Answer::NotTaken(refusal)),
-            // A witness: it takes nothing.
+            (_, Some(refusal)) => Some(NodeResponse::NotAccepted(refusal)),
+            // The node is a witness, which accepts no submissions.
             (_, None) if self.status == StatusCode::MISDIRECTED_REQUEST => {
-                Some(Answer::NotTaken(Refusal::NoLeader))
+                Some(NodeResponse::NotAccepted(Refusal::NoLeader))
             }
-            (_, None) if self.status.is_client_error() => Some(Answer::Improper),
+            (_, None) if self.status.is_client_error() => Some(NodeResponse::Invalid),
             (_, None) => None,
         }
     }
 
-    fn outcomes(&self, form: Form) -> Option<Vec<SubmitOutcome>> {
+    fn outcomes(&self, form: WireFormat) -> Option<Vec<SubmitOutcome>> {
         match form {
-            Form::Json => serde_json::from_slice(&self.body).ok().map(|outcome| vec![outcome]),
-            Form::Frames => {
-                let answer = codec::from_bytes::<SubmitAnswer>(&self.body).ok();
+            WireFormat::Json => {
+                serde_json::from_slice(&self.body).ok().map(|outcome| vec![outcome])
+            }
+            WireFormat::Frames => {
+                let answer = codec::from_bytes::<BatchSubmitResponse>(&self.body).ok();
                 answer.map(|answer| answer.outcomes)
             }
-            Form::FramesToJson => {
-                let answer = serde_json::from_slice::<SubmitAnswer>(&self.body).ok();
+            WireFormat::FramesToJson => {
+                let answer = serde_json::from_slice::<BatchSubmitResponse>(&self.body).ok();
                 answer.map(|answer| answer.outcomes)
             }
-            Form::Other => None,
+            WireFormat::Other => None,
         }
     }
 }
 
-/// Refusals of a node that took no look at the transaction.
-fn is_of_the_whole(refusal: Refusal) -> bool {
+/// Returns `true` if the node refused without looking at the transaction.
+fn refuses_whole_request(refusal: Refusal) -> bool {
     matches!(
         refusal,
         Refusal::Overloaded | Refusal::StorageFull | Refusal::Stopping | Refusal::NoLeader
     )
 }
 
-/// The highest block that the outcomes speak of.
+/// Returns the highest block height in `outcomes`, or 0 if none is recorded.
 pub(crate) fn height_of(outcomes: &[SubmitOutcome]) -> u64 {
     let height = |outcome: &SubmitOutcome| match outcome {
         SubmitOutcome::Recorded { height, .. } => *height,
@@ -137,23 +138,28 @@ pub(crate) fn height_of(outcomes: &[SubmitOutcome]) -> u64 {
     outcomes.iter().map(height).max().unwrap_or(0)
 }
 
-/// Outcomes in the form that was asked for.
-pub(crate) fn outcomes_answer(form: Form, outcomes: Vec<SubmitOutcome>) -> Response {
+/// Encodes outcomes in the format that the client requested.
+pub(crate) fn outcomes_response(form: WireFormat, outcomes: Vec<SubmitOutcome>) -> Response {
     match form {
-        Form::Frames => {
-            let bytes = codec::to_bytes(&SubmitAnswer { outcomes });
+        WireFormat::Frames => {
+            let bytes = codec::to_bytes(&BatchSubmitResponse { outcomes });
             ([(header::CONTENT_TYPE, BINARY_MEDIA_TYPE)], bytes).into_response()
         }
-        Form::FramesToJson => axum::Json(SubmitAnswer { outcomes }).into_response(),
-        Form::Json | Form::Other => match outcomes.into_iter().next() {
+        WireFormat::FramesToJson => axum::Json(BatchSubmitResponse { outcomes }).into_response(),
+        WireFormat::Json | WireFormat::Other => match outcomes.into_iter().next() {
             Some(outcome) => axum::Json(outcome).into_response(),
-            None => unknown_answer(),
+            None => unknown_response(),
         },
     }
 }
 
-/// An error of the gateway's own, in the form of a node's.
-pub(crate) fn error_answer(status: StatusCode, code: &str, message: &str, field: &str) -> Response {
+/// Builds an error response of the gateway, in the same format as a node's.
+pub(crate) fn error_response(
+    status: StatusCode,
+    code: &str,
+    message: &str,
+    field: &str,
+) -> Response {
     let body = ErrorBody {
         code: code.to_owned(),
         message: message.to_owned(),
@@ -167,31 +173,31 @@ pub(crate) fn error_answer(status: StatusCode, code: &str, message: &str, field:
     response
 }
 
-/// Nothing was taken.
-pub(crate) fn refusal_answer(refusal: Refusal) -> Response {
+/// Builds the response for a request of which nothing was accepted.
+pub(crate) fn refusal_response(refusal: Refusal) -> Response {
     let status = match refusal {
         Refusal::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         Refusal::Overloaded => StatusCode::TOO_MANY_REQUESTS,
         Refusal::StorageFull => StatusCode::INSUFFICIENT_STORAGE,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };
-    error_answer(status, refusal.code(), refusal.sentence(), "node")
+    error_response(status, refusal.code(), refusal.sentence(), "node")
 }
 
-/// The deadline has passed while something was in doubt.
-pub(crate) fn unknown_answer() -> Response {
-    let sentence = "No node said in time what became of this. It may or may not be recorded: send \
-                    the very same transaction again, which is safe, or look it up by its id.";
-    error_answer(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", sentence, "node")
+/// Builds the response for a submission that was still in doubt at the deadline.
+pub(crate) fn unknown_response() -> Response {
+    let message = "No node reported the outcome in time. The transaction may or may not be recorded: \
+        resend the same transaction, which is safe, or look it up by its id.";
+    error_response(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", message, "node")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn answered(status: u16, code: &str) -> Answered {
+    fn error_with(status: u16, code: &str) -> BufferedResponse {
         let error = ErrorBody { code: code.to_owned(), message: String::new(), field: None };
-        Answered {
+        BufferedResponse {
             status: StatusCode::from_u16(status).expect("a status"),
             headers: HeaderMap::new(),
             body: serde_json::to_vec(&error).expect("json").into(),
@@ -199,17 +205,26 @@ mod tests {
     }
 
     #[test]
-    fn refusals_of_a_node_are_told_from_what_leaves_all_open() {
-        let read = |form, status, code| answered(status, code).read(form, 1);
-        assert_eq!(read(Form::Json, 503, "no_leader"), Some(Answer::NotTaken(Refusal::NoLeader)));
-        assert_eq!(read(Form::Frames, 400, "malformed"), Some(Answer::Improper));
-        assert_eq!(read(Form::Frames, 415, "unsupported_media_type"), Some(Answer::Improper));
-        assert_eq!(read(Form::Json, 503, "outcome_unknown"), None);
-        assert_eq!(read(Form::Json, 500, "damaged_data"), None);
+    fn refusals_are_distinguished_from_unknown_outcomes() {
+        let read = |form, status, code| error_with(status, code).read(form, 1);
+        assert_eq!(
+            read(WireFormat::Json, 503, "no_leader"),
+            Some(NodeResponse::NotAccepted(Refusal::NoLeader))
+        );
+        assert_eq!(read(WireFormat::Frames, 400, "malformed"), Some(NodeResponse::Invalid));
+        assert_eq!(
+            read(WireFormat::Frames, 415, "unsupported_media_type"),
+            Some(NodeResponse::Invalid)
+        );
+        assert_eq!(read(WireFormat::Json, 503, "outcome_unknown"), None);
+        assert_eq!(read(WireFormat::Json, 500, "damaged_data"), None);
         let used = SubmitOutcome::Refused { refusal: Refusal::AlreadyUsed, field: String::new() };
-        assert_eq!(read(Form::Json, 409, "already_used"), Some(Answer::Outcomes(vec![used])));
-        let mut foreign = answered(502, "");
+        assert_eq!(
+            read(WireFormat::Json, 409, "already_used"),
+            Some(NodeResponse::Outcomes(vec![used]))
+        );
+        let mut foreign = error_with(502, "");
         foreign.body = Bytes::from_static(b"<html>bad gateway</html>");
-        assert_eq!(foreign.read(Form::Json, 1), None);
+        assert_eq!(foreign.read(WireFormat::Json, 1), None);
     }
 }

@@ -1,32 +1,33 @@
-//! The decisions hold against any order of faults: no transaction has two outcomes, and nothing
-//! that may have happened is told as refused.
+//! Tests of the retry state machine under arbitrary fault sequences: no transaction has two
+//! outcomes, and none that may have been recorded is reported as refused.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "tests")]
 
 use kanjo_api::SubmitOutcome;
-use kanjo_gateway::route::{Action, Answer, Event, Submission, Verdict};
+use kanjo_gateway::route::{Action, Event, NodeResponse, Submission, Verdict};
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::{Hash, TransactionId};
 use proptest::prelude::*;
 
-/// What becomes of one attempt.
+/// The simulated result of one attempt.
 #[derive(Debug, Clone)]
-enum Fate {
+enum AttemptResult {
     NotSent,
-    LostOnTheWay,
-    /// Taken now, the answer lost.
-    LostAnswer,
-    /// Taken when the submission is over already.
+    RequestLost,
+    /// The request is recorded, but the response is lost.
+    ResponseLost,
+    /// The request is recorded only after the submission has finished.
     Late,
-    /// The leader answers; where the second is set, it refuses a fresh transaction so.
+    /// The leader responds. It refuses each new transaction whose entry is `Some` with that
+    /// refusal.
     Leader(Vec<Option<Refusal>>),
-    /// One that lags behind answers: it refuses whatever was recorded.
+    /// A lagging node responds. It refuses every transaction, even those already recorded.
     Stale(Refusal),
-    Whole(Refusal),
-    OtherLength,
+    RequestRefused(Refusal),
+    WrongOutcomeCount,
 }
 
-fn passing() -> impl Strategy<Value = Refusal> {
+fn transient_refusal() -> impl Strategy<Value = Refusal> {
     prop::sample::select(vec![
         Refusal::Expired,
         Refusal::UnknownAuthor,
@@ -38,22 +39,23 @@ fn passing() -> impl Strategy<Value = Refusal> {
     ])
 }
 
-fn fate() -> impl Strategy<Value = Fate> {
+fn fate() -> impl Strategy<Value = AttemptResult> {
     prop_oneof![
-        Just(Fate::NotSent),
-        Just(Fate::LostOnTheWay),
-        Just(Fate::LostAnswer),
-        Just(Fate::Late),
-        Just(Fate::OtherLength),
-        prop::collection::vec(prop::option::weighted(0.3, passing()), 4).prop_map(Fate::Leader),
-        passing().prop_map(Fate::Stale),
+        Just(AttemptResult::NotSent),
+        Just(AttemptResult::RequestLost),
+        Just(AttemptResult::ResponseLost),
+        Just(AttemptResult::Late),
+        Just(AttemptResult::WrongOutcomeCount),
+        prop::collection::vec(prop::option::weighted(0.3, transient_refusal()), 4)
+            .prop_map(AttemptResult::Leader),
+        transient_refusal().prop_map(AttemptResult::Stale),
         prop::sample::select(vec![
             Refusal::Overloaded,
             Refusal::StorageFull,
             Refusal::Stopping,
             Refusal::NoLeader,
         ])
-        .prop_map(Fate::Whole),
+        .prop_map(AttemptResult::RequestRefused),
     ]
 }
 
@@ -61,18 +63,18 @@ fn refused(refusal: Refusal) -> SubmitOutcome {
     SubmitOutcome::Refused { refusal, field: String::new() }
 }
 
-/// A ledger that takes each id once.
-struct World {
-    /// Refused by every node for their bytes.
+/// A model ledger that records each id once.
+struct ModelLedger {
+    /// Transactions that every node refuses as invalid.
     improper: Vec<bool>,
     recorded: Vec<Option<SubmitOutcome>>,
-    /// Recorded before the submission began.
+    /// Transactions recorded before the submission began.
     earlier: Vec<bool>,
     height: u64,
     late: bool,
 }
 
-impl World {
+impl ModelLedger {
     fn record(&mut self, at: usize) -> SubmitOutcome {
         self.height += 1;
         let outcome = SubmitOutcome::Recorded {
@@ -86,7 +88,7 @@ impl World {
         outcome
     }
 
-    fn take_all(&mut self) {
+    fn record_all(&mut self) {
         for at in 0..self.recorded.len() {
             if !self.improper[at] && self.recorded[at].is_none() {
                 self.record(at);
@@ -94,12 +96,12 @@ impl World {
         }
     }
 
-    fn leader(&mut self, wishes: &[Option<Refusal>]) -> Vec<SubmitOutcome> {
+    fn leader(&mut self, refusals: &[Option<Refusal>]) -> Vec<SubmitOutcome> {
         let count = self.recorded.len();
-        let one = |at: usize| match (self.improper[at], &self.recorded[at], wishes[at]) {
+        let one = |at: usize| match (self.improper[at], &self.recorded[at], refusals[at]) {
             (true, _, _) => refused(Refusal::ZeroAmount),
             (_, Some(_), _) => refused(Refusal::AlreadyUsed),
-            (_, None, Some(wish)) => refused(wish),
+            (_, None, Some(refusal)) => refused(refusal),
             (_, None, None) => self.record(at),
         };
         (0..count).map(one).collect()
@@ -110,45 +112,59 @@ impl World {
         self.improper.iter().map(one).collect()
     }
 
-    fn event(&mut self, fate: Fate) -> Event {
+    fn event(&mut self, fate: AttemptResult) -> Event {
         match fate {
-            Fate::NotSent => Event::NotSent,
-            Fate::LostOnTheWay => Event::Lost,
-            Fate::LostAnswer => {
-                self.take_all();
+            AttemptResult::NotSent => Event::NotSent,
+            AttemptResult::RequestLost => Event::Lost,
+            AttemptResult::ResponseLost => {
+                self.record_all();
                 Event::Lost
             }
-            Fate::Late => {
+            AttemptResult::Late => {
                 self.late = true;
                 Event::Lost
             }
-            Fate::Leader(wishes) => Event::Answered(Answer::Outcomes(self.leader(&wishes))),
-            Fate::Stale(refusal) => Event::Answered(Answer::Outcomes(self.stale(refusal))),
-            Fate::Whole(refusal) => Event::Answered(Answer::NotTaken(refusal)),
-            Fate::OtherLength => {
-                self.take_all();
-                Event::Answered(Answer::Outcomes(Vec::new()))
+            AttemptResult::Leader(refusals) => {
+                Event::Answered(NodeResponse::Outcomes(self.leader(&refusals)))
+            }
+            AttemptResult::Stale(refusal) => {
+                Event::Answered(NodeResponse::Outcomes(self.stale(refusal)))
+            }
+            AttemptResult::RequestRefused(refusal) => {
+                Event::Answered(NodeResponse::NotAccepted(refusal))
+            }
+            AttemptResult::WrongOutcomeCount => {
+                self.record_all();
+                Event::Answered(NodeResponse::Outcomes(Vec::new()))
             }
         }
     }
 
-    fn look_up(&self, places: &[usize], lags: bool) -> Event {
+    fn look_up(&self, positions: &[usize], lags: bool) -> Event {
         let receipt = |at: &usize| self.recorded[*at].clone().map(|outcome| (*at, outcome));
-        Event::LookedUp(if lags { Vec::new() } else { places.iter().filter_map(receipt).collect() })
+        Event::LookedUp(if lags {
+            Vec::new()
+        } else {
+            positions.iter().filter_map(receipt).collect()
+        })
     }
 }
 
-/// What the client is told for each transaction; `None` when it is told nothing.
-fn told(verdict: Verdict, last: Option<Answer>, count: usize) -> Option<Vec<SubmitOutcome>> {
+/// Returns the outcome that the client sees for each transaction, or `None` if it is unknown.
+fn reported(
+    verdict: Verdict,
+    last: Option<NodeResponse>,
+    count: usize,
+) -> Option<Vec<SubmitOutcome>> {
     match (verdict, last) {
         (Verdict::Unknown, _) => None,
         (Verdict::Outcomes(outcomes), _) => Some(outcomes),
-        (Verdict::NotTaken(refusal), _)
-        | (Verdict::AsAnswered, Some(Answer::NotTaken(refusal))) => {
+        (Verdict::NotAccepted(refusal), _)
+        | (Verdict::RelayResponse, Some(NodeResponse::NotAccepted(refusal))) => {
             Some(vec![refused(refusal); count])
         }
-        (Verdict::AsAnswered, Some(Answer::Outcomes(outcomes))) => Some(outcomes),
-        (Verdict::AsAnswered, answer) => panic!("as answered: {answer:?}"),
+        (Verdict::RelayResponse, Some(NodeResponse::Outcomes(outcomes))) => Some(outcomes),
+        (Verdict::RelayResponse, answer) => panic!("cannot relay the response {answer:?}"),
     }
 }
 
@@ -156,14 +172,14 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 20_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_told_is_what_became_of_it(
+    fn reported_outcomes_match_the_ledger(
         improper in prop::collection::vec(prop::bool::weighted(0.15), 1..4),
         earlier in prop::collection::vec(prop::bool::weighted(0.15), 4),
         fates in prop::collection::vec(fate(), 1..8),
         lags in prop::collection::vec(prop::bool::weighted(0.3), 40),
     ) {
         let count = improper.len();
-        let mut world = World {
+        let mut world = ModelLedger {
             recorded: vec![None; count],
             earlier: vec![false; count],
             height: 0,
@@ -183,11 +199,11 @@ proptest! {
         let mut steps = 0;
         let verdict = loop {
             steps += 1;
-            prop_assert!(steps < 1_000, "it goes on for ever");
+            prop_assert!(steps < 1_000, "the state machine does not terminate");
             let event = match &action {
                 Action::Finish(verdict) => break verdict.clone(),
                 Action::Send { .. } => fates.next().map(|fate| world.event(fate)),
-                Action::LookUp { places, .. } => lags.next().map(|lags| world.look_up(places, lags)),
+                Action::LookUp { positions, .. } => lags.next().map(|lags| world.look_up(positions, lags)),
             };
             let event = event.unwrap_or(Event::Deadline);
             was_lost |= matches!(event, Event::Lost);
@@ -197,18 +213,18 @@ proptest! {
             action = submission.on(event);
         };
         if world.late {
-            world.take_all();
+            world.record_all();
         }
         let is_certain = !was_lost && submission.attempts() == 1;
         prop_assert!(verdict != Verdict::Unknown || !is_certain);
-        for (at, told) in told(verdict, last, count).into_iter().flatten().enumerate() {
-            match told {
+        for (at, reported) in reported(verdict, last, count).into_iter().flatten().enumerate() {
+            match reported {
                 SubmitOutcome::Recorded { .. } => {
-                    prop_assert_eq!(Some(&told), world.recorded[at].as_ref());
+                    prop_assert_eq!(Some(&reported), world.recorded[at].as_ref());
                 }
                 SubmitOutcome::Refused { refusal, .. } => prop_assert!(
                     world.recorded[at].is_none() || world.earlier[at],
-                    "recorded, and told as {refusal:?}"
+                    "recorded, but reported as {refusal:?}"
                 ),
             }
         }
@@ -226,21 +242,21 @@ fn ok(at: u8, height: u64) -> SubmitOutcome {
 }
 
 fn outcomes(all: &[SubmitOutcome]) -> Event {
-    Event::Answered(Answer::Outcomes(all.to_vec()))
+    Event::Answered(NodeResponse::Outcomes(all.to_vec()))
 }
 
 #[test]
-fn a_lost_answer_is_looked_up_after_the_repetition() {
+fn lost_response_is_looked_up_after_the_retry() {
     let mut submission = Submission::new(1);
     assert!(matches!(submission.on(Event::Lost), Action::Send { .. }));
     let used = outcomes(&[refused(Refusal::AlreadyUsed)]);
-    assert_eq!(submission.on(used), Action::LookUp { places: vec![0], pause_ms: 0 });
+    assert_eq!(submission.on(used), Action::LookUp { positions: vec![0], pause_ms: 0 });
     let found = Event::LookedUp(vec![(0, ok(0, 9))]);
     assert_eq!(submission.on(found), Action::Finish(Verdict::Outcomes(vec![ok(0, 9)])));
 }
 
 #[test]
-fn what_a_fallen_leader_had_in_flight_is_sent_again() {
+fn transactions_in_flight_at_a_failed_leader_are_resent() {
     let mut submission = Submission::new(1);
     submission.on(Event::Lost);
     let mut action = submission.on(outcomes(&[refused(Refusal::AlreadyUsed)]));
@@ -256,9 +272,9 @@ fn what_a_fallen_leader_had_in_flight_is_sent_again() {
 }
 
 #[test]
-fn a_busy_leader_is_told_at_once_unless_something_is_in_doubt() {
-    let busy = || Event::Answered(Answer::NotTaken(Refusal::Overloaded));
-    assert_eq!(Submission::new(3).on(busy()), Action::Finish(Verdict::AsAnswered));
+fn overload_is_reported_immediately_unless_a_transaction_is_in_doubt() {
+    let busy = || Event::Answered(NodeResponse::NotAccepted(Refusal::Overloaded));
+    assert_eq!(Submission::new(3).on(busy()), Action::Finish(Verdict::RelayResponse));
     let mut submission = Submission::new(3);
     submission.on(Event::Lost);
     assert!(matches!(submission.on(busy()), Action::Send { .. }));
@@ -266,16 +282,16 @@ fn a_busy_leader_is_told_at_once_unless_something_is_in_doubt() {
 }
 
 #[test]
-fn without_a_leader_until_the_deadline_nothing_was_taken() {
+fn no_leader_until_the_deadline_is_a_refusal() {
     let mut submission = Submission::new(2);
     submission.on(Event::NotSent);
-    submission.on(Event::Answered(Answer::NotTaken(Refusal::NoLeader)));
-    let verdict = Verdict::NotTaken(Refusal::NoLeader);
+    submission.on(Event::Answered(NodeResponse::NotAccepted(Refusal::NoLeader)));
+    let verdict = Verdict::NotAccepted(Refusal::NoLeader);
     assert_eq!(submission.on(Event::Deadline), Action::Finish(verdict));
 }
 
 #[test]
-fn parts_of_a_batch_that_found_no_leader_go_again_and_the_rest_stays() {
+fn partly_accepted_batch_is_retried_and_keeps_recorded_outcomes() {
     let mut submission = Submission::new(3);
     let first = [ok(0, 4), refused(Refusal::NoLeader), refused(Refusal::ZeroAmount)];
     assert!(matches!(submission.on(outcomes(&first)), Action::Send { .. }));

@@ -1,21 +1,22 @@
-//! How fast one thread executes plain transfers, by stage. Signatures are checked before the clock
-//! starts.
+//! Single-threaded benchmark of simple transfers, broken down by stage. Signatures are verified
+//! before execution is timed.
 //!
-//! `cargo run --release -p kanjo-ledger --example ledger_speed -- [accounts] [payments] [block
-//! size]`
+//! ```text
+//! cargo run --release -p kanjo-ledger --example ledger_speed -- [accounts] [payments] [block size]
+//! ```
 #![allow(
     clippy::unwrap_used,
     clippy::float_arithmetic,
     clippy::indexing_slicing,
     clippy::cast_precision_loss,
     clippy::cast_possible_truncation,
-    reason = "a measurement, not the ledger"
+    reason = "benchmark code"
 )]
 
 use kanjo_ledger::block::{genesis_block, roots};
-use kanjo_ledger::{BlockContext, Ledger, Verified, prepare, verify};
+use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction, prepare, verify};
 use kanjo_proof::state::StateTree;
-use kanjo_types::genesis::{Cluster, FirstToken, FirstUser, FirstWallet, Rules, Voter};
+use kanjo_types::genesis::{Cluster, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::append_entry;
 use kanjo_types::{
@@ -27,7 +28,7 @@ use std::time::{Duration, Instant};
 
 const TIME_MS: u64 = 1_700_000_000_000;
 
-/// A small generator, so that every run is the same.
+/// A small deterministic generator, so that runs are reproducible.
 struct Random(u64);
 
 impl Random {
@@ -48,7 +49,7 @@ fn secret(number: usize) -> SecretKey {
     SecretKey::from_seed(KeyKind::Ed25519, seed(number)).unwrap()
 }
 
-/// Every `step`-th account can sign; the keys of the others are just bytes.
+/// Builds a genesis in which every `step`-th account can sign. The other keys are arbitrary bytes.
 fn genesis(accounts: usize, step: usize) -> Genesis {
     let access = |number: usize| {
         let key = match number % step {
@@ -57,9 +58,9 @@ fn genesis(accounts: usize, step: usize) -> Genesis {
         };
         Access::Single(key)
     };
-    let user = |number: usize| FirstUser { name: number.to_string(), access: access(number) };
+    let user = |number: usize| GenesisUser { name: number.to_string(), access: access(number) };
     let balances: BTreeMap<String, Amount> = [("JPY".to_owned(), Amount(1_000_000))].into();
-    let wallet = |number: usize| FirstWallet {
+    let wallet = |number: usize| GenesisWallet {
         owner: number.to_string(),
         number: 0,
         balances: balances.clone(),
@@ -74,10 +75,10 @@ fn genesis(accounts: usize, step: usize) -> Genesis {
             open_tokens: false,
             operators: Vec::new(),
         },
-        voters: vec![Voter::alone("v", [1; 32])],
+        voters: vec![Voter::standalone("v", [1; 32])],
         cluster: Cluster::default(),
         users: (0..accounts).map(user).collect(),
-        tokens: vec![FirstToken {
+        tokens: vec![GenesisToken {
             symbol: "JPY".to_owned(),
             name: "Yen".to_owned(),
             decimals: 0,
@@ -118,7 +119,7 @@ fn raw_payments(chain: ChainId, genesis: &Genesis, step: usize, payments: usize)
     raws
 }
 
-/// CPU time of this thread where the system tells (Linux), else time of day since the start.
+/// Measures this thread's CPU time on Linux, and elapsed wall-clock time elsewhere.
 struct Clock(Instant);
 
 impl Clock {
@@ -153,7 +154,7 @@ impl Stages {
     }
 }
 
-fn admit(ledger: &Ledger, raws: Vec<Vec<u8>>, stages: &mut Stages) -> Vec<Verified> {
+fn admit(ledger: &Ledger, raws: Vec<Vec<u8>>, stages: &mut Stages) -> Vec<VerifiedTransaction> {
     let prepared: Vec<_> = stages.measure("prepare", || {
         raws.into_iter().map(|raw| prepare(raw.into(), ledger.chain()).unwrap()).collect()
     });
@@ -173,7 +174,7 @@ fn admit(ledger: &Ledger, raws: Vec<Vec<u8>>, stages: &mut Stages) -> Vec<Verifi
 fn run(
     ledger: &mut Ledger,
     tree: &mut StateTree,
-    payments: &[Verified],
+    payments: &[VerifiedTransaction],
     block_size: usize,
     stages: &mut Stages,
 ) {
@@ -186,11 +187,11 @@ fn run(
             while let Some(payment) = payments.get(entries.len()) {
                 let position = entries.len() as u32;
                 let next = payments[entries.len()..].iter();
-                let together = ledger.execute_together(block, position, next);
-                if together.is_empty() {
+                let batch = ledger.execute_batch(block, position, next);
+                if batch.is_empty() {
                     entries.push(ledger.execute(block, position, payment).unwrap());
                 }
-                entries.extend(together.into_iter().map(Result::unwrap));
+                entries.extend(batch.into_iter().map(Result::unwrap));
             }
             assert!(entries.iter().all(|entry| entry.result.is_ok()));
         });
@@ -221,7 +222,7 @@ fn main() {
     ledger.audit_supply().unwrap();
     let each = |took: Duration| took.as_secs_f64() * 1e6 / payments as f64;
     println!("{payments} payments over {accounts} accounts in blocks of {block_size}, one thread");
-    println!("before the clock, CPU µs per payment:");
+    println!("admission, CPU µs per payment:");
     admission.took.iter().for_each(|(name, took)| println!("  {name:<30} {:>7.3}", each(*took)));
     println!("execution WITHOUT signature checks, CPU µs per payment:");
     stages.took.iter().for_each(|(name, took)| println!("  {name:<30} {:>7.3}", each(*took)));

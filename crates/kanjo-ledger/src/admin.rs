@@ -1,19 +1,19 @@
-//! What administrative acts do: freezes, terms, policies, roles, new keys. Who may order them is in
-//! [`crate::act`].
+//! Effects of administrative actions: freezes, terms, policies, roles and key recovery.
+//! Authorization is in [`crate::act`].
 
-use crate::execute::Step;
+use crate::execute::OperationResult;
 use crate::ledger::Ledger;
-use crate::scratch::UserDraft;
-use crate::turn::Turn;
-use kanjo_types::money::{Act, Evidence, FreezeTarget, Grant, Role, Scope};
+use crate::scratch::UserWrite;
+use crate::turn::ExecutionContext;
+use kanjo_types::money::{AdminAction, FreezeTarget, Grant, ReversalEvidence, Role, Scope};
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::policy::{ComingPolicy, MovedOn, Policy, TokenRules};
+use kanjo_types::policy::{ClawbackPolicy, Policy, ScheduledPolicy, TokenRules};
 use kanjo_types::record::Record;
-use kanjo_types::standing::{ActRecord, Freeze, FreezeRecord, Links, TermsRecord};
+use kanjo_types::standing::{ActionRecord, Freeze, FreezeRecord, Links, TermsRecord};
 use kanjo_types::{Access, TokenId, UserId, WalletId};
 
 impl Ledger {
-    pub(crate) fn check_users_known(&self, users: &[UserId]) -> Step {
+    pub(crate) fn check_users_known(&self, users: &[UserId]) -> OperationResult {
         if users.iter().all(|user| self.user_known(user)) {
             Ok(())
         } else {
@@ -21,52 +21,68 @@ impl Ledger {
         }
     }
 
-    fn check_wallet(&self, wallet: WalletId, code: ResultCode) -> Step {
+    fn check_wallet(&self, wallet: WalletId, code: ResultCode) -> OperationResult {
         self.owner_of(wallet).map(|_| ()).ok_or(code)
     }
 
-    /// Does everything exist that the act names?
-    pub(crate) fn check_names(&self, act: &Act) -> Step {
+    /// Checks that every token, wallet and user that the action refers to exists.
+    pub(crate) fn check_references(&self, act: &AdminAction) -> OperationResult {
         match act.scope() {
             Scope::Token(token) => self.token_record(token).map(|_| ()),
             Scope::User(user) => return self.check_users_known(&[user]),
         }
         .ok_or(ResultCode::UnknownToken)?;
         match act {
-            Act::Issue { to, .. } => self.check_wallet(*to, ResultCode::UnknownTargetWallet),
-            Act::Redeem { from, .. } => self.check_wallet(*from, ResultCode::UnknownSourceWallet),
-            Act::Freeze { target, .. } | Act::Unfreeze { target, .. } => match target {
-                FreezeTarget::Wallet(wallet) => {
-                    self.check_wallet(*wallet, ResultCode::UnknownWallet)
+            AdminAction::Issue { to, .. } => {
+                self.check_wallet(*to, ResultCode::UnknownTargetWallet)
+            }
+            AdminAction::Redeem { from, .. } => {
+                self.check_wallet(*from, ResultCode::UnknownSourceWallet)
+            }
+            AdminAction::Freeze { target, .. } | AdminAction::Unfreeze { target, .. } => {
+                match target {
+                    FreezeTarget::Wallet(wallet) => {
+                        self.check_wallet(*wallet, ResultCode::UnknownWallet)
+                    }
+                    FreezeTarget::User(user) => self.check_users_known(&[*user]),
+                    FreezeTarget::Token => Ok(()),
                 }
-                FreezeTarget::User(user) => self.check_users_known(&[*user]),
-                FreezeTarget::Token => Ok(()),
-            },
-            Act::SetTerms { wallet, .. } => self.check_wallet(*wallet, ResultCode::UnknownWallet),
-            Act::SetPolicy { policy, .. } => match policy.fee {
+            }
+            AdminAction::SetTerms { wallet, .. } => {
+                self.check_wallet(*wallet, ResultCode::UnknownWallet)
+            }
+            AdminAction::SetPolicy { policy, .. } => match policy.fee {
                 Some(fee) => self.check_wallet(fee.receiver, ResultCode::UnknownTargetWallet),
                 None => Ok(()),
             },
-            Act::SetRole { grant, .. } => self.check_users_known(&grant.holders),
-            Act::Reverse { .. } | Act::Recover { .. } | Act::Audit { .. } => Ok(()),
+            AdminAction::SetRole { grant, .. } => self.check_users_known(&grant.holders),
+            AdminAction::Reverse { .. }
+            | AdminAction::Recover { .. }
+            | AdminAction::Audit { .. } => Ok(()),
         }
     }
 
-    /// Does the token's policy permit the act at this time? Looked at when it is proposed, and
-    /// again when it is done.
-    pub(crate) fn check_permitted(&self, turn: &Turn<'_>, act: &Act) -> Step {
+    /// Checks that the token's policy currently permits the action. This runs when the action is
+    /// proposed and again when it is executed.
+    pub(crate) fn check_permitted(
+        &self,
+        ctx: &ExecutionContext<'_>,
+        act: &AdminAction,
+    ) -> OperationResult {
         let is_permitted = match act {
-            // Also for a token without rules: its roles may have been granted when it was made.
-            Act::Issue { .. } | Act::Redeem { .. } | Act::Recover { .. } | Act::Audit { .. } => {
-                true
-            }
-            Act::SetRole { grant, .. } => grant.role != Role::Guardian,
-            Act::SetPolicy { token, policy } => return self.check_policy(*token, policy),
-            Act::Freeze { token, .. }
-            | Act::Unfreeze { token, .. }
-            | Act::SetTerms { token, .. }
-            | Act::Reverse { token, .. } => {
-                let policy = self.policy(*token, turn.time_ms());
+            // Permitted even for a token without rules, whose roles may have been granted at
+            // creation.
+            AdminAction::Issue { .. }
+            | AdminAction::Redeem { .. }
+            | AdminAction::Recover { .. }
+            | AdminAction::Audit { .. } => true,
+            AdminAction::SetRole { grant, .. } => grant.role != Role::Guardian,
+            AdminAction::SetPolicy { token, policy } => return self.check_policy(*token, policy),
+            AdminAction::Freeze { token, .. }
+            | AdminAction::Unfreeze { token, .. }
+            | AdminAction::SetTerms { token, .. }
+            | AdminAction::Reverse { token, .. } => {
+                let policy = self.policy(*token, ctx.time_ms());
                 policy.is_some_and(|policy| permits(policy, act))
             }
         };
@@ -74,100 +90,100 @@ impl Ledger {
             return Err(ResultCode::PolicyForbids);
         }
         match act {
-            Act::Freeze { until_ms: Some(until_ms), .. } if *until_ms < turn.time_ms() => {
+            AdminAction::Freeze { until_ms: Some(until_ms), .. } if *until_ms < ctx.time_ms() => {
                 Err(ResultCode::InvalidTime)
             }
             _ => Ok(()),
         }
     }
 
-    fn check_policy(&self, token: TokenId, policy: &Policy) -> Step {
+    fn check_policy(&self, token: TokenId, policy: &Policy) -> OperationResult {
         let rules = self.token_record(token).and_then(|record| record.rules.as_deref());
         let rules = rules.ok_or(ResultCode::PolicyForbids)?;
-        match policy.harsher_than(&rules.charter) {
+        match policy.stricter_than(&rules.charter) {
             Some(_) => Err(ResultCode::AgainstCharter),
             None => Ok(()),
         }
     }
 
-    /// Does an act that enough have agreed to.
-    pub(crate) fn do_act(
+    /// Executes an action that has enough approvals.
+    pub(crate) fn execute_action(
         &mut self,
-        turn: &Turn<'_>,
-        record: &ActRecord,
-        evidence: &[Evidence],
-    ) -> Step {
-        self.check_permitted(turn, &record.act)?;
+        ctx: &ExecutionContext<'_>,
+        record: &ActionRecord,
+        evidence: &[ReversalEvidence],
+    ) -> OperationResult {
+        self.check_permitted(ctx, &record.act)?;
         match &record.act {
-            Act::Issue { token, to, amount } => self.issue_to(turn, *token, *to, *amount),
-            Act::Redeem { token, from, amount } => {
+            AdminAction::Issue { token, to, amount } => self.issue_to(ctx, *token, *to, *amount),
+            AdminAction::Redeem { token, from, amount } => {
                 let owner = self.wallet_owner(*from, *token);
                 let owner = owner.ok_or(ResultCode::UnknownSourceWallet)?;
                 if !record.agreed.contains(&owner) {
                     return Err(ResultCode::NotWalletOwner);
                 }
-                self.redeem_from(turn, *token, *from, *amount)
+                self.redeem_from(ctx, *token, *from, *amount)
             }
-            Act::Freeze { token, target, direction, until_ms } => {
+            AdminAction::Freeze { token, target, direction, until_ms } => {
                 let freeze = Freeze { direction: *direction, until_ms: *until_ms };
-                self.freeze(turn, record, *token, *target, freeze)
+                self.freeze(ctx, record, *token, *target, freeze)
             }
-            Act::Unfreeze { token, target } => self.unfreeze(turn, record, *token, *target),
-            Act::SetTerms { .. } => {
+            AdminAction::Unfreeze { token, target } => self.unfreeze(ctx, record, *token, *target),
+            AdminAction::SetTerms { .. } => {
                 self.set_terms(record);
                 Ok(())
             }
-            Act::Reverse { token, originals, trail } => {
-                self.reverse(turn, record.id, *token, (originals, trail), evidence)
+            AdminAction::Reverse { token, originals, trail } => {
+                self.reverse(ctx, record.id, *token, (originals, trail), evidence)
             }
-            Act::SetPolicy { token, policy } => self.set_policy(turn, *token, policy),
-            Act::SetRole { token, grant } => {
+            AdminAction::SetPolicy { token, policy } => self.set_policy(ctx, *token, policy),
+            AdminAction::SetRole { token, grant } => {
                 self.set_role(*token, grant);
                 Ok(())
             }
-            Act::Recover { user, access } => self.recover(*user, access),
-            // The act itself is the record.
-            Act::Audit { .. } => Ok(()),
+            AdminAction::Recover { user, access } => self.recover(*user, access),
+            // The action's own record is the only effect.
+            AdminAction::Audit { .. } => Ok(()),
         }
     }
 
     fn freeze(
         &mut self,
-        turn: &Turn<'_>,
-        act: &ActRecord,
+        ctx: &ExecutionContext<'_>,
+        act: &ActionRecord,
         token: TokenId,
         target: FreezeTarget,
         freeze: Freeze,
-    ) -> Step {
-        if self.freeze_at(token, target, turn.time_ms()) == Some(freeze) {
+    ) -> OperationResult {
+        if self.freeze_at(token, target, ctx.time_ms()) == Some(freeze) {
             return Err(ResultCode::AlreadyFrozen);
         }
-        self.draft_freeze(act, token, target, Some(freeze));
+        self.stage_freeze(act, token, target, Some(freeze));
         Ok(())
     }
 
     fn unfreeze(
         &mut self,
-        turn: &Turn<'_>,
-        act: &ActRecord,
+        ctx: &ExecutionContext<'_>,
+        act: &ActionRecord,
         token: TokenId,
         target: FreezeTarget,
-    ) -> Step {
-        if self.freeze_at(token, target, turn.time_ms()).is_none() {
+    ) -> OperationResult {
+        if self.freeze_at(token, target, ctx.time_ms()).is_none() {
             return Err(ResultCode::NotFrozen);
         }
-        self.draft_freeze(act, token, target, None);
+        self.stage_freeze(act, token, target, None);
         Ok(())
     }
 
-    fn draft_freeze(
+    fn stage_freeze(
         &mut self,
-        act: &ActRecord,
+        act: &ActionRecord,
         token: TokenId,
         target: FreezeTarget,
         freeze: Option<Freeze>,
     ) {
-        self.draft_standing(Record::Freeze(Box::new(FreezeRecord {
+        self.stage_auxiliary(Record::Freeze(Box::new(FreezeRecord {
             token,
             target,
             links: Links::default(),
@@ -177,11 +193,12 @@ impl Ledger {
         })));
     }
 
-    fn set_terms(&mut self, act: &ActRecord) {
-        let Act::SetTerms { token, wallet, approved, class, credit, floor } = act.act else {
+    fn set_terms(&mut self, act: &ActionRecord) {
+        let AdminAction::SetTerms { token, wallet, approved, class, credit, floor } = act.act
+        else {
             return;
         };
-        self.draft_standing(Record::Terms(Box::new(TermsRecord {
+        self.stage_auxiliary(Record::Terms(Box::new(TermsRecord {
             wallet,
             token,
             links: Links::default(),
@@ -193,54 +210,60 @@ impl Ledger {
         })));
     }
 
-    /// Puts a policy in force: at once when it is nowhere harsher to holders than the one in force,
-    /// otherwise after the charter's notice. What was announced before is dropped.
-    fn set_policy(&mut self, turn: &Turn<'_>, token: TokenId, policy: &Policy) -> Step {
-        let record = self.token_draft(token).ok_or(ResultCode::UnknownToken)?;
+    /// Changes a token's policy. The change is immediate if it is in no respect stricter for
+    /// holders than the current policy, and otherwise takes effect after the charter's notice
+    /// period. Any previously announced policy is discarded.
+    fn set_policy(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        token: TokenId,
+        policy: &Policy,
+    ) -> OperationResult {
+        let record = self.stage_token(token).ok_or(ResultCode::UnknownToken)?;
         let rules = record.rules.as_deref_mut().ok_or(ResultCode::PolicyForbids)?;
-        change_policy(rules, policy, turn.time_ms());
+        change_policy(rules, policy, ctx.time_ms());
         Ok(())
     }
 
     fn set_role(&mut self, token: TokenId, grant: &Grant) {
-        self.draft_grant(Scope::Token(token), grant, 0);
+        self.stage_grant(Scope::Token(token), grant, 0);
     }
 
-    fn recover(&mut self, user: UserId, access: &Access) -> Step {
+    fn recover(&mut self, user: UserId, access: &Access) -> OperationResult {
         let sponsor = self.sponsor_of(&user).ok_or(ResultCode::UnknownUser)?;
-        self.draft_user(user, UserDraft { access: access.clone(), sponsor });
+        self.stage_user(user, UserWrite { access: access.clone(), sponsor });
         Ok(())
     }
 }
 
-/// Does a policy permit an act that needs one?
-fn permits(policy: &Policy, act: &Act) -> bool {
+/// Returns `true` if `policy` permits an action that is subject to the policy.
+fn permits(policy: &Policy, act: &AdminAction) -> bool {
     match act {
-        Act::Freeze { .. } => policy.freezable,
-        Act::SetTerms { approved, class, credit, floor, .. } => {
+        AdminAction::Freeze { .. } => policy.freezable,
+        AdminAction::SetTerms { approved, class, credit, floor, .. } => {
             (policy.allow_list || !approved)
                 && (!policy.classes.is_empty() || *class == 0)
                 && (policy.credit || credit.0 == 0)
                 && (policy.floors || floor.0 == 0)
         }
-        Act::Reverse { trail, .. } => {
-            policy.reversal.is_some_and(|rule| trail.is_empty() || rule.moved_on == MovedOn::Follow)
-        }
-        // A freeze can be ended whatever the policy has become.
+        AdminAction::Reverse { trail, .. } => policy
+            .reversal
+            .is_some_and(|rule| trail.is_empty() || rule.moved_on == ClawbackPolicy::Follow),
+        // Unfreezing is always permitted, even if the policy has changed since the freeze.
         _ => true,
     }
 }
 
 fn change_policy(rules: &mut TokenRules, policy: &Policy, time_ms: u64) {
-    let present = rules.at(time_ms).clone();
+    let current = rules.at(time_ms).clone();
     let notice_ms = rules.charter.notice_ms;
-    if notice_ms == 0 || policy.harsher_than(&present).is_none() {
+    if notice_ms == 0 || policy.stricter_than(&current).is_none() {
         rules.policy = policy.clone();
         rules.coming = None;
     } else {
         let from_ms = time_ms.saturating_add(notice_ms);
-        rules.policy = present;
-        rules.coming = Some(ComingPolicy { policy: policy.clone(), from_ms });
+        rules.policy = current;
+        rules.coming = Some(ScheduledPolicy { policy: policy.clone(), from_ms });
     }
 }
 
@@ -249,19 +272,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn harsher_policies_wait_for_the_notice() {
+    fn stricter_policies_wait_for_the_notice_period() {
         let charter =
             Policy { freezable: true, allow_list: true, notice_ms: 100, ..Policy::default() };
-        let kind = Policy { notice_ms: 100, ..Policy::default() };
-        let freezable = Policy { freezable: true, ..kind.clone() };
+        let lenient = Policy { notice_ms: 100, ..Policy::default() };
+        let freezable = Policy { freezable: true, ..lenient.clone() };
         let mut rules = *TokenRules::new(&charter).expect("not plain");
-        change_policy(&mut rules, &kind, 10);
-        assert_eq!((rules.at(10), &rules.coming), (&kind, &None), "kinder: at once");
+        change_policy(&mut rules, &lenient, 10);
+        assert_eq!(
+            (rules.at(10), &rules.coming),
+            (&lenient, &None),
+            "a more lenient policy applies immediately"
+        );
         change_policy(&mut rules, &freezable, 20);
-        assert_eq!((rules.at(119), rules.at(120)), (&kind, &freezable));
+        assert_eq!((rules.at(119), rules.at(120)), (&lenient, &freezable));
         change_policy(&mut rules, &charter, 50);
-        assert_eq!((rules.at(149), rules.at(150)), (&kind, &charter), "the later one counts");
+        assert_eq!(
+            (rules.at(149), rules.at(150)),
+            (&lenient, &charter),
+            "the later announcement replaces the earlier one"
+        );
         change_policy(&mut rules, &freezable, 150);
-        assert_eq!((rules.at(150), &rules.coming), (&freezable, &None), "what came was in force");
+        assert_eq!(
+            (rules.at(150), &rules.coming),
+            (&freezable, &None),
+            "the announced policy was already in force"
+        );
     }
 }

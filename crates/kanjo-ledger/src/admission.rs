@@ -1,26 +1,27 @@
-//! Before a transaction reaches the ledger: decoding, shape, and signatures, many at a time.
+//! Admission: decoding, stateless validation and batch signature verification, all of which precede
+//! execution.
 
 use crate::Ledger;
-use crate::found::{Found, Places};
+use crate::found::{ResolvedReads, StateSlots};
 use crate::netting;
 use crate::table::Slot;
 use bytes::Bytes;
 use kanjo_types::access::KeySignature;
 use kanjo_types::hash::{self, TAG_SIGNERS};
 use kanjo_types::outcome::Refusal;
-use kanjo_types::signature::{self, Check, Hint};
+use kanjo_types::signature::{self, KeyHint, SignatureCheck};
 use kanjo_types::stored;
 use kanjo_types::transaction::{
-    REVERSAL_BYTES_MAX, Refused, SignedTransaction, TRANSACTION_BYTES_MAX,
+    REVERSAL_BYTES_MAX, RefusalError, SignedTransaction, TRANSACTION_BYTES_MAX,
 };
 use kanjo_types::{Access, ChainId, Hash, Operation, PublicKey, TransactionId, UserId, codec};
 use smallvec::SmallVec;
 use std::ops::Range;
 use std::vec::IntoIter;
 
-/// A transaction that is well formed and for this ledger; its signatures are not checked yet.
+/// A well-formed transaction for this ledger whose signatures have not been verified yet.
 #[derive(Debug, Clone)]
-pub struct Prepared {
+pub struct PreparedTransaction {
     raw: Bytes,
     transaction: SignedTransaction,
     id: TransactionId,
@@ -28,87 +29,88 @@ pub struct Prepared {
     proofs: usize,
 }
 
-impl Prepared {
-    /// How many proofs about hidden amounts are to be checked, at most: they take about a
-    /// millisecond each.
+impl PreparedTransaction {
+    /// Returns an upper bound on the number of confidential-amount proofs left to verify. Each
+    /// takes about a millisecond.
     #[must_use]
     pub fn proofs(&self) -> usize {
         self.proofs
     }
 
-    /// Checks its proofs now, so that nobody does at its turn.
+    /// Verifies the transaction's proofs now, so that later stages can skip them.
     ///
     /// # Errors
-    /// [`Refusal::InvalidNetting`].
-    pub(crate) fn check_proofs(mut self) -> Result<Self, Refused> {
+    /// [`Refusal::InvalidNetting`] if a proof is invalid.
+    pub(crate) fn check_proofs(mut self) -> Result<Self, RefusalError> {
         check_proofs(&self)?;
         self.proofs = 0;
         Ok(self)
     }
 
-    /// Digest of the signed body.
+    /// Returns the transaction id, which is the digest of the signed body.
     #[must_use]
     pub fn id(&self) -> TransactionId {
         self.id
     }
 
-    /// What was signed.
+    /// Returns the decoded transaction.
     #[must_use]
     pub fn transaction(&self) -> &SignedTransaction {
         &self.transaction
     }
 
-    /// Canonical bytes.
+    /// Returns the canonical encoding.
     #[must_use]
     pub fn raw(&self) -> &Bytes {
         &self.raw
     }
 
-    /// Digest of the signatures.
+    /// Returns the digest of the signatures.
     #[must_use]
     pub fn witness(&self) -> Hash {
         self.witness
     }
 }
 
-/// A transaction whose signatures were checked against a version of its signers' keys.
+/// A transaction whose signatures were verified against a specific version of its signers' keys.
 #[derive(Debug, Clone)]
-pub struct Verified {
-    prepared: Prepared,
+pub struct VerifiedTransaction {
+    prepared: PreparedTransaction,
     signers: Signers,
-    found: Found,
+    resolved: ResolvedReads,
     headers: Vec<(u64, Hash)>,
 }
 
-impl Verified {
-    /// The transaction.
+impl VerifiedTransaction {
+    /// Returns the underlying transaction.
     #[must_use]
-    pub fn prepared(&self) -> &Prepared {
+    pub fn prepared(&self) -> &PreparedTransaction {
         &self.prepared
     }
 
-    /// The records whose keys signed, the author's first.
-    pub(crate) fn signers(&self) -> &[Author] {
+    /// Returns the user records whose keys signed, the author's first.
+    pub(crate) fn signers(&self) -> &[SignerRecord] {
         &self.signers
     }
 
-    pub(crate) fn places(&self) -> Places {
-        self.found.places
+    pub(crate) fn state_slots(&self) -> StateSlots {
+        self.resolved.state_slots
     }
 
-    pub(crate) fn found(&self) -> &Found {
-        &self.found
+    pub(crate) fn resolved(&self) -> &ResolvedReads {
+        &self.resolved
     }
 
-    /// Header hashes that the evidence in this transaction is checked against.
+    /// Returns the header hashes against which the transaction's reversal proofs are checked.
     pub(crate) fn headers(&self) -> &[(u64, Hash)] {
         &self.headers
     }
 
-    /// The heights of earlier blocks whose header hashes its evidence needs, ascending: give them
-    /// to [`Verified::set_headers`] before it is executed. Nearly always none.
+    /// Returns the heights, in ascending order, of the earlier blocks that the transaction's
+    /// reversal proofs refer to. Pass their header hashes to [`VerifiedTransaction::set_headers`]
+    /// before execution. The list is almost always empty.
     #[must_use]
-    pub fn wanted_headers(&self) -> Vec<u64> {
+    pub fn required_header_heights(&self) -> Vec<u64> {
         let operations = &self.prepared.transaction.body.operations;
         let evidence = operations.iter().flat_map(|operation| match operation {
             Operation::Act { evidence, .. } | Operation::ApproveAct { evidence, .. } => {
@@ -122,76 +124,83 @@ impl Verified {
         heights
     }
 
-    /// Sets the header hashes of blocks below the one in which it is executed, by ascending height.
-    /// Every node must set the same: of each wanted height below that block, and of no other.
+    /// Sets the header hashes of earlier blocks, in ascending order of height.
+    ///
+    /// For determinism every node must pass the same list: exactly the required heights that are
+    /// below the block in which the transaction executes.
     pub fn set_headers(&mut self, headers: Vec<(u64, Hash)>) {
         self.headers = headers;
     }
 }
 
-/// Decodes a transaction and checks everything that needs neither the ledger's state nor a
-/// signature.
+/// Decodes a transaction and runs all checks that need neither ledger state nor signature
+/// verification.
 ///
 /// # Errors
-/// [`Refusal::TooLarge`], [`Refusal::Malformed`], [`Refusal::WrongChain`], or what
-/// [`kanjo_types::TransactionBody::check_shape`] finds.
-pub fn prepare(raw: Bytes, chain: ChainId) -> Result<Prepared, Refused> {
+/// [`Refusal::TooLarge`], [`Refusal::Malformed`], [`Refusal::WrongChain`], or an error of
+/// [`kanjo_types::TransactionBody::validate`].
+pub fn prepare(raw: Bytes, chain: ChainId) -> Result<PreparedTransaction, RefusalError> {
     decode(raw, chain)?.check()
 }
 
-/// A transaction for this ledger whose shape is not checked yet.
-pub struct Decoded {
+/// A decoded transaction for this ledger that has not passed stateless validation yet.
+pub struct DecodedTransaction {
     raw: Bytes,
     transaction: SignedTransaction,
     id: TransactionId,
     witness: Hash,
 }
 
-impl Decoded {
-    /// How many keys it brings. Each must be looked at, whoever sent it, and thousands take as long
-    /// as thousands of payments.
+impl DecodedTransaction {
+    /// Returns the number of public keys in the body. Each must be validated before the sender is
+    /// authenticated, and thousands of keys cost as much as thousands of payments.
     #[must_use]
     pub fn keys(&self) -> usize {
-        self.transaction.body.keys()
+        self.transaction.body.key_count()
     }
 
-    /// The rest of [`prepare`].
+    /// Runs stateless validation, the second half of [`prepare`].
     ///
     /// # Errors
-    /// What [`kanjo_types::TransactionBody::check_shape`] finds.
-    pub fn check(self) -> Result<Prepared, Refused> {
+    /// An error of [`kanjo_types::TransactionBody::validate`], or an invalid netting operation.
+    pub fn check(self) -> Result<PreparedTransaction, RefusalError> {
         let Self { raw, transaction, id, witness } = self;
-        let checked = transaction.body.check_shape();
-        checked
-            .map_err(|refused| Refused::new(refused.refusal, format!("body.{}", refused.field)))?;
-        let proofs = netting::proofs(&transaction);
+        let checked = transaction.body.validate();
+        checked.map_err(|refused| {
+            RefusalError::new(refused.refusal, format!("body.{}", refused.field))
+        })?;
+        let proofs = netting::proof_count(&transaction);
         if proofs > 0 {
-            netting::check_alone(&transaction)?;
+            netting::check_single_proof_operation(&transaction)?;
         }
-        Ok(Prepared { raw, transaction, id, witness, proofs })
+        Ok(PreparedTransaction { raw, transaction, id, witness, proofs })
     }
 }
 
-/// The first half of [`prepare`], which takes about as long for all transactions of a size.
+/// Decodes and hashes a transaction, the first half of [`prepare`]. The cost depends mainly on its
+/// size.
 ///
 /// # Errors
-/// [`Refusal::TooLarge`], [`Refusal::Malformed`], [`Refusal::WrongChain`].
-pub fn decode(raw: Bytes, chain: ChainId) -> Result<Decoded, Refused> {
-    let mut decoded = read(raw, chain)?;
+/// [`Refusal::TooLarge`], [`Refusal::Malformed`] or [`Refusal::WrongChain`].
+pub fn decode(raw: Bytes, chain: ChainId) -> Result<DecodedTransaction, RefusalError> {
+    let mut decoded = decode_unhashed(raw, chain)?;
     set_digests(std::slice::from_mut(&mut decoded).iter_mut());
     Ok(decoded)
 }
 
-/// [`decode`] for many: their digests are computed several at a time.
+/// Runs [`decode`] on a batch, computing several digests at a time.
 #[must_use]
-pub fn decode_all(raws: Vec<Bytes>, chain: ChainId) -> Vec<Result<Decoded, Refused>> {
-    let mut decoded: Vec<_> = raws.into_iter().map(|raw| read(raw, chain)).collect();
+pub fn decode_all(
+    raws: Vec<Bytes>,
+    chain: ChainId,
+) -> Vec<Result<DecodedTransaction, RefusalError>> {
+    let mut decoded: Vec<_> = raws.into_iter().map(|raw| decode_unhashed(raw, chain)).collect();
     set_digests(decoded.iter_mut().flatten());
     decoded
 }
 
-fn set_digests<'a>(decoded: impl Iterator<Item = &'a mut Decoded>) {
-    let mut decoded: Vec<&mut Decoded> = decoded.collect();
+fn set_digests<'a>(decoded: impl Iterator<Item = &'a mut DecodedTransaction>) {
+    let mut decoded: Vec<&mut DecodedTransaction> = decoded.collect();
     let parts = decoded
         .iter()
         .map(|decoded| (&decoded.raw[..], stored::body_length(&decoded.raw, &decoded.transaction)));
@@ -201,74 +210,78 @@ fn set_digests<'a>(decoded: impl Iterator<Item = &'a mut Decoded>) {
     }
 }
 
-/// All but its digests.
-fn read(raw: Bytes, chain: ChainId) -> Result<Decoded, Refused> {
-    let too_large = || Refused::new(Refusal::TooLarge, "transaction");
+/// Decodes a transaction and leaves its digests unset.
+fn decode_unhashed(raw: Bytes, chain: ChainId) -> Result<DecodedTransaction, RefusalError> {
+    let too_large = || RefusalError::new(Refusal::TooLarge, "transaction");
     if raw.len() > REVERSAL_BYTES_MAX {
         return Err(too_large());
     }
     let decoded = codec::from_bytes::<SignedTransaction>(&raw);
-    let brings_evidence = |transaction: &SignedTransaction| transaction.body.evidence() > 0;
-    if raw.len() > TRANSACTION_BYTES_MAX && !decoded.as_ref().is_ok_and(brings_evidence) {
+    let has_evidence = |transaction: &SignedTransaction| transaction.body.evidence_count() > 0;
+    if raw.len() > TRANSACTION_BYTES_MAX && !decoded.as_ref().is_ok_and(has_evidence) {
         return Err(too_large());
     }
     let transaction =
-        decoded.map_err(|error| Refused::new(Refusal::Malformed, error.to_string()))?;
+        decoded.map_err(|error| RefusalError::new(Refusal::Malformed, error.to_string()))?;
     let body = &transaction.body;
     if body.version == kanjo_types::transaction::BODY_VERSION && body.chain != chain {
-        return Err(Refused::new(Refusal::WrongChain, "body.chain"));
+        return Err(RefusalError::new(Refusal::WrongChain, "body.chain"));
     }
-    Ok(Decoded { raw, transaction, id: TransactionId::default(), witness: Hash::ZERO })
+    Ok(DecodedTransaction { raw, transaction, id: TransactionId::default(), witness: Hash::ZERO })
 }
 
-/// As [`prepare`], from a decoded value (JSON submissions).
+/// Runs [`prepare`] on an already decoded value, such as a JSON submission.
 ///
 /// # Errors
-/// As [`prepare`].
-pub fn prepare_value(transaction: &SignedTransaction, chain: ChainId) -> Result<Prepared, Refused> {
+/// See [`prepare`].
+pub fn prepare_value(
+    transaction: &SignedTransaction,
+    chain: ChainId,
+) -> Result<PreparedTransaction, RefusalError> {
     prepare(Bytes::from(codec::to_bytes(transaction)), chain)
 }
 
-/// A version of a user's record, and where its row is.
+/// The version of a signer's user record, and the slot of its row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Author {
-    /// Hash of the record; zero for a user that registers itself.
+pub(crate) struct SignerRecord {
+    /// The hash of the record, or zero for a self-registering user.
     pub record: Hash,
     pub slot: Option<Slot>,
 }
 
-/// Records of signers, the author's first: nearly always one.
-type Signers = SmallVec<[Author; 1]>;
+/// The signers' records, the author's first. There is almost always just one.
+type Signers = SmallVec<[SignerRecord; 1]>;
 
-/// The keys that must have signed: the author's, or those a new user brings when it registers
-/// itself, and those of the parties beside it.
+/// The keys that must sign a transaction: the author's (for a self-registering user, those in the
+/// transaction) and those of the other parties.
 #[derive(Debug, Clone)]
 pub struct AuthorKeys {
-    /// Keys of each signer, the author first.
+    /// The keys of each signer, the author's first.
     pub(crate) access: SmallVec<[Access; 1]>,
-    /// Of the author's only key.
-    hint: Hint,
+    /// The point-decompression hint of the author's key, if the author has a single key.
+    hint: KeyHint,
     signers: Signers,
-    pub(crate) found: Found,
+    pub(crate) resolved: ResolvedReads,
 }
 
 impl AuthorKeys {
-    fn one(access: Access, hint: Hint, author: Author, found: Found) -> Self {
+    fn one(access: Access, hint: KeyHint, author: SignerRecord, resolved: ResolvedReads) -> Self {
         let (access, signers) = (smallvec::smallvec![access], smallvec::smallvec![author]);
-        Self { access, hint, signers, found }
+        Self { access, hint, signers, resolved }
     }
 
-    /// Of the key of the only signature that is needed.
-    fn hint(&self) -> Option<Hint> {
+    /// Returns the decompression hint if the transaction needs only one signature, by a single-key
+    /// author.
+    fn hint(&self) -> Option<KeyHint> {
         matches!(self.access[..], [Access::Single(_)]).then_some(self.hint)
     }
 
-    pub(crate) fn signers(&self) -> &[Author] {
+    pub(crate) fn signers(&self) -> &[SignerRecord] {
         &self.signers
     }
 
-    /// How long as many signatures as are needed take to check at most, one by one: in those of
-    /// Ed25519.
+    /// Returns the worst-case cost of verifying the required signatures one by one, in units of one
+    /// Ed25519 verification.
     #[must_use]
     pub fn cost(&self) -> usize {
         let weight = |key: &PublicKey| match key {
@@ -277,31 +290,31 @@ impl AuthorKeys {
             PublicKey::P256(_) => 7,
         };
         let cost = |access: &Access| {
-            let dearest = access.keys().iter().map(weight).max().unwrap_or_default();
-            usize::from(access.threshold()) * dearest
+            let most_expensive = access.keys().iter().map(weight).max().unwrap_or_default();
+            usize::from(access.threshold()) * most_expensive
         };
         self.access.iter().map(cost).sum()
     }
 
-    /// How long its signatures take that can't be checked together with others: in signatures of
-    /// Ed25519 that are checked alone. Nothing for Ed25519.
+    /// Returns the cost of the signatures if they cannot be batch-verified, in units of one
+    /// unbatched Ed25519 verification. Returns 0 if all keys are Ed25519.
     #[must_use]
-    pub fn cost_alone(&self) -> usize {
+    pub fn unbatched_cost(&self) -> usize {
         let is_cheap =
             |access: &Access| access.keys().iter().all(|key| matches!(key, PublicKey::Ed25519(_)));
         if self.access.iter().all(is_cheap) { 0 } else { self.cost() }
     }
 
-    /// What a recorded transaction says of these keys: the hash of the author's record (zero for a
-    /// user that registers itself), or a digest over the records of all signers.
+    /// Returns the value by which a transaction record commits to these keys: the hash of the
+    /// author's record (zero for a self-registering user), or a digest of all signers' records.
     #[must_use]
     pub fn record(&self) -> Hash {
         signers_record(&self.signers)
     }
 }
 
-/// The record of the only signer, or a digest over the records of several.
-pub(crate) fn signers_record(signers: &[Author]) -> Hash {
+/// Returns the record hash of a single signer, or a digest of the record hashes of several.
+pub(crate) fn signers_record(signers: &[SignerRecord]) -> Hash {
     match signers {
         [author] => author.record,
         several => {
@@ -312,25 +325,28 @@ pub(crate) fn signers_record(signers: &[Author]) -> Hash {
 }
 
 impl Ledger {
-    /// The keys that must sign `transaction` in the present state.
+    /// Returns the keys that must sign `transaction` in the current state, or `None` if a signer is
+    /// unknown.
     #[must_use]
     pub fn author_keys(&self, transaction: &SignedTransaction) -> Option<AuthorKeys> {
         self.author_keys_at(transaction, self.users().find(&transaction.body.author))
     }
 
-    /// Where the authors of transactions are; `None` for those that are not there yet.
+    /// Looks up the slot of each transaction's author. Yields `None` for authors that do not exist
+    /// yet.
     #[must_use]
     pub fn find_authors<'a>(
         &self,
-        transactions: impl Iterator<Item = &'a Prepared>,
+        transactions: impl Iterator<Item = &'a PreparedTransaction>,
     ) -> Vec<Option<Slot>> {
-        let author = |prepared: &Prepared| prepared.transaction.body.author;
+        let author = |prepared: &PreparedTransaction| prepared.transaction.body.author;
         let authors = self.users().find_all(&transactions.map(author).collect::<Vec<_>>());
-        self.bring_users_nearer(&authors);
+        self.prefetch_users(&authors);
         authors
     }
 
-    /// As [`Ledger::author_keys`], when it is known [where the author is](Ledger::find_authors).
+    /// Like [`Ledger::author_keys`], with the author's slot [already looked
+    /// up](Ledger::find_authors).
     #[must_use]
     pub fn author_keys_at(
         &self,
@@ -338,28 +354,28 @@ impl Ledger {
         author: Option<Slot>,
     ) -> Option<AuthorKeys> {
         let body = &transaction.body;
-        let mut keys = self.first_keys(transaction, author)?;
+        let mut keys = self.keys_of_author(transaction, author)?;
         for party in body.parties() {
             let slot = self.users().find(party)?;
             let row = self.users().at(slot)?;
             keys.access.push(row.access.clone());
-            keys.signers.push(Author { record: row.hash, slot: Some(slot) });
+            keys.signers.push(SignerRecord { record: row.hash, slot: Some(slot) });
         }
         Some(keys)
     }
 
-    /// Finds the keys that must have signed each transaction, and what else can be looked up ahead
-    /// of its execution.
-    pub fn look_up(&self, batch: &mut [(Prepared, Option<AuthorKeys>)]) {
+    /// Looks up the keys that must have signed each transaction, and pre-resolves the reads of its
+    /// execution.
+    pub fn look_up(&self, batch: &mut [(PreparedTransaction, Option<AuthorKeys>)]) {
         let authors = self.find_authors(batch.iter().map(|(prepared, _)| prepared));
         for ((prepared, keys), author) in batch.iter_mut().zip(authors) {
             *keys = self.author_keys_at(prepared.transaction(), author);
         }
-        self.locate(batch);
+        self.resolve_reads(batch);
     }
 
-    /// The author's keys.
-    fn first_keys(
+    /// Returns the author's keys, without those of other parties.
+    fn keys_of_author(
         &self,
         transaction: &SignedTransaction,
         author: Option<Slot>,
@@ -367,45 +383,45 @@ impl Ledger {
         let body = &transaction.body;
         if let Some(slot) = author {
             let row = self.users().at(slot)?;
-            let author = Author { record: row.hash, slot: Some(slot) };
-            return Some(AuthorKeys::one(
-                row.access.clone(),
-                row.hint,
-                author,
-                self.nothing_found(),
-            ));
+            let author = SignerRecord { record: row.hash, slot: Some(slot) };
+            return Some(AuthorKeys::one(row.access.clone(), row.hint, author, self.empty_reads()));
         }
         match body.operations.first() {
             Some(Operation::CreateUser { access, number })
                 if self.open_registration()
                     && UserId::derive(self.chain(), access, *number) == body.author =>
             {
-                let author = Author { record: Hash::ZERO, slot: None };
-                Some(AuthorKeys::one(access.clone(), Hint::default(), author, self.nothing_found()))
+                let author = SignerRecord { record: Hash::ZERO, slot: None };
+                Some(AuthorKeys::one(
+                    access.clone(),
+                    KeyHint::default(),
+                    author,
+                    self.empty_reads(),
+                ))
             }
             _ => None,
         }
     }
 }
 
-/// Checks the number and order of signatures and lists what is to be verified. With several
-/// signers, keys are counted through: the author's first, then each party's; each signer needs as
-/// many signatures as its own threshold.
+/// Validates the number and order of the signatures and appends the verifications to run to
+/// `checks`. With several signers, key indexes are consecutive: the author's keys first, then each
+/// party's. Each signer must provide exactly as many signatures as its threshold.
 ///
 /// # Errors
-/// [`Refusal::SignatureCount`], [`Refusal::SignatureOrder`], [`Refusal::UnknownKey`].
-fn checks_of(
+/// [`Refusal::SignatureCount`], [`Refusal::SignatureOrder`] or [`Refusal::UnknownKey`].
+fn collect_checks(
     signers: &[Access],
     id: TransactionId,
     signatures: &[KeySignature],
-    checks: &mut Vec<Check>,
-) -> Result<(), Refused> {
+    checks: &mut Vec<SignatureCheck>,
+) -> Result<(), RefusalError> {
     let needed: usize = signers.iter().map(|access| usize::from(access.threshold())).sum();
     if signatures.len() != needed {
-        return Err(Refused::new(Refusal::SignatureCount, "signatures"));
+        return Err(RefusalError::new(Refusal::SignatureCount, "signatures"));
     }
     if !signatures.is_sorted_by(|a, b| a.key < b.key) {
-        return Err(Refused::new(Refusal::SignatureOrder, "signatures"));
+        return Err(RefusalError::new(Refusal::SignatureOrder, "signatures"));
     }
     let start = checks.len();
     let mut rest = signatures.iter().enumerate().peekable();
@@ -417,7 +433,11 @@ fn checks_of(
             rest.next_if(|(_, signature)| usize::from(signature.key) < offset + keys.len())
         {
             if let Some(key) = keys.get(usize::from(signature.key) - offset) {
-                checks.push(Check { key: *key, digest: id.0, signature: signature.signature });
+                checks.push(SignatureCheck {
+                    key: *key,
+                    digest: id.0,
+                    signature: signature.signature,
+                });
             }
             signed += 1;
         }
@@ -425,142 +445,164 @@ fn checks_of(
             && rest.peek().is_none_or(|_| signers.len() > 1)
         {
             checks.truncate(start);
-            return Err(Refused::new(Refusal::SignatureCount, "signatures"));
+            return Err(RefusalError::new(Refusal::SignatureCount, "signatures"));
         }
         offset += keys.len();
     }
     if let Some((position, _)) = rest.next() {
         checks.truncate(start);
-        return Err(Refused::new(Refusal::UnknownKey, format!("signatures[{position}].key")));
+        return Err(RefusalError::new(Refusal::UnknownKey, format!("signatures[{position}].key")));
     }
     Ok(())
 }
 
-pub(crate) fn unknown_author() -> Refused {
-    Refused::new(Refusal::UnknownAuthor, "body.author")
+pub(crate) fn unknown_author() -> RefusalError {
+    RefusalError::new(Refusal::UnknownAuthor, "body.author")
 }
 
-fn bad_signature(position: usize) -> Refused {
-    Refused::new(Refusal::BadSignature, format!("signatures[{position}].signature"))
+fn bad_signature(position: usize) -> RefusalError {
+    RefusalError::new(Refusal::BadSignature, format!("signatures[{position}].signature"))
 }
 
-/// A transaction whose signatures don't fit the keys that its signers had.
+/// A transaction whose signatures do not match its signers' keys as of the look-up.
 #[derive(Debug)]
-pub struct Unfit {
-    /// Why.
-    pub refused: Refused,
-    /// The transaction, for another look at its turn.
-    pub prepared: Prepared,
+pub struct SignatureMismatch {
+    /// The reason for the refusal.
+    pub refused: RefusalError,
+    /// The transaction, kept so that it can be checked again just before execution.
+    pub prepared: PreparedTransaction,
 }
 
-/// Transactions, each with the keys that must have signed it.
-pub type ToVerify = Vec<(Prepared, Option<AuthorKeys>)>;
+/// A list of transactions, each with the keys that must have signed it.
+pub type VerificationBatch = Vec<(PreparedTransaction, Option<AuthorKeys>)>;
 
-/// Checks the signatures, and then the proofs, of many transactions against their authors' keys, as
-/// given by
-/// [`Ledger::author_keys`] (`None`: no such author). Answers are in the order of the input.
+/// Batch-verifies the signatures of the transactions, then verifies their proofs. The keys come
+/// from [`Ledger::author_keys`], where `None` means an unknown author. Results are in input order.
 #[must_use]
-pub fn verify(items: ToVerify) -> Vec<Result<Verified, Box<Unfit>>> {
+pub fn verify(
+    items: VerificationBatch,
+) -> Vec<Result<VerifiedTransaction, Box<SignatureMismatch>>> {
     verify_lists(vec![items]).collect()
 }
 
-/// As [`verify`], of several lists as one batch. Transactions are large: each moves once, from its
-/// list to where the caller puts its answer.
-pub fn verify_lists(lists: Vec<ToVerify>) -> impl Iterator<Item = Result<Verified, Box<Unfit>>> {
-    Answers::by(lists, signature::verify_batch_knowing)
+/// Like [`verify`], but verifies several lists as one batch. Returns an iterator so that each
+/// transaction, which is large, is moved only once.
+pub fn verify_lists(
+    lists: Vec<VerificationBatch>,
+) -> impl Iterator<Item = Result<VerifiedTransaction, Box<SignatureMismatch>>> {
+    VerificationResults::new(lists, signature::verify_batch_with_hints)
 }
 
-/// As [`verify`], when others have checked these signatures against these keys: only their number
-/// and order are looked at.
-pub(crate) fn taken(lists: Vec<ToVerify>) -> impl Iterator<Item = Result<Verified, Box<Unfit>>> {
-    Answers::by(lists, |checks, _| vec![true; checks.len()])
+/// Like [`verify`], but trusts that peers have verified these signatures against these keys. Checks
+/// only their number and order.
+pub(crate) fn taken(
+    lists: Vec<VerificationBatch>,
+) -> impl Iterator<Item = Result<VerifiedTransaction, Box<SignatureMismatch>>> {
+    VerificationResults::new(lists, |checks, _| vec![true; checks.len()])
 }
 
-/// Transactions whose signatures were checked, still in their lists.
-struct Answers {
-    list: IntoIter<(Prepared, Option<AuthorKeys>)>,
-    lists: IntoIter<ToVerify>,
-    /// Of each transaction, where in `good` its signatures are.
-    listed: IntoIter<Result<Range<usize>, Refused>>,
-    good: Vec<bool>,
+/// Iterator that pairs the transactions, still in their input lists, with their verification
+/// results.
+struct VerificationResults {
+    list: IntoIter<(PreparedTransaction, Option<AuthorKeys>)>,
+    lists: IntoIter<VerificationBatch>,
+    /// For each transaction, the range of its signatures in `valid`.
+    ranges: IntoIter<Result<Range<usize>, RefusalError>>,
+    valid: Vec<bool>,
 }
 
-impl Answers {
-    fn by(lists: Vec<ToVerify>, are_good: fn(&[Check], &[Hint]) -> Vec<bool>) -> Self {
+impl VerificationResults {
+    fn new(
+        lists: Vec<VerificationBatch>,
+        verify_batch: fn(&[SignatureCheck], &[KeyHint]) -> Vec<bool>,
+    ) -> Self {
         let count = lists.iter().map(Vec::len).sum();
         let (mut checks, mut hints) = (Vec::with_capacity(count), Vec::with_capacity(count));
-        let list = |(prepared, keys): &(Prepared, Option<AuthorKeys>)| {
+        let list = |(prepared, keys): &(PreparedTransaction, Option<AuthorKeys>)| {
             let (keys, start) = (keys.as_ref().ok_or_else(unknown_author)?, checks.len());
-            checks_of(&keys.access, prepared.id, &prepared.transaction.signatures, &mut checks)?;
+            collect_checks(
+                &keys.access,
+                prepared.id,
+                &prepared.transaction.signatures,
+                &mut checks,
+            )?;
             hints.extend(keys.hint());
-            hints.resize(checks.len(), Hint::default());
+            hints.resize(checks.len(), KeyHint::default());
             Ok(start..checks.len())
         };
-        let mut listed = Vec::with_capacity(count);
-        listed.extend(lists.iter().flatten().map(list));
-        let good = are_good(&checks, &hints);
-        assert_eq!(good.len(), checks.len(), "every signature was answered");
+        let mut ranges = Vec::with_capacity(count);
+        ranges.extend(lists.iter().flatten().map(list));
+        let valid = verify_batch(&checks, &hints);
+        assert_eq!(valid.len(), checks.len(), "every signature has a result");
         Self {
             list: IntoIter::default(),
             lists: lists.into_iter(),
-            listed: listed.into_iter(),
-            good,
+            ranges: ranges.into_iter(),
+            valid,
         }
     }
 }
 
-impl Iterator for Answers {
-    type Item = Result<Verified, Box<Unfit>>;
+impl Iterator for VerificationResults {
+    type Item = Result<VerifiedTransaction, Box<SignatureMismatch>>;
 
     fn next(&mut self) -> Option<Self::Item> {
         while self.list.as_slice().is_empty() {
             self.list = self.lists.next()?.into_iter();
         }
         let (prepared, _) = self.list.as_slice().first()?;
-        let checked = self.listed.next()?.and_then(|mut own| {
-            match own.position(|at| self.good.get(at) != Some(&true)) {
+        let checked = self.ranges.next()?.and_then(|mut own| {
+            match own.position(|at| self.valid.get(at) != Some(&true)) {
                 Some(position) => Err(bad_signature(position)),
                 None => check_proofs(prepared),
             }
         });
         let (prepared, keys) = self.list.next()?;
         Some(match checked.and_then(|()| keys.ok_or_else(unknown_author)) {
-            Ok(AuthorKeys { signers, found, .. }) => {
-                Ok(Verified { prepared, signers, found, headers: Vec::new() })
+            Ok(AuthorKeys { signers, resolved, .. }) => {
+                Ok(VerifiedTransaction { prepared, signers, resolved, headers: Vec::new() })
             }
-            Err(refused) => Err(Box::new(Unfit { refused, prepared })),
+            Err(refused) => Err(Box::new(SignatureMismatch { refused, prepared })),
         })
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        self.listed.size_hint()
+        self.ranges.size_hint()
     }
 }
 
-/// Only those who signed make others look at proofs.
-fn check_proofs(prepared: &Prepared) -> Result<(), Refused> {
+/// Verifies the proofs. This runs after signature verification, so that unauthenticated senders
+/// cannot cause this expensive work.
+fn check_proofs(prepared: &PreparedTransaction) -> Result<(), RefusalError> {
     if prepared.proofs == 0 { Ok(()) } else { netting::check_proofs(&prepared.transaction) }
 }
 
-/// As [`verify`], for one transaction.
+/// Like [`verify`], for a single transaction.
 ///
 /// # Errors
-/// As for [`verify`].
-pub fn verify_one(prepared: Prepared, keys: Option<AuthorKeys>) -> Result<Verified, Refused> {
+/// A refusal if the author is unknown, or a signature or proof is invalid.
+pub fn verify_one(
+    prepared: PreparedTransaction,
+    keys: Option<AuthorKeys>,
+) -> Result<VerifiedTransaction, RefusalError> {
     let keys = keys.ok_or_else(unknown_author)?;
     verify_again(&prepared, &keys)?;
     check_proofs(&prepared)?;
-    let AuthorKeys { signers, found, .. } = keys;
-    Ok(Verified { prepared, signers, found, headers: Vec::new() })
+    let AuthorKeys { signers, resolved, .. } = keys;
+    Ok(VerifiedTransaction { prepared, signers, resolved, headers: Vec::new() })
 }
 
-/// Checks one transaction again, after its author's keys changed between verification and its turn.
+/// Verifies the signatures of one transaction again, for use when a signer's keys changed between
+/// verification and execution.
 ///
 /// # Errors
-/// As for [`verify`].
-pub(crate) fn verify_again(prepared: &Prepared, keys: &AuthorKeys) -> Result<(), Refused> {
+/// A refusal if the signatures do not match `keys`.
+pub(crate) fn verify_again(
+    prepared: &PreparedTransaction,
+    keys: &AuthorKeys,
+) -> Result<(), RefusalError> {
     let mut checks = Vec::new();
-    checks_of(&keys.access, prepared.id, &prepared.transaction.signatures, &mut checks)?;
+    collect_checks(&keys.access, prepared.id, &prepared.transaction.signatures, &mut checks)?;
     let bad = checks
         .iter()
         .position(|check| !signature::verify(&check.key, &check.digest, &check.signature));

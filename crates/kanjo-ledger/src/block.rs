@@ -1,4 +1,4 @@
-//! Blocks: the roots over a block's transactions and receipts, and the block of the genesis.
+//! Block construction: the Merkle roots over transactions and receipts, and the genesis block.
 
 use crate::{Ledger, genesis_rows};
 use kanjo_proof::merkle;
@@ -10,44 +10,45 @@ use kanjo_types::record::{Record, Table};
 use kanjo_types::stored::{Block, Entry, Row, genesis_receipt};
 use kanjo_types::{Genesis, Hash};
 
-/// What one part of what stands beside the balances takes, about, with the wallet states that
+/// Estimated bytes per unit of write weight: one auxiliary record part and the wallet states that
 /// change with it.
 const WEIGHT_BYTES: usize = 512;
-/// Entries are read several times for the roots; so many stay in the processor's cache meanwhile.
-const ENTRIES_AT_A_TIME: usize = 128;
+/// Computing the roots reads each entry several times. A chunk of this many entries stays in the
+/// CPU cache meanwhile.
+const ENTRIES_PER_CHUNK: usize = 128;
 
-/// Roots of a block's two trees.
+/// The Merkle roots of a block's transactions and receipts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Roots {
-    /// Over the hashes of the transaction records.
+    /// The root over the hashes of the transaction records.
     pub transactions: Hash,
-    /// Over the hashes of the receipts.
+    /// The root over the hashes of the receipts.
     pub receipts: Hash,
 }
 
-/// The root over the hashes of record versions.
+/// Returns the Merkle root over the hashes of record versions.
 #[must_use]
 pub fn rows_root(rows: &[Row]) -> Hash {
     let hashes: Vec<Hash> = rows.iter().map(|row| row.hash).collect();
     merkle::root(&hashes)
 }
 
-/// About how many bytes an entry takes in a block: its transaction, and what it changed beside the
-/// balances, with the balances changed on that account.
+/// Estimates an entry's size in a block, in bytes: the transaction, plus the records other than
+/// wallet states that it changed, with an allowance for the balances that changed with them.
 #[must_use]
-pub fn bytes_of(entry: &Entry) -> usize {
-    let beside = entry.rows.iter().filter(|row| !matches!(row.record, Record::WalletState(_)));
-    let weight: usize = beside.map(|row| crate::scratch::weight(&row.record)).sum();
+pub fn estimated_bytes(entry: &Entry) -> usize {
+    let other_rows = entry.rows.iter().filter(|row| !matches!(row.record, Record::WalletState(_)));
+    let weight: usize = other_rows.map(|row| crate::scratch::weight(&row.record)).sum();
     entry.raw.len().saturating_add(weight.saturating_mul(WEIGHT_BYTES))
 }
 
-/// Hash of an entry's receipt.
+/// Returns the hash of an entry's receipt.
 #[must_use]
 pub fn receipt_hash(entry: &Entry) -> Hash {
     entry.receipt(rows_root(&entry.rows)).hash()
 }
 
-/// [`receipt_hash`] of many entries.
+/// Computes [`receipt_hash`] for a batch of entries.
 #[must_use]
 pub fn receipt_hashes(entries: &[Entry]) -> Vec<Hash> {
     let rows: Vec<Hash> =
@@ -57,26 +58,26 @@ pub fn receipt_hashes(entries: &[Entry]) -> Vec<Hash> {
     Receipt::hashes(receipts.map(|(entry, root)| entry.receipt(root)))
 }
 
-/// The roots over `entries`.
+/// Computes the Merkle roots over `entries`.
 #[must_use]
 pub fn roots(entries: &[Entry]) -> Roots {
-    roots_beside(entries, |_| {})
+    roots_with_visitor(entries, |_| {})
 }
 
-/// As [`roots`]. `read` gets all entries in order, some at a time, while they are in the
-/// processor's cache.
-pub fn roots_beside(entries: &[Entry], mut read: impl FnMut(&[Entry])) -> Roots {
+/// Like [`roots`], but also passes all entries to `visit`, in order and in chunks, while they are
+/// in the CPU cache.
+pub fn roots_with_visitor(entries: &[Entry], mut visit: impl FnMut(&[Entry])) -> Roots {
     let mut transactions = Vec::with_capacity(entries.len());
     let mut receipts = Vec::with_capacity(entries.len());
-    for some in entries.chunks(ENTRIES_AT_A_TIME) {
-        read(some);
-        transactions.extend(some.iter().map(|entry| entry.hash));
-        receipts.extend(receipt_hashes(some));
+    for chunk in entries.chunks(ENTRIES_PER_CHUNK) {
+        visit(chunk);
+        transactions.extend(chunk.iter().map(|entry| entry.hash));
+        receipts.extend(receipt_hashes(chunk));
     }
     Roots { transactions: merkle::root(&transactions), receipts: merkle::root(&receipts) }
 }
 
-/// The roots of any block, the genesis included.
+/// Computes the Merkle roots of any block, including the genesis block.
 #[must_use]
 pub fn roots_of(block: &Block) -> Roots {
     if block.header.height > 0 {
@@ -87,15 +88,16 @@ pub fn roots_of(block: &Block) -> Roots {
     Roots { transactions: merkle::root(&[]), receipts: merkle::root(&[receipt.hash()]) }
 }
 
-/// Is this the header of a height at which nothing is done ([`Header::empty`])? Then only the links
-/// change: such a height is neither begun nor ended in the ledger, and nothing is due at it.
+/// Returns `true` if `header` is an empty header ([`Header::empty`]). Only the hash links advance
+/// at such a height: the ledger does not begin or end a block, and no timers fire.
 #[must_use]
 pub fn is_empty(header: &Header, parent: &Header, parent_hash: Hash, history_root: Hash) -> bool {
     *header == Header::empty(parent, parent_hash, history_root, header.producer)
 }
 
-/// The membership that a block made, provable from its signed header: what lets an outsider go on
-/// to the next epoch. `None` when it made none.
+/// Builds the proof, against the block's signed header, of the membership that the block created. A
+/// light client uses it to advance to the next epoch. Returns `None` if the block created no
+/// membership.
 #[must_use]
 pub fn membership_proof(block: &Block) -> Option<MembershipProof> {
     let find = |entry: &Entry| {
@@ -132,7 +134,7 @@ pub fn build_trees(ledger: &Ledger) -> StateTree {
     trees
 }
 
-/// Block 0 of a ledger, without votes, and the ledger after it.
+/// Returns block 0 (without votes), the ledger after it, and its state trees.
 #[must_use]
 pub fn genesis_block(genesis: &Genesis) -> (Block, Ledger, StateTree) {
     let rows = genesis_rows(genesis);

@@ -1,8 +1,9 @@
-//! Bundles that are collected on the ledger, and conditions.
+//! Bundles (atomic multi-party payments whose approvals are collected on the ledger) and
+//! conditions.
 
-use crate::execute::Step;
+use crate::execute::OperationResult;
 use crate::ledger::Ledger;
-use crate::turn::Turn;
+use crate::turn::ExecutionContext;
 use kanjo_types::money::{Condition, Leg};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::{Record, RowKey, Table};
@@ -10,10 +11,14 @@ use kanjo_types::standing::{BundleParty, BundleRecord, BundleStatus, Links};
 use kanjo_types::{BundleId, Hash, TokenId, UserId, WalletId};
 
 impl Ledger {
-    /// Checks a condition against what holds at this point of the transaction. Drafts nothing.
-    pub(crate) fn require(&mut self, turn: &Turn<'_>, condition: &Condition) -> Step {
-        self.check_condition_names(condition)?;
-        let balance = |wallet, token| self.state_now(wallet, token).0;
+    /// Checks a condition against the state at this point of the transaction. Writes nothing.
+    pub(crate) fn require(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        condition: &Condition,
+    ) -> OperationResult {
+        self.check_condition_references(condition)?;
+        let balance = |wallet, token| self.current_state(wallet, token).0;
         let (holds, otherwise) = match *condition {
             Condition::BalanceAtLeast { wallet, token, amount } => {
                 (balance(wallet, token) >= amount, ResultCode::BalanceTooLow)
@@ -27,8 +32,8 @@ impl Ledger {
             Condition::Approved { wallet, token } => {
                 (self.terms(wallet, token).approved, ResultCode::WalletNotApproved)
             }
-            Condition::NotBefore { time_ms } => (turn.time_ms() >= time_ms, ResultCode::TooEarly),
-            Condition::NotAfter { time_ms } => (turn.time_ms() <= time_ms, ResultCode::TooLate),
+            Condition::NotBefore { time_ms } => (ctx.time_ms() >= time_ms, ResultCode::TooEarly),
+            Condition::NotAfter { time_ms } => (ctx.time_ms() <= time_ms, ResultCode::TooLate),
             Condition::RowIs { .. } | Condition::RangeIs { .. } | Condition::RelationIs { .. } => {
                 return self.require_rows(condition);
             }
@@ -36,13 +41,13 @@ impl Ledger {
         if holds { Ok(()) } else { Err(otherwise) }
     }
 
-    /// Hash of the state as it was before this transaction; zero when there was none.
+    /// Returns the hash of the wallet state before this transaction, or zero if there was none.
     fn recorded_state(&self, wallet: WalletId, token: TokenId) -> Hash {
         self.states.get(&(wallet, token)).map_or(Hash::ZERO, |row| row.hash)
     }
 
-    /// A condition can be asked only of a token and a wallet that are there.
-    fn check_condition_names(&self, condition: &Condition) -> Step {
+    /// Checks that the token and wallet that a condition refers to exist.
+    fn check_condition_references(&self, condition: &Condition) -> OperationResult {
         match condition {
             Condition::BalanceAtLeast { wallet, token, .. }
             | Condition::BalanceAtMost { wallet, token, .. }
@@ -60,21 +65,21 @@ impl Ledger {
         }
     }
 
-    /// Puts a bundle on the ledger. Who signs this has agreed; when that is everybody, it is paid
-    /// at once.
+    /// Records a new bundle. The signers count as having agreed. If they include all parties, the
+    /// bundle is paid immediately.
     pub(crate) fn propose_bundle(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         parties: &[UserId],
         conditions: &[Condition],
         legs: &[Leg],
         expires_ms: u64,
-    ) -> Step {
+    ) -> OperationResult {
         if parties.iter().any(|party| !self.user_known(party)) {
             return Err(ResultCode::UnknownUser);
         }
-        conditions.iter().try_for_each(|condition| self.check_condition_names(condition))?;
-        let is_party = |user: &UserId| *user == turn.author || parties.contains(user);
+        conditions.iter().try_for_each(|condition| self.check_condition_references(condition))?;
+        let is_party = |user: &UserId| *user == ctx.author || parties.contains(user);
         let mut all_payers_in = true;
         for leg in legs {
             let payment = self.future_payment(leg.token, leg.from, leg.to, leg.amount)?;
@@ -83,16 +88,16 @@ impl Ledger {
         if !all_payers_in {
             return Err(ResultCode::NotParty);
         }
-        if expires_ms <= turn.time_ms() {
+        if expires_ms <= ctx.time_ms() {
             return Err(ResultCode::InvalidTime);
         }
-        let mut users: Vec<UserId> = parties.iter().copied().chain([turn.author]).collect();
+        let mut users: Vec<UserId> = parties.iter().copied().chain([ctx.author]).collect();
         users.sort_unstable();
-        let party = |user: UserId| BundleParty { user, agreed: turn.signed_by(&user) };
+        let party = |user: UserId| BundleParty { user, agreed: ctx.signed_by(&user) };
         self.pay_when_agreed(
-            turn,
+            ctx,
             BundleRecord {
-                id: BundleId::derive(turn.id, turn.number, 0),
+                id: BundleId::derive(ctx.id, ctx.number, 0),
                 links: Links::default(),
                 parties: users.into_iter().map(party).collect(),
                 conditions: conditions.to_vec(),
@@ -103,37 +108,46 @@ impl Ledger {
         )
     }
 
-    pub(crate) fn agree_bundle(&mut self, turn: &Turn<'_>, bundle: BundleId) -> Step {
-        let mut bundle = self.bundle(turn, bundle)?;
-        if turn.time_ms() > bundle.expires_ms {
+    pub(crate) fn agree_bundle(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        bundle: BundleId,
+    ) -> OperationResult {
+        let mut bundle = self.bundle(ctx, bundle)?;
+        if ctx.time_ms() > bundle.expires_ms {
             return Err(ResultCode::BundleExpired);
         }
-        let mut news = false;
-        for party in bundle.parties.iter_mut().filter(|party| turn.signed_by(&party.user)) {
-            news |= !party.agreed;
+        let mut changed = false;
+        for party in bundle.parties.iter_mut().filter(|party| ctx.signed_by(&party.user)) {
+            changed |= !party.agreed;
             party.agreed = true;
         }
-        if !news {
+        if !changed {
             return Err(ResultCode::AlreadyAgreed);
         }
-        self.pay_when_agreed(turn, bundle)
+        self.pay_when_agreed(ctx, bundle)
     }
 
-    /// Ends an open bundle, also one that has expired; by whoever is a party, agreed or not.
-    pub(crate) fn decline_bundle(&mut self, turn: &Turn<'_>, bundle: BundleId) -> Step {
-        let bundle = self.bundle(turn, bundle)?;
+    /// Declines an open bundle, even an expired one. Any party may do so, whether or not it has
+    /// agreed.
+    pub(crate) fn decline_bundle(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        bundle: BundleId,
+    ) -> OperationResult {
+        let bundle = self.bundle(ctx, bundle)?;
         let declined = BundleRecord { status: BundleStatus::Declined, ..bundle };
-        self.draft_standing(Record::Bundle(Box::new(declined)));
+        self.stage_auxiliary(Record::Bundle(Box::new(declined)));
         Ok(())
     }
 
-    /// An open bundle that a signer is a party of.
-    fn bundle(&self, turn: &Turn<'_>, id: BundleId) -> Result<BundleRecord, ResultCode> {
-        let record = self.standing_record(Table::Bundles, RowKey::item(id.0));
+    /// Returns the bundle `id`, provided that it is open and a signer is one of its parties.
+    fn bundle(&self, ctx: &ExecutionContext<'_>, id: BundleId) -> Result<BundleRecord, ResultCode> {
+        let record = self.auxiliary_record(Table::Bundles, RowKey::item(id.0));
         let Some(Record::Bundle(bundle)) = record else {
             return Err(ResultCode::UnknownBundle);
         };
-        if !bundle.parties.iter().any(|party| turn.signed_by(&party.user)) {
+        if !bundle.parties.iter().any(|party| ctx.signed_by(&party.user)) {
             return Err(ResultCode::NotParty);
         }
         if bundle.status != BundleStatus::Open {
@@ -142,19 +156,24 @@ impl Ledger {
         Ok(BundleRecord::clone(bundle))
     }
 
-    /// Writes the bundle down, paid when all have agreed: conditions first, then legs in order.
-    fn pay_when_agreed(&mut self, turn: &Turn<'_>, mut bundle: BundleRecord) -> Step {
+    /// Stages the bundle. If all parties have agreed, first checks its conditions and pays its legs
+    /// in order.
+    fn pay_when_agreed(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        mut bundle: BundleRecord,
+    ) -> OperationResult {
         if bundle.parties.iter().all(|party| party.agreed) {
             for condition in &bundle.conditions {
-                self.require(turn, condition)?;
+                self.require(ctx, condition)?;
             }
             for leg in &bundle.legs {
                 let payment = self.payment(leg.token, leg.from, leg.to, leg.amount)?;
-                self.pay(turn, &payment)?;
+                self.pay(ctx, &payment)?;
             }
             bundle.status = BundleStatus::Done;
         }
-        self.draft_standing(Record::Bundle(Box::new(bundle)));
+        self.stage_auxiliary(Record::Bundle(Box::new(bundle)));
         Ok(())
     }
 }

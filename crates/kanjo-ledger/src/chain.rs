@@ -1,48 +1,50 @@
-//! The chain of headers as the replicated log commits it: one header for each entry of the log.
+//! The header chain derived from the Raft log: one header per committed log entry.
 //!
 //! ```text
-//!  entry of the log        its header
-//!  block that fits     ──▶ the one in it
-//!  block that does not ──▶ void: an empty block's
-//!  anything else       ──▶ an empty block's
+//!  log entry                      resulting header
+//!  block that extends chain   ──▶ the block's own
+//!  block that does not        ──▶ an empty header (the block is void)
+//!  any other entry            ──▶ an empty header
 //! ```
-//! A block fits when its height is its place, its parent is the header below it, its history is the
-//! one so far, and its time does not go back. All of that is public, so that witnesses, who hold no
-//! balances, follow the same chain.
+//! A block extends the chain if its height matches its log position, its parent is the previous
+//! header, its history root matches, and its time does not go backwards. These checks need only
+//! headers, so witnesses, which hold no balances, derive the same chain.
 
 use kanjo_proof::merkle::Frontier;
 use kanjo_types::block::{HEADER_VERSION, Header, challenge};
 use kanjo_types::{ChainId, Hash};
 
-/// What stands at a height.
+/// The header committed at one height.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Placed {
+pub struct CommittedHeader {
     /// The header.
     pub header: Header,
-    /// Its hash.
+    /// The hash of the header.
     pub hash: Hash,
-    /// What sentinels answer at this height.
+    /// The challenge that sentinels must answer at this height.
     pub challenge: Hash,
-    /// Who proposed the entry, as its signature shows. A header's producer is what its maker wrote.
+    /// The member that proposed the entry, authenticated by its signature. The header's `producer`
+    /// field, by contrast, is only what the proposer wrote.
     pub proposer: u16,
-    /// Why the block in the log does not count, if there is one that does not.
+    /// The reason why the entry's block is void, if it is.
     pub void: Option<&'static str>,
 }
 
-/// An entry of the log, as far as the chain is concerned.
+/// The parts of a Raft log entry that determine its header.
 #[derive(Debug, Clone, Copy)]
-pub struct Offered<'a> {
-    /// Number of the member that proposed it.
+pub struct ProposedEntry<'a> {
+    /// The number of the member that proposed the entry.
     pub proposer: u16,
     /// The proposer's signature.
     pub signature: &'a [u8],
-    /// The header of the block in it; nothing for an entry without a block.
+    /// The header of the entry's block, or `None` for an entry without a block.
     pub block: Option<&'a Header>,
-    /// Why the block is known to be void, if it is: this replica executed it otherwise.
+    /// The reason why the block is already known to be void, for example because this replica's
+    /// execution gave a different result.
     pub known_void: Option<&'static str>,
 }
 
-/// The chain so far.
+/// The tip of the header chain and the Merkle frontier of its history.
 #[derive(Debug, Clone)]
 pub struct Chain {
     chain: ChainId,
@@ -52,73 +54,74 @@ pub struct Chain {
 }
 
 impl Chain {
-    /// A chain that ends with `last`; `history` holds the hashes of all headers up to it.
+    /// Creates a chain that ends with `last`. `history` must hold the hashes of all headers up to
+    /// and including it.
     ///
     /// # Panics
-    /// When `history` has another length.
+    /// Panics if the length of `history` does not match the height of `last`.
     #[must_use]
     pub fn new(last: Header, history: Frontier) -> Self {
         assert_eq!(history.len(), last.height + 1, "the history holds every header");
         Self { chain: last.chain, last_hash: last.hash(), last, history }
     }
 
-    /// Height of the last header.
+    /// Returns the height of the last header.
     #[must_use]
     pub fn height(&self) -> u64 {
         self.last.height
     }
 
-    /// The last header.
+    /// Returns the last header.
     #[must_use]
     pub fn last(&self) -> &Header {
         &self.last
     }
 
-    /// Hash of the last header.
+    /// Returns the hash of the last header.
     #[must_use]
     pub fn last_hash(&self) -> Hash {
         self.last_hash
     }
 
-    /// The header of the next height if the block there does not count, or there is none.
+    /// Returns the header that the next height gets if its entry has no block or a void one.
     #[must_use]
     pub fn empty(&self, proposer: u16) -> Header {
         Header::empty(&self.last, self.last_hash, self.history.root(), proposer)
     }
 
-    /// The header of the next height.
-    pub fn place(&mut self, offered: Offered<'_>) -> Placed {
+    /// Appends the next log entry and returns the header that it results in.
+    pub fn append(&mut self, entry: ProposedEntry<'_>) -> CommittedHeader {
         let parent = self.last_hash;
-        let misfit =
-            offered.known_void.or_else(|| offered.block.and_then(|block| self.misfit(block)));
-        let (header, void) = match (offered.block, misfit) {
+        let void_reason =
+            entry.known_void.or_else(|| entry.block.and_then(|block| self.void_reason(block)));
+        let (header, void) = match (entry.block, void_reason) {
             (Some(block), None) => (block.clone(), None),
-            (_, void) => (self.empty(offered.proposer), void),
+            (_, void) => (self.empty(entry.proposer), void),
         };
         let hash = header.hash();
         self.history.push(hash);
         self.last = header.clone();
         self.last_hash = hash;
-        let challenge = challenge(&parent, offered.signature);
-        Placed { header, hash, challenge, proposer: offered.proposer, void }
+        let challenge = challenge(&parent, entry.signature);
+        CommittedHeader { header, hash, challenge, proposer: entry.proposer, void }
     }
 
-    /// Why a block does not fit here, if it does not.
-    fn misfit(&self, block: &Header) -> Option<&'static str> {
+    /// Returns the reason why `block` does not extend the chain, or `None` if it does.
+    fn void_reason(&self, block: &Header) -> Option<&'static str> {
         if block.version != HEADER_VERSION || block.chain != self.chain {
-            return Some("it is of another ledger or header version");
+            return Some("it has the wrong chain id or header version");
         }
         if block.height != self.last.height + 1 {
-            return Some("its height is not its place in the log");
+            return Some("its height does not match its position in the log");
         }
         if block.parents.as_slice() != [self.last_hash] {
-            return Some("its parent is not the block below it");
+            return Some("its parent is not the previous block");
         }
         if block.history_root != self.history.root() {
-            return Some("its history is not the one so far");
+            return Some("its history root does not match the chain");
         }
         if block.time_ms < self.last.time_ms {
-            return Some("its time is before that of the block below it");
+            return Some("its time is before that of the previous block");
         }
         None
     }
@@ -163,21 +166,21 @@ mod tests {
         header
     }
 
-    fn offer(block: &Header) -> Offered<'_> {
-        Offered { proposer: 1, signature: &[1; 64], block: Some(block), known_void: None }
+    fn offer(block: &Header) -> ProposedEntry<'_> {
+        ProposedEntry { proposer: 1, signature: &[1; 64], block: Some(block), known_void: None }
     }
 
     #[test]
-    fn a_block_that_fits_is_taken_and_others_leave_an_empty_height() {
+    fn valid_block_is_appended_and_invalid_ones_leave_an_empty_header() {
         let mut chain = chain();
         let good = next(&chain);
-        let placed = chain.place(offer(&good));
-        assert_eq!((placed.header, placed.void), (good.clone(), None));
-        // The same again: its height is below its place now.
-        let placed = chain.place(offer(&good));
-        assert!(placed.void.is_some());
-        assert_eq!((placed.header.height, placed.header.transactions), (2, 0));
-        assert_eq!(placed.header.parents, [good.hash()]);
+        let committed = chain.append(offer(&good));
+        assert_eq!((committed.header, committed.void), (good.clone(), None));
+        // Offered again, the block's height is now below its log position.
+        let committed = chain.append(offer(&good));
+        assert!(committed.void.is_some());
+        assert_eq!((committed.header.height, committed.header.transactions), (2, 0));
+        assert_eq!(committed.header.parents, [good.hash()]);
         let broken: [fn(&mut Header); 5] = [
             |header| header.parents = vec![Hash::ZERO],
             |header| header.history_root = Hash::ZERO,
@@ -188,25 +191,26 @@ mod tests {
         for break_it in broken {
             let mut header = next(&chain);
             break_it(&mut header);
-            assert!(chain.clone().place(offer(&header)).void.is_some());
+            assert!(chain.clone().append(offer(&header)).void.is_some());
         }
         let header = next(&chain);
         let mut known = offer(&header);
-        known.known_void = Some("executed otherwise");
+        known.known_void = Some("execution gave a different result");
         let empty = chain.empty(1);
-        assert_eq!(chain.place(known).header, empty);
+        assert_eq!(chain.append(known).header, empty);
     }
 
     #[test]
-    fn every_replica_places_alike_and_the_challenge_depends_on_the_proposal() {
+    fn append_is_deterministic_and_the_challenge_depends_on_the_proposal() {
         let (mut one, mut other) = (chain(), chain());
-        let blank = Offered { proposer: 2, signature: &[9; 64], block: None, known_void: None };
-        let placed = one.place(blank);
-        assert_eq!(placed, other.place(blank));
+        let blank =
+            ProposedEntry { proposer: 2, signature: &[9; 64], block: None, known_void: None };
+        let committed = one.append(blank);
+        assert_eq!(committed, other.append(blank));
         let mut third = chain();
-        let resigned = Offered { signature: &[8; 64], ..blank };
-        let differs = third.place(resigned);
-        assert_eq!(differs.hash, placed.hash);
-        assert_ne!(differs.challenge, placed.challenge);
+        let resigned = ProposedEntry { signature: &[8; 64], ..blank };
+        let differs = third.append(resigned);
+        assert_eq!(differs.hash, committed.hash);
+        assert_ne!(differs.challenge, committed.challenge);
     }
 }

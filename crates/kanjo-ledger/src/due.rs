@@ -1,30 +1,30 @@
-//! What the ledger does by itself when its time has come: gives expired pending payments back, and
-//! makes scheduled payments.
+//! Timers and system transactions: expiry of pending payments and execution of scheduled payments.
 //!
-//! Such work stands in blocks as transactions of the author [`LEDGER`] without signatures. They are
-//! the first of their block (notices of members, which others bring, may stand anywhere: see
-//! [`crate::membership`]); which there are, and what they say, follows from the state and the
-//! block's time alone, so every node makes the same, and an audit computes them anew.
+//! System transactions have the author [`LEDGER`] and no signatures. Those fired by timers come
+//! first in their block (member notices, which are submitted from outside, may appear anywhere; see
+//! [`crate::membership`]). They are a function of the state and the block time alone, so all nodes
+//! produce the same ones and an audit can recompute them.
 
-use crate::execute::Taken;
+use crate::execute::TransactionParts;
 use crate::ledger::{BlockContext, Ledger};
 use crate::scratch::WEIGHT_MAX;
-use crate::turn::Turn;
+use crate::turn::ExecutionContext;
 use bytes::Bytes;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::standing::{PendingStatus, ScheduleStatus};
 use kanjo_types::stored::Entry;
-use kanjo_types::transaction::{BODY_VERSION, LEDGER, Refused};
+use kanjo_types::transaction::{BODY_VERSION, LEDGER, RefusalError};
 use kanjo_types::{Hash, Operation, ResultCode, SignedTransaction, TransactionBody, codec};
 
-/// Most things done by the ledger itself in one block; the rest is done in the next ones, also when
-/// these have changed 16,384 rows.
-pub const DUE_MAX: usize = 1_024;
+/// Limit on the timers that fire in one block. The rest fire in later blocks, as they do once the
+/// block's timers have changed 16,384 rows.
+pub const TIMERS_PER_BLOCK_MAX: usize = 1_024;
 
-/// The first ledger time at which a block must deal with a row, if ever.
+/// Returns the ledger time, in milliseconds, at which the record's timer fires, or `None` if it has
+/// no timer.
 pub(crate) fn due_ms(record: &Record) -> Option<u64> {
     match record {
-        // The first of a chain stands for all of it.
+        // The first payment of a linked chain carries the timer for the whole chain.
         Record::Pending(pending)
             if pending.status == PendingStatus::Open && pending.chain == pending.id =>
         {
@@ -38,27 +38,27 @@ pub(crate) fn due_ms(record: &Record) -> Option<u64> {
 }
 
 impl Ledger {
-    /// The earliest time at which the ledger has something to do by itself.
+    /// Returns the time of the earliest timer, in milliseconds.
     #[must_use]
     pub fn next_due_ms(&self) -> Option<u64> {
-        self.agenda.first().map(|(due_ms, _, _)| *due_ms)
+        self.timers.first().map(|(due_ms, _, _)| *due_ms)
     }
 
-    /// Does what is due at the time of `block`, at most [`DUE_MAX`] things, as its first
-    /// transactions. To be called once, at the start of a block.
+    /// Runs up to [`TIMERS_PER_BLOCK_MAX`] timers that are due at the time of `block`, as its first
+    /// transactions. Call it once, at the start of the block.
     ///
     /// # Errors
-    /// Never for a sound ledger: an entry that can't be recorded.
-    pub fn run_due(&mut self, block: BlockContext) -> Result<Vec<Entry>, Refused> {
-        let due = self.agenda.iter().take_while(|(due_ms, _, _)| *due_ms <= block.time_ms);
+    /// A refusal if an entry cannot be recorded, which does not happen in a consistent ledger.
+    pub fn run_timers(&mut self, block: BlockContext) -> Result<Vec<Entry>, RefusalError> {
+        let due = self.timers.iter().take_while(|(due_ms, _, _)| *due_ms <= block.time_ms);
         let due: Vec<(Table, RowKey)> =
-            due.take(DUE_MAX).map(|(_, table, key)| (*table, *key)).collect();
+            due.take(TIMERS_PER_BLOCK_MAX).map(|(_, table, key)| (*table, *key)).collect();
         let mut entries = Vec::with_capacity(due.len());
         let mut weight = 0usize;
         for (position, (table, key)) in (0u32..).zip(due) {
-            let Some(operation) = self.due_operation(table, key) else { continue };
-            let entry = self.run_one(block, position, operation)?;
-            // Chains are long; all of them together are no more than one transaction may be.
+            let Some(operation) = self.timer_operation(table, key) else { continue };
+            let entry = self.run_timer(block, position, operation)?;
+            // Linked chains can be long: limit their total to the weight of one transaction.
             weight = weight.saturating_add(entry.rows.len());
             entries.push(entry);
             if weight >= WEIGHT_MAX {
@@ -68,8 +68,8 @@ impl Ledger {
         Ok(entries)
     }
 
-    fn due_operation(&self, table: Table, key: RowKey) -> Option<Operation> {
-        match &self.standing(table).get(&key)?.record {
+    fn timer_operation(&self, table: Table, key: RowKey) -> Option<Operation> {
+        match &self.auxiliary(table).get(&key)?.record {
             Record::Pending(pending) => Some(Operation::ExpirePending { pending: pending.id }),
             Record::Schedule(schedule) => Some(Operation::RunSchedule {
                 schedule: schedule.id,
@@ -79,28 +79,34 @@ impl Ledger {
         }
     }
 
-    fn run_one(
+    fn run_timer(
         &mut self,
         block: BlockContext,
         position: u32,
         operation: Operation,
-    ) -> Result<Entry, Refused> {
-        let transaction = self.own_transaction(block, 0, operation);
+    ) -> Result<Entry, RefusalError> {
+        let transaction = self.system_transaction(block, 0, operation);
         let body = &transaction.body;
-        let turn =
-            Turn { block, id: body.id(), number: 0, author: LEDGER, parties: &[], headers: &[] };
-        self.scratch.clear();
-        let done = match body.operations.first() {
-            Some(Operation::ExpirePending { pending }) => self.expire_pending(&turn, *pending),
-            Some(Operation::RunSchedule { schedule, .. }) => self.run_schedule(&turn, *schedule),
+        let ctx = ExecutionContext {
+            block,
+            id: body.id(),
+            number: 0,
+            author: LEDGER,
+            parties: &[],
+            headers: &[],
+        };
+        self.write_set.clear();
+        let result = match body.operations.first() {
+            Some(Operation::ExpirePending { pending }) => self.expire_pending(&ctx, *pending),
+            Some(Operation::RunSchedule { schedule, .. }) => self.run_schedule(&ctx, *schedule),
             _ => Err(ResultCode::NotPermitted),
         };
-        assert_eq!(done, Ok(()), "what is due can always be dealt with");
-        self.record_own(block, position, &transaction)
+        assert_eq!(result, Ok(()), "a due timer always succeeds");
+        self.record_system_transaction(block, position, &transaction)
     }
 
-    /// A transaction of the ledger itself.
-    pub(crate) fn own_transaction(
+    /// Builds a system transaction.
+    pub(crate) fn system_transaction(
         &self,
         block: BlockContext,
         salt: u64,
@@ -117,29 +123,29 @@ impl Ledger {
         SignedTransaction { body, signatures: Default::default() }
     }
 
-    /// Makes what is on the scratch pad so, by a transaction of the ledger itself.
-    pub(crate) fn record_own(
+    /// Commits the current write set as a system transaction.
+    pub(crate) fn record_system_transaction(
         &mut self,
         block: BlockContext,
         position: u32,
         transaction: &SignedTransaction,
-    ) -> Result<Entry, Refused> {
+    ) -> Result<Entry, RefusalError> {
         let raw = Bytes::from(codec::to_bytes(transaction));
-        let taken = Taken {
+        let parts = TransactionParts {
             raw: &raw,
             id: transaction.body.id(),
             witness: transaction.witness(),
             author_record: Hash::ZERO,
             operations: &transaction.body.operations,
         };
-        Ok(self.conclude(block, position, &taken, None))
+        Ok(self.conclude(block, position, &parts, None))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Bench, TOKEN};
+    use crate::testing::{TOKEN, TestLedger};
     use kanjo_types::Amount;
     use kanjo_types::money::CHAIN_MAX;
     use kanjo_types::policy::Policy;
@@ -147,7 +153,7 @@ mod tests {
     #[test]
     fn many_long_chains_expire_in_several_blocks() {
         const CHAINS: usize = 127;
-        let mut bench = Bench::new(&["bank", "ann", "bob"], Policy::default());
+        let mut bench = TestLedger::new(&["bank", "ann", "bob"], Policy::default());
         bench.issue("ann", 20_000);
         let expires_ms = bench.time_ms + 1_000;
         for _ in 0..2 {
@@ -162,18 +168,18 @@ mod tests {
                 reference: String::new(),
             };
             let operations = (0..CHAINS * CHAIN_MAX).map(reserve).collect();
-            bench.done(&["ann"], operations);
+            bench.run_ok(&["ann"], operations);
         }
         let time_ms = expires_ms + 1;
-        let mut done = Vec::new();
+        let mut result = Vec::new();
         for height in 4..7 {
             let block = BlockContext { height, time_ms };
             bench.ledger.begin_block(block);
-            done.push(bench.ledger.run_due(block).expect("sound").len());
+            result.push(bench.ledger.run_timers(block).expect("sound").len());
             bench.ledger.end_block();
         }
-        // 64 pending payments and a wallet state each.
-        assert_eq!(done, [253, 1, 0]);
+        // Each chain changes 64 pending payments and one wallet state.
+        assert_eq!(result, [253, 1, 0]);
         assert_eq!(bench.balance("ann"), 20_000);
     }
 }

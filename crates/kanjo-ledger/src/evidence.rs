@@ -1,18 +1,19 @@
-//! Evidence: what an earlier transaction did, shown against the hash of its block's header.
+//! Reversal proofs: inclusion proofs of an earlier transaction's effects, verified against the hash
+//! of its block header.
 //!
 //! ```text
 //! header hash (known to the ledger) → header → receipts root → path → receipt
 //! receipt → transaction record (id, height, position)
-//!         → rows root → every record version it made → the wallet states before
+//!         → rows root → every record version it produced → the previous wallet states
 //! ```
-//! The ledger keeps no history, so whoever orders a reversal brings it. Nothing in evidence is
-//! believed that does not follow from the header's hash.
+//! The ledger state holds no history, so whoever orders a reversal supplies the proof. Nothing in
+//! it is trusted unless it follows from the header hash.
 
 use crate::block::{receipt_hashes, rows_root};
-use crate::signed::Signed;
+use crate::signed::AmountDelta;
 use kanjo_proof::merkle;
 use kanjo_types::block::Header;
-use kanjo_types::money::Evidence;
+use kanjo_types::money::ReversalEvidence;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::{Record, WalletStateRecord};
 use kanjo_types::standing::ClaimRecord;
@@ -20,18 +21,20 @@ use kanjo_types::stored::{Entry, Location, Row};
 use kanjo_types::{Amount, Hash, TokenId, TransactionId, WalletId};
 use std::collections::BTreeMap;
 
-/// Evidence of what the transaction at `position` of a block did, from the block's header and
-/// entries. `before` gives the version before a row, which was made at [`Row::previous_at`] (height
-/// 0: among the rows of the genesis). It is asked for what [`needs_before`] only.
+/// Builds the reversal proof for the transaction at `position` from its block's header and entries.
 ///
-/// `None` when there is no such transaction, or `before` gives nothing or another version.
+/// `before` returns the previous version of a row, which is stored at [`Row::previous_at`] (height
+/// 0 means the genesis rows). It is called only for rows that satisfy [`needs_before`].
+///
+/// Returns `None` if there is no such transaction, or if `before` returns nothing or the wrong
+/// version.
 #[must_use]
-pub fn make(
+pub fn build(
     header: &Header,
     entries: &[Entry],
     position: u32,
     before: impl Fn(&Row) -> Option<Record>,
-) -> Option<Evidence> {
+) -> Option<ReversalEvidence> {
     let index = usize::try_from(position).ok()?;
     let entry = entries.get(index)?;
     let receipts = receipt_hashes(entries);
@@ -40,7 +43,7 @@ pub fn make(
         let record = before(row).filter(|record| record.hash() == row.record.previous())?;
         earlier.push(record);
     }
-    Some(Evidence {
+    Some(ReversalEvidence {
         header: header.clone(),
         record: entry.record.clone(),
         receipt: entry.receipt(rows_root(&entry.rows)),
@@ -50,53 +53,54 @@ pub fn make(
     })
 }
 
-/// Does evidence show the version before this one, too? That of wallet states and claims, where
-/// there is one: the difference is what the transaction did.
+/// Returns `true` if a proof must also include the previous version of `record`. This applies to
+/// wallet states and claims that have one, because the difference is the transaction's effect.
 #[must_use]
 pub fn needs_before(record: &Record) -> bool {
     matches!(record, Record::WalletState(_) | Record::Claim(_)) && record.version() > 1
 }
 
-/// What a transaction changed in one wallet.
+/// A transaction's effect on one wallet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Change {
     pub wallet: WalletId,
-    /// Hash of the wallet state it made.
+    /// The hash of the wallet state that the transaction produced.
     pub state: Hash,
-    /// By how much the worth of the wallet changed.
-    pub delta: Signed,
+    /// The change in the wallet's net worth.
+    pub delta: AmountDelta,
 }
 
-/// What evidence shows of a transaction in one token.
+/// The proven effects of a transaction in one token.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Proven {
+pub(crate) struct ProvenEffects {
     pub id: TransactionId,
-    /// Hash of the transaction's record.
+    /// The hash of the transaction record.
     pub record: Hash,
     pub at: Location,
     pub time_ms: u64,
     pub result: ResultCode,
-    /// Wallets whose worth changed, in the order of rows.
+    /// The wallets whose net worth changed, in row order.
     pub changes: Vec<Change>,
-    /// It reversed in the token. Claims that it settled are no part of `changes`, so nobody can
-    /// make a payment irreversible by settling a claim beside it.
+    /// Whether the transaction was itself a reversal in this token. Settling a claim does not count
+    /// as one and is excluded from `changes`, so nobody can make a payment irreversible by settling
+    /// a claim in the same transaction.
     pub is_reversal: bool,
 }
 
-/// Checks evidence of transaction `id` against header hashes of earlier blocks (by ascending
-/// height), and gives what the transaction did in `token`. `None`: it proves nothing.
+/// Verifies the proof of transaction `id` against the header hashes of earlier blocks (in ascending
+/// order of height) and returns its effects in `token`. Returns `None` if the proof is invalid.
 pub(crate) fn check(
-    evidence: &Evidence,
+    evidence: &ReversalEvidence,
     id: TransactionId,
     token: TokenId,
     headers: &[(u64, Hash)],
-) -> Option<Proven> {
-    let Evidence { header, record, receipt, path, rows, .. } = evidence;
+) -> Option<ProvenEffects> {
+    let ReversalEvidence { header, record, receipt, path, rows, .. } = evidence;
     let found = headers.binary_search_by_key(&header.height, |(height, _)| *height).ok()?;
     let (_, header_hash) = headers.get(found)?;
     let hash = record.hash();
     let hashes: Vec<Hash> = rows.iter().map(Record::hash).collect();
-    let fits = header.hash() == *header_hash
+    let is_consistent = header.hash() == *header_hash
         && record.height == header.height
         && record.id == id
         && receipt.id == id
@@ -105,46 +109,48 @@ pub(crate) fn check(
         && merkle::root(&hashes) == receipt.rows_root;
     let (index, size) = (u64::from(record.position), u64::from(header.transactions));
     let (leaf, root) = (receipt.hash(), header.receipts_root);
-    if !fits || merkle::verify_inclusion(leaf, index, size, path, root).is_err() {
+    if !is_consistent || merkle::verify_inclusion(leaf, index, size, path, root).is_err() {
         return None;
     }
-    Some(Proven {
+    Some(ProvenEffects {
         id,
         record: hash,
         at: Location { height: record.height, position: record.position },
         time_ms: header.time_ms,
         result: receipt.result,
         changes: changes(evidence, token, &hashes)?,
-        is_reversal: rows.iter().any(|row| is_of_reversal(row, token)),
+        is_reversal: rows.iter().any(|row| is_reversal_record(row, token)),
     })
 }
 
-fn is_of_reversal(record: &Record, token: TokenId) -> bool {
+fn is_reversal_record(record: &Record, token: TokenId) -> bool {
     matches!(record, Record::Reversal(reversal) if reversal.token == token)
 }
 
-/// What each wallet got by settled claims, less what it paid by them.
-type Settled = BTreeMap<WalletId, Signed>;
+/// The net amount that each wallet received through claim settlements.
+type ClaimSettlements = BTreeMap<WalletId, AmountDelta>;
 
-/// Pairs every wallet state and every claim with the one before it, no more and no fewer, and gives
-/// the changes in `token`, without those by settled claims.
-fn changes(evidence: &Evidence, token: TokenId, hashes: &[Hash]) -> Option<Vec<Change>> {
+/// Pairs every wallet state and claim with its previous version, rejecting missing or surplus ones,
+/// and returns the changes in `token`, excluding claim settlements.
+fn changes(evidence: &ReversalEvidence, token: TokenId, hashes: &[Hash]) -> Option<Vec<Change>> {
     let mut earlier = evidence.before.iter();
     let mut changes = Vec::new();
-    let mut settled = Settled::new();
+    let mut settled = ClaimSettlements::new();
     for (record, hash) in evidence.rows.iter().zip(hashes) {
         let before = if needs_before(record) { Some(earlier.next()?) } else { None };
         if before.is_some_and(|before| before.hash() != record.previous()) {
             return None;
         }
         match record {
-            Record::Claim(after) if after.token == token => settle(&mut settled, before, after)?,
+            Record::Claim(after) if after.token == token => {
+                add_settlement(&mut settled, before, after)?
+            }
             Record::WalletState(after) if after.token == token => {
                 let before = match before {
                     Some(before) => Some(state(before)?),
                     None => None,
                 };
-                let delta = Signed::change(before, after)?;
+                let delta = AmountDelta::change(before, after)?;
                 changes.push(Change { wallet: after.wallet, state: *hash, delta });
             }
             _ => {}
@@ -158,14 +164,19 @@ fn changes(evidence: &Evidence, token: TokenId, hashes: &[Hash]) -> Option<Vec<C
     earlier.next().is_none().then_some(changes)
 }
 
-/// Takes in what was paid of a claim. One that a reversal has just left is not paid yet.
-fn settle(settled: &mut Settled, before: Option<&Record>, after: &ClaimRecord) -> Option<()> {
+/// Adds the amount that was paid towards a claim to `settled`. A claim that a reversal has just
+/// created is still unpaid.
+fn add_settlement(
+    settled: &mut ClaimSettlements,
+    before: Option<&Record>,
+    after: &ClaimRecord,
+) -> Option<()> {
     let before = match before {
         Some(Record::Claim(before)) => before.paid,
         Some(_) => return None,
         None => Amount::ZERO,
     };
-    let paid = Signed::between(before.0, after.paid.0);
+    let paid = AmountDelta::between(before.0, after.paid.0);
     for (wallet, change) in [(after.creditor, paid), (after.debtor, paid.negated())] {
         let sum = settled.entry(wallet).or_default();
         *sum = sum.checked_add(change)?;

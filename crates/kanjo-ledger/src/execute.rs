@@ -1,41 +1,43 @@
-//! Execution: one verified transaction against the present state.
+//! Transaction execution: applies one verified transaction to the current state.
 //!
-//! Operations are tried in order on a scratch pad; when all pass, the transaction's record is made,
-//! then the new versions, then the tables change. When one fails, the scratch pad is thrown away
-//! and the failure is recorded under the id.
+//! Operations run in order against a write set. If all succeed, the transaction record is created,
+//! then the new record versions, and then the tables are updated. If one fails, the write set is
+//! discarded and the failure is recorded under the transaction id.
 
-use crate::admission::{Author, Verified, signers_record, unknown_author, verify_again};
-use crate::found::Places;
+use crate::admission::{
+    SignerRecord, VerifiedTransaction, signers_record, unknown_author, verify_again,
+};
+use crate::found::StateSlots;
 use crate::ledger::{BlockContext, Ledger};
-use crate::scratch::{Before, Touched, UserDraft, WEIGHT_MAX, WalletDraft, weight};
+use crate::scratch::{PreviousState, UserWrite, WEIGHT_MAX, WalletWrite, WriteKey, weight};
 use crate::table::Row as _;
-use crate::turn::Turn;
+use crate::turn::ExecutionContext;
 use bytes::Bytes;
 use kanjo_types::outcome::{Refusal, ResultCode};
-use kanjo_types::record::{Record, Spent, StateExtra, TransactionRecord};
-use kanjo_types::stored::{Entry, Location, Named, spent_states};
-use kanjo_types::transaction::Refused;
+use kanjo_types::record::{Record, SpentState, StateExtra, TransactionRecord};
+use kanjo_types::stored::{Entry, ImpliedKeys, Location, spent_states};
+use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Few, Hash, Operation, TransactionId, UserId, WalletId};
 
-/// Of each drafted wallet state: is it the next that the operations name?
+/// For each written wallet state, whether it is the next one that the operations name.
 type NamedRows = smallvec::SmallVec<[bool; 2]>;
 
-/// Operations whose wallet states are looked up together.
-const AHEAD_MAX: usize = 32;
-type Ahead = smallvec::SmallVec<[Places; AHEAD_MAX]>;
+/// Number of operations whose wallet states are looked up in one batch.
+const LOOK_AHEAD_MAX: usize = 32;
+type LookAhead = smallvec::SmallVec<[StateSlots; LOOK_AHEAD_MAX]>;
 
-/// What came of one operation.
-pub(crate) type Step = Result<(), ResultCode>;
+/// The result of one operation.
+pub(crate) type OperationResult = Result<(), ResultCode>;
 
-/// What came of a transaction whose drafts are on the scratch pad.
+/// The result of running a transaction's operations, before its write set is committed.
 pub(crate) struct Attempt {
     pub author_record: Hash,
-    /// Why it failed, and at which operation.
+    /// The failure code and the index of the failed operation.
     pub failure: Option<(ResultCode, u32)>,
 }
 
-/// A transaction as it is recorded, whoever made it.
-pub(crate) struct Taken<'a> {
+/// The parts of a user or system transaction that are needed to record it.
+pub(crate) struct TransactionParts<'a> {
     pub raw: &'a Bytes,
     pub id: TransactionId,
     pub witness: Hash,
@@ -43,9 +45,9 @@ pub(crate) struct Taken<'a> {
     pub operations: &'a [Operation],
 }
 
-impl<'a> Taken<'a> {
-    /// One that was sent.
-    pub(crate) fn sent(transaction: &'a Verified, author_record: Hash) -> Self {
+impl<'a> TransactionParts<'a> {
+    /// Returns the parts of a transaction submitted by a client.
+    pub(crate) fn from_verified(transaction: &'a VerifiedTransaction, author_record: Hash) -> Self {
         let prepared = transaction.prepared();
         Self {
             raw: prepared.raw(),
@@ -56,12 +58,12 @@ impl<'a> Taken<'a> {
         }
     }
 
-    /// Its record.
+    /// Builds the transaction record.
     pub(crate) fn record(
         &self,
         block: BlockContext,
         position: u32,
-        spent: Few<[Spent; 1]>,
+        spent: Few<[SpentState; 1]>,
     ) -> TransactionRecord {
         TransactionRecord {
             id: self.id,
@@ -75,50 +77,56 @@ impl<'a> Taken<'a> {
     }
 }
 
-/// The result of a transaction, and the operation that failed.
+/// Converts a failure into the result code and the index of the failed operation.
 pub(crate) fn result_of(failure: Option<(ResultCode, u32)>) -> (ResultCode, Option<u32>) {
     failure.map_or((ResultCode::Ok, None), |(code, number)| (code, Some(number)))
 }
 
 impl Ledger {
-    /// Executes a transaction as number `position` of `block`. The outcome, done or failed, is to
-    /// be recorded.
+    /// Executes a transaction at `position` in `block`. The caller must record the returned entry,
+    /// whether the transaction succeeded or failed.
     ///
     /// # Errors
-    /// A refusal, with nothing changed and nothing to record: expired, valid for too long, id
-    /// already used, unknown author, or signatures that no longer fit the signers' keys.
+    /// A refusal, which changes nothing and must not be recorded: the transaction is for another
+    /// chain, has expired or is valid for too long, its id is already used, its author is unknown,
+    /// or its signatures no longer match the signers' keys.
     pub fn execute(
         &mut self,
         block: BlockContext,
         position: u32,
-        transaction: &Verified,
-    ) -> Result<Entry, Refused> {
+        transaction: &VerifiedTransaction,
+    ) -> Result<Entry, RefusalError> {
         let Attempt { author_record, failure } = self.attempt(block, transaction)?;
-        Ok(self.conclude(block, position, &Taken::sent(transaction, author_record), failure))
+        Ok(self.conclude(
+            block,
+            position,
+            &TransactionParts::from_verified(transaction, author_record),
+            failure,
+        ))
     }
 
-    /// Remembers the id, and tries the operations on the scratch pad.
+    /// Marks the id as used and runs the operations against the write set.
     ///
     /// # Errors
-    /// As for [`Ledger::execute`].
+    /// See [`Ledger::execute`].
     pub(crate) fn attempt(
         &mut self,
         block: BlockContext,
-        transaction: &Verified,
-    ) -> Result<Attempt, Refused> {
+        transaction: &VerifiedTransaction,
+    ) -> Result<Attempt, RefusalError> {
         let prepared = transaction.prepared();
         self.check_admissible(block, transaction)?;
-        // A leader executes before the block is begun.
-        self.settle_indexes();
+        // A leader executes transactions before `begin_block` is called.
+        self.rebuild_stale_indexes();
         let body = &prepared.transaction().body;
         let author_record = self.author_record(transaction)?;
-        self.replay.insert(&prepared.id(), body.valid_until_ms);
+        self.dedup_window.insert(&prepared.id(), body.valid_until_ms);
         if let Some(undo) = &mut self.undo {
-            undo.open().ids.push((prepared.id(), body.valid_until_ms));
+            undo.current().ids.push((prepared.id(), body.valid_until_ms));
         }
-        self.scratch.clear();
-        self.take_found(transaction);
-        let mut turn = Turn {
+        self.write_set.clear();
+        self.load_resolved_reads(transaction);
+        let mut ctx = ExecutionContext {
             block,
             id: prepared.id(),
             number: 0,
@@ -127,54 +135,54 @@ impl Ledger {
             headers: transaction.headers(),
         };
         let mut failure = None;
-        let mut ahead = Ahead::new();
+        let mut ahead = LookAhead::new();
         for (number, operation) in (0u32..).zip(&body.operations) {
-            turn.number = number;
+            ctx.number = number;
             if body.operations.len() > 1 {
                 if ahead.is_empty() {
                     let rest = body.operations.get(number as usize..).unwrap_or_default();
                     ahead = self.look_ahead(rest);
                 }
-                self.scratch.places = ahead.pop().unwrap_or_default();
+                self.write_set.state_slots = ahead.pop().unwrap_or_default();
             }
-            let done = self.apply(&turn, operation).and_then(|()| self.check_weight());
-            if let Err(code) = done {
+            let result = self.apply(&ctx, operation).and_then(|()| self.check_weight());
+            if let Err(code) = result {
                 failure = Some((code, number));
                 break;
             }
         }
-        if failure.is_none() && !self.scratch.relations.is_untouched() {
+        if failure.is_none() && !self.write_set.relations.is_untouched() {
             failure = self.finish_relations().err();
         }
         Ok(Attempt { author_record, failure })
     }
 
-    /// Where the wallet states of the next operations are, the last first. One look into memory
-    /// need not wait for the one before, so many in a row take a fraction of the time.
-    fn look_ahead(&self, operations: &[Operation]) -> Ahead {
-        let next = operations.get(..AHEAD_MAX).unwrap_or(operations);
-        let places = |operation: &Operation| match operation {
+    /// Looks up the wallet-state slots of the next operations, in reverse order. The look-ups are
+    /// independent, so their cache misses overlap and a batch takes a fraction of the time.
+    fn look_ahead(&self, operations: &[Operation]) -> LookAhead {
+        let next = operations.get(..LOOK_AHEAD_MAX).unwrap_or(operations);
+        let slots = |operation: &Operation| match operation {
             Operation::Transfer { token, from, to, .. } => {
                 [*from, *to].map(|wallet| self.states.find(&(wallet, *token)))
             }
-            _ => Places::default(),
+            _ => StateSlots::default(),
         };
-        let ahead: Ahead = next.iter().rev().map(places).collect();
-        self.bring_wallets_nearer(ahead.iter().flatten().flatten().copied());
+        let ahead: LookAhead = next.iter().rev().map(slots).collect();
+        self.prefetch_wallets(ahead.iter().flatten().flatten().copied());
         ahead
     }
 
-    /// Records what came of a transaction and, when it passed, makes what is on the scratch pad so.
+    /// Builds the transaction's entry and, if it succeeded, commits the write set.
     pub(crate) fn conclude(
         &mut self,
         block: BlockContext,
         position: u32,
-        taken: &Taken<'_>,
+        parts: &TransactionParts<'_>,
         failure: Option<(ResultCode, u32)>,
     ) -> Entry {
         let (spent, named) =
-            if failure.is_none() { self.spent(taken.operations) } else { Default::default() };
-        let record = taken.record(block, position, spent);
+            if failure.is_none() { self.spent(parts.operations) } else { Default::default() };
+        let record = parts.record(block, position, spent);
         let hash = record.hash();
         let rows = if failure.is_none() {
             self.commit(Location { height: block.height, position }, hash, &named)
@@ -182,54 +190,58 @@ impl Ledger {
             Few::default()
         };
         let (result, failed_operation) = result_of(failure);
-        Entry { raw: taken.raw.clone(), record, hash, result, failed_operation, rows }
+        Entry { raw: parts.raw.clone(), record, hash, result, failed_operation, rows }
     }
 
-    fn check_admissible(&self, block: BlockContext, transaction: &Verified) -> Result<(), Refused> {
+    fn check_admissible(
+        &self,
+        block: BlockContext,
+        transaction: &VerifiedTransaction,
+    ) -> Result<(), RefusalError> {
         let prepared = transaction.prepared();
         let body = &prepared.transaction().body;
         if body.chain != self.chain() {
-            return Err(Refused::new(Refusal::WrongChain, "body.chain"));
+            return Err(RefusalError::new(Refusal::WrongChain, "body.chain"));
         }
         if body.valid_until_ms < block.time_ms {
-            return Err(Refused::new(Refusal::Expired, "body.valid_until_ms"));
+            return Err(RefusalError::new(Refusal::Expired, "body.valid_until_ms"));
         }
         if body.valid_until_ms - block.time_ms > self.replay_window_ms {
-            return Err(Refused::new(Refusal::ValidTooLong, "body.valid_until_ms"));
+            return Err(RefusalError::new(Refusal::ValidTooLong, "body.valid_until_ms"));
         }
-        if self.replay.contains(&prepared.id(), body.valid_until_ms) {
-            return Err(Refused::new(Refusal::AlreadyUsed, "id"));
+        if self.dedup_window.contains(&prepared.id(), body.valid_until_ms) {
+            return Err(RefusalError::new(Refusal::AlreadyUsed, "id"));
         }
         Ok(())
     }
 
-    /// What executing it takes to check signatures again, because a signer's keys changed since: in
-    /// signatures of Ed25519.
+    /// Returns the cost of re-verifying the signatures during execution, in units of one Ed25519
+    /// verification. It is 0 unless a signer's keys have changed since verification.
     #[must_use]
-    pub fn cost_to_check_again(&self, transaction: &Verified) -> usize {
-        if self.are_signers_present(transaction) {
+    pub fn reverification_cost(&self, transaction: &VerifiedTransaction) -> usize {
+        if self.are_signers_current(transaction) {
             return 0;
         }
         let keys = self.author_keys(transaction.prepared().transaction());
         keys.map_or(0, |keys| keys.cost())
     }
 
-    /// Are the records that its signatures were checked against the newest ones?
-    pub(crate) fn are_signers_present(&self, transaction: &Verified) -> bool {
-        let is_unchanged = self.still_holds(transaction.found());
-        let is_present = |signer: &Author| {
+    /// Returns `true` if the signatures were verified against the signers' current records.
+    pub(crate) fn are_signers_current(&self, transaction: &VerifiedTransaction) -> bool {
+        let is_unchanged = self.is_current(transaction.resolved());
+        let is_current = |signer: &SignerRecord| {
             let is_at = |slot| self.users.at(slot).is_some_and(|row| row.hash == signer.record);
             signer.slot.is_some_and(|slot| is_unchanged || is_at(slot))
         };
-        transaction.signers().iter().all(is_present)
+        transaction.signers().iter().all(is_current)
     }
 
-    /// The hash of the author's present record, whose keys the signatures fit: those they were
-    /// checked against, or the new ones when they changed in between. Zero for a user that
-    /// registers itself. With several signers, a digest over the records of all.
-    fn author_record(&self, transaction: &Verified) -> Result<Hash, Refused> {
+    /// Returns the hash of the author's current record, after re-verifying the signatures if the
+    /// keys have changed. The hash is zero for a self-registering user. With several signers it is
+    /// a digest of all their records.
+    fn author_record(&self, transaction: &VerifiedTransaction) -> Result<Hash, RefusalError> {
         let checked = transaction.signers();
-        if self.are_signers_present(transaction) {
+        if self.are_signers_current(transaction) {
             return Ok(signers_record(checked));
         }
         let prepared = transaction.prepared();
@@ -240,220 +252,236 @@ impl Ledger {
         Ok(signers_record(keys.signers()))
     }
 
-    /// The spent states, and for each drafted state whether it is the next that the operations
-    /// name.
-    pub(crate) fn spent(&self, operations: &[Operation]) -> (Few<[Spent; 1]>, NamedRows) {
-        if let Some(plain) = self.spent_by_payment(operations) {
+    /// Returns the spent states and, for each written state, whether it is the next one that the
+    /// operations name.
+    pub(crate) fn spent(&self, operations: &[Operation]) -> (Few<[SpentState; 1]>, NamedRows) {
+        if let Some(plain) = self.spent_by_single_transfer(operations) {
             return plain;
         }
-        let mut walk = Named::new(operations);
-        let drafts = || self.scratch.states.iter();
-        let named: NamedRows = drafts().map(|(key, _)| walk.is_next(*key)).collect();
-        let kept = drafts()
+        let mut walk = ImpliedKeys::new(operations);
+        let writes = || self.write_set.states.iter();
+        let named: NamedRows = writes().map(|(key, _)| walk.is_next(*key)).collect();
+        let kept = writes()
             .zip(&named)
-            .map(|((key, draft), named)| (*key, *named && draft.extra.canonical().is_none()));
+            .map(|((key, write), named)| (*key, *named && write.extra.canonical().is_none()));
         let spent_of = |key| {
-            let before = self.scratch.states.get(&key)?.before?;
-            Some(Spent { state: before.hash, transaction: before.transaction })
+            let before = self.write_set.states.get(&key)?.before?;
+            Some(SpentState { state: before.hash, transaction: before.transaction })
         };
         let spent = spent_states(operations, kept).into_iter().filter_map(spent_of).collect();
         (spent, named)
     }
 
-    /// The same for one payment that touched nothing but its two wallets: no list but the answer.
-    fn spent_by_payment(&self, operations: &[Operation]) -> Option<(Few<[Spent; 1]>, NamedRows)> {
+    /// Fast path of `spent` for a single transfer that touched only its two wallets. Builds no
+    /// intermediate lists.
+    fn spent_by_single_transfer(
+        &self,
+        operations: &[Operation],
+    ) -> Option<(Few<[SpentState; 1]>, NamedRows)> {
         let [Operation::Transfer { token, from, to, .. }] = operations else { return None };
-        let mut drafts = self.scratch.states.iter();
-        let (payer, payee) = (drafts.next()?, drafts.next()?);
-        let plain = drafts.next().is_none()
+        let mut writes = self.write_set.states.iter();
+        let (payer, payee) = (writes.next()?, writes.next()?);
+        let plain = writes.next().is_none()
             && payer.0 == (*from, *token)
             && payee.0 == (*to, *token)
             && payer.1.extra == StateExtra::default()
             && payee.1.extra == StateExtra::default();
-        let spent_of =
-            |before: Before| Spent { state: before.hash, transaction: before.transaction };
+        let spent_of = |before: PreviousState| SpentState {
+            state: before.hash,
+            transaction: before.transaction,
+        };
         let spent = || payer.1.before.map(spent_of).into_iter().collect();
         plain.then(|| (spent(), smallvec::smallvec![true, true]))
     }
 
-    fn apply(&mut self, turn: &Turn<'_>, operation: &Operation) -> Step {
+    fn apply(&mut self, ctx: &ExecutionContext<'_>, operation: &Operation) -> OperationResult {
         match operation {
             Operation::CreateUser { access, number } => {
-                if !self.open_registration() && !self.is_operator(&turn.author) {
+                if !self.open_registration() && !self.is_operator(&ctx.author) {
                     return Err(ResultCode::NotPermitted);
                 }
                 let id = UserId::derive(self.chain(), access, *number);
                 if self.user_known(&id) {
                     return Err(ResultCode::UserExists);
                 }
-                self.draft_user(id, UserDraft { access: access.clone(), sponsor: turn.author });
+                self.stage_user(id, UserWrite { access: access.clone(), sponsor: ctx.author });
                 Ok(())
             }
-            Operation::CreateWallet { owner, number } => self.create_wallet(turn, *owner, *number),
-            Operation::CreateToken { .. } => self.create_token(turn, operation),
-            Operation::Issue { token, to, amount } => self.issue(turn, *token, *to, *amount),
-            Operation::Redeem { token, from, amount } => self.redeem(turn, *token, *from, *amount),
+            Operation::CreateWallet { owner, number } => self.create_wallet(ctx, *owner, *number),
+            Operation::CreateToken { .. } => self.create_token(ctx, operation),
+            Operation::Issue { token, to, amount } => self.issue(ctx, *token, *to, *amount),
+            Operation::Redeem { token, from, amount } => self.redeem(ctx, *token, *from, *amount),
             Operation::Transfer { token, from, to, amount, .. } => {
-                self.transfer(turn, *token, *from, *to, *amount)
+                self.transfer(ctx, *token, *from, *to, *amount)
             }
             Operation::RotateKeys { user, access } => {
                 let sponsor = self.sponsor_of(user).ok_or(ResultCode::UnknownUser)?;
-                if !turn.signed_by(user) {
+                if !ctx.signed_by(user) {
                     return Err(ResultCode::NotYourUser);
                 }
-                self.draft_user(*user, UserDraft { access: access.clone(), sponsor });
+                self.stage_user(*user, UserWrite { access: access.clone(), sponsor });
                 Ok(())
             }
-            _ => self.apply_rules(turn, operation),
+            _ => self.apply_extended(ctx, operation),
         }
     }
 
-    /// Operations beside plain payments: see `docs/money.md`.
-    fn apply_rules(&mut self, turn: &Turn<'_>, operation: &Operation) -> Step {
+    /// Applies the operations other than the basic ones. See `docs/money.md`.
+    fn apply_extended(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        operation: &Operation,
+    ) -> OperationResult {
         match operation {
             Operation::Parties { .. } => Ok(()),
-            Operation::Require { condition } => self.require(turn, condition),
-            Operation::Reserve { .. } => self.reserve(turn, operation),
-            Operation::Post { pending, amount } => self.post(turn, *pending, *amount),
-            Operation::Void { pending } => self.void(turn, *pending),
+            Operation::Require { condition } => self.require(ctx, condition),
+            Operation::Reserve { .. } => self.reserve(ctx, operation),
+            Operation::Post { pending, amount } => self.post(ctx, *pending, *amount),
+            Operation::Void { pending } => self.void(ctx, *pending),
             Operation::ProposeBundle { parties, conditions, legs, expires_ms } => {
-                self.propose_bundle(turn, parties, conditions, legs, *expires_ms)
+                self.propose_bundle(ctx, parties, conditions, legs, *expires_ms)
             }
-            Operation::AgreeBundle { bundle } => self.agree_bundle(turn, *bundle),
-            Operation::DeclineBundle { bundle } => self.decline_bundle(turn, *bundle),
-            Operation::Schedule { .. } => self.schedule(turn, operation),
-            Operation::CancelSchedule { schedule } => self.cancel_schedule(turn, *schedule),
+            Operation::AgreeBundle { bundle } => self.agree_bundle(ctx, *bundle),
+            Operation::DeclineBundle { bundle } => self.decline_bundle(ctx, *bundle),
+            Operation::Schedule { .. } => self.schedule(ctx, operation),
+            Operation::CancelSchedule { schedule } => self.cancel_schedule(ctx, *schedule),
             Operation::SetAttribute { user, name, commitment } => {
-                self.set_attribute(turn, *user, name, *commitment)
+                self.set_attribute(ctx, *user, name, *commitment)
             }
-            Operation::EraseAttribute { user, name } => self.erase_attribute(turn, *user, name),
+            Operation::EraseAttribute { user, name } => self.erase_attribute(ctx, *user, name),
             Operation::SetGuardians { grant, delay_ms } => {
-                self.set_guardians(turn, grant, *delay_ms)
+                self.set_guardians(ctx, grant, *delay_ms)
             }
-            Operation::Act { order, evidence } => self.order_act(turn, order, evidence),
-            Operation::ApproveAct { act, evidence } => self.approve_act(turn, *act, evidence),
-            Operation::RejectAct { act } => self.reject_act(turn, *act),
-            Operation::FinishAct { act } => self.finish_act(turn, *act),
-            Operation::SettleClaim { claim } => self.settle_claim(turn, *claim),
-            Operation::PayInterest { .. } => self.pay_interest(turn, operation),
-            Operation::ChangeMembership { change } => self.change_membership(turn, change),
+            Operation::Act { order, evidence } => self.order_action(ctx, order, evidence),
+            Operation::ApproveAct { act, evidence } => self.approve_action(ctx, *act, evidence),
+            Operation::RejectAct { act } => self.reject_action(ctx, *act),
+            Operation::FinishAct { act } => self.finish_action(ctx, *act),
+            Operation::SettleClaim { claim } => self.settle_claim(ctx, *claim),
+            Operation::PayInterest { .. } => self.pay_interest(ctx, operation),
+            Operation::ChangeMembership { change } => self.change_membership(ctx, change),
             Operation::Define { relation, expected, change } => {
-                self.define(turn, *relation, *expected, change)
+                self.define(ctx, *relation, *expected, change)
             }
             Operation::Write { relation, definition, changes } => {
-                self.write(turn, *relation, *definition, changes)
+                self.write(ctx, *relation, *definition, changes)
             }
             Operation::CreateNetting { token, context, members, times } => {
-                self.create_netting(turn, *token, *context, members, *times)
+                self.create_netting(ctx, *token, *context, members, *times)
             }
             Operation::PayIntoNetting { netting, member, from, amount } => {
-                self.pay_into_netting(turn, (*netting, *member), *from, *amount)
+                self.pay_into_netting(ctx, (*netting, *member), *from, *amount)
             }
             Operation::PayOutOfNetting { netting, member, to, amount, proof } => {
-                self.pay_out_of_netting(turn, (*netting, *member), *to, *amount, proof)
+                self.pay_out_of_netting(ctx, (*netting, *member), *to, *amount, proof)
             }
             Operation::OpenNettingRound { netting, member } => {
-                self.open_netting_round(turn, (*netting, *member))
+                self.open_netting_round(ctx, (*netting, *member))
             }
             Operation::PostToNetting { netting, member, round, .. } => {
-                self.post_to_netting(turn, (*netting, *member), *round)
+                self.post_to_netting(ctx, (*netting, *member), *round)
             }
             Operation::SettleNetting { netting, member, settlement } => {
-                self.settle_netting(turn, (*netting, *member), settlement)
+                self.settle_netting(ctx, (*netting, *member), settlement)
             }
             Operation::NetPayments { token, schedules } => {
-                self.net_payments(turn, *token, schedules)
+                self.net_payments(ctx, *token, schedules)
             }
             Operation::LimitNetting { token, from, to, most } => {
-                self.limit_netting(turn, (*token, *from, *to), *most)
+                self.limit_netting(ctx, (*token, *from, *to), *most)
             }
-            // The others are applied by `apply`; those of the ledger itself never get here, because
-            // their shape is refused from outside.
+            // The basic operations are handled by `apply`. System operations never get here,
+            // because validation refuses them from clients.
             _ => Err(ResultCode::NotPermitted),
         }
     }
 
-    /// Is what this transaction changes still within what one may change?
-    fn check_weight(&self) -> Step {
-        if self.scratch.weight > WEIGHT_MAX { Err(ResultCode::TooMuch) } else { Ok(()) }
+    /// Checks that the transaction's writes are still within the weight limit.
+    fn check_weight(&self) -> OperationResult {
+        if self.write_set.weight > WEIGHT_MAX { Err(ResultCode::TooMuch) } else { Ok(()) }
     }
 
     pub(crate) fn user_known(&self, id: &UserId) -> bool {
-        self.scratch.users.position(id).is_some() || self.users.find(id).is_some()
+        self.write_set.users.position(id).is_some() || self.users.find(id).is_some()
     }
 
     pub(crate) fn sponsor_of(&self, id: &UserId) -> Option<UserId> {
-        let draft = self.scratch.users.get(id).map(|draft| draft.sponsor);
-        draft.or_else(|| self.users.get(id).map(|row| row.sponsor))
+        let write = self.write_set.users.get(id).map(|write| write.sponsor);
+        write.or_else(|| self.users.get(id).map(|row| row.sponsor))
     }
 
-    /// Drafts a new version of a user.
-    pub(crate) fn draft_user(&mut self, user: UserId, draft: UserDraft) {
-        if let Some(place) = self.scratch.users.get_mut(&user) {
-            *place = draft;
+    /// Stages a new version of a user.
+    pub(crate) fn stage_user(&mut self, user: UserId, write: UserWrite) {
+        if let Some(existing) = self.write_set.users.get_mut(&user) {
+            *existing = write;
         } else {
-            self.scratch.users.push(user, draft);
-            self.scratch.order.push(Touched::User(user));
+            self.write_set.users.push(user, write);
+            self.write_set.order.push(WriteKey::User(user));
         }
     }
 
-    fn create_wallet(&mut self, turn: &Turn<'_>, owner: UserId, number: u64) -> Step {
+    fn create_wallet(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        owner: UserId,
+        number: u64,
+    ) -> OperationResult {
         let sponsor = self.sponsor_of(&owner).ok_or(ResultCode::UnknownUser)?;
-        if !turn.signed_by(&owner) && !turn.signed_by(&sponsor) {
+        if !ctx.signed_by(&owner) && !ctx.signed_by(&sponsor) {
             return Err(ResultCode::NotPermitted);
         }
         let id = WalletId::derive(self.chain(), owner, number);
-        if self.scratch.wallets.position(&id).is_some() || self.wallets.find(&id).is_some() {
+        if self.write_set.wallets.position(&id).is_some() || self.wallets.find(&id).is_some() {
             return Err(ResultCode::WalletExists);
         }
-        self.scratch.wallets.push(id, WalletDraft { owner, number });
-        self.scratch.order.push(Touched::Wallet(id));
+        self.write_set.wallets.push(id, WalletWrite { owner, number });
+        self.write_set.order.push(WriteKey::Wallet(id));
         Ok(())
     }
 
-    /// The newest version of a row beside the balances, drafts of this transaction included.
-    pub(crate) fn standing_record(
+    /// Returns the latest version of an auxiliary row, including this transaction's pending writes.
+    pub(crate) fn auxiliary_record(
         &self,
         table: kanjo_types::Table,
         key: kanjo_types::record::RowKey,
     ) -> Option<&Record> {
-        if !self.scratch.standing.is_empty()
-            && let Some(draft) = self.scratch.standing.get(&(table, key))
+        if !self.write_set.auxiliary.is_empty()
+            && let Some(write) = self.write_set.auxiliary.get(&(table, key))
         {
-            return Some(draft);
+            return Some(write);
         }
-        let rows = self.standing(table);
+        let rows = self.auxiliary(table);
         if rows.is_empty() {
             return None;
         }
         rows.get(&key).map(|row| &row.record)
     }
 
-    /// Hash of the newest recorded version of such a row; zero without one.
-    pub(crate) fn standing_hash(
+    /// Returns the hash of the latest recorded version of an auxiliary row, or zero if there is
+    /// none.
+    pub(crate) fn auxiliary_hash(
         &self,
         table: kanjo_types::Table,
         key: kanjo_types::record::RowKey,
     ) -> Hash {
-        self.standing(table).get(&key).map_or(Hash::ZERO, |row| row.hash())
+        self.auxiliary(table).get(&key).map_or(Hash::ZERO, |row| row.hash())
     }
 
-    /// Drafts a new version of a row beside the balances. Version and previous version are set
-    /// here, the transaction when it is committed.
-    pub(crate) fn draft_standing(&mut self, mut record: Record) {
-        let Some((table, key)) = record.place() else { return };
-        self.scratch.weight = self.scratch.weight.saturating_add(weight(&record));
-        let old = self.standing(table).get(&key);
+    /// Stages a new version of an auxiliary row. Sets its version number and the link to the
+    /// previous version; the link to the transaction is set on commit.
+    pub(crate) fn stage_auxiliary(&mut self, mut record: Record) {
+        let Some((table, key)) = record.table_and_key() else { return };
+        self.write_set.weight = self.write_set.weight.saturating_add(weight(&record));
+        let old = self.auxiliary(table).get(&key);
         let version = old.map_or(0, |row| row.record.version()) + 1;
         let previous = old.map_or(Hash::ZERO, |row| row.hash());
         if let Some(links) = record.links_mut() {
             *links = kanjo_types::standing::Links { version, previous, transaction: Hash::ZERO };
         }
-        if let Some(place) = self.scratch.standing.get_mut(&(table, key)) {
-            *place = record;
+        if let Some(existing) = self.write_set.auxiliary.get_mut(&(table, key)) {
+            *existing = record;
         } else {
-            self.scratch.standing.push((table, key), record);
-            self.scratch.order.push(Touched::Standing(table, key));
+            self.write_set.auxiliary.push((table, key), record);
+            self.write_set.order.push(WriteKey::Auxiliary(table, key));
         }
     }
 }

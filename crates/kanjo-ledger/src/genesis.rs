@@ -1,4 +1,4 @@
-//! The rows of block 0.
+//! The rows of the genesis block.
 
 use kanjo_types::policy::TokenRules;
 use kanjo_types::record::{Record, TokenRecord, UserRecord, WalletRecord, WalletStateRecord};
@@ -7,12 +7,14 @@ use kanjo_types::{Amount, Genesis, Hash, TokenId, UserId, WalletId};
 use std::collections::BTreeMap;
 
 fn row(record: Record) -> Row {
-    Row { hash: record.hash(), record, previous_at: Location::default(), named: false }
+    Row { hash: record.hash(), record, previous_at: Location::default(), implied: false }
 }
 
-/// The rows that `genesis` defines, in the order of the file: users, tokens, wallets each followed
-/// by its states by ascending token. Their transaction link is the chain id. `genesis` must have
-/// passed [`Genesis::check`]; what it does not define is left out.
+/// Returns the rows that `genesis` defines, in file order: users, tokens, then each wallet followed
+/// by its states in ascending token order. Their transaction link is the chain id.
+///
+/// `genesis` must have passed [`Genesis::check`]. Entries that refer to undefined names are
+/// skipped.
 #[must_use]
 pub fn genesis_rows(genesis: &Genesis) -> Vec<Row> {
     let chain = genesis.chain_id();
@@ -20,7 +22,7 @@ pub fn genesis_rows(genesis: &Genesis) -> Vec<Row> {
     let mut users: BTreeMap<&str, (UserId, Hash)> = BTreeMap::new();
     for user in &genesis.users {
         let id = UserId::derive(chain, &user.access, 0);
-        let made = row(Record::User(UserRecord {
+        let new_row = row(Record::User(UserRecord {
             id,
             version: 1,
             access: user.access.clone(),
@@ -28,8 +30,8 @@ pub fn genesis_rows(genesis: &Genesis) -> Vec<Row> {
             previous: Hash::ZERO,
             transaction: chain.0,
         }));
-        users.insert(&user.name, (id, made.hash));
-        rows.push(made);
+        users.insert(&user.name, (id, new_row.hash));
+        rows.push(new_row);
     }
     let mut tokens: BTreeMap<&str, TokenId> = BTreeMap::new();
     for (number, token) in (1u32..).zip(&genesis.tokens) {
@@ -59,7 +61,7 @@ pub fn genesis_rows(genesis: &Genesis) -> Vec<Row> {
             continue;
         };
         let id = WalletId::derive(chain, owner, wallet.number);
-        let made = row(Record::Wallet(WalletRecord {
+        let new_row = row(Record::Wallet(WalletRecord {
             id,
             version: 1,
             owner,
@@ -68,8 +70,8 @@ pub fn genesis_rows(genesis: &Genesis) -> Vec<Row> {
             transaction: chain.0,
             owner_record,
         }));
-        let wallet_record = made.hash;
-        rows.push(made);
+        let wallet_record = new_row.hash;
+        rows.push(new_row);
         let named = |(symbol, amount): (&String, &Amount)| {
             Some((tokens.get(symbol.as_str()).copied()?, *amount))
         };

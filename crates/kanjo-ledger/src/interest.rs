@@ -1,13 +1,13 @@
-//! Interest on present balances.
+//! Interest payments on current balances.
 
-use crate::execute::Step;
+use crate::execute::OperationResult;
 use crate::ledger::Ledger;
-use crate::turn::Turn;
+use crate::turn::ExecutionContext;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::share_of;
 use kanjo_types::{Amount, Operation, TokenId, UserId, WalletId};
 
-/// A rate for some days of a year.
+/// An annual rate in parts per million, applied for `days` out of a `year` of days.
 #[derive(Clone, Copy)]
 struct Rate {
     ppm: u32,
@@ -16,17 +16,21 @@ struct Rate {
 }
 
 impl Rate {
-    /// `⌊balance × ppm × days / (1,000,000 × year)⌋`; `None` above 2¹²⁸ − 1.
-    fn of(self, balance: Amount) -> Option<Amount> {
+    /// Returns `⌊balance × ppm × days / (1,000,000 × year)⌋`, or `None` if that exceeds 2¹²⁸ − 1.
+    fn interest_on(self, balance: Amount) -> Option<Amount> {
         let share = u64::from(self.ppm) * u64::from(self.days);
         share_of(balance, share, 1_000_000 * u64::from(self.year))
     }
 }
 
 impl Ledger {
-    /// Pays interest, wallet by wallet: each on what it holds at its turn. The paying wallet gets
-    /// none; a wallet that is named twice gets it twice. No fee is taken and no limit counts.
-    pub(crate) fn pay_interest(&mut self, turn: &Turn<'_>, operation: &Operation) -> Step {
+    /// Pays interest to each wallet in order, on its balance at that point. The paying wallet gets
+    /// none, and a wallet that is listed twice is paid twice. Fees and limits do not apply.
+    pub(crate) fn pay_interest(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        operation: &Operation,
+    ) -> OperationResult {
         let Operation::PayInterest { token, from, to, rate_ppm, days, year } = operation else {
             return Err(ResultCode::NotPermitted);
         };
@@ -37,43 +41,43 @@ impl Ledger {
         let targets: Option<Vec<(WalletId, UserId)>> = to.iter().map(target).collect();
         let mut targets = targets.ok_or(ResultCode::UnknownTargetWallet)?;
         targets.retain(|(wallet, _)| *wallet != from);
-        self.check_issuer(turn, token)?;
-        if !turn.signed_by(&owner) {
+        self.check_issuer(ctx, token)?;
+        if !ctx.signed_by(&owner) {
             return Err(ResultCode::NotWalletOwner);
         }
-        self.check_interest(turn, token, (from, owner), &targets)?;
+        self.check_interest(ctx, token, (from, owner), &targets)?;
         let rate = Rate { ppm: *rate_ppm, days: *days, year: *year };
         let mut paid = false;
         for (wallet, _) in targets {
-            let (balance, _) = self.state_now(wallet, token);
-            // No wallet holds enough to pay more than an amount can be.
-            let interest = rate.of(balance).ok_or(ResultCode::InsufficientFunds)?;
+            let (balance, _) = self.current_state(wallet, token);
+            // On overflow, no wallet could hold enough to pay the interest.
+            let interest = rate.interest_on(balance).ok_or(ResultCode::InsufficientFunds)?;
             if interest == Amount::ZERO {
                 continue;
             }
-            self.charge(turn, from, token, interest)?;
+            self.charge(ctx, from, token, interest)?;
             self.credit(wallet, token, interest)?;
             paid = true;
         }
         if paid { Ok(()) } else { Err(ResultCode::NothingToPay) }
     }
 
-    /// Freezes of the payer and of every receiver, claims on the payer.
+    /// Checks that neither the payer nor any receiver is frozen and that the payer owes no claims.
     fn check_interest(
         &self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         token: TokenId,
         from: (WalletId, UserId),
         targets: &[(WalletId, UserId)],
-    ) -> Step {
-        let Some(rules) = self.rules(token, turn.time_ms()) else { return Ok(()) };
+    ) -> OperationResult {
+        let Some(rules) = self.rules(token, ctx.time_ms()) else { return Ok(()) };
         if rules.freezable {
-            self.check_freezes(token, turn.time_ms(), Some(from), None)?;
+            self.check_freezes(token, ctx.time_ms(), Some(from), None)?;
             for target in targets {
-                self.check_freezes(token, turn.time_ms(), None, Some(*target))?;
+                self.check_freezes(token, ctx.time_ms(), None, Some(*target))?;
             }
         }
-        if self.state_now(from.0, token).1.claims.0 > 0 {
+        if self.current_state(from.0, token).1.claims.0 > 0 {
             return Err(ResultCode::ClaimOpen);
         }
         Ok(())
@@ -100,7 +104,7 @@ mod tests {
         ];
         for (rate, balance, interest) in cases {
             let Rate { ppm, days, year } = rate;
-            let found = rate.of(Amount(balance)).map(|amount| amount.0);
+            let found = rate.interest_on(Amount(balance)).map(|amount| amount.0);
             assert_eq!(found, interest, "{balance} at {ppm} for {days} of {year} days");
         }
     }

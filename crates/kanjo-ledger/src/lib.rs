@@ -1,23 +1,25 @@
-//! The rules of the ledger: signed transactions in, record versions and receipts out.
+//! The ledger's deterministic state machine: it executes signed transactions and produces record
+//! versions and receipts.
 //!
-//! Pure and deterministic: no clock, no randomness, no I/O. Hash maps are used for look-ups only
-//! and never walked, so their order can't show. Every node that is given the same transactions in
-//! the same order with the same block times makes the same records, bit for bit.
+//! The crate uses no clock, no randomness and no I/O. Hash maps are used only for look-ups and are
+//! never iterated, so their order cannot affect results. Given the same transactions in the same
+//! order with the same block times, every node produces bit-identical records.
 //!
-//! # Place in the flow
-//! `admission` (decode, shape) → `admission::verify` (signatures, many at a time) →
-//! [`Ledger::execute`] in the order of the block → [`Ledger::end_block`] (changed leaves for the
-//! state trees, supplies).
+//! # Data flow
+//! `admission` (decoding, stateless validation) → `admission::verify` (batch signature
+//! verification) → [`Ledger::execute`] in block order → [`Ledger::end_block`] (changed leaves for
+//! the state trees, supply checks).
 //!
 //! # Invariants
-//! - A transaction is done whole or not at all; a failed one leaves only its receipt.
-//! - For each token, the sum of all balances and reservations less overdrafts = issued − redeemed
-//!   after every block (asserted, also in release).
-//! - A record version refers to the hash of the version before it and to the transaction it came
-//!   from.
-//! - In every epoch of the membership at least one voter executes; a block makes at most one epoch.
-//! - An id that was recorded is never recorded again: it is remembered until its `valid_until` has
-//!   passed, and from then on the transaction is refused as expired.
+//! - Transactions are atomic. A failed transaction leaves only its receipt.
+//! - After every block, for each token: balances + reservations − overdrafts = issued − redeemed.
+//!   This is asserted in release builds too.
+//! - Each record version contains the hashes of the previous version and of the transaction that
+//!   produced it.
+//! - Every membership epoch has at least one voter that is an executor. A block starts at most one
+//!   epoch.
+//! - An id is recorded at most once. It is remembered until its `valid_until` has passed, after
+//!   which the transaction is refused as expired.
 #![forbid(unsafe_code)]
 
 mod act;
@@ -62,14 +64,14 @@ mod turn;
 mod undo;
 
 pub use admission::{
-    Decoded, Prepared, Unfit, Verified, decode, decode_all, prepare, prepare_value, verify,
-    verify_one,
+    DecodedTransaction, PreparedTransaction, SignatureMismatch, VerifiedTransaction, decode,
+    decode_all, prepare, prepare_value, verify, verify_one,
 };
 pub use genesis::genesis_rows;
 pub use ledger::{
-    ACCOUNT_TABLES, AccountRows, BlockContext, BlockEffects, Ledger, OtherRows, PartitionSnapshot,
-    ReadyPartition, SavedAccounts,
+    ACCOUNT_TABLES, AccountRows, BlockContext, BlockEffects, CheckpointAccounts, Ledger, OtherRows,
+    PartitionSnapshot, PreparedPartition,
 };
 pub use membership::NoticeError;
-pub use relations::Trouble;
-pub use undo::TakenBack;
+pub use relations::Violation;
+pub use undo::RollbackEffects;

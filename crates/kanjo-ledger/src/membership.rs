@@ -1,115 +1,120 @@
-//! The membership of the cluster: who may change it, by what, and what members say themselves.
+//! Cluster membership changes: those that governors order, and those that members request with
+//! signed notices.
 //!
 //! ```text
 //!  governors ──ChangeMembership──┐  admit, remove, readmit, allow, disallow
-//!                                ├──► row of epoch e + 1 ──► counts above this block
-//!  members ──notices, TakeNotice─┘  leave, return, eject, doubt
+//!                                ├──► row of epoch e + 1 ──► in force from the next block
+//!  members ──notices, TakeNotice─┘  leave, return, eject, quarantine
 //! ```
 //! # Invariants
-//! - At least one voter executes, in every epoch.
-//! - A block makes at most one epoch: one transaction of a block changes the membership, with all
-//!   its operations as one; others fail with `membership_changed`, notices are not taken. So
-//!   whatever changes the membership in a block is judged by the one in force there.
+//! - Every epoch has at least one voter that is an executor.
+//! - A block starts at most one epoch. Only one transaction per block may change the membership,
+//!   with all of its operations forming one change. Later ones fail with `membership_changed`, and
+//!   notices are rejected. Every change is therefore validated against the membership in force at
+//!   its block.
 //! - Epochs are consecutive, and their heights ascend.
-//! - An ejection lowers the quorum, so it is only done where it helps; and a majority of the voters
-//!   sign it, so two halves can't eject each other.
+//! - An ejection must lower the quorum, so it happens only where it helps. A majority of the voters
+//!   must sign it, so two halves of a cluster cannot eject each other.
 
-use crate::execute::Step;
+use crate::execute::OperationResult;
 use crate::ledger::{BlockContext, Ledger};
-use crate::turn::Turn;
+use crate::turn::ExecutionContext;
 use kanjo_types::block::{Certificate, Vote};
 use kanjo_types::membership::{
     CertificateError, MEASUREMENTS_MAX, MEMBERS_MAX, Member, MemberStatus, Membership,
-    MembershipChange, NodeCertificate, Notice, Statement, notice_digest,
+    MembershipChange, NodeCertificate, Notice, NoticeSignature, notice_digest,
 };
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::signature::verify;
 use kanjo_types::standing::Links;
 use kanjo_types::stored::{Entry, decode_signed};
-use kanjo_types::transaction::{LEDGER, Refused};
+use kanjo_types::transaction::{LEDGER, RefusalError};
 use kanjo_types::{Hash, Operation, PublicKey};
 use std::sync::Arc;
 
-/// Why a notice is not taken. Nothing has changed then.
+/// The reason why a notice was rejected. The ledger is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoticeError {
-    /// One change for each block.
+    /// The membership has already changed in this block.
     #[error("the membership changed in this block already; the next block may take the notice")]
-    Changed,
+    AlreadyChanged,
     /// No member has this number.
     #[error("there is no member {0}")]
     UnknownMember(u16),
-    /// Only some can say this.
+    /// The member's status does not allow this notice.
     #[error("member {member} is {status:?}; the notice does not fit that")]
-    Standing {
-        /// Whom the notice is about.
+    Status {
+        /// The member that the notice is about.
         member: u16,
-        /// How it stands.
+        /// The member's current status.
         status: MemberStatus,
     },
-    /// Members or signers twice, not ascending, or nobody named.
+    /// No member is listed, or the members or signers are duplicated or not in ascending order.
     #[error("members and signers must be given, distinct and ascending")]
     Order,
-    /// Somebody who must not sign did, or the other way round.
+    /// The notice has the wrong number of signatures.
     #[error("the notice must be signed by {needed} members, and is by {found}")]
     Signers {
-        /// How many must.
+        /// The number of signatures required.
         needed: usize,
-        /// How many did.
+        /// The number of signatures present.
         found: usize,
     },
-    /// A signer without a vote, one that is to be ejected, or another than the member itself.
+    /// The signer is not a voter, is itself being ejected, or is not the member that the notice is
+    /// about.
     #[error("member {0} has no say in this notice")]
     Signer(u16),
-    /// Of another key, of another epoch, or of another notice.
+    /// The signature was made with another key, in another epoch or for another notice.
     #[error("the signature of member {0} does not verify for this notice in this epoch")]
     Signature(u16),
-    /// An ejection that would not help.
+    /// The ejection would not lower the quorum.
     #[error("the quorum would be {after} after {before}; an ejection must lower it")]
     Quorum {
-        /// Votes needed now.
+        /// The quorum before the ejection.
         before: usize,
-        /// Votes needed then.
+        /// The quorum after the ejection.
         after: usize,
     },
-    /// Nobody would be left.
+    /// No voting executor would remain.
     #[error("the cluster would be left without a voter that executes")]
     LastVoter,
-    /// Evidence of an epoch that is unknown, or in which the member did not stand as it does now.
+    /// The proof of a wrong vote is from an unknown epoch, or from before the member got its
+    /// current status.
     #[error("evidence of epoch {found}; of this member, epochs {first} to {last} count")]
     Epoch {
-        /// Epoch of the evidence.
+        /// The epoch of the proof.
         found: u64,
-        /// Since when the member votes.
+        /// The epoch since which the member has been a voter.
         first: u64,
-        /// The present epoch.
+        /// The current epoch.
         last: u64,
     },
-    /// Evidence of a height that its epoch does not decide on, or that is not below this block.
+    /// The proof of a wrong vote is for a height outside its epoch, or not below this block.
     #[error("epoch {epoch} does not decide on height {height}, or it is not below this block")]
     Height {
-        /// Epoch of the evidence.
+        /// The epoch of the proof.
         epoch: u64,
-        /// Its height.
+        /// The height of the proof.
         height: u64,
     },
-    /// The member voted as the others did.
-    #[error("the vote is for the certified header; it shows nothing")]
+    /// The member voted for the certified header.
+    #[error("the vote is for the certified header, so it proves no misbehaviour")]
     SameHeader,
-    /// A vote or certificate that is none.
-    #[error("evidence that does not count: {0}")]
+    /// The vote or the certificate is invalid.
+    #[error("invalid proof of a wrong vote: {0}")]
     Evidence(#[from] CertificateError),
-    /// Never for a sound ledger.
+    /// The notice could not be recorded. This does not happen in a consistent ledger.
     #[error("the notice can't be recorded: {0}")]
-    Recorded(#[from] Refused),
+    NotRecorded(#[from] RefusalError),
 }
 
-/// The notice in a transaction of the ledger itself, from its canonical bytes; `None` when it is
-/// anything else. Whoever finds it in a block takes it with [`Ledger::take_notice`], and compares.
+/// Extracts the notice from the canonical bytes of a system transaction. Returns `None` for any
+/// other transaction. Block validation re-applies the notice with [`Ledger::apply_notice`] and
+/// compares the result.
 #[must_use]
-pub fn notice_of(raw: &[u8]) -> Option<(Notice, Vec<Statement>)> {
-    // version 1 · chain 32 · author 16
+pub fn notice_of(raw: &[u8]) -> Option<(Notice, Vec<NoticeSignature>)> {
+    // Body layout in bytes: version 1, chain 32, author 16.
     if raw.get(33..49)? != LEDGER.0 {
         return None;
     }
@@ -120,7 +125,7 @@ pub fn notice_of(raw: &[u8]) -> Option<(Notice, Vec<Statement>)> {
     }
 }
 
-/// Epoch e + 1 as it begins: as epoch e.
+/// Returns a copy of `membership` as the starting point of the next epoch.
 fn successor(membership: &Membership, block: BlockContext) -> Membership {
     Membership {
         epoch: membership.epoch + 1,
@@ -134,7 +139,7 @@ fn has_executing_voter(membership: &Membership) -> bool {
     membership.voters().any(|(_, member)| member.executes())
 }
 
-fn set(membership: &mut Membership, member: u16, status: MemberStatus, reason: &str) {
+fn set_status(membership: &mut Membership, member: u16, status: MemberStatus, reason: &str) {
     let since_epoch = membership.epoch;
     if let Some(member) = membership.members.get_mut(usize::from(member)) {
         (member.status, member.since_epoch) = (status, since_epoch);
@@ -148,22 +153,22 @@ fn status_of(membership: &Membership, member: u16) -> Result<MemberStatus, Resul
     membership.member(member).map(|member| member.status).ok_or(ResultCode::UnknownMember)
 }
 
-/// Is there what the change names?
-fn check_named(membership: &Membership, change: &MembershipChange) -> Step {
+/// Checks that the member or measurement that the change refers to exists.
+fn check_references(membership: &Membership, change: &MembershipChange) -> OperationResult {
     match change {
         MembershipChange::Remove { member, .. } | MembershipChange::Readmit { member, .. } => {
             status_of(membership, *member).map(|_| ())
         }
         MembershipChange::Disallow { program } => {
             let mut allowed = membership.measurements.iter();
-            let is_there = allowed.any(|allowed| allowed.program == *program);
-            if is_there { Ok(()) } else { Err(ResultCode::UnknownMeasurement) }
+            let exists = allowed.any(|allowed| allowed.program == *program);
+            if exists { Ok(()) } else { Err(ResultCode::UnknownMeasurement) }
         }
         MembershipChange::Admit { .. } | MembershipChange::Allow { .. } => Ok(()),
     }
 }
 
-fn admit(next: &mut Membership, certificate: &NodeCertificate) -> Step {
+fn admit(next: &mut Membership, certificate: &NodeCertificate) -> OperationResult {
     let is_same = |member: &Member| {
         let other = &member.certificate;
         other.name == certificate.name
@@ -185,19 +190,19 @@ fn admit(next: &mut Membership, certificate: &NodeCertificate) -> Step {
     Ok(())
 }
 
-fn change(next: &mut Membership, change: &MembershipChange) -> Step {
+fn change(next: &mut Membership, change: &MembershipChange) -> OperationResult {
     match change {
         MembershipChange::Admit { certificate } => admit(next, certificate),
         MembershipChange::Remove { member, reason } => match status_of(next, *member)? {
             MemberStatus::Removed => Err(ResultCode::MemberStanding),
             _ => {
-                set(next, *member, MemberStatus::Removed, reason);
+                set_status(next, *member, MemberStatus::Removed, reason);
                 Ok(())
             }
         },
         MembershipChange::Readmit { member, reason } => match status_of(next, *member)? {
             MemberStatus::Doubted => {
-                set(next, *member, MemberStatus::Standby, reason);
+                set_status(next, *member, MemberStatus::Standby, reason);
                 Ok(())
             }
             _ => Err(ResultCode::MemberStanding),
@@ -214,7 +219,8 @@ fn change(next: &mut Membership, change: &MembershipChange) -> Step {
             Ok(())
         }
         MembershipChange::Disallow { program } => {
-            // An empty list allows every program: nobody gets there by taking away.
+            // An empty list allows every binary, so removing the last entry would lift the
+            // restriction.
             if next.measurements.len() == 1 {
                 return Err(ResultCode::LastMeasurement);
             }
@@ -225,29 +231,29 @@ fn change(next: &mut Membership, change: &MembershipChange) -> Step {
 }
 
 impl Ledger {
-    /// The newest membership. It is in force for blocks above the one that made it; for a height of
-    /// the past see [`Ledger::membership_at`].
+    /// Returns the latest membership, which is in force for blocks above the one that created it.
+    /// For past heights use [`Ledger::membership_at`].
     #[must_use]
     pub fn membership(&self) -> &Arc<Membership> {
         &self.membership
     }
 
-    /// The membership of an epoch.
+    /// Returns the membership of `epoch`, or `None` if that epoch does not exist.
     #[must_use]
     pub fn membership_of(&self, epoch: u64) -> Option<&Membership> {
         if epoch == self.membership.epoch {
             return Some(&self.membership);
         }
         if epoch == 0 {
-            return Some(&self.first_membership);
+            return Some(&self.genesis_membership);
         }
-        match &self.standing(Table::Memberships).get(&RowKey::epoch(epoch))?.record {
+        match &self.auxiliary(Table::Memberships).get(&RowKey::epoch(epoch))?.record {
             Record::Membership(membership) => Some(membership),
             _ => None,
         }
     }
 
-    /// The membership whose voters decide on a height: the newest that was made below it.
+    /// Returns the membership whose voters certify `height`: the latest one created below it.
     #[must_use]
     pub fn membership_at(&self, height: u64) -> Arc<Membership> {
         if self.membership.height < height {
@@ -255,19 +261,19 @@ impl Ledger {
         }
         let earlier = (1..self.membership.epoch).rev().map(|epoch| self.membership_of(epoch));
         let found = earlier.flatten().find(|membership| membership.height < height);
-        found.map_or_else(|| Arc::clone(&self.first_membership), |found| Arc::new(found.clone()))
+        found.map_or_else(|| Arc::clone(&self.genesis_membership), |found| Arc::new(found.clone()))
     }
 
-    /// Takes a row as the newest membership, if it is.
-    pub(crate) fn note_membership(&mut self, membership: &Membership) {
+    /// Makes `membership` the latest one if its epoch is newer.
+    pub(crate) fn update_membership(&mut self, membership: &Membership) {
         if membership.epoch > self.membership.epoch {
             self.membership = Arc::new(membership.clone());
         }
     }
 
-    /// Finds the newest membership anew among the rows.
-    pub(crate) fn find_membership(&mut self) {
-        let table = self.standing(Table::Memberships);
+    /// Recomputes the latest membership from the rows.
+    pub(crate) fn rebuild_membership(&mut self) {
+        let table = self.auxiliary(Table::Memberships);
         let rows = crate::ledger::partitions().flat_map(|partition| table.rows(partition));
         let memberships = rows.filter_map(|row| match &row.record {
             Record::Membership(membership) => Some(membership),
@@ -275,24 +281,25 @@ impl Ledger {
         });
         let newest = memberships.max_by_key(|membership| membership.epoch);
         self.membership = newest.map_or_else(
-            || Arc::clone(&self.first_membership),
+            || Arc::clone(&self.genesis_membership),
             |newest| Arc::new(newest.as_ref().clone()),
         );
     }
 
-    fn check_governors(&self, turn: &Turn<'_>) -> Step {
-        match turn.signers().filter(|user| self.governors.contains(user)).count() {
+    fn check_governors(&self, ctx: &ExecutionContext<'_>) -> OperationResult {
+        match ctx.signers().filter(|user| self.governors.contains(user)).count() {
             0 => Err(ResultCode::NotPermitted),
             signing if signing < self.governors_needed => Err(ResultCode::GovernorsNeeded),
             _ => Ok(()),
         }
     }
 
-    /// The next membership as earlier operations of the transaction left it.
-    fn membership_draft(&self, block: BlockContext) -> Membership {
+    /// Returns the next epoch's membership, including changes by earlier operations of this
+    /// transaction.
+    fn staged_membership(&self, block: BlockContext) -> Membership {
         let key = (Table::Memberships, RowKey::epoch(self.membership.epoch + 1));
-        match self.scratch.standing.get(&key) {
-            Some(Record::Membership(draft)) => draft.as_ref().clone(),
+        match self.write_set.auxiliary.get(&key) {
+            Some(Record::Membership(write)) => write.as_ref().clone(),
             _ => successor(&self.membership, block),
         }
     }
@@ -301,74 +308,77 @@ impl Ledger {
         self.membership.height >= block.height
     }
 
-    pub(crate) fn change_membership(&mut self, turn: &Turn<'_>, by: &MembershipChange) -> Step {
-        let mut next = self.membership_draft(turn.block);
-        check_named(&next, by)?;
-        self.check_governors(turn)?;
-        if self.membership_changed(turn.block) {
+    pub(crate) fn change_membership(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        by: &MembershipChange,
+    ) -> OperationResult {
+        let mut next = self.staged_membership(ctx.block);
+        check_references(&next, by)?;
+        self.check_governors(ctx)?;
+        if self.membership_changed(ctx.block) {
             return Err(ResultCode::MembershipChanged);
         }
         change(&mut next, by)?;
         if !has_executing_voter(&next) {
             return Err(ResultCode::LastVoter);
         }
-        self.draft_standing(Record::Membership(Box::new(next)));
+        self.stage_auxiliary(Record::Membership(Box::new(next)));
         Ok(())
     }
 
-    /// Takes a notice as number `position` of `block`, in a transaction of the ledger itself. What
-    /// it makes follows from the state, the block and the notice alone, so that whoever finds such
-    /// a transaction in a block can make it again and compare.
+    /// Applies a notice as a system transaction at `position` in `block`. The result depends only
+    /// on the state, the block and the notice, so any replica can reproduce and compare it.
     ///
     /// # Errors
-    /// [`NoticeError`] says which rule it breaks; nothing has changed, and nothing is recorded.
-    pub fn take_notice(
+    /// [`NoticeError`] names the violated rule. Nothing is changed or recorded.
+    pub fn apply_notice(
         &mut self,
         block: BlockContext,
         position: u32,
         notice: Notice,
-        statements: Vec<Statement>,
+        statements: Vec<NoticeSignature>,
     ) -> Result<Entry, NoticeError> {
-        let next = self.judge_notice(block, &notice, &statements)?;
-        // The epoch makes the id its own: the same may be said again in a later one.
+        let next = self.validate_notice(block, &notice, &statements)?;
+        // Salting with the epoch keeps the id unique if the same notice recurs in a later epoch.
         let salt = self.membership.epoch;
         let operation = Operation::TakeNotice { notice: Box::new(notice), statements };
-        self.scratch.clear();
-        self.draft_standing(Record::Membership(Box::new(next)));
-        let transaction = self.own_transaction(block, salt, operation);
-        Ok(self.record_own(block, position, &transaction)?)
+        self.write_set.clear();
+        self.stage_auxiliary(Record::Membership(Box::new(next)));
+        let transaction = self.system_transaction(block, salt, operation);
+        Ok(self.record_system_transaction(block, position, &transaction)?)
     }
 
-    /// The membership after a notice that a block could take; changes nothing.
+    /// Validates a notice and returns the membership that would result, without changing anything.
     ///
     /// # Errors
-    /// As [`Ledger::take_notice`].
-    pub fn judge_notice(
+    /// See [`Ledger::apply_notice`].
+    pub fn validate_notice(
         &self,
         block: BlockContext,
         notice: &Notice,
-        statements: &[Statement],
+        statements: &[NoticeSignature],
     ) -> Result<Membership, NoticeError> {
         if self.membership_changed(block) {
-            return Err(NoticeError::Changed);
+            return Err(NoticeError::AlreadyChanged);
         }
         let mut next = successor(&self.membership, block);
         match notice {
             Notice::Leave { member } => {
-                self.check_standing(*member, &[MemberStatus::Voting])?;
-                self.check_own(*member, notice, statements)?;
-                set(&mut next, *member, MemberStatus::Left, "");
+                self.check_status(*member, &[MemberStatus::Voting])?;
+                self.check_self_signed(*member, notice, statements)?;
+                set_status(&mut next, *member, MemberStatus::Left, "");
             }
             Notice::Return { member } => {
-                let may = [MemberStatus::Standby, MemberStatus::Left, MemberStatus::Ejected];
-                self.check_standing(*member, &may)?;
-                self.check_own(*member, notice, statements)?;
-                set(&mut next, *member, MemberStatus::Voting, "");
+                let allowed = [MemberStatus::Standby, MemberStatus::Left, MemberStatus::Ejected];
+                self.check_status(*member, &allowed)?;
+                self.check_self_signed(*member, notice, statements)?;
+                set_status(&mut next, *member, MemberStatus::Voting, "");
             }
             Notice::Eject { members } => {
                 self.check_ejection(members, notice, statements)?;
                 for member in members {
-                    set(&mut next, *member, MemberStatus::Ejected, "could not be reached");
+                    set_status(&mut next, *member, MemberStatus::Ejected, "could not be reached");
                 }
                 let (before, after) = (self.membership.quorum(), next.quorum());
                 if after >= before {
@@ -380,28 +390,28 @@ impl Ledger {
                     let found = statements.len();
                     return Err(NoticeError::Signers { needed: 0, found });
                 }
-                self.check_standing(vote.voter, &[MemberStatus::Voting])?;
+                self.check_status(vote.voter, &[MemberStatus::Voting])?;
                 let headers = (*voted, *certified);
-                self.check_doubt(block, *height, headers, vote, certificate)?;
+                self.check_wrong_vote(block, *height, headers, vote, certificate)?;
                 let reason = format!("voted for another header at height {height}");
-                set(&mut next, vote.voter, MemberStatus::Doubted, &reason);
+                set_status(&mut next, vote.voter, MemberStatus::Doubted, &reason);
             }
         }
         if has_executing_voter(&next) { Ok(next) } else { Err(NoticeError::LastVoter) }
     }
 
-    fn check_standing(&self, member: u16, may: &[MemberStatus]) -> Result<(), NoticeError> {
+    fn check_status(&self, member: u16, allowed: &[MemberStatus]) -> Result<(), NoticeError> {
         let found = self.membership.member(member);
         let status = found.ok_or(NoticeError::UnknownMember(member))?.status;
-        if may.contains(&status) { Ok(()) } else { Err(NoticeError::Standing { member, status }) }
+        if allowed.contains(&status) { Ok(()) } else { Err(NoticeError::Status { member, status }) }
     }
 
-    /// Signed by the member itself and nobody else.
-    fn check_own(
+    /// Checks that the notice is signed by `member` and nobody else.
+    fn check_self_signed(
         &self,
         member: u16,
         notice: &Notice,
-        statements: &[Statement],
+        statements: &[NoticeSignature],
     ) -> Result<(), NoticeError> {
         match statements {
             [statement] if statement.member == member => self.check_statement(notice, statement),
@@ -410,21 +420,21 @@ impl Ledger {
         }
     }
 
-    fn check_statement(&self, notice: &Notice, by: &Statement) -> Result<(), NoticeError> {
+    fn check_statement(&self, notice: &Notice, by: &NoticeSignature) -> Result<(), NoticeError> {
         let member = self.membership.member(by.member);
         let member = member.ok_or(NoticeError::UnknownMember(by.member))?;
         let key = PublicKey::Ed25519(member.certificate.vote_key);
         let digest = notice_digest(self.chain(), self.membership.epoch, notice);
-        let is_right = verify(&key, &digest, &by.signature);
-        if is_right { Ok(()) } else { Err(NoticeError::Signature(by.member)) }
+        let is_valid = verify(&key, &digest, &by.signature);
+        if is_valid { Ok(()) } else { Err(NoticeError::Signature(by.member)) }
     }
 
-    /// Signed by a majority of the voters, none of them ejected.
+    /// Checks that the ejection is signed by a majority of the voters, none of whom it ejects.
     fn check_ejection(
         &self,
         members: &[u16],
         notice: &Notice,
-        statements: &[Statement],
+        statements: &[NoticeSignature],
     ) -> Result<(), NoticeError> {
         let is_ordered = members.is_sorted_by(|a, b| a < b)
             && statements.is_sorted_by(|a, b| a.member < b.member);
@@ -432,7 +442,7 @@ impl Ledger {
             return Err(NoticeError::Order);
         }
         for member in members {
-            self.check_standing(*member, &[MemberStatus::Voting])?;
+            self.check_status(*member, &[MemberStatus::Voting])?;
         }
         let (needed, found) = (self.membership.quorum(), statements.len());
         if found < needed {
@@ -448,9 +458,10 @@ impl Ledger {
         Ok(())
     }
 
-    /// The voter's own vote is the evidence, of any epoch since it votes: others may have come and
-    /// gone meanwhile. What it did before it was last readmitted does not count again.
-    fn check_doubt(
+    /// Checks the proof of a wrong vote, which is the voter's own signed vote. It may be from any
+    /// epoch since the member became a voter, because other members may have joined or left
+    /// meanwhile. Votes from before its last readmission no longer count.
+    fn check_wrong_vote(
         &self,
         block: BlockContext,
         height: u64,
@@ -468,7 +479,7 @@ impl Ledger {
         let then = self.membership_of(epoch).ok_or(outside)?;
         let next = self.membership_of(epoch.saturating_add(1)).map(|next| next.height);
         let is_below = height < block.height && next.is_none_or(|next| height <= next);
-        // The genesis's voters decide on height 0, too.
+        // The genesis voters also certify height 0.
         if !is_below || (epoch > 0 && height <= then.height) {
             return Err(NoticeError::Height { epoch, height });
         }

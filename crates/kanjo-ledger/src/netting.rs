@@ -1,46 +1,46 @@
-//! Netting on the ledger (mission H): hidden balances of banks, the board of their rounds, and
-//! settlements.
+//! Confidential netting on the ledger: banks' hidden balances, the bulletin board of their rounds,
+//! and settlements.
 //!
 //! ```text
 //!  create ─▶ pay in ─▶ open a round ─▶ post … post ─▶ settle ─▶ pay out
 //!                           ▲   the board: versions of the netting's row,   │
 //!                           └── in order, with times ───────────────────────┘
 //! ```
-//! The ledger does not run the round: every member computes it from the board, with the rules of
-//! `kanjo-netting`. It takes a settlement when it adds up, every member in it has signed what it
-//! does to that member, and has proven that it can pay.
+//! The ledger does not run the round. Each member computes it from the board, using the rules in
+//! `kanjo-netting`. The ledger accepts a settlement if it balances and every member in it has
+//! signed its own part and proven that it can pay.
 //!
 //! # Invariants
-//! - What a netting holds is what was paid in less what was paid out: a settlement adds nothing.
-//! - Nothing of a member changes without its signature.
-//! - A settlement is done for all in it, or not at all.
+//! - A netting holds what was paid in less what was paid out. Settlements do not change the total.
+//! - A member's account changes only with its signature.
+//! - A settlement is atomic across all members in it.
 
-use crate::admission::Prepared;
-use crate::execute::Step;
+use crate::admission::PreparedTransaction;
+use crate::execute::OperationResult;
 use crate::ledger::Ledger;
-use crate::turn::Turn;
+use crate::turn::ExecutionContext;
 use kanjo_netting::settlement::{
-    Accounts, Mark, Pair, Payout, Settlement, SettlementError, paid_in,
+    Accounts, Pair, Payout, SettledPrefix, Settlement, SettlementError, paid_in,
 };
 use kanjo_netting::{Party, Roster};
 use kanjo_types::money::FreezeTarget;
 use kanjo_types::netting::{
     Commitment, DECIMALS_MAX, MEMBERS_MAX, MESSAGES_MAX, NettingAccount, NettingMember,
-    NettingRecord, NettingTimes, Settled,
+    NettingRecord, NettingTimes, SettledObligations,
 };
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::standing::Links;
-use kanjo_types::transaction::Refused;
+use kanjo_types::transaction::RefusalError;
 use kanjo_types::{
     Amount, Hash, NettingId, Operation, PublicKey, SignedTransaction, TokenId, WalletId, codec,
 };
 
-/// Most that a netting holds: then nobody's balance, with all that others can owe it, is too large
-/// for a proof.
+/// Limit on a netting's total holdings. It keeps every balance, plus all that others can owe it,
+/// within the range of the proofs.
 const HELD_MAX: u128 = 1 << 63;
-/// Places of the operations that bring proofs.
-fn proving(transaction: &SignedTransaction) -> impl Iterator<Item = usize> {
+/// Returns the indexes of the operations that carry proofs.
+fn operations_with_proofs(transaction: &SignedTransaction) -> impl Iterator<Item = usize> {
     let proves = |operation: &Operation| {
         matches!(operation, Operation::PayOutOfNetting { .. } | Operation::SettleNetting { .. })
     };
@@ -48,37 +48,42 @@ fn proving(transaction: &SignedTransaction) -> impl Iterator<Item = usize> {
     operations.filter(move |(_, operation)| proves(operation)).map(|(position, _)| position)
 }
 
-/// One settlement or payout is enough for a transaction: others would be about what the first one
-/// changes, and every node would have to look at their proofs.
-pub(crate) fn check_alone(transaction: &SignedTransaction) -> Result<(), Refused> {
-    proving(transaction).nth(1).map_or(Ok(()), |position| {
+/// Checks that a transaction has at most one settlement or payout. Further ones would depend on
+/// what the first one changes, and every node would have to verify their proofs.
+pub(crate) fn check_single_proof_operation(
+    transaction: &SignedTransaction,
+) -> Result<(), RefusalError> {
+    operations_with_proofs(transaction).nth(1).map_or(Ok(()), |position| {
         let field = format!("body.operations[{position}].type");
-        Err(Refused::new(Refusal::InvalidNetting, field))
+        Err(RefusalError::new(Refusal::InvalidNetting, field))
     })
 }
 
-/// Bytes of a settlement for each member in it, at least.
-const SETTLED_BYTES: usize = 800;
+/// Lower bound on the encoded size of a settlement per member, in bytes.
+const SETTLEMENT_BYTES_PER_MEMBER: usize = 800;
 
-/// How many proofs a transaction brings, at most. Each takes about a millisecond.
-pub(crate) fn proofs(transaction: &SignedTransaction) -> usize {
+/// Returns an upper bound on the number of proofs in a transaction. Each takes about a millisecond
+/// to verify.
+pub(crate) fn proof_count(transaction: &SignedTransaction) -> usize {
     let of = |operation: &Operation| match operation {
         Operation::PayOutOfNetting { .. } => 1,
-        Operation::SettleNetting { settlement, .. } => 1 + settlement.len() / SETTLED_BYTES,
+        Operation::SettleNetting { settlement, .. } => {
+            1 + settlement.len() / SETTLEMENT_BYTES_PER_MEMBER
+        }
         _ => 0,
     };
     transaction.body.operations.iter().map(of).sum()
 }
 
-/// Checks the proofs of a transaction, which need no ledger.
+/// Verifies the proofs of a transaction. This needs no ledger state.
 ///
 /// # Errors
-/// [`Refusal::InvalidNetting`].
-pub(crate) fn check_proofs(transaction: &SignedTransaction) -> Result<(), Refused> {
+/// [`Refusal::InvalidNetting`] if a proof is malformed or invalid.
+pub(crate) fn check_proofs(transaction: &SignedTransaction) -> Result<(), RefusalError> {
     for (position, operation) in transaction.body.operations.iter().enumerate() {
-        let wrong = |field: &str, why: &dyn std::fmt::Display| {
+        let invalid = |field: &str, why: &dyn std::fmt::Display| {
             let field = format!("body.operations[{position}].{field}: {why}");
-            Err(Refused::new(Refusal::InvalidNetting, field))
+            Err(RefusalError::new(Refusal::InvalidNetting, field))
         };
         match operation {
             Operation::PayOutOfNetting { amount, proof, .. } => {
@@ -86,19 +91,22 @@ pub(crate) fn check_proofs(transaction: &SignedTransaction) -> Result<(), Refuse
                 let amount = u64::try_from(amount.0).ok();
                 let after = payout.zip(amount).and_then(|(payout, amount)| payout.check(amount));
                 if after.is_none() {
-                    return wrong("proof", &"does not show that the member has that much");
+                    return invalid(
+                        "proof",
+                        &"does not prove that the member's balance covers the amount",
+                    );
                 }
             }
             Operation::SettleNetting { settlement, .. } => {
                 let settlement = match codec::from_bytes::<Settlement>(settlement) {
                     Ok(settlement) => settlement,
-                    Err(error) => return wrong("settlement", &error),
+                    Err(error) => return invalid("settlement", &error),
                 };
                 if settlement.parties.len() > MEMBERS_MAX {
-                    return wrong("settlement", &"more members than a netting has");
+                    return invalid("settlement", &"has more members than a netting can have");
                 }
                 if let Err(error) = settlement.check() {
-                    return wrong("settlement", &error);
+                    return invalid("settlement", &error);
                 }
             }
             _ => {}
@@ -107,13 +115,13 @@ pub(crate) fn check_proofs(transaction: &SignedTransaction) -> Result<(), Refuse
     Ok(())
 }
 
-/// What members have, in the tables.
-struct Rows<'a> {
+/// Adapter that exposes a netting's account rows to `kanjo-netting`.
+struct LedgerAccounts<'a> {
     ledger: &'a Ledger,
     netting: NettingId,
 }
 
-impl Accounts for Rows<'_> {
+impl Accounts for LedgerAccounts<'_> {
     fn key(&self, party: Party) -> Option<PublicKey> {
         Some(self.ledger.netting_account(self.netting, party.0).ok()?.member.key)
     }
@@ -122,19 +130,22 @@ impl Accounts for Rows<'_> {
         Some(self.ledger.netting_account(self.netting, party.0).ok()?.balance)
     }
 
-    fn settled(&self, (payer, payee): Pair) -> Mark {
+    fn settled(&self, (payer, payee): Pair) -> SettledPrefix {
         let account = self.ledger.netting_account(self.netting, payer.0).ok();
         let owed = account.and_then(|account| {
-            let place = account.owes.binary_search_by_key(&payee.0, |owed| owed.to).ok()?;
-            account.owes.get(place)
+            let index = account.owes.binary_search_by_key(&payee.0, |owed| owed.to).ok()?;
+            account.owes.get(index)
         });
-        owed.map_or_else(Mark::default, |owed| Mark { count: owed.count, total: owed.total })
+        owed.map_or_else(SettledPrefix::default, |owed| SettledPrefix {
+            count: owed.count,
+            total: owed.total,
+        })
     }
 }
 
 impl Ledger {
     fn netting(&self, id: NettingId) -> Result<&NettingRecord, ResultCode> {
-        match self.standing_record(Table::Nettings, RowKey::item(id.0)) {
+        match self.auxiliary_record(Table::Nettings, RowKey::item(id.0)) {
             Some(Record::Netting(record)) => Ok(record),
             _ => Err(ResultCode::UnknownNetting),
         }
@@ -142,78 +153,82 @@ impl Ledger {
 
     fn netting_account(&self, id: NettingId, member: u16) -> Result<&NettingAccount, ResultCode> {
         let key = RowKey::netting_account(id, member);
-        match self.standing_record(Table::NettingAccounts, key) {
+        match self.auxiliary_record(Table::NettingAccounts, key) {
             Some(Record::NettingAccount(account)) => Ok(account),
             _ => Err(ResultCode::UnknownNetting),
         }
     }
 
-    /// The netting, and the account of a member that signed.
+    /// Returns the netting and the account of `member`, whose user must have signed.
     fn netting_of_signer(
         &self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         id: NettingId,
         member: u16,
     ) -> Result<(NettingRecord, NettingAccount), ResultCode> {
         let (netting, account) = (self.netting(id)?, self.netting_account(id, member)?);
-        if !turn.signed_by(&account.member.user) {
+        if !ctx.signed_by(&account.member.user) {
             return Err(ResultCode::NotMember);
         }
         Ok((netting.clone(), account.clone()))
     }
 
-    /// Refuses proofs that can't change anything now before they are checked: they take long, and
-    /// anybody may send them. For a node that is about to take a transaction.
+    /// Refuses proofs that cannot take effect in the current state, before they are verified. Nodes
+    /// call this at admission, because verification is expensive and anyone can submit proofs.
     ///
     /// # Errors
-    /// [`Refusal::InvalidNetting`] for what a member does not bring for itself, outside of a round,
-    /// or about what was there before.
-    pub fn check_worth(&self, prepared: &Prepared) -> Result<(), Refused> {
+    /// [`Refusal::InvalidNetting`] if the author is not the member named, the settlement is not for
+    /// the current round, or the proof refers to an outdated balance.
+    pub fn precheck_proofs(&self, prepared: &PreparedTransaction) -> Result<(), RefusalError> {
         let body = &prepared.transaction().body;
-        let Some(position) = proving(prepared.transaction()).next() else { return Ok(()) };
-        let speaks_for = |id, member| {
+        let Some(position) = operations_with_proofs(prepared.transaction()).next() else {
+            return Ok(());
+        };
+        let account_of_author = |id, member| {
             let account = self.netting_account(id, member).ok()?;
             (account.member.user == body.author).then_some((self.netting(id).ok()?, account))
         };
-        let is_worth = match body.operations.get(position) {
+        let is_applicable = match body.operations.get(position) {
             Some(Operation::PayOutOfNetting { netting, member, proof, .. }) => {
                 let payout = codec::from_bytes::<Payout>(proof).ok();
-                let own = payout.zip(speaks_for(*netting, *member));
+                let own = payout.zip(account_of_author(*netting, *member));
                 own.is_some_and(|(payout, (netting, account))| {
                     payout.roster == netting.roster && payout.before == account.balance
                 })
             }
             Some(Operation::SettleNetting { netting, member, settlement }) => {
                 let settlement = codec::from_bytes::<Settlement>(settlement).ok();
-                let own = settlement.zip(speaks_for(*netting, *member));
+                let own = settlement.zip(account_of_author(*netting, *member));
                 own.is_some_and(|(settlement, (record, _))| {
-                    let rows = Rows { ledger: self, netting: *netting };
+                    let rows = LedgerAccounts { ledger: self, netting: *netting };
                     (settlement.roster, settlement.round) == (record.roster, record.round)
                         && settlement.is_current(&rows).is_ok()
                 })
             }
             _ => true,
         };
-        if is_worth {
+        if is_applicable {
             return Ok(());
         }
-        let field = format!("body.operations[{position}]: not for this member or this moment");
-        Err(Refused::new(Refusal::InvalidNetting, field))
+        let field = format!(
+            "body.operations[{position}]: not valid for this member or for the current state"
+        );
+        Err(RefusalError::new(Refusal::InvalidNetting, field))
     }
 
     pub(crate) fn create_netting(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         token: TokenId,
         context: Hash,
         members: &[NettingMember],
         times: NettingTimes,
-    ) -> Step {
+    ) -> OperationResult {
         let decimals = self.token_record(token).ok_or(ResultCode::UnknownToken)?.decimals;
         if members.iter().any(|member| !self.user_known(&member.user)) {
             return Err(ResultCode::UnknownUser);
         }
-        self.check_issuer(turn, token)?;
+        self.check_issuer(ctx, token)?;
         if decimals > DECIMALS_MAX {
             return Err(ResultCode::TooManyDecimals);
         }
@@ -223,7 +238,7 @@ impl Ledger {
             return Err(ResultCode::NettingExists);
         }
         for (number, member) in (0..).zip(members) {
-            self.draft_standing(Record::NettingAccount(Box::new(NettingAccount {
+            self.stage_auxiliary(Record::NettingAccount(Box::new(NettingAccount {
                 netting: id,
                 number,
                 links: Links::default(),
@@ -232,7 +247,7 @@ impl Ledger {
                 owes: Vec::new(),
             })));
         }
-        self.draft_netting(NettingRecord {
+        self.stage_netting(NettingRecord {
             id,
             links: Links::default(),
             token,
@@ -250,139 +265,145 @@ impl Ledger {
         Ok(())
     }
 
-    fn draft_netting(&mut self, record: NettingRecord) {
-        self.draft_standing(Record::Netting(Box::new(record)));
+    fn stage_netting(&mut self, record: NettingRecord) {
+        self.stage_auxiliary(Record::Netting(Box::new(record)));
     }
 
     pub(crate) fn pay_into_netting(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         (id, member): (NettingId, u16),
         from: WalletId,
         amount: Amount,
-    ) -> Step {
-        let (mut netting, mut account) = self.netting_of_signer(turn, id, member)?;
+    ) -> OperationResult {
+        let (mut netting, mut account) = self.netting_of_signer(ctx, id, member)?;
         let owner =
             self.wallet_owner(from, netting.token).ok_or(ResultCode::UnknownSourceWallet)?;
-        if !turn.signed_by(&owner) {
+        if !ctx.signed_by(&owner) {
             return Err(ResultCode::NotWalletOwner);
         }
-        self.take_money(turn, netting.token, from, amount)?;
+        self.withdraw(ctx, netting.token, from, amount)?;
         let held = netting.held.checked_add(amount).filter(|held| held.0 <= HELD_MAX);
         netting.held = held.ok_or(ResultCode::BalanceOverflow)?;
         let units = u64::try_from(amount.0).map_err(|_| ResultCode::BalanceOverflow)?;
         account.balance = paid_in(&account.balance, units).ok_or(ResultCode::OtherBalance)?;
-        self.draft_netting(netting);
-        self.draft_standing(Record::NettingAccount(Box::new(account)));
+        self.stage_netting(netting);
+        self.stage_auxiliary(Record::NettingAccount(Box::new(account)));
         Ok(())
     }
 
     pub(crate) fn pay_out_of_netting(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         (id, member): (NettingId, u16),
         to: WalletId,
         amount: Amount,
         proof: &[u8],
-    ) -> Step {
-        let (mut netting, mut account) = self.netting_of_signer(turn, id, member)?;
-        // The proof was checked before the transaction's turn, for this amount.
+    ) -> OperationResult {
+        let (mut netting, mut account) = self.netting_of_signer(ctx, id, member)?;
+        // The proof was verified for this amount at admission.
         let payout = codec::from_bytes::<Payout>(proof).map_err(|_| ResultCode::OtherBalance)?;
-        let is_meant = payout.roster == netting.roster
+        let is_matching = payout.roster == netting.roster
             && payout.party == Party(member)
             && payout.before == account.balance;
-        let units = u64::try_from(amount.0).ok().filter(|_| is_meant);
+        let units = u64::try_from(amount.0).ok().filter(|_| is_matching);
         let after = units.and_then(|units| payout.after(units));
         account.balance = after.ok_or(ResultCode::OtherBalance)?;
         let held = netting.held.checked_sub(amount);
         netting.held = held.ok_or(ResultCode::InsufficientFunds)?;
-        self.give_money(turn, netting.token, to, amount)?;
-        self.draft_netting(netting);
-        self.draft_standing(Record::NettingAccount(Box::new(account)));
+        self.deposit(ctx, netting.token, to, amount)?;
+        self.stage_netting(netting);
+        self.stage_auxiliary(Record::NettingAccount(Box::new(account)));
         Ok(())
     }
 
     pub(crate) fn open_netting_round(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         (id, member): (NettingId, u16),
-    ) -> Step {
-        let (mut netting, _) = self.netting_of_signer(turn, id, member)?;
-        if netting.is_open(turn.time_ms()) {
+    ) -> OperationResult {
+        let (mut netting, _) = self.netting_of_signer(ctx, id, member)?;
+        if netting.is_open(ctx.time_ms()) {
             return Err(ResultCode::RoundOpen);
         }
         netting.round += 1;
-        netting.opened_ms = turn.time_ms();
+        netting.opened_ms = ctx.time_ms();
         netting.said.fill(0);
-        self.draft_netting(netting);
+        self.stage_netting(netting);
         Ok(())
     }
 
-    /// The message itself stands in the transaction.
+    /// Counts a message posted to the board. The message itself is stored only in the transaction.
     pub(crate) fn post_to_netting(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         (id, member): (NettingId, u16),
         round: u64,
-    ) -> Step {
-        let (mut netting, _) = self.netting_of_signer(turn, id, member)?;
-        if round != netting.round || !netting.is_open(turn.time_ms()) {
+    ) -> OperationResult {
+        let (mut netting, _) = self.netting_of_signer(ctx, id, member)?;
+        if round != netting.round || !netting.is_open(ctx.time_ms()) {
             return Err(ResultCode::NoSuchRound);
         }
-        let said = netting.said.get_mut(usize::from(member)).ok_or(ResultCode::UnknownNetting)?;
-        if *said >= MESSAGES_MAX {
+        let message_count =
+            netting.said.get_mut(usize::from(member)).ok_or(ResultCode::UnknownNetting)?;
+        if *message_count >= MESSAGES_MAX {
             return Err(ResultCode::TooManyMessages);
         }
-        *said += 1;
-        self.draft_netting(netting);
+        *message_count += 1;
+        self.stage_netting(netting);
         Ok(())
     }
 
     pub(crate) fn settle_netting(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         (id, member): (NettingId, u16),
         settlement: &[u8],
-    ) -> Step {
-        let (mut netting, _) = self.netting_of_signer(turn, id, member)?;
-        // That it adds up was checked before the transaction's turn.
+    ) -> OperationResult {
+        let (mut netting, _) = self.netting_of_signer(ctx, id, member)?;
+        // Admission has already verified that the settlement balances.
         let settlement =
             codec::from_bytes::<Settlement>(settlement).map_err(|_| ResultCode::OtherBalance)?;
         if settlement.roster != netting.roster {
             return Err(ResultCode::OtherBalance);
         }
-        if settlement.round != netting.round || !netting.is_open(turn.time_ms()) {
+        if settlement.round != netting.round || !netting.is_open(ctx.time_ms()) {
             return Err(ResultCode::NoSuchRound);
         }
-        if self.freeze_at(netting.token, FreezeTarget::Token, turn.time_ms()).is_some() {
+        if self.freeze_at(netting.token, FreezeTarget::Token, ctx.time_ms()).is_some() {
             return Err(ResultCode::TokenFrozen);
         }
-        settlement.fits(&Rows { ledger: self, netting: id }).map_err(|error| match error {
-            SettlementError::NoConsent => ResultCode::NoConsent,
-            _ => ResultCode::OtherBalance,
-        })?;
+        settlement.fits(&LedgerAccounts { ledger: self, netting: id }).map_err(
+            |error| match error {
+                SettlementError::NoConsent => ResultCode::NoConsent,
+                _ => ResultCode::OtherBalance,
+            },
+        )?;
         let mut chains = settlement.chains.iter().peekable();
         for one in &settlement.parties {
             let mut account = self.netting_account(id, one.party.0)?.clone();
             account.balance = one.after;
-            // Both are in the order of payers.
+            // Both lists are sorted by payer.
             while let Some(chain) = chains.next_if(|chain| chain.payer == one.party) {
-                let Mark { count, total } = chain.after;
-                settle(&mut account.owes, Settled { to: chain.payee.0, count, total });
+                let SettledPrefix { count, total } = chain.after;
+                upsert_settled(
+                    &mut account.owes,
+                    SettledObligations { to: chain.payee.0, count, total },
+                );
             }
-            self.draft_standing(Record::NettingAccount(Box::new(account)));
+            self.stage_auxiliary(Record::NettingAccount(Box::new(account)));
         }
         netting.settled += 1;
         netting.settlement = settlement.root();
-        self.draft_netting(netting);
+        self.stage_netting(netting);
         Ok(())
     }
 }
 
-fn settle(owes: &mut Vec<Settled>, settled: Settled) {
+fn upsert_settled(owes: &mut Vec<SettledObligations>, settled: SettledObligations) {
     match owes.binary_search_by_key(&settled.to, |owed| owed.to) {
-        Ok(place) => owes.splice(place..=place, [settled]).for_each(drop),
-        Err(place) => owes.insert(place, settled),
+        Ok(index) => owes.splice(index..=index, [settled]).for_each(drop),
+        Err(index) => owes.insert(index, settled),
     }
 }
 

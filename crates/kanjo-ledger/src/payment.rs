@@ -1,13 +1,14 @@
-//! Balances: paying, issuing and redeeming, with the rules of the token where it has any.
+//! Balance changes: transfers, issuance and redemption, subject to the token's rules if it has any.
 //!
-//! Order of checks, here and wherever money moves: token and wallets exist, the signers may do it,
-//! freezes, approval, claims, limits, funds, what the receiver may hold.
+//! Wherever money moves, checks run in this order: existence of the token and wallets,
+//! authorization of the signers, freezes, allow-list approval, open claims, payment limits, funds,
+//! and the receiver's balance limit.
 
-use crate::execute::Step;
+use crate::execute::OperationResult;
 use crate::ledger::Ledger;
-use crate::scratch::{Before, StateDraft};
+use crate::scratch::{PreviousState, StateWrite};
 use crate::table::{Row as _, Slot};
-use crate::turn::Turn;
+use crate::turn::ExecutionContext;
 use kanjo_types::money::{Direction, FreezeTarget, Role, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{Fee, Policy};
@@ -15,19 +16,19 @@ use kanjo_types::record::{Record, RowKey, StateExtra, Table, TokenRecord};
 use kanjo_types::standing::{AuthorityRecord, Freeze};
 use kanjo_types::{Amount, TokenId, UserId, WalletId};
 
-/// A day of ledger time.
+/// One day of ledger time, in milliseconds.
 const DAY_MS: u64 = 86_400_000;
 
-/// The parts of a policy that every payment looks at.
+/// The parts of a policy that every payment checks.
 #[derive(Clone, Copy)]
-pub(crate) struct Rules {
+pub(crate) struct PaymentRules {
     pub freezable: bool,
     pub allow_list: bool,
     pub limited: bool,
     pub fee: Option<Fee>,
 }
 
-impl Rules {
+impl PaymentRules {
     fn of(policy: &Policy) -> Self {
         Self {
             freezable: policy.freezable,
@@ -38,7 +39,7 @@ impl Rules {
     }
 }
 
-/// What the approver set for a wallet; nothing when it set nothing.
+/// The terms that the approver set for a wallet. The default applies if it set none.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Terms {
     pub approved: bool,
@@ -47,14 +48,15 @@ pub(crate) struct Terms {
     pub floor: Amount,
 }
 
-/// Who holds a role, how many of them must agree, and how long the act then waits.
-pub(crate) struct HeldBy<'a> {
+/// The holders of a role, how many of them must approve an action, and the delay before it then
+/// takes effect.
+pub(crate) struct RoleAssignment<'a> {
     pub users: &'a [UserId],
     pub threshold: usize,
     pub delay_ms: u64,
 }
 
-/// A payment whose wallets are known.
+/// A payment whose wallets and their owners have been looked up.
 #[derive(Clone, Copy)]
 pub(crate) struct Payment {
     pub token: TokenId,
@@ -66,117 +68,122 @@ pub(crate) struct Payment {
 }
 
 impl Ledger {
-    /// The newest record of a token, drafts of this transaction included.
+    /// Returns the latest record of a token, including this transaction's pending writes.
     pub(crate) fn token_record(&self, token: TokenId) -> Option<&TokenRecord> {
-        if !self.scratch.tokens.is_empty()
-            && let Some(draft) = self.scratch.tokens.get(&token)
+        if !self.write_set.tokens.is_empty()
+            && let Some(write) = self.write_set.tokens.get(&token)
         {
-            return Some(draft);
+            return Some(write);
         }
         self.tokens.get(&token).map(|row| &row.record)
     }
 
-    /// The record whose policy holds in this transaction: what it changes of a policy itself
-    /// counts from the next one on, so that records refer to the policy they were made under.
-    fn ruling_record(&self, token: TokenId) -> Option<&TokenRecord> {
+    /// Returns the token record whose policy applies to this transaction. A policy change takes
+    /// effect only from the next transaction, so that records always refer to the policy under
+    /// which they were created.
+    fn policy_record(&self, token: TokenId) -> Option<&TokenRecord> {
         let recorded = self.tokens.get(&token).map(|row| &row.record);
-        recorded.or_else(|| self.scratch.tokens.get(&token))
+        recorded.or_else(|| self.write_set.tokens.get(&token))
     }
 
-    /// The policy in force, for a token that is known; the plain one when it has no rules.
+    /// Returns the policy in force at `time_ms`, or `None` if the token is unknown or has no rules.
     pub(crate) fn policy(&self, token: TokenId, time_ms: u64) -> Option<&Policy> {
-        let rules = self.ruling_record(token)?.rules.as_deref();
+        let rules = self.policy_record(token)?.rules.as_deref();
         rules.map(|rules| rules.at(time_ms))
     }
 
-    /// What the policy asks of a payment; `None` for a token without rules.
-    pub(crate) fn rules(&self, token: TokenId, time_ms: u64) -> Option<Rules> {
-        self.policy(token, time_ms).map(Rules::of)
+    /// Returns the payment rules of a token, or `None` if it has none.
+    pub(crate) fn rules(&self, token: TokenId, time_ms: u64) -> Option<PaymentRules> {
+        self.policy(token, time_ms).map(PaymentRules::of)
     }
 
-    /// The owner of a wallet, drafts of this transaction included. Drafts nothing.
+    /// Returns the owner of a wallet, including this transaction's pending writes. Writes nothing.
     pub(crate) fn owner_of(&self, wallet: WalletId) -> Option<UserId> {
-        let draft = self.scratch.wallets.get(&wallet).map(|draft| draft.owner);
-        draft.or_else(|| self.wallets.get(&wallet).map(|row| row.owner))
+        let write = self.write_set.wallets.get(&wallet).map(|write| write.owner);
+        write.or_else(|| self.wallets.get(&wallet).map(|row| row.owner))
     }
 
-    /// The owner of a wallet. Remembers where the wallet is, and drafts its state in `token` if
-    /// there is one: callers are about to change that state.
+    /// Returns the owner of a wallet whose state in `token` the caller is about to change. Caches
+    /// the wallet's slot, and adds the state to the write set if it exists.
     pub(crate) fn wallet_owner(&mut self, wallet: WalletId, token: TokenId) -> Option<UserId> {
-        if !self.scratch.wallets.is_empty()
-            && let Some(draft) = self.scratch.wallets.get(&wallet)
+        if !self.write_set.wallets.is_empty()
+            && let Some(write) = self.write_set.wallets.get(&wallet)
         {
-            return Some(draft.owner);
+            return Some(write.owner);
         }
-        // Always drafted here, so that drafts stand in the order of first touch: paying side first.
-        let drafted = self.existing_state(wallet, token);
-        if let Some(found) = self.scratch.found_wallets.get(&wallet) {
+        // Always stage the state here, so that writes are in order of first access: the payer
+        // first.
+        let wallet_slot = self.stage_existing_state(wallet, token);
+        if let Some(found) = self.write_set.resolved_wallets.get(&wallet) {
             return Some(found.owner);
         }
-        let found = self.wallet_at(wallet, drafted.or_else(|| self.wallets.find(&wallet))?)?;
-        self.scratch.found_wallets.push(wallet, found);
+        let found = self.wallet_at(wallet, wallet_slot.or_else(|| self.wallets.find(&wallet))?)?;
+        self.write_set.resolved_wallets.push(wallet, found);
         Some(found.owner)
     }
 
-    /// Drafts the state when it has a row and no draft yet; gives back where its wallet is.
-    fn existing_state(&mut self, wallet: WalletId, token: TokenId) -> Option<Slot> {
+    /// Adds the state to the write set if it has a row and is not there yet. In that case returns
+    /// the slot of its wallet.
+    fn stage_existing_state(&mut self, wallet: WalletId, token: TokenId) -> Option<Slot> {
         let key = (wallet, token);
-        if self.scratch.states.position(&key).is_some() {
+        if self.write_set.states.position(&key).is_some() {
             return None;
         }
         let is_here = |slot: &Slot| self.states.at(*slot).is_some_and(|row| row.key() == key);
-        let known = self.scratch.places.into_iter().flatten().find(is_here);
+        let known = self.write_set.state_slots.into_iter().flatten().find(is_here);
         let slot = known.or_else(|| self.states.find(&key))?;
         let row = self.states.at(slot)?;
-        let before = Before {
+        let before = PreviousState {
             hash: row.hash,
             version: row.version,
             transaction: row.transaction,
             at: row.at.into(),
             slot,
         };
-        let draft = StateDraft { before: Some(before), balance: row.balance, extra: row.extra() };
+        let write = StateWrite { before: Some(before), balance: row.balance, extra: row.extra() };
         let wallet_slot = Slot { partition: slot.partition, slot: row.wallet_slot };
-        self.scratch.states.push(key, draft);
+        self.write_set.states.push(key, write);
         Some(wallet_slot)
     }
 
-    /// The draft of a state, made from its present row on first touch.
-    pub(crate) fn state_draft(&mut self, wallet: WalletId, token: TokenId) -> &mut StateDraft {
+    /// Returns the pending write of a wallet state, creating it from the current row on first
+    /// access.
+    pub(crate) fn stage_state(&mut self, wallet: WalletId, token: TokenId) -> &mut StateWrite {
         let key = (wallet, token);
-        let position = match self.scratch.states.position(&key) {
+        let position = match self.write_set.states.position(&key) {
             Some(position) => position,
             None => {
-                self.existing_state(wallet, token);
-                let new = StateDraft {
+                self.stage_existing_state(wallet, token);
+                let new = StateWrite {
                     before: None,
                     balance: Amount::ZERO,
                     extra: StateExtra::default(),
                 };
-                match self.scratch.states.position(&key) {
+                match self.write_set.states.position(&key) {
                     Some(position) => position,
-                    None => self.scratch.states.push(key, new),
+                    None => self.write_set.states.push(key, new),
                 }
             }
         };
-        let draft = self.scratch.states.at_mut(position);
-        #[allow(clippy::expect_used)] // The position was found or made just above.
-        draft.expect("a draft is where it was put")
+        let write = self.write_set.states.at_mut(position);
+        #[allow(clippy::expect_used)] // The position was found or created just above.
+        write.expect("the pending write is at its position")
     }
 
-    /// Balance and extra of a state, drafts of this transaction included. Drafts nothing.
-    pub(crate) fn state_now(&self, wallet: WalletId, token: TokenId) -> (Amount, StateExtra) {
+    /// Returns the balance and the extra fields of a wallet state, including this transaction's
+    /// pending writes. Writes nothing.
+    pub(crate) fn current_state(&self, wallet: WalletId, token: TokenId) -> (Amount, StateExtra) {
         let key = (wallet, token);
-        if let Some(draft) = self.scratch.states.get(&key) {
-            return (draft.balance, draft.extra);
+        if let Some(write) = self.write_set.states.get(&key) {
+            return (write.balance, write.extra);
         }
         let row = self.states.get(&key);
         row.map_or((Amount::ZERO, StateExtra::default()), |row| (row.balance, row.extra()))
     }
 
-    /// What the approver set for a wallet.
+    /// Returns the terms that the approver set for a wallet.
     pub(crate) fn terms(&self, wallet: WalletId, token: TokenId) -> Terms {
-        match self.standing_record(Table::Terms, RowKey::wallet_state(wallet, token)) {
+        match self.auxiliary_record(Table::Terms, RowKey::wallet_state(wallet, token)) {
             Some(Record::Terms(terms)) => Terms {
                 approved: terms.approved,
                 class: terms.class,
@@ -187,27 +194,28 @@ impl Ledger {
         }
     }
 
-    /// The freeze of a target that is in force.
+    /// Returns the freeze on `target` that is in force at `time_ms`.
     pub(crate) fn freeze_at(
         &self,
         token: TokenId,
         target: FreezeTarget,
         time_ms: u64,
     ) -> Option<Freeze> {
-        match self.standing_record(Table::Freezes, RowKey::freeze(token, target)) {
+        match self.auxiliary_record(Table::Freezes, RowKey::freeze(token, target)) {
             Some(Record::Freeze(record)) => record.at(time_ms),
             _ => None,
         }
     }
 
-    /// Is money stopped on its way out of `from` or into `to`? Each with its owner.
+    /// Checks that no freeze blocks money from leaving `from` or reaching `to`. Each is a wallet
+    /// with its owner.
     pub(crate) fn check_freezes(
         &self,
         token: TokenId,
         time_ms: u64,
         from: Option<(WalletId, UserId)>,
         to: Option<(WalletId, UserId)>,
-    ) -> Step {
+    ) -> OperationResult {
         let stops_all = |freeze: Freeze| {
             (from.is_some() && freeze.direction.stops_outgoing())
                 || (to.is_some() && freeze.direction.stops_incoming())
@@ -231,29 +239,45 @@ impl Ledger {
         Ok(())
     }
 
-    /// Takes money out of a wallet of a plain token.
-    pub(crate) fn debit(&mut self, wallet: WalletId, token: TokenId, amount: Amount) -> Step {
-        let draft = self.state_draft(wallet, token);
-        draft.balance = draft.balance.checked_sub(amount).ok_or(ResultCode::InsufficientFunds)?;
+    /// Debits a wallet in a token without rules.
+    pub(crate) fn debit(
+        &mut self,
+        wallet: WalletId,
+        token: TokenId,
+        amount: Amount,
+    ) -> OperationResult {
+        let write = self.stage_state(wallet, token);
+        write.balance = write.balance.checked_sub(amount).ok_or(ResultCode::InsufficientFunds)?;
         Ok(())
     }
 
-    /// Puts money into a wallet: an overdraft is repaid first. Balance and reserved money together
-    /// stay within range, so that what is reserved can always come back.
-    pub(crate) fn credit(&mut self, wallet: WalletId, token: TokenId, amount: Amount) -> Step {
-        let draft = self.state_draft(wallet, token);
-        let repaid = draft.extra.overdraft.min(amount);
-        draft.extra.overdraft = Amount(draft.extra.overdraft.0 - repaid.0);
+    /// Credits a wallet, repaying any overdraft first. The sum of balance and reserved funds must
+    /// not overflow, so that reserved funds can always be released.
+    pub(crate) fn credit(
+        &mut self,
+        wallet: WalletId,
+        token: TokenId,
+        amount: Amount,
+    ) -> OperationResult {
+        let write = self.stage_state(wallet, token);
+        let repaid = write.extra.overdraft.min(amount);
+        write.extra.overdraft = Amount(write.extra.overdraft.0 - repaid.0);
         let rest = Amount(amount.0 - repaid.0);
-        draft.balance = draft.balance.checked_add(rest).ok_or(ResultCode::BalanceOverflow)?;
-        let held = draft.balance.checked_add(draft.extra.reserved);
+        write.balance = write.balance.checked_add(rest).ok_or(ResultCode::BalanceOverflow)?;
+        let held = write.balance.checked_add(write.extra.reserved);
         held.map(|_| ()).ok_or(ResultCode::BalanceOverflow)
     }
 
-    /// Terms hold only as far as the policy in force permits them.
-    fn terms_in_force(&self, turn: &Turn<'_>, wallet: WalletId, token: TokenId) -> Terms {
+    /// Returns a wallet's terms, without the credit or floor if the policy in force does not permit
+    /// them.
+    fn terms_in_force(
+        &self,
+        ctx: &ExecutionContext<'_>,
+        wallet: WalletId,
+        token: TokenId,
+    ) -> Terms {
         let mut terms = self.terms(wallet, token);
-        let policy = self.policy(token, turn.time_ms());
+        let policy = self.policy(token, ctx.time_ms());
         if !policy.is_some_and(|policy| policy.credit) {
             terms.credit = Amount::ZERO;
         }
@@ -263,10 +287,15 @@ impl Ledger {
         terms
     }
 
-    /// The most that [`Ledger::charge`] takes out of a wallet.
-    pub(crate) fn spendable(&self, turn: &Turn<'_>, wallet: WalletId, token: TokenId) -> Amount {
-        let terms = self.terms_in_force(turn, wallet, token);
-        let (balance, extra) = self.state_now(wallet, token);
+    /// Returns the largest amount that [`Ledger::charge`] can debit from a wallet.
+    pub(crate) fn spendable(
+        &self,
+        ctx: &ExecutionContext<'_>,
+        wallet: WalletId,
+        token: TokenId,
+    ) -> Amount {
+        let terms = self.terms_in_force(ctx, wallet, token);
+        let (balance, extra) = self.current_state(wallet, token);
         if terms.floor > Amount::ZERO {
             return Amount(balance.0.saturating_sub(terms.floor.0));
         }
@@ -274,39 +303,44 @@ impl Ledger {
         Amount(balance.0.saturating_add(credit))
     }
 
-    /// Takes money out of a wallet down to its floor, or into its credit.
+    /// Debits a wallet, down to its floor or into its credit line.
     pub(crate) fn charge(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         wallet: WalletId,
         token: TokenId,
         amount: Amount,
-    ) -> Step {
-        let terms = self.terms_in_force(turn, wallet, token);
-        let draft = self.state_draft(wallet, token);
-        let Some(balance) = draft.balance.checked_sub(amount) else {
-            let missing = Amount(amount.0 - draft.balance.0);
-            let overdraft = draft.extra.overdraft.checked_add(missing);
+    ) -> OperationResult {
+        let terms = self.terms_in_force(ctx, wallet, token);
+        let write = self.stage_state(wallet, token);
+        let Some(balance) = write.balance.checked_sub(amount) else {
+            let missing = Amount(amount.0 - write.balance.0);
+            let overdraft = write.extra.overdraft.checked_add(missing);
             let overdraft = overdraft.filter(|overdraft| *overdraft <= terms.credit);
-            draft.extra.overdraft = overdraft.ok_or(ResultCode::InsufficientFunds)?;
-            draft.balance = Amount::ZERO;
+            write.extra.overdraft = overdraft.ok_or(ResultCode::InsufficientFunds)?;
+            write.balance = Amount::ZERO;
             return Ok(());
         };
         if balance < terms.floor {
             return Err(ResultCode::BelowFloor);
         }
-        draft.balance = balance;
+        write.balance = balance;
         Ok(())
     }
 
-    /// May the wallet hold what it now holds, reserved money included?
-    pub(crate) fn check_holding(&self, wallet: WalletId, token: TokenId, time_ms: u64) -> Step {
+    /// Checks that the wallet's balance, including reserved funds, is within its class's limit.
+    pub(crate) fn check_balance_limit(
+        &self,
+        wallet: WalletId,
+        token: TokenId,
+        time_ms: u64,
+    ) -> OperationResult {
         let Some(policy) = self.policy(token, time_ms).filter(|policy| !policy.classes.is_empty())
         else {
             return Ok(());
         };
         let limit = policy.limits(self.terms(wallet, token).class).max_balance;
-        let (balance, extra) = self.state_now(wallet, token);
+        let (balance, extra) = self.current_state(wallet, token);
         let held = balance.checked_add(extra.reserved);
         match limit {
             Some(limit) if held.is_none_or(|held| held > limit) => Err(ResultCode::BalanceLimit),
@@ -314,13 +348,18 @@ impl Ledger {
         }
     }
 
-    /// Checks the limits of the payer's class and counts the payment for its day.
-    pub(crate) fn count_payment(&mut self, turn: &Turn<'_>, payment: &Payment) -> Step {
+    /// Checks the limits of the payer's class and adds the payment to its daily total.
+    pub(crate) fn count_payment(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        payment: &Payment,
+    ) -> OperationResult {
         let Payment { token, from, amount, .. } = *payment;
         let class = self.terms(from, token).class;
-        let Some(policy) = self.policy(token, turn.time_ms()) else { return Ok(()) };
+        let Some(policy) = self.policy(token, ctx.time_ms()) else { return Ok(()) };
         let limits = policy.limits(class);
-        // Counted in every class when one of them has a limit: wallets change class in mid-day.
+        // Count in every class if any has a daily limit, because a wallet can change class during
+        // the day.
         let counts = policy.classes.iter().any(|limits| limits.max_day.is_some());
         if limits.max_payment.is_some_and(|limit| amount > limit) {
             return Err(ResultCode::PaymentLimit);
@@ -329,8 +368,8 @@ impl Ledger {
             return Ok(());
         }
         let limit = limits.max_day.unwrap_or(Amount(u128::MAX));
-        let day = day_of(turn.time_ms());
-        let extra = &mut self.state_draft(from, token).extra;
+        let day = day_of(ctx.time_ms());
+        let extra = &mut self.stage_state(from, token).extra;
         let before = if extra.day == day { extra.paid_today } else { Amount::ZERO };
         let paid = before.checked_add(amount).filter(|paid| *paid <= limit);
         extra.paid_today = paid.ok_or(ResultCode::DayLimit)?;
@@ -338,7 +377,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Gives back to the day's limit what was reserved on the same day and never paid.
+    /// Subtracts an amount from the daily total if it was reserved on the same day and never paid.
     pub(crate) fn uncount_payment(
         &mut self,
         (wallet, token): (WalletId, TokenId),
@@ -346,52 +385,62 @@ impl Ledger {
         reserved_ms: u64,
         time_ms: u64,
     ) {
-        let extra = &mut self.state_draft(wallet, token).extra;
+        let extra = &mut self.stage_state(wallet, token).extra;
         let day = day_of(time_ms);
         if extra.day == day && day_of(reserved_ms) == day {
             extra.paid_today = Amount(extra.paid_today.0.saturating_sub(amount.0));
         }
     }
 
-    /// The fee of a payment under `fee`; nothing when the payer is who gets it.
+    /// Returns the fee for a payment, or `None` on overflow. The fee is zero if the payer is the
+    /// fee's receiver.
     pub(crate) fn fee_of(fee: Option<Fee>, from: WalletId, amount: Amount) -> Option<Amount> {
         match fee {
-            Some(fee) if fee.receiver != from => fee.of(amount),
+            Some(fee) if fee.receiver != from => fee.for_amount(amount),
             _ => Some(Amount::ZERO),
         }
     }
 
-    /// Gives a fee to its receiver, whatever limits that wallet has.
-    pub(crate) fn take_fee(&mut self, token: TokenId, fee: Option<Fee>, amount: Amount) -> Step {
+    /// Credits a fee to its receiver, ignoring that wallet's limits.
+    pub(crate) fn collect_fee(
+        &mut self,
+        token: TokenId,
+        fee: Option<Fee>,
+        amount: Amount,
+    ) -> OperationResult {
         let Some(fee) = fee.filter(|_| amount.0 > 0) else { return Ok(()) };
         self.credit(fee.receiver, token, amount)?;
-        self.scratch.fees.push((token, amount));
+        self.write_set.fees.push((token, amount));
         Ok(())
     }
 
-    /// A payment in a token: plain, or under its rules. Who may order it is for the caller to
-    /// check.
-    pub(crate) fn pay(&mut self, turn: &Turn<'_>, payment: &Payment) -> Step {
-        self.pay_under(turn, self.rules(payment.token, turn.time_ms()), payment)
+    /// Executes a payment, under the token's rules if it has any. The caller must check
+    /// authorization.
+    pub(crate) fn pay(&mut self, ctx: &ExecutionContext<'_>, payment: &Payment) -> OperationResult {
+        self.pay_under(ctx, self.rules(payment.token, ctx.time_ms()), payment)
     }
 
-    fn pay_under(&mut self, turn: &Turn<'_>, rules: Option<Rules>, payment: &Payment) -> Step {
+    fn pay_under(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        rules: Option<PaymentRules>,
+        payment: &Payment,
+    ) -> OperationResult {
         let Payment { token, to, amount, .. } = *payment;
-        let fee = self.charge_payment(turn, rules, payment)?;
+        let fee = self.charge_payment(ctx, rules, payment)?;
         self.credit(to, token, amount)?;
         let Some(rules) = rules else { return Ok(()) };
         if rules.limited {
-            self.check_holding(to, token, turn.time_ms())?;
+            self.check_balance_limit(to, token, ctx.time_ms())?;
         }
-        self.take_fee(token, rules.fee, fee)
+        self.collect_fee(token, rules.fee, fee)
     }
 
-    /// Takes amount and fee of a payment from its payer, after all checks on that side. Gives the
-    /// fee.
+    /// Runs the checks on the payer's side, then debits the amount and the fee. Returns the fee.
     pub(crate) fn charge_payment(
         &mut self,
-        turn: &Turn<'_>,
-        rules: Option<Rules>,
+        ctx: &ExecutionContext<'_>,
+        rules: Option<PaymentRules>,
         payment: &Payment,
     ) -> Result<Amount, ResultCode> {
         let Payment { token, from, amount, .. } = *payment;
@@ -399,31 +448,42 @@ impl Ledger {
             self.debit(from, token, amount)?;
             return Ok(Amount::ZERO);
         };
-        self.check_flow(turn, rules, payment)?;
+        self.check_can_pay(ctx, rules, payment)?;
         if rules.limited {
-            self.count_payment(turn, payment)?;
+            self.count_payment(ctx, payment)?;
         }
         let fee = Self::fee_of(rules.fee, from, amount).ok_or(ResultCode::InsufficientFunds)?;
         let total = amount.checked_add(fee).ok_or(ResultCode::InsufficientFunds)?;
-        self.charge(turn, from, token, total)?;
+        self.charge(ctx, from, token, total)?;
         Ok(fee)
     }
 
-    /// Freezes, approval of the receiver, claims on the payer.
-    pub(crate) fn check_flow(&self, turn: &Turn<'_>, rules: Rules, payment: &Payment) -> Step {
-        self.check_passage(turn, rules, payment)?;
-        if self.state_now(payment.from, payment.token).1.claims.0 > 0 {
+    /// Checks freezes, the receiver's approval and the payer's open claims.
+    pub(crate) fn check_can_pay(
+        &self,
+        ctx: &ExecutionContext<'_>,
+        rules: PaymentRules,
+        payment: &Payment,
+    ) -> OperationResult {
+        self.check_freezes_and_approval(ctx, rules, payment)?;
+        if self.current_state(payment.from, payment.token).1.claims.0 > 0 {
             return Err(ResultCode::ClaimOpen);
         }
         Ok(())
     }
 
-    /// Freezes and approval of the receiver: all that is asked again when reserved money is paid.
-    pub(crate) fn check_passage(&self, turn: &Turn<'_>, rules: Rules, payment: &Payment) -> Step {
+    /// Checks freezes and the receiver's approval. Only these are checked again when reserved funds
+    /// are posted.
+    pub(crate) fn check_freezes_and_approval(
+        &self,
+        ctx: &ExecutionContext<'_>,
+        rules: PaymentRules,
+        payment: &Payment,
+    ) -> OperationResult {
         let Payment { token, from, from_owner, to, to_owner, .. } = *payment;
         if rules.freezable {
             let (from, to) = (Some((from, from_owner)), Some((to, to_owner)));
-            self.check_freezes(token, turn.time_ms(), from, to)?;
+            self.check_freezes(token, ctx.time_ms(), from, to)?;
         }
         if rules.allow_list && !self.terms(to, token).approved {
             return Err(ResultCode::NotApproved);
@@ -433,23 +493,24 @@ impl Ledger {
 
     pub(crate) fn transfer(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         token: TokenId,
         from: WalletId,
         to: WalletId,
         amount: Amount,
-    ) -> Step {
-        let record = self.ruling_record(token).ok_or(ResultCode::UnknownToken)?;
-        let rules = record.rules.as_deref().map(|rules| Rules::of(rules.at(turn.time_ms())));
+    ) -> OperationResult {
+        let record = self.policy_record(token).ok_or(ResultCode::UnknownToken)?;
+        let rules = record.rules.as_deref().map(|rules| PaymentRules::of(rules.at(ctx.time_ms())));
         let from_owner = self.wallet_owner(from, token).ok_or(ResultCode::UnknownSourceWallet)?;
         let to_owner = self.wallet_owner(to, token).ok_or(ResultCode::UnknownTargetWallet)?;
-        if !turn.signed_by(&from_owner) {
+        if !ctx.signed_by(&from_owner) {
             return Err(ResultCode::NotWalletOwner);
         }
-        self.pay_under(turn, rules, &Payment { token, from, from_owner, to, to_owner, amount })
+        self.pay_under(ctx, rules, &Payment { token, from, from_owner, to, to_owner, amount })
     }
 
-    /// A payment that is about to be made: its token and wallets must be known.
+    /// Looks up the token and wallets of a payment that is about to be executed, and stages their
+    /// existing states.
     pub(crate) fn payment(
         &mut self,
         token: TokenId,
@@ -463,7 +524,8 @@ impl Ledger {
         Ok(Payment { token, from, from_owner, to, to_owner, amount })
     }
 
-    /// A payment for later: as [`Ledger::payment`], but no state of its wallets is drafted.
+    /// Like [`Ledger::payment`], but for a payment that executes later, so no wallet state is
+    /// staged.
     pub(crate) fn future_payment(
         &self,
         token: TokenId,
@@ -477,15 +539,16 @@ impl Ledger {
         Ok(Payment { token, from, from_owner, to, to_owner, amount })
     }
 
-    /// The holders of a role before this transaction: as with new keys, new holders count from the
-    /// next one on. Of a token made in this transaction, those it is made with.
+    /// Returns the record of a role's holders as it was before this transaction. Like new keys, new
+    /// holders take effect from the next transaction. For a token created in this transaction,
+    /// returns its initial holders.
     pub(crate) fn authority_record(&self, scope: Scope, role: Role) -> Option<&AuthorityRecord> {
         let key = RowKey::authority(scope, role);
         let is_new = matches!(scope, Scope::Token(token) if self.tokens.find(&token).is_none());
         let record = if is_new {
-            self.standing_record(Table::Authorities, key)
+            self.auxiliary_record(Table::Authorities, key)
         } else {
-            self.standing(Table::Authorities).get(&key).map(|row| &row.record)
+            self.auxiliary(Table::Authorities).get(&key).map(|row| &row.record)
         };
         match record {
             Some(Record::Authority(record)) => Some(record),
@@ -493,11 +556,11 @@ impl Ledger {
         }
     }
 
-    /// Who holds a role: by its record, or else the token's issuer alone. A user without a record
-    /// has no guardians. `None` when nobody does.
-    pub(crate) fn held_by(&self, scope: Scope, role: Role) -> Option<HeldBy<'_>> {
+    /// Returns the holders of a role. Without an authority record, a token's roles are held by its
+    /// issuer alone, and a user has no guardians (`None`).
+    pub(crate) fn role_assignment(&self, scope: Scope, role: Role) -> Option<RoleAssignment<'_>> {
         if let Some(record) = self.authority_record(scope, role) {
-            return Some(HeldBy {
+            return Some(RoleAssignment {
                 users: &record.holders,
                 threshold: usize::from(record.threshold),
                 delay_ms: record.delay_ms,
@@ -506,14 +569,14 @@ impl Ledger {
         match scope {
             Scope::Token(token) => {
                 let users = std::slice::from_ref(&self.token_record(token)?.issuer);
-                Some(HeldBy { users, threshold: 1, delay_ms: 0 })
+                Some(RoleAssignment { users, threshold: 1, delay_ms: 0 })
             }
             Scope::User(_) => None,
         }
     }
 }
 
-/// The UTC day of a time, in days since 1970-01-01; days beyond 2³² are one.
+/// Returns the UTC day of `time_ms`, in days since 1970-01-01, saturating at `u32::MAX`.
 fn day_of(time_ms: u64) -> u32 {
     u32::try_from(time_ms / DAY_MS).unwrap_or(u32::MAX)
 }

@@ -1,62 +1,64 @@
-//! Payments that could not be paid at their time and wait, netted together: what nobody can begin
-//! alone settles when all pay at once.
+//! Gridlock resolution: queued payments that their payers cannot fund individually are netted and
+//! settled simultaneously.
 //!
-//! A transaction names payments; every node computes which of them settle, with the algorithm of
-//! `kanjo-netting` (Bech and Soramäki 2001), from what their payers have and want to pay. Oldest
-//! date first, then by id; of a payer that can't pay all, the newest of the lowest priority leaves.
+//! A transaction lists payments. Every node computes which of them settle from the payers' funds
+//! and netting limits, using the algorithm in `kanjo-netting` (Bech and Soramäki 2001). Payments
+//! are ordered by due date, then by id. If a payer cannot cover all of its payments, its newest one
+//! of the lowest priority is dropped.
 //!
 //! # Invariants
-//! - Each wallet pays or gets the net of what settles: money is neither made nor lost.
-//! - Nobody pays more than it could alone, nor than its limits leave.
+//! - Each wallet pays or receives the net of the settled payments, so money is conserved.
+//! - No wallet pays more than it could spend in a single payment, or more than remains of its
+//!   netting limits.
 
-use crate::execute::Step;
+use crate::execute::OperationResult;
 use crate::ledger::Ledger;
-use crate::payment::Rules;
-use crate::turn::Turn;
-use kanjo_netting::gridlock::{AMOUNT_MAX, Limits, Queued, resolve};
-use kanjo_types::money::{WAITING_MAX, WhenShort};
+use crate::payment::PaymentRules;
+use crate::turn::ExecutionContext;
+use kanjo_netting::gridlock::{AMOUNT_MAX, Limits, QueuedPayment, resolve};
+use kanjo_types::money::{OnInsufficientFunds, WAITING_MAX};
 use kanjo_types::netting::{NETTED_MAX, NettingLimit};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::standing::{Links, Run, ScheduleRecord, ScheduleStatus};
+use kanjo_types::standing::{Links, ScheduleAttempt, ScheduleRecord, ScheduleStatus};
 use kanjo_types::{Amount, ScheduleId, TokenId, WalletId};
 use std::collections::BTreeMap;
 
 const _: () = assert!(WAITING_MAX.0 <= AMOUNT_MAX);
-// A payment is looked at, and changes its schedule, and at most two limits of each side.
+// Each payment adds at most 6 to the weight: one read, its schedule, and two limits on each side.
 const _: () = assert!(NETTED_MAX * 6 <= crate::scratch::WEIGHT_MAX);
 
-/// Net payments between two wallets, and of one to all others (`None`).
+/// Net flows from one wallet to another, or to all others (`None`).
 type Flows = BTreeMap<(WalletId, Option<WalletId>), i128>;
 
 impl Ledger {
     pub(crate) fn limit_netting(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         (token, from, to): (TokenId, WalletId, Option<WalletId>),
         most: Option<Amount>,
-    ) -> Step {
+    ) -> OperationResult {
         self.token_record(token).ok_or(ResultCode::UnknownToken)?;
         let owner = self.owner_of(from).ok_or(ResultCode::UnknownSourceWallet)?;
         if to.is_some_and(|to| self.owner_of(to).is_none()) {
             return Err(ResultCode::UnknownTargetWallet);
         }
-        if !turn.signed_by(&owner) {
+        if !ctx.signed_by(&owner) {
             return Err(ResultCode::NotWalletOwner);
         }
         let left = most.unwrap_or_default();
         let limit = NettingLimit { token, from, to, links: Links::default(), most, left };
-        self.draft_standing(Record::NettingLimit(Box::new(limit)));
+        self.stage_auxiliary(Record::NettingLimit(Box::new(limit)));
         Ok(())
     }
 
-    /// A limit that is in force.
+    /// Returns the netting limit from `from` to `to`, if one is in force.
     fn netting_limit(
         &self,
         token: TokenId,
         (from, to): (WalletId, Option<WalletId>),
     ) -> Option<&NettingLimit> {
-        match self.standing_record(Table::NettingLimits, RowKey::netting_limit(token, from, to)) {
+        match self.auxiliary_record(Table::NettingLimits, RowKey::netting_limit(token, from, to)) {
             Some(Record::NettingLimit(limit)) => limit.most.is_some().then_some(&**limit),
             _ => None,
         }
@@ -64,58 +66,62 @@ impl Ledger {
 
     pub(crate) fn net_payments(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         token: TokenId,
         schedules: &[ScheduleId],
-    ) -> Step {
+    ) -> OperationResult {
         self.token_record(token).ok_or(ResultCode::UnknownToken)?;
-        self.scratch.weight = self.scratch.weight.saturating_add(schedules.len());
-        let rules = self.rules(token, turn.time_ms());
-        // All of these are about single payments, and nobody can tell them apart afterwards.
+        self.write_set.weight = self.write_set.weight.saturating_add(schedules.len());
+        let rules = self.rules(token, ctx.time_ms());
+        // Reversals, limits and fees apply to individual payments, which netting merges.
         let charter = self.token_record(token).and_then(|record| record.rules.as_deref());
         let is_reversible = charter.is_some_and(|rules| rules.charter.reversal.is_some());
         if is_reversible || rules.is_some_and(|rules| rules.limited || rules.fee.is_some()) {
             return Err(ResultCode::PolicyForbids);
         }
-        let mut waiting = self.waiting(turn, (token, rules), schedules)?;
+        let mut waiting = self.waiting(ctx, (token, rules), schedules)?;
         waiting.sort_unstable_by_key(|one| (one.first_ms, one.id));
         let queued = |one: &ScheduleRecord| {
             let (payer, payee, amount) = (one.from, one.to, one.amount.0);
-            let WhenShort::Wait { priority } = one.when_short else { return None };
-            Some(Queued { payer, payee, amount, priority })
+            let OnInsufficientFunds::Wait { priority } = one.when_short else { return None };
+            Some(QueuedPayment { payer, payee, amount, priority })
         };
-        let queue: Vec<Queued<WalletId>> = waiting.iter().filter_map(queued).collect();
-        assert_eq!(queue.len(), waiting.len(), "only payments that may wait do");
-        let resolved = resolve(&queue, &self.netting_limits(turn, token, &queue));
+        let queue: Vec<QueuedPayment<WalletId>> = waiting.iter().filter_map(queued).collect();
+        assert_eq!(
+            queue.len(),
+            waiting.len(),
+            "only payments that are allowed to wait are waiting"
+        );
+        let resolved = resolve(&queue, &self.netting_limits(ctx, token, &queue));
         if !resolved.settles.contains(&true) {
             return Err(ResultCode::NothingSettles);
         }
         for (wallet, net) in &resolved.nets {
-            self.move_net(turn, token, *wallet, *net)?;
+            self.apply_net(ctx, token, *wallet, *net)?;
         }
         let settled = || resolved.settles.iter().copied();
         let paid = queue.iter().zip(settled()).filter(|(_, settles)| *settles);
-        self.count_flows(token, &flows(paid.map(|(one, _)| one)));
+        self.update_netting_limits(token, &flows(paid.map(|(one, _)| one)));
         for (mut record, _) in waiting.into_iter().zip(settled()).filter(|(_, settles)| *settles) {
-            let (due_ms, at_ms) = (record.first_ms, turn.time_ms());
-            record.last = Some(Run { due_ms, at_ms, result: ResultCode::Ok });
+            let (due_ms, at_ms) = (record.first_ms, ctx.time_ms());
+            record.last = Some(ScheduleAttempt { due_ms, at_ms, result: ResultCode::Ok });
             record.paid = record.paid.saturating_add(1);
             record.status = ScheduleStatus::Ended;
-            self.draft_schedule(record);
+            self.stage_schedule(record);
         }
         Ok(())
     }
 
-    /// Those of `schedules` that wait, and that nothing but money stops.
+    /// Returns those of `schedules` that are waiting and are blocked only by a lack of funds.
     fn waiting(
         &self,
-        turn: &Turn<'_>,
-        (token, rules): (TokenId, Option<Rules>),
+        ctx: &ExecutionContext<'_>,
+        (token, rules): (TokenId, Option<PaymentRules>),
         schedules: &[ScheduleId],
     ) -> Result<Vec<ScheduleRecord>, ResultCode> {
         let mut waiting = Vec::new();
         for id in schedules {
-            let record = match self.standing_record(Table::Schedules, RowKey::item(id.0)) {
+            let record = match self.auxiliary_record(Table::Schedules, RowKey::item(id.0)) {
                 Some(Record::Schedule(record)) if record.token == token => record,
                 _ => return Err(ResultCode::UnknownSchedule),
             };
@@ -124,24 +130,24 @@ impl Ledger {
             }
             let ScheduleRecord { from, to, amount, .. } = **record;
             let payment = self.future_payment(token, from, to, amount)?;
-            if rules.is_none_or(|rules| self.check_flow(turn, rules, &payment).is_ok()) {
+            if rules.is_none_or(|rules| self.check_can_pay(ctx, rules, &payment).is_ok()) {
                 waiting.push(ScheduleRecord::clone(record));
             }
         }
         Ok(waiting)
     }
 
-    /// What the payers of `queue` have, and want to pay.
+    /// Collects the funds and netting limits of the payers in `queue`.
     fn netting_limits(
         &self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         token: TokenId,
-        queue: &[Queued<WalletId>],
+        queue: &[QueuedPayment<WalletId>],
     ) -> Limits<WalletId> {
         let mut limits = Limits::default();
-        for Queued { payer, payee, .. } in queue {
+        for QueuedPayment { payer, payee, .. } in queue {
             if !limits.funds.contains_key(payer) {
-                limits.funds.insert(*payer, self.spendable(turn, *payer, token).0);
+                limits.funds.insert(*payer, self.spendable(ctx, *payer, token).0);
                 if let Some(limit) = self.netting_limit(token, (*payer, None)) {
                     limits.to_all.insert(*payer, limit.left.0);
                 }
@@ -153,8 +159,14 @@ impl Ledger {
         limits
     }
 
-    /// Pays a wallet what it gets net, or takes what it pays.
-    fn move_net(&mut self, turn: &Turn<'_>, token: TokenId, wallet: WalletId, net: i128) -> Step {
+    /// Credits or debits a wallet's net amount.
+    fn apply_net(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        token: TokenId,
+        wallet: WalletId,
+        net: i128,
+    ) -> OperationResult {
         let amount = Amount(net.unsigned_abs());
         if net == 0 {
             return Ok(());
@@ -163,14 +175,14 @@ impl Ledger {
         if net > 0 {
             return self.credit(wallet, token, amount);
         }
-        match self.rules(token, turn.time_ms()) {
+        match self.rules(token, ctx.time_ms()) {
             None => self.debit(wallet, token, amount),
-            Some(_) => self.charge(turn, wallet, token, amount),
+            Some(_) => self.charge(ctx, wallet, token, amount),
         }
     }
 
-    /// Takes what was paid off the limits in force, and puts back what came back.
-    fn count_flows(&mut self, token: TokenId, flows: &Flows) {
+    /// Subtracts net outflows from the netting limits in force, and adds net inflows back.
+    fn update_netting_limits(&mut self, token: TokenId, flows: &Flows) {
         for (between, flow) in flows {
             let Some(limit) = self.netting_limit(token, *between) else { continue };
             let mut limit = limit.clone();
@@ -181,14 +193,14 @@ impl Ledger {
             } else {
                 left.saturating_add(size)
             });
-            self.draft_standing(Record::NettingLimit(Box::new(limit)));
+            self.stage_auxiliary(Record::NettingLimit(Box::new(limit)));
         }
     }
 }
 
-fn flows<'a>(paid: impl Iterator<Item = &'a Queued<WalletId>>) -> Flows {
+fn flows<'a>(paid: impl Iterator<Item = &'a QueuedPayment<WalletId>>) -> Flows {
     let mut flows = Flows::new();
-    for Queued { payer, payee, amount, .. } in paid {
+    for QueuedPayment { payer, payee, amount, .. } in paid {
         let amount = i128::try_from(*amount).unwrap_or(i128::MAX);
         for (from, to, amount) in [(*payer, *payee, amount), (*payee, *payer, -amount)] {
             *flows.entry((from, Some(to))).or_default() += amount;
@@ -201,18 +213,18 @@ fn flows<'a>(paid: impl Iterator<Item = &'a Queued<WalletId>>) -> Flows {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Bench, TOKEN};
+    use crate::testing::{TOKEN, TestLedger};
     use kanjo_types::Operation;
-    use kanjo_types::money::{Act, Direction, FreezeTarget};
-    use kanjo_types::policy::{Fee, MovedOn, Policy, ReversalRule};
+    use kanjo_types::money::{AdminAction, Direction, FreezeTarget};
+    use kanjo_types::policy::{ClawbackPolicy, Fee, Policy, ReversalRule};
 
     const BANKS: [&str; 3] = ["ann", "bob", "cat"];
 
-    fn bench(policy: Policy) -> Bench {
-        Bench::new(&["bank", "ann", "bob", "cat"], policy)
+    fn bench(policy: Policy) -> TestLedger {
+        TestLedger::new(&["bank", "ann", "bob", "cat"], policy)
     }
 
-    fn order(bench: &Bench, from: &str, to: &str, amount: u128, priority: u8) -> Operation {
+    fn order(bench: &TestLedger, from: &str, to: &str, amount: u128, priority: u8) -> Operation {
         Operation::Schedule {
             token: TOKEN,
             from: bench.wallet(from),
@@ -221,41 +233,47 @@ mod tests {
             first_ms: bench.time_ms + 10,
             every: None,
             times: None,
-            when_short: WhenShort::Wait { priority },
+            when_short: OnInsufficientFunds::Wait { priority },
             reference: String::new(),
         }
     }
 
-    fn record(bench: &Bench, id: ScheduleId) -> ScheduleRecord {
-        let found = bench.ledger.standing_record(Table::Schedules, RowKey::item(id.0));
-        let Some(Record::Schedule(record)) = found else { panic!("it was ordered") };
+    fn record(bench: &TestLedger, id: ScheduleId) -> ScheduleRecord {
+        let found = bench.ledger.auxiliary_record(Table::Schedules, RowKey::item(id.0));
+        let Some(Record::Schedule(record)) = found else { panic!("the schedule exists") };
         ScheduleRecord::clone(record)
     }
 
-    /// Orders payments, one a millisecond, and lets their time come: those that can't be paid wait.
-    fn wait(bench: &mut Bench, payments: &[(&str, &str, u128, u8)]) -> Vec<ScheduleId> {
+    /// Schedules payments one millisecond apart and advances past their due time, so that unfunded
+    /// ones wait.
+    fn wait(bench: &mut TestLedger, payments: &[(&str, &str, u128, u8)]) -> Vec<ScheduleId> {
         let mut ids = Vec::new();
         for (from, to, amount, priority) in payments {
             let operation = order(bench, from, to, *amount, *priority);
-            let id = bench.done(&[from], vec![operation]);
+            let id = bench.run_ok(&[from], vec![operation]);
             ids.push(ScheduleId::derive(id, 0, 0));
         }
         bench.time_ms += 100;
-        bench.due();
+        bench.run_timers();
         ids
     }
 
-    fn net(bench: &mut Bench, ids: &[ScheduleId]) -> ResultCode {
+    fn net(bench: &mut TestLedger, ids: &[ScheduleId]) -> ResultCode {
         let mut schedules = ids.to_vec();
         schedules.sort_unstable();
         bench.run(&["cat"], vec![Operation::NetPayments { token: TOKEN, schedules }]).result
     }
 
-    fn balances(bench: &Bench) -> [u128; 3] {
+    fn balances(bench: &TestLedger) -> [u128; 3] {
         BANKS.map(|name| bench.balance(name))
     }
 
-    fn limit(bench: &mut Bench, from: &str, to: Option<&str>, most: Option<u128>) -> ResultCode {
+    fn limit(
+        bench: &mut TestLedger,
+        from: &str,
+        to: Option<&str>,
+        most: Option<u128>,
+    ) -> ResultCode {
         let (token, to) = (TOKEN, to.map(|to| bench.wallet(to)));
         let (from_wallet, most) = (bench.wallet(from), most.map(Amount));
         let operation = Operation::LimitNetting { token, from: from_wallet, to, most };
@@ -263,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_that_nobody_can_begin_is_paid_without_money() {
+    fn gridlocked_cycle_settles_without_funds() {
         let mut bench = bench(Policy::default());
         let ids =
             wait(&mut bench, &[("ann", "bob", 9, 0), ("bob", "cat", 9, 0), ("cat", "ann", 9, 0)]);
@@ -280,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn each_pays_its_net_and_the_newest_of_the_lowest_priority_waits_on() {
+    fn each_pays_its_net_and_the_newest_low_priority_payment_stays_queued() {
         let mut bench = bench(Policy::default());
         let owed = [
             ("ann", "bob", 50, 0),
@@ -294,25 +312,25 @@ mod tests {
         assert_eq!(net(&mut bench, &ids), ResultCode::Ok);
         let waits = |id: &ScheduleId| record(&bench, *id).status == ScheduleStatus::Waiting;
         assert_eq!(ids.iter().map(waits).collect::<Vec<_>>(), [false, false, true, false]);
-        // Ann paid 80 and got 60; bob paid 60 and got 50.
+        // Ann paid 80 and received 60; Bob paid 60 and received 50.
         assert_eq!(balances(&bench), [5, 0, 30]);
     }
 
     #[test]
-    fn what_is_paid_at_its_time_never_waits_and_waiting_can_be_cancelled() {
+    fn funded_payments_never_wait_and_waiting_ones_can_be_cancelled() {
         let mut bench = bench(Policy::default());
         bench.issue("ann", 10);
         let ids = wait(&mut bench, &[("ann", "bob", 10, 0), ("ann", "bob", 1, 0)]);
         assert_eq!(record(&bench, ids[0]).status, ScheduleStatus::Ended);
         assert_eq!(balances(&bench), [0, 10, 0]);
-        bench.done(&["ann"], vec![Operation::CancelSchedule { schedule: ids[1] }]);
+        bench.run_ok(&["ann"], vec![Operation::CancelSchedule { schedule: ids[1] }]);
         bench.issue("ann", 10);
         assert_eq!(net(&mut bench, &ids), ResultCode::NothingSettles);
         assert_eq!(net(&mut bench, &[ScheduleId([9; 16])]), ResultCode::UnknownSchedule);
     }
 
     #[test]
-    fn limits_hold_over_all_nettings_until_they_are_set_anew() {
+    fn limits_apply_across_nettings_until_they_are_reset() {
         let mut bench = bench(Policy::default());
         let other = bench.wallet("ann");
         let foreign = Operation::LimitNetting { token: TOKEN, from: other, to: None, most: None };
@@ -327,7 +345,11 @@ mod tests {
         assert_eq!(balances(&bench), [70, 30, 0]);
         assert_eq!(net(&mut bench, &ids[1..2]), ResultCode::NothingSettles, "the limit is used up");
         assert_eq!(net(&mut bench, &ids[1..]), ResultCode::Ok);
-        assert_eq!(balances(&bench), [90, 10, 0], "20 came back, so 20 are left, and 30 too many");
+        assert_eq!(
+            balances(&bench),
+            [90, 10, 0],
+            "20 came back, so 20 of the limit remain, which is less than 30"
+        );
         assert_eq!(limit(&mut bench, "ann", Some("bob"), None), ResultCode::Ok);
         assert_eq!(limit(&mut bench, "ann", None, Some(29)), ResultCode::Ok);
         assert_eq!(net(&mut bench, &ids[1..2]), ResultCode::NothingSettles);
@@ -337,19 +359,19 @@ mod tests {
     }
 
     #[test]
-    fn frozen_payments_wait_on_and_tokens_with_fees_or_reversals_are_not_netted() {
+    fn frozen_payments_stay_queued_and_tokens_with_fees_or_reversals_are_not_netted() {
         let mut bench = bench(Policy { freezable: true, ..Policy::default() });
         let ids = wait(&mut bench, &[("ann", "bob", 5, 0), ("ann", "cat", 5, 0)]);
         bench.issue("ann", 100);
         let (target, direction) = (FreezeTarget::Wallet(bench.wallet("bob")), Direction::Both);
-        let freeze = Act::Freeze { token: TOKEN, target, direction, until_ms: None };
+        let freeze = AdminAction::Freeze { token: TOKEN, target, direction, until_ms: None };
         assert_eq!(bench.order(&["bank"], freeze).result, ResultCode::Ok);
         assert_eq!(net(&mut bench, &ids), ResultCode::Ok);
         assert_eq!(balances(&bench), [95, 0, 5]);
 
         let receiver = bench.wallet("bank");
         let fee = Some(Fee { flat: Amount(1), basis_points: 0, receiver });
-        let reversal = Some(ReversalRule { window_ms: 1_000, moved_on: MovedOn::Claim });
+        let reversal = Some(ReversalRule { window_ms: 1_000, moved_on: ClawbackPolicy::Claim });
         for policy in
             [Policy { fee, ..Policy::default() }, Policy { reversal, ..Policy::default() }]
         {

@@ -1,202 +1,213 @@
-//! A replica's half of a block: the same transactions again, and the same result or none.
+//! Block validation by re-execution.
 //!
-//! A leader executed the block and wrote down what came of it. A replica takes only the
-//! transactions from it, checks every signature, executes, and encodes the block anew: its bytes
-//! must be the leader's, header included. So nothing of what the leader wrote is taken on trust
-//! (mission M19-5).
+//! The leader executed the block and stored the results in it. A replica takes only the
+//! transactions, verifies every signature, executes them and encodes the block again. The bytes
+//! must equal the leader's, including the header, so none of the leader's results is trusted.
 
 use crate::admission::{
-    AuthorKeys, Decoded, Prepared, ToVerify, Unfit, Verified, decode_all, signers_record, taken,
-    verify_lists, verify_one,
+    AuthorKeys, DecodedTransaction, PreparedTransaction, SignatureMismatch, VerificationBatch,
+    VerifiedTransaction, decode_all, signers_record, taken, verify_lists, verify_one,
 };
 use crate::ledger::{BlockContext, Ledger};
 use bytes::Bytes;
 use kanjo_types::Hash;
 use kanjo_types::hash::{TAG_CHECKED, digest};
-use kanjo_types::membership::{Notice, Statement};
+use kanjo_types::membership::{Notice, NoticeSignature};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::{LEDGER, Operation, SignedTransaction};
 use kanjo_types::{ChainId, TransactionId, codec};
 use std::collections::VecDeque;
 
-/// Where the author stands in the bytes of a transaction: behind the version and the chain id.
-const AUTHOR_AT: std::ops::Range<usize> = 33..49;
-/// Transactions that are decoded and looked up at a time: they stay in the processor's cache.
-const PIECE: usize = 384;
+/// Byte range of the author in an encoded transaction, after the version and the chain id.
+const AUTHOR_RANGE: std::ops::Range<usize> = 33..49;
+/// Number of transactions that are decoded and looked up at a time, so that they stay in the CPU
+/// cache.
+const CHUNK_LEN: usize = 384;
 
-/// A block that this replica does not compute as its leader did.
+/// A difference between the leader's block and this replica's re-execution of it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Difference {
-    /// A transaction that can't be in a block.
+pub enum BlockMismatch {
+    /// The block contains an invalid transaction.
     #[error("transaction {position}: {why}")]
     Transaction {
-        /// Which.
+        /// The transaction's position in the block.
         position: u32,
-        /// Why not.
+        /// The reason why it is invalid.
         why: String,
     },
-    /// What the ledger has to do by itself is left out, or something else stands there.
-    #[error("transaction {position} is not what is due: expected {expected}")]
+    /// A system transaction that is due is missing, or another transaction is in its position.
+    #[error(
+        "transaction {position} is not the system transaction that is due: expected {expected}"
+    )]
     Due {
-        /// Which.
+        /// The position in the block.
         position: u32,
-        /// What is due.
+        /// The id of the system transaction that is due.
         expected: TransactionId,
     },
-    /// The results differ.
-    #[error("{what} is {found}, computed here {computed}")]
+    /// Re-execution gave a different result.
+    #[error("{what} is {found}, but this replica computed {computed}")]
     Result {
-        /// Which part of the header, or its bytes.
+        /// The part that differs: a header field or the encoded block.
         what: &'static str,
-        /// The leader's.
+        /// The leader's value.
         found: Hash,
-        /// Ours.
+        /// This replica's value.
         computed: Hash,
     },
 }
 
-/// A transaction of a block whose signatures were checked ahead of its turn.
-pub enum Ready {
-    /// Of the ledger itself.
-    Own(Bytes),
-    /// Good against the signers' keys of that moment.
-    Good(Verified),
-    /// To be looked at again at its turn: a transaction before it may bring the author or his keys.
-    Later(Prepared),
+/// A transaction of a block after signature verification, which runs ahead of execution.
+pub enum CheckedTransaction {
+    /// A system transaction, which has no signatures.
+    System(Bytes),
+    /// Valid for the keys that the signers had at the time of the look-up.
+    Verified(VerifiedTransaction),
+    /// Must be verified again just before execution, because an earlier transaction may create the
+    /// author or change its keys.
+    NeedsRecheck(PreparedTransaction),
 }
 
-impl Ready {
-    fn good(&self) -> Option<&Verified> {
+impl CheckedTransaction {
+    fn as_verified(&self) -> Option<&VerifiedTransaction> {
         match self {
-            Self::Good(verified) => Some(verified),
+            Self::Verified(verified) => Some(verified),
             _ => None,
         }
     }
 }
 
-/// The transactions of a block in order, their signatures checked. They are large, so they are in
-/// pieces: none is moved when parts are joined, and each piece is freed when it is executed.
+/// The transactions of a block in order, after signature verification. They are large, so they are
+/// stored in chunks: appending moves none of them, and each chunk is freed once it has been
+/// executed.
 #[derive(Default)]
-pub struct ReadyBlock {
-    /// None is empty.
-    pieces: VecDeque<std::vec::IntoIter<Ready>>,
+pub struct CheckedBlock {
+    /// No chunk is empty.
+    chunks: VecDeque<std::vec::IntoIter<CheckedTransaction>>,
 }
 
-impl ReadyBlock {
-    /// How many transactions there are.
+impl CheckedBlock {
+    /// Returns the number of transactions.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.pieces.iter().map(ExactSizeIterator::len).sum()
+        self.chunks.iter().map(ExactSizeIterator::len).sum()
     }
 
-    /// In order.
-    pub fn iter(&self) -> impl Iterator<Item = &Ready> {
-        self.pieces.iter().flat_map(std::vec::IntoIter::as_slice)
+    /// Iterates over the transactions in block order.
+    pub fn iter(&self) -> impl Iterator<Item = &CheckedTransaction> {
+        self.chunks.iter().flat_map(std::vec::IntoIter::as_slice)
     }
 
     /// Appends a later part of the same block.
     pub fn append(&mut self, later: Self) {
-        self.pieces.extend(later.pieces);
+        self.chunks.extend(later.chunks);
     }
 
-    /// Those of the first piece.
-    fn first(&self) -> &[Ready] {
-        self.pieces.front().map_or(&[], std::vec::IntoIter::as_slice)
+    /// Returns the remaining transactions of the first chunk.
+    fn first(&self) -> &[CheckedTransaction] {
+        self.chunks.front().map_or(&[], std::vec::IntoIter::as_slice)
     }
 
-    /// Takes one of the [first](Self::first) out, and drops those before it where they are.
-    fn take(&mut self, number: usize) -> Option<Ready> {
-        let taken = self.pieces.front_mut()?.nth(number);
+    /// Removes and returns the transaction at index `number` of the [first chunk](Self::first),
+    /// dropping those before it in place.
+    fn take(&mut self, number: usize) -> Option<CheckedTransaction> {
+        let taken = self.chunks.front_mut()?.nth(number);
         if self.first().is_empty() {
-            self.pieces.pop_front();
+            self.chunks.pop_front();
         }
         taken
     }
 }
 
-/// The transactions of a block, decoded, with the keys that must have signed them.
-pub struct Looked {
-    /// Of the ledger itself; nothing where the next of `sent` stands.
-    own: Vec<Option<Bytes>>,
-    /// In pieces.
-    sent: Vec<ToVerify>,
+/// The decoded transactions of a block, with the keys that must have signed them.
+pub struct DecodedBlock {
+    /// For each position, the bytes of a system transaction, or `None` for the next of `submitted`.
+    system: Vec<Option<Bytes>>,
+    /// The transactions submitted by clients, in chunks.
+    submitted: Vec<VerificationBatch>,
 }
 
-impl Looked {
-    /// Decodes transactions and finds the keys with `look_up` ([`Ledger::look_up`]). Any thread may
-    /// do it before the block's turn.
+impl DecodedBlock {
+    /// Decodes the transactions and finds their signers' keys with `look_up` ([`Ledger::look_up`]).
+    /// This can run on any thread, ahead of the block's execution.
     ///
     /// # Errors
-    /// [`Difference::Transaction`] for bytes that can't be a transaction of this ledger.
+    /// [`BlockMismatch::Transaction`] for bytes that are not a valid transaction of this ledger.
     pub fn new(
         chain: ChainId,
         raws: Vec<Bytes>,
-        look_up: impl Fn(&mut [(Prepared, Option<AuthorKeys>)]),
-    ) -> Result<Self, Difference> {
-        let is_own = |raw: &Bytes| raw.get(AUTHOR_AT) == Some(&LEDGER.0);
-        let own: Vec<Option<Bytes>> =
-            raws.iter().map(|raw| is_own(raw).then(|| raw.clone())).collect();
-        let mut rest = (0u32..).zip(raws).filter(|(_, raw)| !is_own(raw)).peekable();
-        let mut sent = Vec::new();
+        look_up: impl Fn(&mut [(PreparedTransaction, Option<AuthorKeys>)]),
+    ) -> Result<Self, BlockMismatch> {
+        let is_system = |raw: &Bytes| raw.get(AUTHOR_RANGE) == Some(&LEDGER.0);
+        let system: Vec<Option<Bytes>> =
+            raws.iter().map(|raw| is_system(raw).then(|| raw.clone())).collect();
+        let mut rest = (0u32..).zip(raws).filter(|(_, raw)| !is_system(raw)).peekable();
+        let mut submitted = Vec::new();
         while rest.peek().is_some() {
-            let (positions, raws): (Vec<u32>, Vec<Bytes>) = rest.by_ref().take(PIECE).unzip();
-            let mut piece = Vec::with_capacity(raws.len());
+            let (positions, raws): (Vec<u32>, Vec<Bytes>) = rest.by_ref().take(CHUNK_LEN).unzip();
+            let mut chunk = Vec::with_capacity(raws.len());
             for (position, decoded) in positions.into_iter().zip(decode_all(raws, chain)) {
-                let prepared = decoded.and_then(Decoded::check);
-                piece.push((prepared.map_err(|refused| other(position, refused))?, None));
+                let prepared = decoded.and_then(DecodedTransaction::check);
+                chunk.push((prepared.map_err(|refused| invalid(position, refused))?, None));
             }
-            look_up(&mut piece);
-            sent.push(piece);
+            look_up(&mut chunk);
+            submitted.push(chunk);
         }
-        Ok(Self { own, sent })
+        Ok(Self { system, submitted })
     }
 
-    /// How many transactions there are.
+    /// Returns the number of transactions.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.own.len()
+        self.system.len()
     }
 
-    /// Says what is to be checked: what was signed, the signatures, and the records whose keys must
-    /// have made them. Whoever finds the same has the same signatures to check against the same
-    /// keys. `None` as long as a signer is not known.
+    /// Returns a digest of the verification work: the signed bodies, the signatures, and the
+    /// signers' records. Replicas with the same digest would verify the same signatures against the
+    /// same keys. Returns `None` while any signer is unknown.
     #[must_use]
     pub fn digest(&self) -> Option<Hash> {
-        let sent = self.sent.iter().flatten();
-        digest_of(sent.map(|(prepared, keys)| Some((prepared, keys.as_ref()?.record()))))
+        let submitted = self.submitted.iter().flatten();
+        digest_of(submitted.map(|(prepared, keys)| Some((prepared, keys.as_ref()?.record()))))
     }
 
-    /// Takes the word of others for the signatures: they have checked what has this
+    /// Skips signature verification, trusting peers that have verified a block with the same
     /// [digest](Self::digest).
     ///
     /// # Errors
-    /// As for [`check_all`].
-    pub fn take(self) -> Result<ReadyBlock, Difference> {
-        let Self { own, sent } = self;
-        in_order(&own, &mut taken(sent))
+    /// See [`check_all`].
+    pub fn assume_valid(self) -> Result<CheckedBlock, BlockMismatch> {
+        let Self { system, submitted } = self;
+        merge_in_block_order(&system, &mut taken(submitted))
     }
 }
 
-/// Checks the signatures of several blocks as one batch, against the keys that were found. The
-/// ledger is needed for the keys alone, so nobody waits for it while signatures are checked.
+/// Verifies the signatures of several blocks as one batch, against the keys that were looked up. It
+/// does not access the ledger, so it blocks nobody who does.
 ///
 /// # Errors
-/// [`Difference::Transaction`] for a transaction that can't be in a block.
-pub fn check_all(blocks: Vec<Looked>) -> Result<Vec<ReadyBlock>, Difference> {
-    let (places, sent): (Vec<_>, Vec<_>) = blocks.into_iter().map(|it| (it.own, it.sent)).unzip();
-    let mut verified = verify_lists(sent.into_iter().flatten().collect());
-    places.into_iter().map(|own| in_order(&own, &mut verified)).collect()
+/// [`BlockMismatch::Transaction`] for an invalid transaction.
+pub fn check_all(blocks: Vec<DecodedBlock>) -> Result<Vec<CheckedBlock>, BlockMismatch> {
+    let (systems, submitted): (Vec<_>, Vec<_>) =
+        blocks.into_iter().map(|it| (it.system, it.submitted)).unzip();
+    let mut verified = verify_lists(submitted.into_iter().flatten().collect());
+    systems.into_iter().map(|system| merge_in_block_order(&system, &mut verified)).collect()
 }
 
-/// The [`Looked::digest`] of a block whose signatures were checked; `None` when one of them is to
-/// be looked at again at its turn.
+/// Returns the [`DecodedBlock::digest`] of a verified block, or `None` if one of its transactions
+/// needs a recheck.
 #[must_use]
-pub fn digest_of_checked(block: &ReadyBlock) -> Option<Hash> {
-    let sent = block.iter().filter(|it| !matches!(it, Ready::Own(_)));
-    digest_of(sent.map(|it| it.good().map(|it| (it.prepared(), signers_record(it.signers())))))
+pub fn digest_of_checked(block: &CheckedBlock) -> Option<Hash> {
+    let submitted = block.iter().filter(|it| !matches!(it, CheckedTransaction::System(_)));
+    digest_of(
+        submitted
+            .map(|it| it.as_verified().map(|it| (it.prepared(), signers_record(it.signers())))),
+    )
 }
 
-fn digest_of<'a>(signed: impl Iterator<Item = Option<(&'a Prepared, Hash)>>) -> Option<Hash> {
+fn digest_of<'a>(
+    signed: impl Iterator<Item = Option<(&'a PreparedTransaction, Hash)>>,
+) -> Option<Hash> {
     let mut bytes = Vec::with_capacity(signed.size_hint().0 * 96);
     for signed in signed {
         let (prepared, record) = signed?;
@@ -205,121 +216,127 @@ fn digest_of<'a>(signed: impl Iterator<Item = Option<(&'a Prepared, Hash)>>) -> 
     Some(digest(TAG_CHECKED, &[&bytes]))
 }
 
-/// [`Looked::new`] and [`check_all`] for one block.
+/// Runs [`DecodedBlock::new`] and [`check_all`] for one block.
 ///
 /// # Errors
-/// [`Difference::Transaction`] for a transaction that can't be in a block.
-pub fn ready(
+/// [`BlockMismatch::Transaction`] for an invalid transaction.
+pub fn check_block(
     chain: ChainId,
     raws: Vec<Bytes>,
-    look_up: impl Fn(&mut [(Prepared, Option<AuthorKeys>)]),
-) -> Result<ReadyBlock, Difference> {
-    let Looked { own, sent } = Looked::new(chain, raws, look_up)?;
-    in_order(&own, &mut verify_lists(sent))
+    look_up: impl Fn(&mut [(PreparedTransaction, Option<AuthorKeys>)]),
+) -> Result<CheckedBlock, BlockMismatch> {
+    let DecodedBlock { system, submitted } = DecodedBlock::new(chain, raws, look_up)?;
+    merge_in_block_order(&system, &mut verify_lists(submitted))
 }
 
-/// The transactions of a block as they stand in it.
-fn in_order(
-    own: &[Option<Bytes>],
-    verified: &mut impl Iterator<Item = Result<Verified, Box<Unfit>>>,
-) -> Result<ReadyBlock, Difference> {
-    let mut block = ReadyBlock::default();
-    for (first, own) in (0u32..).step_by(PIECE).zip(own.chunks(PIECE)) {
-        let mut piece = Vec::with_capacity(own.len());
-        for (position, own) in (first..).zip(own) {
-            piece.push(match own {
-                Some(raw) => Ready::Own(raw.clone()),
+/// Merges the system transactions and the verification results back into block order.
+fn merge_in_block_order(
+    system: &[Option<Bytes>],
+    verified: &mut impl Iterator<Item = Result<VerifiedTransaction, Box<SignatureMismatch>>>,
+) -> Result<CheckedBlock, BlockMismatch> {
+    let mut block = CheckedBlock::default();
+    for (first, system) in (0u32..).step_by(CHUNK_LEN).zip(system.chunks(CHUNK_LEN)) {
+        let mut chunk = Vec::with_capacity(system.len());
+        for (position, system) in (first..).zip(system) {
+            chunk.push(match system {
+                Some(raw) => CheckedTransaction::System(raw.clone()),
                 None => match verified.next() {
-                    Some(Ok(verified)) => Ready::Good(verified),
-                    Some(Err(unfit)) => {
-                        let checked = unfit.prepared.check_proofs();
-                        Ready::Later(checked.map_err(|refused| other(position, refused))?)
+                    Some(Ok(verified)) => CheckedTransaction::Verified(verified),
+                    Some(Err(mismatch)) => {
+                        let checked = mismatch.prepared.check_proofs();
+                        CheckedTransaction::NeedsRecheck(
+                            checked.map_err(|refused| invalid(position, refused))?,
+                        )
                     }
-                    None => return Err(other(position, "has no outcome")),
+                    None => return Err(invalid(position, "has no verification result")),
                 },
             });
         }
-        block.pieces.push_back(piece.into_iter());
+        block.chunks.push_back(chunk.into_iter());
     }
     Ok(block)
 }
 
-fn other(position: u32, why: impl ToString) -> Difference {
-    Difference::Transaction { position, why: why.to_string() }
+fn invalid(position: u32, why: impl ToString) -> BlockMismatch {
+    BlockMismatch::Transaction { position, why: why.to_string() }
 }
 
-/// Executes the transactions of a block. The block is to be ended by the caller
-/// ([`Ledger::end_block`]), and its header compared.
+/// Re-executes the transactions of a block. The caller must then call [`Ledger::end_block`] and
+/// compare the header.
 ///
-/// After an error the ledger holds part of the block, which must be taken back.
+/// After an error the ledger holds part of the block and must be rolled back.
 ///
 /// # Errors
-/// The first [`Difference`].
-pub fn recompute(
+/// The first [`BlockMismatch`].
+pub fn reexecute(
     ledger: &mut Ledger,
     block: BlockContext,
-    transactions: ReadyBlock,
-    headers: &mut dyn FnMut(&Verified) -> Vec<(u64, Hash)>,
-) -> Result<Vec<Entry>, Difference> {
+    transactions: CheckedBlock,
+    headers: &mut dyn FnMut(&VerifiedTransaction) -> Vec<(u64, Hash)>,
+) -> Result<Vec<Entry>, BlockMismatch> {
     let mut entries = Vec::with_capacity(transactions.count());
-    let mut work = Recomputing::begin(ledger, block, transactions, &mut entries)?;
-    while work.go_on(ledger, usize::MAX, headers)? {}
+    let mut work = Reexecution::begin(ledger, block, transactions, &mut entries)?;
+    while work.step(ledger, usize::MAX, headers)? {}
     Ok(entries)
 }
 
-/// [`recompute`] in steps, between which others may read the ledger.
-pub struct Recomputing<'a> {
+/// Incremental form of [`reexecute`], so that others can read the ledger between steps.
+pub struct Reexecution<'a> {
     block: BlockContext,
-    transactions: ReadyBlock,
-    /// What was executed so far.
+    transactions: CheckedBlock,
+    /// The entries executed so far.
     entries: &'a mut Vec<Entry>,
 }
 
-impl<'a> Recomputing<'a> {
-    /// Begins a block with what the ledger has to do by itself. What is executed goes into
-    /// `entries`, in place of what is there.
+impl<'a> Reexecution<'a> {
+    /// Begins a block and runs its due timers. Clears `entries` and collects the results there.
     ///
     /// # Errors
-    /// As for [`recompute`].
+    /// See [`reexecute`].
     pub fn begin(
         ledger: &mut Ledger,
         block: BlockContext,
-        mut transactions: ReadyBlock,
+        mut transactions: CheckedBlock,
         entries: &'a mut Vec<Entry>,
-    ) -> Result<Self, Difference> {
+    ) -> Result<Self, BlockMismatch> {
         ledger.begin_block(block);
         entries.clear();
-        entries.extend(ledger.run_due(block).map_err(|refused| other(0, refused))?);
+        entries.extend(ledger.run_timers(block).map_err(|refused| invalid(0, refused))?);
         for (position, due) in (0u32..).zip(&*entries) {
             let expected = due.record.id;
             match transactions.take(0) {
-                Some(Ready::Own(raw)) if raw == due.raw => {}
-                _ => return Err(Difference::Due { position, expected }),
+                Some(CheckedTransaction::System(raw)) if raw == due.raw => {}
+                _ => return Err(BlockMismatch::Due { position, expected }),
             }
         }
         Ok(Self { block, transactions, entries })
     }
 
-    /// Executes the next `count` transactions; false when there are no more.
+    /// Executes up to `count` more transactions. Returns `false` when none are left.
     ///
     /// # Errors
-    /// As for [`recompute`].
-    pub fn go_on(
+    /// See [`reexecute`].
+    pub fn step(
         &mut self,
         ledger: &mut Ledger,
         count: usize,
-        headers: &mut dyn FnMut(&Verified) -> Vec<(u64, Hash)>,
-    ) -> Result<bool, Difference> {
+        headers: &mut dyn FnMut(&VerifiedTransaction) -> Vec<(u64, Hash)>,
+    ) -> Result<bool, BlockMismatch> {
         let mut left = count;
         while left > 0 {
             let position = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
-            let next = self.transactions.first().iter().take(left).map_while(Ready::good);
-            let together = ledger.execute_together(self.block, position, next);
-            if !together.is_empty() {
-                left -= together.len();
-                self.transactions.take(together.len() - 1);
-                for (position, entry) in (position..).zip(together) {
-                    self.entries.push(entry.map_err(|refused| other(position, refused))?);
+            let next = self
+                .transactions
+                .first()
+                .iter()
+                .take(left)
+                .map_while(CheckedTransaction::as_verified);
+            let batch = ledger.execute_batch(self.block, position, next);
+            if !batch.is_empty() {
+                left -= batch.len();
+                self.transactions.take(batch.len() - 1);
+                for (position, entry) in (position..).zip(batch) {
+                    self.entries.push(entry.map_err(|refused| invalid(position, refused))?);
                 }
                 continue;
             }
@@ -335,42 +352,48 @@ impl<'a> Recomputing<'a> {
         &self,
         ledger: &mut Ledger,
         position: u32,
-        transaction: Ready,
-        headers: &mut dyn FnMut(&Verified) -> Vec<(u64, Hash)>,
-    ) -> Result<Entry, Difference> {
+        transaction: CheckedTransaction,
+        headers: &mut dyn FnMut(&VerifiedTransaction) -> Vec<(u64, Hash)>,
+    ) -> Result<Entry, BlockMismatch> {
         let mut verified = match transaction {
-            Ready::Own(raw) => return take_notice(ledger, self.block, position, &raw),
-            Ready::Good(verified) => verified,
-            Ready::Later(prepared) => {
+            CheckedTransaction::System(raw) => {
+                return apply_notice(ledger, self.block, position, &raw);
+            }
+            CheckedTransaction::Verified(verified) => verified,
+            CheckedTransaction::NeedsRecheck(prepared) => {
                 let keys: Option<AuthorKeys> = ledger.author_keys(prepared.transaction());
-                verify_one(prepared, keys).map_err(|refused| other(position, refused))?
+                verify_one(prepared, keys).map_err(|refused| invalid(position, refused))?
             }
         };
-        if !verified.wanted_headers().is_empty() {
+        if !verified.required_header_heights().is_empty() {
             let known = headers(&verified);
             verified.set_headers(known);
         }
         let entry = ledger.execute(self.block, position, &verified);
-        entry.map_err(|refused| other(position, refused))
+        entry.map_err(|refused| invalid(position, refused))
     }
 }
 
-fn take_notice(
+fn apply_notice(
     ledger: &mut Ledger,
     block: BlockContext,
     position: u32,
     raw: &Bytes,
-) -> Result<Entry, Difference> {
-    let (notice, statements) = notice_of(raw).ok_or_else(|| other(position, "not due here"))?;
-    let entry = ledger.take_notice(block, position, notice, statements);
-    let entry = entry.map_err(|error| other(position, error))?;
+) -> Result<Entry, BlockMismatch> {
+    let (notice, statements) =
+        notice_of(raw).ok_or_else(|| invalid(position, "unexpected system transaction"))?;
+    let entry = ledger.apply_notice(block, position, notice, statements);
+    let entry = entry.map_err(|error| invalid(position, error))?;
     if entry.raw != *raw {
-        return Err(other(position, "is not as the ledger itself writes it"));
+        return Err(invalid(
+            position,
+            "differs from the system transaction that the ledger produces",
+        ));
     }
     Ok(entry)
 }
 
-fn notice_of(raw: &[u8]) -> Option<(Notice, Vec<Statement>)> {
+fn notice_of(raw: &[u8]) -> Option<(Notice, Vec<NoticeSignature>)> {
     let transaction: SignedTransaction = codec::from_bytes(raw).ok()?;
     let mut operations = transaction.body.operations.into_iter();
     match (operations.next(), operations.next()) {

@@ -1,10 +1,10 @@
-//! Transaction ids that are remembered so that none is taken twice.
+//! Deduplication (replay protection): remembers transaction ids so that none is recorded twice.
 //!
-//! Ids are kept until their `valid_until` has passed, in buckets of one minute of `valid_until`, so
-//! that forgetting is dropping a bucket. The first 16 bytes of an id are kept: making two
-//! transactions that share them takes 2⁶⁴ work and only gets the maker's own second one refused.
+//! An id is kept until its `valid_until` has passed. Ids are bucketed by the minute of
+//! `valid_until`, so eviction drops whole buckets. Only the first 16 bytes of an id are stored:
+//! finding a collision takes 2⁶⁴ work and only gets the attacker's own second transaction refused.
 
-use crate::Prepared;
+use crate::PreparedTransaction;
 use borsh::{BorshDeserialize, BorshSerialize};
 use hashbrown::HashSet;
 use kanjo_types::TransactionId;
@@ -12,7 +12,7 @@ use kanjo_types::record::{PARTITIONS, RowKey};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
-/// Width of a bucket.
+/// Width of a bucket, in milliseconds.
 const BUCKET_MS: u64 = 60_000;
 
 type ShortId = [u8; 16];
@@ -23,25 +23,26 @@ fn short(id: &TransactionId) -> ShortId {
     short
 }
 
-/// Remembered ids of one partition (by the top six bits of the id), for a checkpoint.
+/// The checkpoint of one partition's remembered ids. The top six bits of an id determine its
+/// partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct ReplaySnapshot {
+pub struct DedupSnapshot {
     buckets: Vec<(u64, Vec<ShortId>)>,
 }
 
-/// Ids that were forgotten together.
-pub struct Forgotten {
+/// A bucket of ids that was evicted, kept so that a rollback can restore it.
+pub struct EvictedBucket {
     partition: usize,
     bucket: u64,
     ids: HashSet<ShortId>,
 }
 
-/// All remembered ids.
-pub struct ReplayWindow {
+/// The set of recorded transaction ids that may still be valid.
+pub struct DedupWindow {
     partitions: Vec<BTreeMap<u64, HashSet<ShortId>>>,
 }
 
-impl Default for ReplayWindow {
+impl Default for DedupWindow {
     fn default() -> Self {
         Self { partitions: vec![BTreeMap::new(); PARTITIONS] }
     }
@@ -51,8 +52,8 @@ fn partition_of(id: &TransactionId) -> usize {
     usize::from(RowKey(id.0).partition())
 }
 
-impl ReplayWindow {
-    /// True when the id was recorded with this `valid_until_ms`.
+impl DedupWindow {
+    /// Returns `true` if the id was recorded with this `valid_until_ms`.
     #[must_use]
     pub fn contains(&self, id: &TransactionId, valid_until_ms: u64) -> bool {
         self.bucket(id, valid_until_ms).is_some_and(|bucket| bucket.contains(&short(id)))
@@ -62,13 +63,13 @@ impl ReplayWindow {
         self.partitions.get(partition_of(id))?.get(&(valid_until_ms / BUCKET_MS))
     }
 
-    /// Reads ahead what [`contains`](Self::contains) needs for these, as in `near.rs`.
-    pub fn bring_nearer<'a>(&self, transactions: impl Iterator<Item = &'a Prepared>) {
-        let place = |it: &Prepared| {
+    /// Prefetches the memory that [`contains`](Self::contains) will read for these transactions.
+    pub fn prefetch<'a>(&self, transactions: impl Iterator<Item = &'a PreparedTransaction>) {
+        let probe = |it: &PreparedTransaction| {
             Some((self.bucket(&it.id(), it.transaction().body.valid_until_ms)?, short(&it.id())))
         };
-        let places: SmallVec<[_; 16]> = transactions.filter_map(place).collect();
-        std::hint::black_box(places.iter().filter(|(bucket, id)| bucket.contains(id)).count());
+        let probes: SmallVec<[_; 16]> = transactions.filter_map(probe).collect();
+        std::hint::black_box(probes.iter().filter(|(bucket, id)| bucket.contains(id)).count());
     }
 
     /// Remembers an id.
@@ -78,29 +79,28 @@ impl ReplayWindow {
         }
     }
 
-    /// Forgets ids whose `valid_until` lies before `time_ms` for certain: from there on they are
-    /// expired. Gives them back.
-    pub fn forget_before(&mut self, time_ms: u64) -> Vec<Forgotten> {
+    /// Evicts and returns the buckets in which every id has expired by `time_ms`.
+    pub fn evict_before(&mut self, time_ms: u64) -> Vec<EvictedBucket> {
         let first_kept = time_ms / BUCKET_MS;
-        let mut forgotten = Vec::new();
+        let mut evicted = Vec::new();
         for (partition, buckets) in self.partitions.iter_mut().enumerate() {
             while let Some(first) = buckets.first_entry().filter(|first| *first.key() < first_kept)
             {
                 let (bucket, ids) = first.remove_entry();
-                forgotten.push(Forgotten { partition, bucket, ids });
+                evicted.push(EvictedBucket { partition, bucket, ids });
             }
         }
-        forgotten
+        evicted
     }
 
-    /// Remembers again what was forgotten.
-    pub(crate) fn restore(&mut self, Forgotten { partition, bucket, ids }: Forgotten) {
+    /// Restores an evicted bucket during a rollback.
+    pub(crate) fn restore(&mut self, EvictedBucket { partition, bucket, ids }: EvictedBucket) {
         if let Some(buckets) = self.partitions.get_mut(partition) {
             buckets.entry(bucket).or_default().extend(ids);
         }
     }
 
-    /// Forgets an id that was never taken after all.
+    /// Removes the id of a transaction that is rolled back.
     pub(crate) fn remove(&mut self, id: &TransactionId, valid_until_ms: u64) {
         let bucket = valid_until_ms / BUCKET_MS;
         let Some(buckets) = self.partitions.get_mut(partition_of(id)) else { return };
@@ -111,34 +111,35 @@ impl ReplayWindow {
         }
     }
 
-    /// How many ids are remembered.
+    /// Returns the number of remembered ids.
     #[must_use]
     pub fn len(&self) -> usize {
         self.partitions.iter().flat_map(BTreeMap::values).map(HashSet::len).sum()
     }
 
-    /// True when none is remembered.
+    /// Returns `true` if no id is remembered.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The ids of one partition. Sorted, so that equal windows give equal bytes.
+    /// Returns the ids of one partition. They are sorted, so that equal windows encode to equal
+    /// bytes.
     #[must_use]
-    pub fn snapshot(&self, partition: u16) -> ReplaySnapshot {
+    pub fn snapshot(&self, partition: u16) -> DedupSnapshot {
         let Some(buckets) = self.partitions.get(usize::from(partition)) else {
-            return ReplaySnapshot::default();
+            return DedupSnapshot::default();
         };
         let sorted = |ids: &HashSet<ShortId>| {
             let mut ids: Vec<ShortId> = ids.iter().copied().collect();
             ids.sort_unstable();
             ids
         };
-        ReplaySnapshot { buckets: buckets.iter().map(|(at, ids)| (*at, sorted(ids))).collect() }
+        DedupSnapshot { buckets: buckets.iter().map(|(at, ids)| (*at, sorted(ids))).collect() }
     }
 
     /// Restores the ids of one partition.
-    pub fn load(&mut self, partition: u16, snapshot: ReplaySnapshot) {
+    pub fn load(&mut self, partition: u16, snapshot: DedupSnapshot) {
         if let Some(buckets) = self.partitions.get_mut(usize::from(partition)) {
             *buckets = snapshot
                 .buckets
@@ -160,22 +161,22 @@ mod tests {
 
     #[test]
     fn an_id_is_remembered_until_it_is_expired() {
-        let mut window = ReplayWindow::default();
+        let mut window = DedupWindow::default();
         window.insert(&id(200), 120_001);
-        window.forget_before(120_001);
+        window.evict_before(120_001);
         assert!(window.contains(&id(200), 120_001));
         assert!(!window.contains(&id(201), 120_001));
-        window.forget_before(179_999);
+        window.evict_before(179_999);
         assert!(window.contains(&id(200), 120_001), "the bucket still holds valid ids");
-        window.forget_before(180_000);
+        window.evict_before(180_000);
         assert!(window.is_empty());
     }
 
     #[test]
     fn a_snapshot_restores_the_window() {
-        let mut window = ReplayWindow::default();
+        let mut window = DedupWindow::default();
         (0..250).for_each(|n| window.insert(&id(n), u64::from(n) * 1_000));
-        let mut other = ReplayWindow::default();
+        let mut other = DedupWindow::default();
         (0..64).for_each(|p| other.load(p, window.snapshot(p)));
         assert_eq!(other.len(), 250);
         (0..250).for_each(|n| assert!(other.contains(&id(n), u64::from(n) * 1_000)));

@@ -1,91 +1,94 @@
-//! Reversal: what transactions did in a token is undone (mission M5).
+//! Reversals: compensating transactions that undo the effects of earlier transactions in one token.
 //!
-//! Nothing is deleted: a reversal is a transaction of its own that moves money the other way, and
-//! says so in the table of reversals for each transaction it undoes.
+//! Nothing is deleted. A reversal is a new transaction that moves the money back and adds a row to
+//! the reversals table for each original.
 //!
-//! Over all originals, each wallet's changes of worth are added up. What a wallet gained it must
-//! return, what it lost it gets. A series a → b → c, undone whole, so takes from c and gives to a;
-//! b neither needs nor gets anything. When a wallet that must return money has spent it, the
-//! token's policy decides: refuse, leave a claim, or follow the money along a trail of payments.
+//! The changes in each wallet's net worth are summed over all originals. A wallet returns what it
+//! gained and receives what it lost. Reversing a whole series a → b → c therefore takes from c and
+//! gives to a, without touching b. If a wallet has already spent the money that it must return, the
+//! token's clawback policy decides: fail, create a claim, or follow the money along a trail of
+//! payments.
 
-use crate::claim::Owed;
-use crate::evidence::{self, Change, Proven};
-use crate::execute::Step;
+use crate::claim::Debt;
+use crate::evidence::{self, Change, ProvenEffects};
+use crate::execute::OperationResult;
 use crate::ledger::Ledger;
-use crate::signed::Signed;
+use crate::signed::AmountDelta;
 use crate::table::Row as _;
-use crate::turn::Turn;
-use kanjo_types::money::Evidence;
+use crate::turn::ExecutionContext;
+use kanjo_types::money::ReversalEvidence;
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::policy::{MovedOn, ReversalRule};
+use kanjo_types::policy::{ClawbackPolicy, ReversalRule};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::standing::{Links, ReversalKind, ReversalMove, ReversalRecord};
 use kanjo_types::{ActId, Amount, Hash, TokenId, TransactionId, WalletId};
 use std::collections::BTreeMap;
 
-/// What each wallet must return (above zero) or gets (below zero).
-type Net = BTreeMap<WalletId, Signed>;
+/// The amount that each wallet must return (positive) or receives (negative).
+type NetPositions = BTreeMap<WalletId, AmountDelta>;
 
-/// Who must still return money, or still gets some.
-type Parts = Vec<(WalletId, u128)>;
+/// Wallets with the amounts that they still owe or are still owed.
+type WalletAmounts = Vec<(WalletId, u128)>;
 
 impl Ledger {
-    /// Undoes originals (newest first); the trail (oldest first) shows where their money went.
+    /// Reverses `originals` (newest first). `trail` (oldest first) lists the payments that moved
+    /// their money on.
     pub(crate) fn reverse(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         act: ActId,
         token: TokenId,
         (originals, trail): (&[TransactionId], &[TransactionId]),
-        evidence: &[Evidence],
-    ) -> Step {
-        let policy = self.policy(token, turn.time_ms());
+        evidence: &[ReversalEvidence],
+    ) -> OperationResult {
+        let policy = self.policy(token, ctx.time_ms());
         let rule = policy.and_then(|policy| policy.reversal).ok_or(ResultCode::PolicyForbids)?;
-        let (originals, trail) = prove(turn, token, (originals, trail), evidence)?;
+        let (originals, trail) = verify_proofs(ctx, token, (originals, trail), evidence)?;
         for original in &originals {
-            self.check_original(turn, token, rule, original)?;
+            self.check_original(ctx, token, rule, original)?;
         }
         for followed in &trail {
-            self.check_untouched(token, followed)?;
+            self.check_reversible(token, followed)?;
         }
         let mut net = net_of(&originals)?;
         let followed = self.follow(token, &mut net, &originals, &trail)?;
         for original in &originals {
             let moves = original.changes.iter().map(undone).collect();
-            self.draft_reversal(act, token, original, ReversalKind::Reversed, moves);
+            self.stage_reversal(act, token, original, ReversalKind::Reversed, moves);
         }
         for (payment, moves) in trail.iter().zip(followed) {
-            self.draft_reversal(act, token, payment, ReversalKind::Followed, moves);
+            self.stage_reversal(act, token, payment, ReversalKind::Followed, moves);
         }
-        self.move_back(turn, act, token, rule.moved_on, &net)
+        self.claw_back(ctx, act, token, rule.moved_on, &net)
     }
 
     fn check_original(
         &self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         token: TokenId,
         rule: ReversalRule,
-        original: &Proven,
-    ) -> Step {
-        if original.time_ms.saturating_add(rule.window_ms) < turn.time_ms() {
+        original: &ProvenEffects,
+    ) -> OperationResult {
+        if original.time_ms.saturating_add(rule.window_ms) < ctx.time_ms() {
             return Err(ResultCode::ReversalTooLate);
         }
-        self.check_untouched(token, original)?;
-        // Issuing and redeeming change the sum.
+        self.check_reversible(token, original)?;
+        // The changes sum to zero, unless the transaction issued or redeemed.
         let sum = original
             .changes
             .iter()
-            .try_fold(Signed::default(), |sum, change| sum.checked_add(change.delta));
+            .try_fold(AmountDelta::default(), |sum, change| sum.checked_add(change.delta));
         if original.changes.is_empty() || sum.is_none_or(|sum| !sum.is_zero()) {
             return Err(ResultCode::NotReversible);
         }
         Ok(())
     }
 
-    /// Passed, not undone or followed before, and no reversal itself.
-    fn check_untouched(&self, token: TokenId, transaction: &Proven) -> Step {
+    /// Checks that the transaction succeeded, has not been reversed or followed before, and is not
+    /// itself a reversal.
+    fn check_reversible(&self, token: TokenId, transaction: &ProvenEffects) -> OperationResult {
         let key = RowKey::reversal(transaction.id, token);
-        if self.standing_record(Table::Reversals, key).is_some() {
+        if self.auxiliary_record(Table::Reversals, key).is_some() {
             return Err(ResultCode::AlreadyReversed);
         }
         if !transaction.result.is_ok() || transaction.is_reversal {
@@ -94,14 +97,15 @@ impl Ledger {
         Ok(())
     }
 
-    /// Follows the money along the trail, payment by payment: who paid on what it lacks now passes
-    /// the duty to return it to those it paid. Gives what each payment passed on.
+    /// Follows the money along the trail, payment by payment. A wallet that is short because it
+    /// paid the money on passes the obligation to return it to its payees. Returns the amounts that
+    /// each payment passed on.
     fn follow(
         &self,
         token: TokenId,
-        net: &mut Net,
-        originals: &[Proven],
-        trail: &[Proven],
+        net: &mut NetPositions,
+        originals: &[ProvenEffects],
+        trail: &[ProvenEffects],
     ) -> Result<Vec<Vec<ReversalMove>>, ResultCode> {
         let mut earlier = originals.iter().rev().peekable();
         let mut held = BTreeMap::new();
@@ -113,8 +117,8 @@ impl Ledger {
                     *sum = sum.saturating_add(change.delta.gain());
                 }
             }
-            let moves = self.pass_on(token, net, &mut held, payment)?;
-            // Also one that came before the money it is to follow.
+            let moves = self.follow_payment(token, net, &mut held, payment)?;
+            // This also rejects a payment that was made before the followed money arrived.
             if moves.is_empty() {
                 return Err(ResultCode::BadEvidence);
             }
@@ -123,14 +127,14 @@ impl Ledger {
         Ok(followed)
     }
 
-    /// One payment of the trail. `held` is what each wallet had got until then of the money that is
-    /// followed: nobody answers for more than passed through that payment.
-    fn pass_on(
+    /// Follows one payment of the trail. `held` is the amount of followed money that each wallet
+    /// had received by then. No payee becomes liable for more than passed through this payment.
+    fn follow_payment(
         &self,
         token: TokenId,
-        net: &mut Net,
+        net: &mut NetPositions,
         held: &mut BTreeMap<WalletId, u128>,
-        payment: &Proven,
+        payment: &ProvenEffects,
     ) -> Result<Vec<ReversalMove>, ResultCode> {
         let mut moves = Vec::new();
         let mut receivers: Vec<(&Change, u128)> = payment
@@ -140,20 +144,20 @@ impl Ledger {
             .map(|change| (change, 0))
             .collect();
         for payer in payment.changes.iter().filter(|change| change.delta.loss() > 0) {
-            let (balance, _) = self.state_now(payer.wallet, token);
+            let (balance, _) = self.current_state(payer.wallet, token);
             let owed = net.get(&payer.wallet).copied().unwrap_or_default().gain();
             let got = held.get(&payer.wallet).copied().unwrap_or_default();
-            let most = owed.saturating_sub(balance.0).min(payer.delta.loss()).min(got);
-            let mut left = most;
+            let passable = owed.saturating_sub(balance.0).min(payer.delta.loss()).min(got);
+            let mut left = passable;
             for (receiver, passed) in &mut receivers {
                 let part = left.min(receiver.delta.gain().saturating_sub(*passed));
                 if part > 0 {
                     left -= part;
                     *passed = passed.saturating_add(part);
-                    pass(net, held, payer.wallet, receiver.wallet, part)?;
+                    transfer_obligation(net, held, payer.wallet, receiver.wallet, part)?;
                 }
             }
-            let given = most - left;
+            let given = passable - left;
             if given > 0 {
                 let (wallet, undone) = (payer.wallet, payer.state);
                 moves.push(ReversalMove {
@@ -174,16 +178,16 @@ impl Ledger {
         Ok(moves)
     }
 
-    fn draft_reversal(
+    fn stage_reversal(
         &mut self,
         act: ActId,
         token: TokenId,
-        transaction: &Proven,
+        transaction: &ProvenEffects,
         kind: ReversalKind,
         moves: Vec<ReversalMove>,
     ) {
         let token_record = self.tokens.get(&token).map_or(Hash::ZERO, |row| row.hash());
-        self.draft_standing(Record::Reversal(Box::new(ReversalRecord {
+        self.stage_auxiliary(Record::Reversal(Box::new(ReversalRecord {
             original: transaction.id,
             token,
             links: Links::default(),
@@ -195,18 +199,18 @@ impl Ledger {
         })));
     }
 
-    /// Takes the money where it is and gives it back; leaves claims for the rest where the policy
-    /// says so. Freezes, limits and approval don't stop it.
-    fn move_back(
+    /// Claws the money back and returns it, creating claims for any shortfall if the policy allows.
+    /// Freezes, limits and the allow list do not apply.
+    fn claw_back(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         act: ActId,
         token: TokenId,
-        moved_on: MovedOn,
-        net: &Net,
-    ) -> Step {
-        let (rests, mut collected) = self.collect(token, moved_on, net)?;
-        let mut missing: Parts = Vec::new();
+        moved_on: ClawbackPolicy,
+        net: &NetPositions,
+    ) -> OperationResult {
+        let (shortfalls, mut collected) = self.collect(token, moved_on, net)?;
+        let mut missing: WalletAmounts = Vec::new();
         for (wallet, delta) in net.iter().filter(|(_, delta)| delta.loss() > 0) {
             let now = collected.min(delta.loss());
             collected -= now;
@@ -218,49 +222,50 @@ impl Ledger {
                 missing.push((*wallet, delta.loss() - now));
             }
         }
-        self.leave_claims(turn, token, act, &matched(&rests, &missing))
+        self.create_claims(ctx, token, act, &match_debts(&shortfalls, &missing))
     }
 
-    /// Takes what wallets must return: what they lack, and how much was there.
+    /// Debits what the wallets must return. Returns their shortfalls and the total collected.
     fn collect(
         &mut self,
         token: TokenId,
-        moved_on: MovedOn,
-        net: &Net,
-    ) -> Result<(Parts, u128), ResultCode> {
-        let (mut rests, mut collected) = (Parts::new(), 0u128);
+        moved_on: ClawbackPolicy,
+        net: &NetPositions,
+    ) -> Result<(WalletAmounts, u128), ResultCode> {
+        let (mut shortfalls, mut collected) = (WalletAmounts::new(), 0u128);
         for (wallet, delta) in net.iter().filter(|(_, delta)| delta.gain() > 0) {
             self.wallet_owner(*wallet, token).ok_or(ResultCode::UnknownSourceWallet)?;
-            let draft = self.state_draft(*wallet, token);
-            let there = draft.balance.0.min(delta.gain());
-            draft.balance = Amount(draft.balance.0 - there);
-            collected = collected.checked_add(there).ok_or(ResultCode::BalanceOverflow)?;
-            if there < delta.gain() {
-                if moved_on != MovedOn::Claim {
+            let write = self.stage_state(*wallet, token);
+            let available = write.balance.0.min(delta.gain());
+            write.balance = Amount(write.balance.0 - available);
+            collected = collected.checked_add(available).ok_or(ResultCode::BalanceOverflow)?;
+            if available < delta.gain() {
+                if moved_on != ClawbackPolicy::Claim {
                     return Err(ResultCode::FundsMoved);
                 }
-                rests.push((*wallet, delta.gain() - there));
+                shortfalls.push((*wallet, delta.gain() - available));
             }
         }
-        Ok((rests, collected))
+        Ok((shortfalls, collected))
     }
 }
 
-/// Checks all evidence: originals strictly newest first, the trail strictly oldest first.
-fn prove(
-    turn: &Turn<'_>,
+/// Verifies all reversal proofs and their order: the originals strictly newest first, the trail
+/// strictly oldest first.
+fn verify_proofs(
+    ctx: &ExecutionContext<'_>,
     token: TokenId,
     (originals, trail): (&[TransactionId], &[TransactionId]),
-    evidence: &[Evidence],
-) -> Result<(Vec<Proven>, Vec<Proven>), ResultCode> {
+    evidence: &[ReversalEvidence],
+) -> Result<(Vec<ProvenEffects>, Vec<ProvenEffects>), ResultCode> {
     if originals.len() + trail.len() != evidence.len() {
         return Err(ResultCode::BadEvidence);
     }
-    let proven: Option<Vec<Proven>> = originals
+    let proven: Option<Vec<ProvenEffects>> = originals
         .iter()
         .chain(trail)
         .zip(evidence)
-        .map(|(id, evidence)| evidence::check(evidence, *id, token, turn.headers))
+        .map(|(id, evidence)| evidence::check(evidence, *id, token, ctx.headers))
         .collect();
     let mut originals_proven = proven.ok_or(ResultCode::BadEvidence)?;
     let trail_proven = originals_proven.split_off(originals.len());
@@ -272,8 +277,8 @@ fn prove(
     Ok((originals_proven, trail_proven))
 }
 
-fn net_of(originals: &[Proven]) -> Result<Net, ResultCode> {
-    let mut net = Net::new();
+fn net_of(originals: &[ProvenEffects]) -> Result<NetPositions, ResultCode> {
+    let mut net = NetPositions::new();
     for change in originals.iter().flat_map(|original| &original.changes) {
         let sum = net.entry(change.wallet).or_default();
         *sum = sum.checked_add(change.delta).ok_or(ResultCode::BalanceOverflow)?;
@@ -281,15 +286,17 @@ fn net_of(originals: &[Proven]) -> Result<Net, ResultCode> {
     Ok(net)
 }
 
-/// Passes the duty to return `part` from one wallet to another.
-fn pass(
-    net: &mut Net,
+/// Transfers the obligation to return `part` from one wallet to another.
+fn transfer_obligation(
+    net: &mut NetPositions,
     held: &mut BTreeMap<WalletId, u128>,
     from: WalletId,
     to: WalletId,
     part: u128,
-) -> Step {
-    for (wallet, change) in [(from, Signed::between(part, 0)), (to, Signed::between(0, part))] {
+) -> OperationResult {
+    for (wallet, change) in
+        [(from, AmountDelta::between(part, 0)), (to, AmountDelta::between(0, part))]
+    {
         let sum = net.entry(wallet).or_default();
         *sum = sum.checked_add(change).ok_or(ResultCode::BalanceOverflow)?;
         let held = held.entry(wallet).or_default();
@@ -307,8 +314,8 @@ fn undone(change: &Change) -> ReversalMove {
     }
 }
 
-/// Who owes whom: debtors and creditors in order, each filled up before the next.
-fn matched(debtors: &[(WalletId, u128)], creditors: &[(WalletId, u128)]) -> Vec<Owed> {
+/// Matches debtors to creditors in order, covering each creditor in full before the next.
+fn match_debts(debtors: &[(WalletId, u128)], creditors: &[(WalletId, u128)]) -> Vec<Debt> {
     let mut owed = Vec::new();
     let mut creditors = creditors.iter().copied().peekable();
     for (debtor, mut rest) in debtors.iter().copied() {
@@ -318,7 +325,7 @@ fn matched(debtors: &[(WalletId, u128)], creditors: &[(WalletId, u128)]) -> Vec<
             rest -= amount;
             *missing -= amount;
             if amount > 0 {
-                owed.push(Owed { debtor, creditor: *creditor, amount });
+                owed.push(Debt { debtor, creditor: *creditor, amount });
             }
             if *missing == 0 {
                 creditors.next();

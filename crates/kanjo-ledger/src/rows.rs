@@ -1,32 +1,33 @@
-//! Rows as they stand in memory: the newest version of each record, without what its block in the
-//! log keeps.
+//! In-memory rows: the latest version of each record, without the fields that only the block log
+//! needs to keep.
 
-use crate::spill::Spilled;
+use crate::spill::SpillableRows;
 use crate::table::Row;
 use borsh::io::{self, Read, Write};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_proof::chunked::Chunked;
-use kanjo_proof::state::leaves_together;
+use kanjo_proof::state::leaf_group_size;
 use kanjo_types::record::{Record, RowKey, StateExtra, Table, TokenRecord};
-use kanjo_types::signature::Hint;
+use kanjo_types::signature::KeyHint;
 use kanjo_types::stored::Location;
 use kanjo_types::{Access, Amount, Hash, TokenId, UserId, WalletId};
 
-/// Where a version was made, for memory: height and, in the lower 24 bits, position. A block of
-/// 2²⁴ transactions is far above what one may hold, and 2⁴⁰ heights are a century of full speed.
+/// The location of a record version, packed into 64 bits: the height, and the position in the low
+/// 24 bits. 2²⁴ transactions is far above the block limit, and 2⁴⁰ heights last a century at full
+/// speed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct At(u64);
+pub struct PackedLocation(u64);
 
 const POSITION_BITS: u32 = 24;
 
-impl At {
+impl PackedLocation {
     fn new(height: u64, position: u32) -> Option<Self> {
         let fits = height >> (u64::BITS - POSITION_BITS) == 0 && position >> POSITION_BITS == 0;
         fits.then(|| Self(height << POSITION_BITS | u64::from(position)))
     }
 }
 
-impl From<Location> for At {
+impl From<Location> for PackedLocation {
     fn from(location: Location) -> Self {
         let at = Self::new(location.height, location.position);
         assert!(at.is_some(), "a block holds fewer than 2^24 transactions");
@@ -34,131 +35,131 @@ impl From<Location> for At {
     }
 }
 
-impl From<At> for Location {
-    fn from(At(at): At) -> Self {
+impl From<PackedLocation> for Location {
+    fn from(PackedLocation(at): PackedLocation) -> Self {
         let position = at & ((1 << POSITION_BITS) - 1);
         Self { height: at >> POSITION_BITS, position: u32::try_from(position).unwrap_or_default() }
     }
 }
 
-/// In checkpoints: height u64, position u32.
-impl BorshSerialize for At {
+/// Encoded in checkpoints as a `u64` height and a `u32` position.
+impl BorshSerialize for PackedLocation {
     fn serialize<W: Write>(&self, writer: &mut W) -> io::Result<()> {
         let Location { height, position } = (*self).into();
         (height, position).serialize(writer)
     }
 }
 
-impl BorshDeserialize for At {
+impl BorshDeserialize for PackedLocation {
     fn deserialize_reader<R: Read>(reader: &mut R) -> io::Result<Self> {
         let (height, position) = BorshDeserialize::deserialize_reader(reader)?;
-        let too_large = || io::Error::new(io::ErrorKind::InvalidData, "a place beyond all blocks");
+        let too_large =
+            || io::Error::new(io::ErrorKind::InvalidData, "block height or position out of range");
         Self::new(height, position).ok_or_else(too_large)
     }
 }
 
-/// Newest version of a user.
+/// The latest version of a user.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct UserRow {
-    /// Which user.
+    /// The user's id.
     pub id: UserId,
-    /// Its keys.
+    /// The user's keys.
     pub access: Access,
-    /// Of its only key.
-    pub hint: Hint,
-    /// Who registered it.
+    /// The point-decompression hint of the key, if the user has a single key.
+    pub hint: KeyHint,
+    /// The user that registered this one.
     pub sponsor: UserId,
-    /// Version.
+    /// The version number of the record.
     pub version: u64,
-    /// Hash of the record.
+    /// The hash of the record.
     pub hash: Hash,
-    /// Where it was made.
-    pub at: At,
+    /// The location of this version in the block log.
+    pub at: PackedLocation,
 }
 
-/// Newest version of a wallet.
+/// The latest version of a wallet.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct WalletRow {
-    /// Which wallet.
+    /// The wallet's id.
     pub id: WalletId,
-    /// Whose.
+    /// The wallet's owner.
     pub owner: UserId,
-    /// Version.
+    /// The version number of the record.
     pub version: u64,
-    /// Hash of the record.
+    /// The hash of the record.
     pub hash: Hash,
-    /// Where it was made.
-    pub at: At,
+    /// The location of this version in the block log.
+    pub at: PackedLocation,
 }
 
-/// Newest version of a token.
+/// The latest version of a token.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct TokenRow {
-    /// The whole record: tokens are few.
+    /// The full record, which is affordable because there are few tokens.
     pub record: TokenRecord,
-    /// Its hash.
+    /// The hash of the record.
     pub hash: Hash,
-    /// Where it was made.
-    pub at: At,
+    /// The location of this version in the block log.
+    pub at: PackedLocation,
 }
 
-/// Newest state of a wallet in one token: two cache lines, since a payment touches two of them
-/// somewhere in memory.
+/// The latest state of a wallet in one token. It occupies exactly two cache lines, because every
+/// payment accesses two of these rows at random.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 #[repr(align(64))]
 pub struct StateRow {
-    /// Which wallet.
+    /// The wallet.
     pub wallet: WalletId,
-    /// Which token.
+    /// The token.
     pub token: TokenId,
-    /// Slot of the wallet's row, in the partition that the two share: it spares a look-up for each
+    /// The slot of the wallet's row, which is in the same partition. It saves a look-up per
     /// payment.
     pub wallet_slot: u32,
-    /// What it holds and can spend.
+    /// The spendable balance.
     pub balance: Amount,
-    /// Reserved money, overdraft, claims.
+    /// Reserved funds, overdraft, claims and the daily total, if any is set.
     pub extra: Option<Box<StateExtra>>,
-    /// Version.
+    /// The version number of the record.
     pub version: u64,
-    /// Hash of the record.
+    /// The hash of the record.
     pub hash: Hash,
-    /// Hash of the transaction record it came from.
+    /// The hash of the record of the transaction that produced this version.
     pub transaction: Hash,
-    /// Where it was made.
-    pub at: At,
+    /// The location of this version in the block log.
+    pub at: PackedLocation,
 }
 
 const _: () = assert!(size_of::<StateRow>() == 128);
 
 impl StateRow {
-    /// Everything beside the balance.
+    /// Returns the extra fields, or their defaults if none is set.
     #[must_use]
     pub fn extra(&self) -> StateExtra {
         self.extra.as_deref().copied().unwrap_or_default()
     }
 
-    /// As [`kanjo_types::record::WalletStateRecord::worth`].
+    /// Returns the net worth, as defined by [`kanjo_types::record::WalletStateRecord::worth`].
     #[must_use]
     pub fn worth(&self) -> u128 {
-        self.extra().worth(self.balance)
+        self.extra().net_position(self.balance)
     }
 }
 
-/// Newest version of a row of one of the tables of what stands beside the balances
-/// ([`kanjo_types::record::Table::STANDING`]).
+/// The latest version of a row in an auxiliary table ([`kanjo_types::record::Table::AUXILIARY`]).
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct StandingRow {
-    /// Its key.
+pub struct AuxiliaryRow {
+    /// The row's key.
     pub key: RowKey,
-    /// The whole record.
+    /// The full record.
     pub record: Record,
-    /// Its hash.
+    /// The hash of the record.
     pub hash: Hash,
-    /// Where it was made.
-    pub at: At,
+    /// The location of this version in the block log.
+    pub at: PackedLocation,
 }
 
-impl Row for StandingRow {
+impl Row for AuxiliaryRow {
     type Rows = Chunked<Self>;
     type Key = RowKey;
 
@@ -174,15 +175,15 @@ impl Row for StandingRow {
         self.hash
     }
 
-    fn made_at(&self) -> Location {
+    fn location(&self) -> Location {
         self.at.into()
     }
 }
 
 impl Row for UserRow {
-    type Rows = Spilled<Self>;
+    type Rows = SpillableRows<Self>;
     type Key = UserId;
-    const TOGETHER: u32 = leaves_together(Table::Users);
+    const LEAF_GROUP_LEN: u32 = leaf_group_size(Table::Users);
     const SPILLED_BYTES: usize = 160;
 
     fn key(&self) -> UserId {
@@ -197,15 +198,15 @@ impl Row for UserRow {
         self.hash
     }
 
-    fn made_at(&self) -> Location {
+    fn location(&self) -> Location {
         self.at.into()
     }
 }
 
 impl Row for WalletRow {
-    type Rows = Spilled<Self>;
+    type Rows = SpillableRows<Self>;
     type Key = WalletId;
-    const TOGETHER: u32 = leaves_together(Table::Wallets);
+    const LEAF_GROUP_LEN: u32 = leaf_group_size(Table::Wallets);
     const SPILLED_BYTES: usize = 92;
 
     fn key(&self) -> WalletId {
@@ -220,7 +221,7 @@ impl Row for WalletRow {
         self.hash
     }
 
-    fn made_at(&self) -> Location {
+    fn location(&self) -> Location {
         self.at.into()
     }
 }
@@ -241,7 +242,7 @@ impl Row for TokenRow {
         self.hash
     }
 
-    fn made_at(&self) -> Location {
+    fn location(&self) -> Location {
         self.at.into()
     }
 }
@@ -249,7 +250,7 @@ impl Row for TokenRow {
 impl Row for StateRow {
     type Rows = Chunked<Self>;
     type Key = (WalletId, TokenId);
-    const TOGETHER: u32 = leaves_together(Table::WalletStates);
+    const LEAF_GROUP_LEN: u32 = leaf_group_size(Table::WalletStates);
 
     fn key(&self) -> Self::Key {
         (self.wallet, self.token)
@@ -263,7 +264,7 @@ impl Row for StateRow {
         self.hash
     }
 
-    fn made_at(&self) -> Location {
+    fn location(&self) -> Location {
         self.at.into()
     }
 }

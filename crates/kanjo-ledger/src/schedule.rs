@@ -1,24 +1,28 @@
-//! Scheduled and standing payments.
+//! Scheduled and recurring payments (standing orders).
 //!
-//! # Dates
-//! The dates of a schedule follow from its first date alone, so they never drift. When the ledger
-//! was stopped over several dates, each of them is run, one in each of the next blocks: a run sets
-//! `next_ms` to the date after it, and if that has passed, too, it is due at once in the next
-//! block. Nothing that was ordered is left out in silence.
+//! # Due dates
+//! All due dates of a schedule are computed from its first date, so they never drift. If the ledger
+//! was down over several dates, it catches up with one run per block: each run sets `next_ms` to
+//! the following date, and if that has passed too, the schedule is due again in the next block. No
+//! date is skipped silently.
 
-use crate::execute::Step;
+use crate::execute::OperationResult;
 use crate::ledger::Ledger;
-use crate::turn::Turn;
-use kanjo_types::money::{Every, WhenShort};
+use crate::turn::ExecutionContext;
+use kanjo_types::money::{OnInsufficientFunds, Recurrence};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::DURATION_MAX_MS;
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::standing::{Links, Run, ScheduleRecord, ScheduleStatus};
+use kanjo_types::standing::{Links, ScheduleAttempt, ScheduleRecord, ScheduleStatus};
 use kanjo_types::{Operation, ScheduleId, UserId};
 use time::{Date, Month, OffsetDateTime};
 
 impl Ledger {
-    pub(crate) fn schedule(&mut self, turn: &Turn<'_>, operation: &Operation) -> Step {
+    pub(crate) fn schedule(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        operation: &Operation,
+    ) -> OperationResult {
         let Operation::Schedule {
             token,
             from,
@@ -34,15 +38,15 @@ impl Ledger {
             return Err(ResultCode::NotPermitted);
         };
         let payment = self.future_payment(*token, *from, *to, *amount)?;
-        if !turn.signed_by(&payment.from_owner) {
+        if !ctx.signed_by(&payment.from_owner) {
             return Err(ResultCode::NotWalletOwner);
         }
-        let ahead = first_ms.checked_sub(turn.time_ms());
+        let ahead = first_ms.checked_sub(ctx.time_ms());
         if ahead.is_none_or(|ahead| ahead == 0 || ahead > DURATION_MAX_MS) {
             return Err(ResultCode::InvalidTime);
         }
-        self.draft_schedule(ScheduleRecord {
-            id: ScheduleId::derive(turn.id, turn.number, 0),
+        self.stage_schedule(ScheduleRecord {
+            id: ScheduleId::derive(ctx.id, ctx.number, 0),
             links: Links::default(),
             token: *token,
             from: *from,
@@ -63,37 +67,45 @@ impl Ledger {
         Ok(())
     }
 
-    pub(crate) fn cancel_schedule(&mut self, turn: &Turn<'_>, schedule: ScheduleId) -> Step {
-        let (mut record, owner) = self.known_schedule(schedule)?;
-        if !turn.signed_by(&owner) {
+    pub(crate) fn cancel_schedule(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        schedule: ScheduleId,
+    ) -> OperationResult {
+        let (mut record, owner) = self.schedule_with_owner(schedule)?;
+        if !ctx.signed_by(&owner) {
             return Err(ResultCode::NotScheduleOwner);
         }
         if !matches!(record.status, ScheduleStatus::Active | ScheduleStatus::Waiting) {
             return Err(ResultCode::ScheduleEnded);
         }
         record.status = ScheduleStatus::Cancelled;
-        self.draft_schedule(record);
+        self.stage_schedule(record);
         Ok(())
     }
 
-    /// Makes a scheduled payment as if the owner of the paying wallet had ordered it now: by the
-    /// ledger itself, for an active schedule. Never fails then: a payment that can't be made leaves
-    /// only the schedule's new version, which says why.
-    pub(crate) fn run_schedule(&mut self, turn: &Turn<'_>, schedule: ScheduleId) -> Step {
-        let (mut record, owner) = self.known_schedule(schedule)?;
-        let turn = Turn { author: owner, ..*turn };
-        let tried = self.transfer(&turn, record.token, record.from, record.to, record.amount);
-        if tried.is_err() {
-            self.scratch.clear();
+    /// Executes a scheduled payment with the authority of the paying wallet's owner. Runs as a
+    /// system transaction for an active schedule, and cannot fail then: if the payment fails, only
+    /// the schedule's new version is written, which records the reason.
+    pub(crate) fn run_schedule(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        schedule: ScheduleId,
+    ) -> OperationResult {
+        let (mut record, owner) = self.schedule_with_owner(schedule)?;
+        let ctx = ExecutionContext { author: owner, ..*ctx };
+        let result = self.transfer(&ctx, record.token, record.from, record.to, record.amount);
+        if result.is_err() {
+            self.write_set.clear();
         }
-        take_run(&mut record, tried.err().unwrap_or(ResultCode::Ok), turn.time_ms());
-        self.draft_schedule(record);
+        record_run(&mut record, result.err().unwrap_or(ResultCode::Ok), ctx.time_ms());
+        self.stage_schedule(record);
         Ok(())
     }
 
-    /// A schedule with the owner of its paying wallet.
-    fn known_schedule(&self, id: ScheduleId) -> Result<(ScheduleRecord, UserId), ResultCode> {
-        let record = self.standing_record(Table::Schedules, RowKey::item(id.0));
+    /// Returns a schedule and the owner of its paying wallet.
+    fn schedule_with_owner(&self, id: ScheduleId) -> Result<(ScheduleRecord, UserId), ResultCode> {
+        let record = self.auxiliary_record(Table::Schedules, RowKey::item(id.0));
         let Some(Record::Schedule(schedule)) = record else {
             return Err(ResultCode::UnknownSchedule);
         };
@@ -101,42 +113,42 @@ impl Ledger {
         Ok((ScheduleRecord::clone(schedule), owner))
     }
 
-    pub(crate) fn draft_schedule(&mut self, schedule: ScheduleRecord) {
-        self.draft_standing(Record::Schedule(Box::new(schedule)));
+    pub(crate) fn stage_schedule(&mut self, schedule: ScheduleRecord) {
+        self.stage_auxiliary(Record::Schedule(Box::new(schedule)));
     }
 }
 
-/// Takes what came of a run into its schedule: what is next, if anything.
-fn take_run(record: &mut ScheduleRecord, result: ResultCode, now_ms: u64) {
+/// Records the result of a run in the schedule and determines its next run, if any.
+fn record_run(record: &mut ScheduleRecord, result: ResultCode, now_ms: u64) {
     let due_ms = date_ms(record, record.date).unwrap_or(record.next_ms);
-    record.last = Some(Run { due_ms, at_ms: now_ms, result });
+    record.last = Some(ScheduleAttempt { due_ms, at_ms: now_ms, result });
     let retries = record.tries;
     record.tries = retries.saturating_add(1);
-    let following = following(record);
+    let next_date = next_date(record);
     if result.is_ok() {
         record.paid = record.paid.saturating_add(1);
     } else {
         match record.when_short {
-            WhenShort::Skip => {}
-            WhenShort::Stop => {
+            OnInsufficientFunds::Skip => {}
+            OnInsufficientFunds::Stop => {
                 record.status = ScheduleStatus::Stopped;
                 return;
             }
-            WhenShort::Wait { .. } => {
+            OnInsufficientFunds::Wait { .. } => {
                 record.status = ScheduleStatus::Waiting;
                 return;
             }
-            WhenShort::Retry { after_ms, times } => {
-                let again = now_ms.checked_add(after_ms).filter(|_| retries < times);
-                let again = again.filter(|at| following.is_none_or(|(_, next)| *at <= next));
-                if let Some(next_ms) = again {
+            OnInsufficientFunds::Retry { after_ms, times } => {
+                let retry_ms = now_ms.checked_add(after_ms).filter(|_| retries < times);
+                let retry_ms = retry_ms.filter(|at| next_date.is_none_or(|(_, next)| *at <= next));
+                if let Some(next_ms) = retry_ms {
                     record.next_ms = next_ms;
                     return;
                 }
             }
         }
     }
-    match following {
+    match next_date {
         Some((date, next_ms)) => {
             (record.date, record.tries, record.next_ms) = (date, 0, next_ms);
         }
@@ -144,8 +156,8 @@ fn take_run(record: &mut ScheduleRecord, result: ResultCode, now_ms: u64) {
     }
 }
 
-/// The date after the one the schedule stands at: its number and its time. `None` after the last.
-fn following(record: &ScheduleRecord) -> Option<(u32, u64)> {
+/// Returns the index and time of the schedule's next due date, or `None` after the last one.
+fn next_date(record: &ScheduleRecord) -> Option<(u32, u64)> {
     let date = record.date.checked_add(1)?;
     if record.times.is_some_and(|times| date >= times) {
         return None;
@@ -153,24 +165,24 @@ fn following(record: &ScheduleRecord) -> Option<(u32, u64)> {
     Some((date, date_ms(record, date)?))
 }
 
-/// The time of a date, counted from 0. `None` where there is none: beyond the calendar, or after
-/// the only date.
+/// Returns the time of the due date with the zero-based index `date`. Returns `None` if that is out
+/// of range or the schedule does not recur.
 fn date_ms(record: &ScheduleRecord, date: u32) -> Option<u64> {
     if date == 0 {
         return Some(record.first_ms);
     }
     match record.every? {
-        Every::Milliseconds(length) => {
+        Recurrence::Milliseconds(length) => {
             record.first_ms.checked_add(length.checked_mul(u64::from(date))?)
         }
-        Every::Months(months) => {
+        Recurrence::Months(months) => {
             months_after(record.first_ms, u64::from(months).checked_mul(u64::from(date))?)
         }
     }
 }
 
-/// The same time of day so many months later, UTC: on the same day of the month, or on the last day
-/// of a shorter one. `None` beyond the year 9999.
+/// Adds calendar months to a UTC time, clamping the day to the end of a shorter month. Returns
+/// `None` beyond the year 9999.
 fn months_after(first_ms: u64, months: u64) -> Option<u64> {
     let nanoseconds = i128::from(first_ms).checked_mul(1_000_000)?;
     let first = OffsetDateTime::from_unix_timestamp_nanos(nanoseconds).ok()?;
@@ -198,7 +210,11 @@ mod tests {
         u64::try_from(seconds).unwrap() * 1_000
     }
 
-    fn schedule(first_ms: u64, every: Option<Every>, when_short: WhenShort) -> ScheduleRecord {
+    fn schedule(
+        first_ms: u64,
+        every: Option<Recurrence>,
+        when_short: OnInsufficientFunds,
+    ) -> ScheduleRecord {
         ScheduleRecord {
             id: ScheduleId::default(),
             links: Links::default(),
@@ -220,8 +236,8 @@ mod tests {
         }
     }
 
-    /// Number of the date, tries made, next time, status.
-    fn stands(record: &ScheduleRecord) -> (u32, u8, u64, ScheduleStatus) {
+    /// Returns the date index, the number of attempts, the next run time and the status.
+    fn progress(record: &ScheduleRecord) -> (u32, u8, u64, ScheduleStatus) {
         (record.date, record.tries, record.next_ms, record.status)
     }
 
@@ -248,78 +264,80 @@ mod tests {
     }
 
     #[test]
-    fn dates_end_with_their_number_and_with_the_range_of_time() {
+    fn dates_end_at_the_repeat_count_or_on_overflow() {
         let first = at(2024, 1, 31, 9);
-        let mut record = schedule(first, Some(Every::Milliseconds(HOUR_MS)), WhenShort::Skip);
-        assert_eq!(following(&record), Some((1, first + HOUR_MS)));
+        let mut record =
+            schedule(first, Some(Recurrence::Milliseconds(HOUR_MS)), OnInsufficientFunds::Skip);
+        assert_eq!(next_date(&record), Some((1, first + HOUR_MS)));
         record.times = Some(2);
         record.date = 1;
-        assert_eq!(following(&record), None);
+        assert_eq!(next_date(&record), None);
         record.times = None;
         record.date = u32::MAX;
-        assert_eq!(following(&record), None);
+        assert_eq!(next_date(&record), None);
         record.date = 0;
-        record.every = Some(Every::Milliseconds(u64::MAX));
-        assert_eq!(following(&record), None);
+        record.every = Some(Recurrence::Milliseconds(u64::MAX));
+        assert_eq!(next_date(&record), None);
         record.every = None;
-        assert_eq!(following(&record), None);
+        assert_eq!(next_date(&record), None);
     }
 
     #[test]
     fn a_missed_date_is_due_at_once() {
         let first = at(2024, 1, 31, 9);
-        let mut record = schedule(first, Some(Every::Months(1)), WhenShort::Stop);
+        let mut record = schedule(first, Some(Recurrence::Months(1)), OnInsufficientFunds::Stop);
         let late = at(2024, 4, 1, 0);
         let dates = [at(2024, 1, 31, 9), at(2024, 2, 29, 9), at(2024, 3, 31, 9)];
         for date in dates {
             assert_eq!(record.next_ms, date);
-            take_run(&mut record, ResultCode::Ok, late);
-            let run = Run { due_ms: date, at_ms: late, result: ResultCode::Ok };
+            record_run(&mut record, ResultCode::Ok, late);
+            let run = ScheduleAttempt { due_ms: date, at_ms: late, result: ResultCode::Ok };
             assert_eq!(record.last, Some(run));
         }
         assert_eq!((record.paid, record.next_ms), (3, at(2024, 4, 30, 9)));
     }
 
     #[test]
-    fn what_cannot_be_paid_is_skipped_stops_or_is_tried_again() {
+    fn unfunded_run_is_skipped_stopped_or_retried() {
         use ScheduleStatus::{Active, Ended, Stopped};
         let first = at(2024, 1, 31, 9);
         let short = ResultCode::InsufficientFunds;
-        let daily = Some(Every::Milliseconds(24 * HOUR_MS));
+        let daily = Some(Recurrence::Milliseconds(24 * HOUR_MS));
         let tomorrow = first + 24 * HOUR_MS;
 
-        let mut record = schedule(first, daily, WhenShort::Skip);
-        take_run(&mut record, short, first);
-        assert_eq!(stands(&record), (1, 0, tomorrow, Active));
+        let mut record = schedule(first, daily, OnInsufficientFunds::Skip);
+        record_run(&mut record, short, first);
+        assert_eq!(progress(&record), (1, 0, tomorrow, Active));
 
-        let mut record = schedule(first, daily, WhenShort::Stop);
-        take_run(&mut record, short, first);
-        assert_eq!(stands(&record), (0, 1, first, Stopped));
+        let mut record = schedule(first, daily, OnInsufficientFunds::Stop);
+        record_run(&mut record, short, first);
+        assert_eq!(progress(&record), (0, 1, first, Stopped));
 
-        let retry = WhenShort::Retry { after_ms: HOUR_MS, times: 2 };
+        let retry = OnInsufficientFunds::Retry { after_ms: HOUR_MS, times: 2 };
         let mut record = schedule(first, daily, retry);
-        take_run(&mut record, short, first);
-        assert_eq!(stands(&record), (0, 1, first + HOUR_MS, Active));
-        take_run(&mut record, short, first + HOUR_MS + 1);
-        assert_eq!(stands(&record), (0, 2, first + 2 * HOUR_MS + 1, Active));
-        let run = Run { due_ms: first, at_ms: first + HOUR_MS + 1, result: short };
+        record_run(&mut record, short, first);
+        assert_eq!(progress(&record), (0, 1, first + HOUR_MS, Active));
+        record_run(&mut record, short, first + HOUR_MS + 1);
+        assert_eq!(progress(&record), (0, 2, first + 2 * HOUR_MS + 1, Active));
+        let run = ScheduleAttempt { due_ms: first, at_ms: first + HOUR_MS + 1, result: short };
         assert_eq!(record.last, Some(run));
-        take_run(&mut record, short, first + 2 * HOUR_MS + 1);
-        assert_eq!(stands(&record), (1, 0, tomorrow, Active));
-        take_run(&mut record, ResultCode::Ok, tomorrow);
+        record_run(&mut record, short, first + 2 * HOUR_MS + 1);
+        assert_eq!(progress(&record), (1, 0, tomorrow, Active));
+        record_run(&mut record, ResultCode::Ok, tomorrow);
         assert_eq!((record.date, record.tries, record.paid), (2, 0, 1));
 
-        // Never beyond the next date.
-        let long = WhenShort::Retry { after_ms: 24 * HOUR_MS, times: 9 };
+        // A retry is never scheduled beyond the next due date.
+        let long = OnInsufficientFunds::Retry { after_ms: 24 * HOUR_MS, times: 9 };
         let mut record = schedule(first, daily, long);
-        take_run(&mut record, short, first + 1);
-        assert_eq!(stands(&record), (1, 0, tomorrow, Active));
+        record_run(&mut record, short, first + 1);
+        assert_eq!(progress(&record), (1, 0, tomorrow, Active));
 
         // A single payment has no next date.
-        let mut record = schedule(first, None, WhenShort::Retry { after_ms: HOUR_MS, times: 1 });
-        take_run(&mut record, short, first);
-        assert_eq!(stands(&record), (0, 1, first + HOUR_MS, Active));
-        take_run(&mut record, short, first + HOUR_MS);
-        assert_eq!(stands(&record), (0, 2, first + HOUR_MS, Ended));
+        let mut record =
+            schedule(first, None, OnInsufficientFunds::Retry { after_ms: HOUR_MS, times: 1 });
+        record_run(&mut record, short, first);
+        assert_eq!(progress(&record), (0, 1, first + HOUR_MS, Active));
+        record_run(&mut record, short, first + HOUR_MS);
+        assert_eq!(progress(&record), (0, 2, first + HOUR_MS, Ended));
     }
 }

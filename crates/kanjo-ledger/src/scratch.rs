@@ -1,31 +1,32 @@
-//! What a transaction would change, kept beside the ledger until all of its operations have passed.
+//! Write set: the uncommitted changes of one transaction, buffered until all of its operations have
+//! succeeded.
 
-use crate::found::{FoundWallet, Places};
-use crate::relations::RelationScratch;
+use crate::found::{ResolvedWallet, StateSlots};
+use crate::relations::RelationWrites;
 use crate::table::Slot;
 use hashbrown::HashMap;
-use kanjo_types::money::Act;
+use kanjo_types::money::AdminAction;
 use kanjo_types::record::{Record, RowKey, StateExtra, Table, TokenRecord};
 use kanjo_types::stored::Location;
 use kanjo_types::{Access, Amount, Hash, PendingId, TokenId, UserId, WalletId, codec};
 use std::collections::BTreeSet;
 
-/// Up to this many drafts of a kind are searched in line; a plain payment has two.
+/// Up to this many pending writes of one kind are searched linearly. A simple transfer has two.
 const LINEAR_MAX: usize = 8;
 
-/// Drafts of one kind in the order of first touch.
-pub(crate) struct Drafts<K, D> {
+/// The pending writes of one kind, in order of first access.
+pub(crate) struct WriteMap<K, D> {
     items: Vec<(K, D)>,
     index: HashMap<K, usize>,
 }
 
-impl<K, D> Default for Drafts<K, D> {
+impl<K, D> Default for WriteMap<K, D> {
     fn default() -> Self {
         Self { items: Vec::new(), index: HashMap::new() }
     }
 }
 
-impl<K: Copy + Eq + std::hash::Hash, D> Drafts<K, D> {
+impl<K: Copy + Eq + std::hash::Hash, D> WriteMap<K, D> {
     pub(crate) fn position(&self, key: &K) -> Option<usize> {
         if self.items.len() <= LINEAR_MAX {
             self.items.iter().position(|(other, _)| other == key)
@@ -35,7 +36,7 @@ impl<K: Copy + Eq + std::hash::Hash, D> Drafts<K, D> {
     }
 
     pub(crate) fn get(&self, key: &K) -> Option<&D> {
-        self.items.get(self.position(key)?).map(|(_, draft)| draft)
+        self.items.get(self.position(key)?).map(|(_, write)| write)
     }
 
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut D> {
@@ -44,12 +45,12 @@ impl<K: Copy + Eq + std::hash::Hash, D> Drafts<K, D> {
     }
 
     pub(crate) fn at_mut(&mut self, position: usize) -> Option<&mut D> {
-        self.items.get_mut(position).map(|(_, draft)| draft)
+        self.items.get_mut(position).map(|(_, write)| write)
     }
 
-    pub(crate) fn push(&mut self, key: K, draft: D) -> usize {
+    pub(crate) fn push(&mut self, key: K, write: D) -> usize {
         let position = self.items.len();
-        self.items.push((key, draft));
+        self.items.push((key, write));
         if self.items.len() == LINEAR_MAX + 1 {
             let all = self.items.iter().enumerate().map(|(at, (key, _))| (*key, at));
             self.index.extend(all);
@@ -73,25 +74,25 @@ impl<K: Copy + Eq + std::hash::Hash, D> Drafts<K, D> {
     }
 }
 
-/// Most that one transaction may draft beside the balances, by [`weight`]. An operation of a few
-/// bytes can change much that earlier ones have put on the ledger: 64 linked pending payments, a
-/// bundle with all its legs.
+/// Limit on the total [`weight`] of the auxiliary records that one transaction writes. The
+/// transaction's size alone is no bound, because a small operation can change a lot of existing
+/// state, such as 64 linked pending payments or a bundle with all its legs.
 pub(crate) const WEIGHT_MAX: usize = 16_384;
 
-/// How much a record counts for: one, and one for each part of those that can be large. A part
-/// takes no more than 128 bytes.
+/// Returns the weight of a record: 1, plus 1 for each part of a variable-size record. A part is at
+/// most 128 bytes.
 pub(crate) fn weight(record: &Record) -> usize {
     1 + match record {
         Record::Bundle(bundle) => bundle.legs.len() + bundle.conditions.len(),
         Record::Act(act) => match &act.act {
-            Act::Reverse { originals, trail, .. } => (originals.len() + trail.len()) / 4,
+            AdminAction::Reverse { originals, trail, .. } => (originals.len() + trail.len()) / 4,
             _ => 0,
         },
-        // Four texts and two keys; a hash and a text.
+        // A member has four texts and two keys; a measurement has a hash and a text.
         Record::Membership(membership) => {
             5 * membership.members.len() + 2 * membership.measurements.len()
         }
-        // Many of them would be many definitions to look through.
+        // Definitions weigh more, because later checks scan all the written ones.
         Record::Relation(relation) => 64 + codec::length(relation.as_ref()) / 128,
         Record::Row(row) => codec::length(row.as_ref()) / 128,
         Record::Netting(netting) => codec::length(netting.as_ref()) / 128,
@@ -100,21 +101,21 @@ pub(crate) fn weight(record: &Record) -> usize {
     }
 }
 
-/// A new version of a user.
-pub(crate) struct UserDraft {
+/// A pending write of a user.
+pub(crate) struct UserWrite {
     pub access: Access,
     pub sponsor: UserId,
 }
 
-/// A new wallet.
-pub(crate) struct WalletDraft {
+/// A pending write of a new wallet.
+pub(crate) struct WalletWrite {
     pub owner: UserId,
     pub number: u64,
 }
 
-/// The state before: what a new version links to.
+/// The previous version of a wallet state, which the new version links to.
 #[derive(Clone, Copy)]
-pub(crate) struct Before {
+pub(crate) struct PreviousState {
     pub hash: Hash,
     pub version: u64,
     pub transaction: Hash,
@@ -122,67 +123,67 @@ pub(crate) struct Before {
     pub slot: Slot,
 }
 
-/// A wallet state under change.
-pub(crate) struct StateDraft {
-    pub before: Option<Before>,
+/// A pending write of a wallet state.
+pub(crate) struct StateWrite {
+    pub before: Option<PreviousState>,
     pub balance: Amount,
     pub extra: StateExtra,
 }
 
-/// A draft of anything but a wallet state, in the order of first touch.
+/// The key of a pending write other than a wallet state.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Touched {
+pub(crate) enum WriteKey {
     User(UserId),
     Wallet(WalletId),
     Token(TokenId),
-    Standing(Table, RowKey),
+    Auxiliary(Table, RowKey),
 }
 
-/// Everything a transaction would change.
+/// The uncommitted changes of the current transaction.
 #[derive(Default)]
-pub(crate) struct Scratch {
-    pub users: Drafts<UserId, UserDraft>,
-    pub wallets: Drafts<WalletId, WalletDraft>,
-    pub tokens: Drafts<TokenId, TokenRecord>,
-    pub states: Drafts<(WalletId, TokenId), StateDraft>,
-    /// Records of what stands beside the balances; their links are set but for the transaction.
-    pub standing: Drafts<(Table, RowKey), Record>,
-    pub order: Vec<Touched>,
-    /// Fees taken.
+pub(crate) struct WriteSet {
+    pub users: WriteMap<UserId, UserWrite>,
+    pub wallets: WriteMap<WalletId, WalletWrite>,
+    pub tokens: WriteMap<TokenId, TokenRecord>,
+    pub states: WriteMap<(WalletId, TokenId), StateWrite>,
+    /// Auxiliary records. All their links are set except the one to the transaction.
+    pub auxiliary: WriteMap<(Table, RowKey), Record>,
+    pub order: Vec<WriteKey>,
+    /// The fees collected.
     pub fees: Vec<(TokenId, Amount)>,
-    /// How much was drafted beside the balances ([`weight`]).
+    /// The total [`weight`] of the writes so far.
     pub weight: usize,
-    /// The last reservation of this transaction, to which the next one may be linked.
+    /// The head of the chain of this transaction's last reservation, which the next one may join.
     pub chain: Option<PendingId>,
     /// Symbols of tokens created by this transaction.
     pub new_symbols: BTreeSet<String>,
-    /// Wallets that were looked up, to be used again when their states are written.
-    pub found_wallets: Drafts<WalletId, FoundWallet>,
-    /// Where the wallet states of a payment may be.
-    pub places: Places,
-    /// Tables of users.
-    pub relations: RelationScratch,
+    /// Cached wallet look-ups, which are reused when the wallet states are committed.
+    pub resolved_wallets: WriteMap<WalletId, ResolvedWallet>,
+    /// Hints for the slots of the current transfer's wallet states.
+    pub state_slots: StateSlots,
+    /// Bookkeeping for user-defined tables.
+    pub relations: RelationWrites,
 }
 
-impl Scratch {
+impl WriteSet {
     pub(crate) fn clear(&mut self) {
         self.users.clear();
         self.wallets.clear();
         self.tokens.clear();
         self.states.clear();
-        self.standing.clear();
+        self.auxiliary.clear();
         self.order.clear();
         self.fees.clear();
         self.weight = 0;
         self.chain = None;
-        // Nearly always empty, and an empty tree takes time to clear, too.
+        // The set is almost always empty, and even clearing an empty tree takes time.
         if !self.new_symbols.is_empty() {
             self.new_symbols.clear();
         }
-        self.found_wallets.clear();
-        self.places = Places::default();
+        self.resolved_wallets.clear();
+        self.state_slots = StateSlots::default();
         if self.relations.is_used() {
-            self.relations = RelationScratch::default();
+            self.relations = RelationWrites::default();
         }
     }
 }

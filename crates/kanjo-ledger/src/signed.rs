@@ -1,27 +1,27 @@
-//! Differences of amounts, exact: a magnitude up to 2¹²⁸ − 1 and a sign.
+//! Exact signed differences of amounts: a sign and a magnitude of up to 2¹²⁸ − 1.
 
 use kanjo_types::record::WalletStateRecord;
 
-/// How much more or less.
+/// An increase or decrease of an amount.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Signed {
+pub(crate) struct AmountDelta {
     /// Never true for zero.
     negative: bool,
     magnitude: u128,
 }
 
-impl Signed {
+impl AmountDelta {
     fn new(negative: bool, magnitude: u128) -> Self {
         Self { negative: negative && magnitude > 0, magnitude }
     }
 
-    /// From `before` to `after`.
+    /// Returns `after - before`.
     pub(crate) fn between(before: u128, after: u128) -> Self {
         Self::new(after < before, after.abs_diff(before))
     }
 
-    /// By how much the worth of a wallet changed: balance + reserved − overdraft. `None` outside
-    /// ±(2¹²⁸ − 1).
+    /// Returns the change in a wallet's net worth (balance + reserved − overdraft), or `None`
+    /// outside ±(2¹²⁸ − 1).
     pub(crate) fn change(
         before: Option<&WalletStateRecord>,
         after: &WalletStateRecord,
@@ -33,12 +33,12 @@ impl Signed {
             .checked_add(Self::between(new.overdraft.0, old.overdraft.0))
     }
 
-    /// As much the other way.
+    /// Returns the delta with the opposite sign.
     pub(crate) fn negated(self) -> Self {
         Self::new(!self.negative, self.magnitude)
     }
 
-    /// Sum, or `None` outside ±(2¹²⁸ − 1).
+    /// Returns the sum, or `None` outside ±(2¹²⁸ − 1).
     pub(crate) fn checked_add(self, other: Self) -> Option<Self> {
         if self.negative == other.negative {
             let magnitude = self.magnitude.checked_add(other.magnitude)?;
@@ -48,12 +48,12 @@ impl Signed {
         Some(Self::between(minus.magnitude, plus.magnitude))
     }
 
-    /// How far above zero; zero when below.
+    /// Returns the magnitude if the delta is positive, otherwise zero.
     pub(crate) fn gain(self) -> u128 {
         if self.negative { 0 } else { self.magnitude }
     }
 
-    /// How far below zero; zero when above.
+    /// Returns the magnitude if the delta is negative, otherwise zero.
     pub(crate) fn loss(self) -> u128 {
         if self.negative { self.magnitude } else { 0 }
     }
@@ -73,12 +73,12 @@ mod tests {
 
     #[test]
     fn sums_are_exact_to_the_bounds() {
-        let plus = |amount| Signed::between(0, amount);
-        let minus = |amount| Signed::between(amount, 0);
-        assert_eq!(minus(0), Signed::default(), "zero has one form");
+        let plus = |amount| AmountDelta::between(0, amount);
+        let minus = |amount| AmountDelta::between(amount, 0);
+        assert_eq!(minus(0), AmountDelta::default(), "there is no negative zero");
         assert_eq!(plus(5).checked_add(minus(7)), Some(minus(2)));
         assert_eq!(minus(5).checked_add(plus(7)), Some(plus(2)));
-        assert_eq!(minus(MAX).checked_add(plus(MAX)), Some(Signed::default()));
+        assert_eq!(minus(MAX).checked_add(plus(MAX)), Some(AmountDelta::default()));
         assert_eq!(plus(MAX).checked_add(plus(1)), None);
         assert_eq!(minus(MAX).checked_add(minus(1)), None);
         assert_eq!((minus(3).gain(), minus(3).loss()), (0, 3));
@@ -103,12 +103,12 @@ mod tests {
             wallet_record: Hash::ZERO,
         };
         let change = |before: &WalletStateRecord, after: &WalletStateRecord| {
-            Signed::change(Some(before), after).expect("fits")
+            AmountDelta::change(Some(before), after).expect("fits")
         };
         assert!(change(&state(10, 0, 0), &state(4, 6, 0)).is_zero());
         assert_eq!(change(&state(10, 0, 0), &state(0, 0, 5)).loss(), 15);
         assert_eq!(change(&state(0, 0, 5), &state(3, 0, 0)).gain(), 8);
-        assert_eq!(Signed::change(None, &state(0, 2, 9)).expect("fits").loss(), 7);
+        assert_eq!(AmountDelta::change(None, &state(0, 2, 9)).expect("fits").loss(), 7);
         assert_eq!(change(&state(0, 0, 0), &state(MAX, 0, 0)).gain(), MAX);
     }
 }

@@ -1,19 +1,19 @@
-//! A table: rows by slot, an index by key, and the order of keys, in 64 partitions.
+//! In-memory table in 64 partitions. Each partition stores its rows by slot and has a hash index
+//! and an ordered index on the key.
 //!
 //! # Invariants
-//! - A row keeps its slot for ever; slots are given in order of creation, from 1. Slot 0 is the
-//!   bound below every key.
-//! - `order` links the slots of a partition by ascending key, from slot 0 on.
-//! - `index` is for look-up only and never walked: its hasher is seeded at random against crafted
-//!   keys. It holds slots alone (5 bytes a row; the key is in the row), so that it stays in the
-//!   processor's caches.
+//! - A row never changes its slot. Slots are assigned in order of creation, starting at 1. Slot 0
+//!   is the lower bound, which sorts below every key.
+//! - `order` links the slots of a partition in ascending key order, starting at slot 0.
+//! - `index` is never iterated, because its hasher is randomly seeded against hash flooding. It
+//!   stores only slots (5 bytes per row; the key is in the row), so that it stays in the CPU cache.
 
-use crate::order::Order;
-use crate::spill::{Spill, Spilled};
+use crate::order::KeyIndex;
+use crate::spill::{Spill, SpillableRows};
 use borsh::{BorshDeserialize, BorshSerialize};
 use hashbrown::{DefaultHashBuilder, HashTable};
 use kanjo_proof::chunked::Chunked;
-use kanjo_proof::state::{Leaf, leaves_together};
+use kanjo_proof::state::{Leaf, leaf_group_size};
 use kanjo_types::Hash;
 use kanjo_types::record::{self, PARTITIONS, RowKey};
 use kanjo_types::stored::Location;
@@ -23,55 +23,55 @@ use std::hash::BuildHasher as _;
 use std::ops::{Deref, Range};
 use std::sync::Arc;
 
-/// What a table needs to know of its rows.
+/// A row that can be stored in a [`Table`].
 pub trait Row: Clone + BorshSerialize + BorshDeserialize + 'static {
-    /// Where they are.
+    /// The storage for one partition's rows.
     type Rows: Rows<Self>;
-    /// Key of a row; sorts as its [`RowKey`] does.
+    /// The key type. It must sort in the same order as its [`RowKey`].
     type Key: Copy + Ord + std::hash::Hash;
-    /// How many leaves come together in the table's trees.
-    const TOGETHER: u32 = 1;
-    /// Bytes that a row has [outside of memory](crate::spill).
+    /// The number of leaves that the table's state trees hash as one group.
+    const LEAF_GROUP_LEN: u32 = 1;
+    /// The fixed size of a [spilled](crate::spill) row, in bytes.
     const SPILLED_BYTES: usize = 0;
 
-    /// The row's key.
+    /// Returns the row's key.
     fn key(&self) -> Self::Key;
-    /// The key's form in the trees.
+    /// Converts a key to the form used in the state trees.
     fn row_key(key: &Self::Key) -> RowKey;
-    /// Hash of the row's record.
+    /// Returns the hash of the row's record.
     fn hash(&self) -> Hash;
-    /// Where the row's version was made.
-    fn made_at(&self) -> Location;
+    /// Returns the location of the row's version in the block log.
+    fn location(&self) -> Location;
 }
 
-/// The rows of a partition in the order in which they came, by position from 0.
+/// Storage for a partition's rows in order of creation, indexed by position from 0.
 pub trait Rows<R: Row>: Default + From<Chunked<R>> {
-    /// A row as long as it is looked at.
-    type Held<'a>: Deref<Target = R>
+    /// A reference to a row, or a temporary copy of it.
+    type RowRef<'a>: Deref<Target = R>
     where
         Self: 'a;
 
-    /// How many rows there are.
+    /// Returns the number of rows.
     fn count(&self) -> usize;
-    /// The row at a position.
-    fn get(&self, at: usize) -> Option<Self::Held<'_>>;
-    /// Its key.
+    /// Returns the row at position `at`.
+    fn get(&self, at: usize) -> Option<Self::RowRef<'_>>;
+    /// Returns the key of the row at position `at`.
     fn key(&self, at: usize) -> Option<R::Key>;
-    /// Hashes of the rows at neighbouring positions, as far as there are any.
-    fn hashes(&self, at: Range<usize>) -> SmallVec<[Hash; TOGETHER_MAX]>;
-    /// Puts another one there; gives back the old one.
+    /// Returns the hashes of the rows that exist in the range `at`.
+    fn hashes(&self, at: Range<usize>) -> SmallVec<[Hash; LEAF_GROUP_MAX]>;
+    /// Replaces the row at position `at` and returns the old one.
     fn replace(&mut self, at: usize, row: R) -> Option<R>;
     /// Appends a row.
     fn push(&mut self, row: R);
-    /// Takes the last row away.
+    /// Removes and returns the last row.
     fn pop(&mut self) -> Option<R>;
-    /// All rows, in pieces.
-    fn pieces(&self) -> impl Iterator<Item = Cow<'_, [R]>>;
+    /// Returns all rows, chunk by chunk.
+    fn chunks(&self) -> impl Iterator<Item = Cow<'_, [R]>>;
 }
 
-/// Rows in memory.
+/// Storage that keeps all rows in memory.
 impl<R: Row> Rows<R> for Chunked<R> {
-    type Held<'a> = &'a R;
+    type RowRef<'a> = &'a R;
 
     fn count(&self) -> usize {
         self.len()
@@ -85,7 +85,7 @@ impl<R: Row> Rows<R> for Chunked<R> {
         Chunked::get(self, at).map(R::key)
     }
 
-    fn hashes(&self, at: Range<usize>) -> SmallVec<[Hash; TOGETHER_MAX]> {
+    fn hashes(&self, at: Range<usize>) -> SmallVec<[Hash; LEAF_GROUP_MAX]> {
         at.map_while(|at| Chunked::get(self, at)).map(R::hash).collect()
     }
 
@@ -101,28 +101,27 @@ impl<R: Row> Rows<R> for Chunked<R> {
         Chunked::pop(self)
     }
 
-    fn pieces(&self) -> impl Iterator<Item = Cow<'_, [R]>> {
-        Chunked::pieces(self).map(Cow::Borrowed)
+    fn chunks(&self) -> impl Iterator<Item = Cow<'_, [R]>> {
+        Chunked::chunks(self).map(Cow::Borrowed)
     }
 }
 
-/// Most leaves that come together: those of users.
-pub(crate) const TOGETHER_MAX: usize = leaves_together(record::Table::Users) as usize;
-const _: () = assert!(leaves_together(record::Table::Wallets) as usize <= TOGETHER_MAX);
+/// The size of the largest leaf group, which is that of the users table.
+pub(crate) const LEAF_GROUP_MAX: usize = leaf_group_size(record::Table::Users) as usize;
+const _: () = assert!(leaf_group_size(record::Table::Wallets) as usize <= LEAF_GROUP_MAX);
 
-/// Leaves that come together.
-pub type Leaves = SmallVec<[Leaf; TOGETHER_MAX]>;
+/// The leaves of one group.
+pub type LeafGroup = SmallVec<[Leaf; LEAF_GROUP_MAX]>;
 
-/// A row of a table as long as it is looked at: a reference, but where rows may be outside of
-/// memory.
-pub type Held<'a, R> = <<R as Row>::Rows as Rows<R>>::Held<'a>;
+/// A borrowed row of a table: a plain reference, or a `Cow` if the table can spill to disk.
+pub type RowRef<'a, R> = <<R as Row>::Rows as Rows<R>>::RowRef<'a>;
 
-/// A place in a table.
+/// The address of a row in a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Slot {
-    /// Which partition.
+    /// The partition number.
     pub partition: u16,
-    /// Which slot in it.
+    /// The slot within the partition.
     pub slot: u32,
 }
 
@@ -130,8 +129,8 @@ struct Partition<R: Row> {
     rows: R::Rows,
     index: HashTable<u32>,
     hasher: DefaultHashBuilder,
-    order: Order,
-    /// How often a row came, changed or went.
+    order: KeyIndex,
+    /// The number of inserts, updates and removals so far.
     changes: u64,
 }
 
@@ -139,7 +138,7 @@ fn key_at<R: Row>(rows: &R::Rows, slot: u32) -> Option<R::Key> {
     rows.key((slot as usize).checked_sub(1)?)
 }
 
-/// The key of a slot, as the order needs it.
+/// Returns the function from slots to keys that the ordered index needs.
 fn key_of<R: Row>(rows: &R::Rows) -> impl Fn(u32) -> RowKey {
     |slot| key_at::<R>(rows, slot).map_or(RowKey::MIN, |key| R::row_key(&key))
 }
@@ -150,12 +149,12 @@ impl<R: Row> Partition<R> {
             rows: R::Rows::default(),
             index: HashTable::new(),
             hasher: DefaultHashBuilder::default(),
-            order: Order::default(),
+            order: KeyIndex::default(),
             changes: 0,
         }
     }
 
-    fn row(&self, slot: u32) -> Option<Held<'_, R>> {
+    fn row(&self, slot: u32) -> Option<RowRef<'_, R>> {
         self.rows.get((slot as usize).checked_sub(1)?)
     }
 
@@ -164,21 +163,21 @@ impl<R: Row> Partition<R> {
     }
 
     fn find(&self, key: &R::Key) -> Option<u32> {
-        let is_it = |slot: &u32| self.key(*slot).is_some_and(|other| other == *key);
-        self.index.find(self.hasher.hash_one(key), is_it).copied()
+        let matches_key = |slot: &u32| self.key(*slot).is_some_and(|other| other == *key);
+        self.index.find(self.hasher.hash_one(key), matches_key).copied()
     }
 
-    /// Takes the row at `slot`, which must be there, into the index.
+    /// Adds the row at `slot`, which must exist, to the hash index.
     fn add_to_index(&mut self, slot: u32, key: &R::Key) {
         let (rows, hasher) = (&self.rows, &self.hasher);
         let hash_of = |slot: &u32| key_at::<R>(rows, *slot).map_or(0, |key| hasher.hash_one(key));
         self.index.insert_unique(hasher.hash_one(key), slot, hash_of);
     }
 
-    /// A leaf without the hash of its row.
+    /// Returns the leaf of `slot` with its row hash left at zero.
     fn links(&self, slot: u32) -> Option<Leaf> {
         let key = if slot == 0 { RowKey::MIN } else { R::row_key(&self.key(slot)?) };
-        let next = match self.order.following(slot) {
+        let next = match self.order.successor(slot) {
             Some(next) => R::row_key(&self.key(next)?),
             None => RowKey::MAX,
         };
@@ -190,17 +189,17 @@ impl<R: Row> Partition<R> {
         Some(Leaf { row, ..self.links(slot)? })
     }
 
-    /// Leaves by slot, the bound first.
+    /// Returns the leaves in slot order, starting with the lower bound.
     fn leaves(&self) -> impl Iterator<Item = Leaf> {
         let Self { rows, order, .. } = self;
-        // The next row is anywhere in memory. Its key is found sooner among keys alone.
+        // Successors are scattered in memory. A dense array of keys causes fewer cache misses.
         let keys: Vec<Option<R::Key>> = (0..rows.count()).map(|at| rows.key(at)).collect();
-        // In a short loop of their own, so that no look into memory waits for the one before.
+        // A separate tight loop lets the CPU overlap the cache misses.
         let next = order.links().map(|next| *keys.get((next? as usize).checked_sub(1)?)?);
         let next: Vec<Option<R::Key>> = next.collect();
-        // All leaves at once would take as much memory as the rows.
+        // Stream the leaves: collecting them all would take as much memory as the rows.
         let of = |row: &R| (R::row_key(&row.key()), row.hash());
-        let parts = rows.pieces().flat_map(move |piece| piece.iter().map(of).collect::<Vec<_>>());
+        let parts = rows.chunks().flat_map(move |chunk| chunk.iter().map(of).collect::<Vec<_>>());
         let parts = std::iter::once((RowKey::MIN, Hash::ZERO)).chain(parts);
         parts.zip(next).map(|((key, row), next)| Leaf {
             key,
@@ -209,10 +208,10 @@ impl<R: Row> Partition<R> {
         })
     }
 
-    /// A partition from its rows in slot order. Keys must be distinct.
+    /// Builds a partition from its rows in slot order. Keys must be distinct.
     fn from_rows(rows: R::Rows) -> Self {
         let count = u32::try_from(rows.count()).unwrap_or(u32::MAX);
-        let order = Order::of(count, key_of::<R>(&rows));
+        let order = KeyIndex::build(count, key_of::<R>(&rows));
         let index = HashTable::with_capacity(rows.count());
         let mut partition = Self { rows, index, order, ..Self::new() };
         for slot in (1..).take(partition.rows.count()) {
@@ -223,7 +222,7 @@ impl<R: Row> Partition<R> {
         partition
     }
 
-    /// Puts another version at a slot; gives back the old one.
+    /// Replaces the row at `slot` and returns the old version.
     fn replace(&mut self, slot: u32, row: R) -> Option<R> {
         self.changes += 1;
         self.rows.replace((slot as usize).checked_sub(1)?, row)
@@ -239,8 +238,9 @@ impl<R: Row> Partition<R> {
         (slot, before)
     }
 
-    /// Takes away the row that came last; gives it back with the slot whose link led to it.
-    fn take_last(&mut self) -> Option<(R, u32)> {
+    /// Removes the most recently added row. Returns it with the slot of its predecessor in key
+    /// order.
+    fn remove_last(&mut self) -> Option<(R, u32)> {
         let Self { rows, index, hasher, order, changes } = self;
         *changes += 1;
         let slot = u32::try_from(rows.count()).ok()?;
@@ -252,24 +252,24 @@ impl<R: Row> Partition<R> {
     }
 }
 
-/// Rows of a partition, sorted and indexed: what takes time when a ledger is opened, and needs none
-/// of its other parts.
-pub struct Ready<R: Row>(Partition<R>);
+/// The rows of one partition with their indexes built. Building them is the expensive part of
+/// opening a ledger and is independent of the other partitions.
+pub struct IndexedRows<R: Row>(Partition<R>);
 
-impl<R: Row> Ready<R> {
-    /// Rows in slot order. Keys must be distinct.
+impl<R: Row> IndexedRows<R> {
+    /// Indexes in-memory rows, given in slot order. Keys must be distinct.
     #[must_use]
     pub fn new(rows: Chunked<R>) -> Self {
-        Self::of(rows.into())
+        Self::from_rows(rows.into())
     }
 
-    /// The same, wherever they are.
+    /// Indexes rows in any storage, given in slot order. Keys must be distinct.
     #[must_use]
-    pub fn of(rows: R::Rows) -> Self {
+    pub fn from_rows(rows: R::Rows) -> Self {
         Self(Partition::from_rows(rows))
     }
 
-    /// As [`Table::leaves`].
+    /// Returns the leaves in slot order, like [`Table::leaves`].
     pub fn leaves(&self) -> impl Iterator<Item = Leaf> {
         self.0.leaves()
     }
@@ -279,46 +279,47 @@ impl<R: Row> Ready<R> {
     }
 }
 
-impl<R: Row<Rows = Chunked<R>>> Ready<R> {
-    /// The rows.
+impl<R: Row<Rows = Chunked<R>>> IndexedRows<R> {
+    /// Returns the rows in slot order.
     pub fn rows(&self) -> impl Iterator<Item = &R> {
         self.0.rows.iter()
     }
 }
 
-/// What became of a row that was put into a table.
-pub struct Put<R> {
-    /// Where it is.
+/// The result of [`Table::put`].
+pub struct PutResult<R> {
+    /// The row's slot.
     pub slot: Slot,
-    /// Of a new row, the slot whose link now leads to it.
+    /// For a new row, the slot of its predecessor in key order, which now links to it.
     pub before: Option<Slot>,
-    /// The version that was there.
+    /// The version that was replaced, if any.
     pub old: Option<R>,
 }
 
-/// What changed in a table, to be [taken back](Table::take_back).
-pub(crate) struct Changes<R> {
+/// The undo records of one table, for a [rollback](Table::rollback).
+pub(crate) struct TableUndo<R> {
     added: Vec<Slot>,
-    /// Where rows changed, and as what: side by side, since rows are aligned to cache lines.
+    /// The updated slots, with their old versions in `rows`. Two parallel lists avoid padding,
+    /// since rows are aligned to cache lines.
     slots: Vec<Slot>,
     rows: Vec<R>,
 }
 
-impl<R> Default for Changes<R> {
+impl<R> Default for TableUndo<R> {
     fn default() -> Self {
         Self { added: Vec::new(), slots: Vec::new(), rows: Vec::new() }
     }
 }
 
-impl<R> Changes<R> {
-    /// Makes room for as many changed rows as `other` has.
-    pub(crate) fn reserve_as(&mut self, other: &Self) {
+impl<R> TableUndo<R> {
+    /// Reserves capacity for as many updated rows as `other` has.
+    pub(crate) fn reserve_like(&mut self, other: &Self) {
         self.slots.reserve(other.slots.len());
         self.rows.reserve(other.rows.len());
     }
 
-    /// Notes what was at a slot before.
-    pub(crate) fn note(&mut self, slot: Slot, old: Option<R>) {
+    /// Records the previous contents of a slot, which is `None` for a new row.
+    pub(crate) fn record(&mut self, slot: Slot, old: Option<R>) {
         match old {
             Some(row) => {
                 self.slots.push(slot);
@@ -329,7 +330,7 @@ impl<R> Changes<R> {
     }
 }
 
-/// All rows of a table.
+/// A table of the ledger, holding the latest version of each row.
 pub struct Table<R: Row> {
     partitions: Vec<Partition<R>>,
     count: usize,
@@ -350,19 +351,19 @@ impl<R: Row> Table<R> {
 
     fn partition_mut(&mut self, partition: u16) -> &mut Partition<R> {
         let found = self.partitions.get_mut(usize::from(partition));
-        #[allow(clippy::expect_used)] // As above.
+        #[allow(clippy::expect_used)] // Partition numbers come from six bits of a key.
         found.expect("a partition number is below 64")
     }
 
     /// Replaces a partition.
-    pub fn load(&mut self, partition: u16, Ready(ready): Ready<R>) {
+    pub fn load(&mut self, partition: u16, IndexedRows(ready): IndexedRows<R>) {
         let (old, new) = (self.partition(partition).rows.count(), ready.rows.count());
         let changes = self.changes(partition) + 1;
         *self.partition_mut(partition) = Partition { changes, ..ready };
         self.count = self.count - old + new;
     }
 
-    /// Where the row with `key` is.
+    /// Returns the slot of the row with `key`.
     #[must_use]
     pub fn find(&self, key: &R::Key) -> Option<Slot> {
         let partition = R::row_key(key).partition();
@@ -370,9 +371,8 @@ impl<R: Row> Table<R> {
         Some(Slot { partition, slot })
     }
 
-    /// As [`Table::find`], for many: the processor looks into memory for several at a time, as long
-    /// as little is done in between. So each step is a short loop of its own: hashes, places in
-    /// the index, the slots there, rows.
+    /// Runs [`Table::find`] on a batch. Each stage (hashes, index buckets, slots, rows) is a
+    /// separate tight loop, so that the CPU can overlap the cache misses.
     pub(crate) fn find_all(&self, keys: &[R::Key]) -> Vec<Option<Slot>> {
         let hashed = |key: &R::Key| {
             let partition = R::row_key(key).partition();
@@ -394,41 +394,42 @@ impl<R: Row> Table<R> {
         found
     }
 
-    /// The row at `slot`.
+    /// Returns the row at `slot`.
     #[must_use]
-    pub fn at(&self, slot: Slot) -> Option<Held<'_, R>> {
+    pub fn at(&self, slot: Slot) -> Option<RowRef<'_, R>> {
         self.partition(slot.partition).row(slot.slot)
     }
 
-    /// The row with `key`.
+    /// Returns the row with `key`.
     #[must_use]
-    pub fn get(&self, key: &R::Key) -> Option<Held<'_, R>> {
+    pub fn get(&self, key: &R::Key) -> Option<RowRef<'_, R>> {
         self.at(self.find(key)?)
     }
 
     /// Replaces the row with the same key, or appends it.
-    pub fn put(&mut self, row: R) -> Put<R> {
+    pub fn put(&mut self, row: R) -> PutResult<R> {
         let key = row.key();
         let partition = R::row_key(&key).partition();
         let part = self.partition_mut(partition);
         if let Some(slot) = part.find(&key) {
             let old = part.replace(slot, row);
-            return Put { slot: Slot { partition, slot }, before: None, old };
+            return PutResult { slot: Slot { partition, slot }, before: None, old };
         }
         let (slot, before) = part.insert(row);
         self.count += 1;
         let before = Some(Slot { partition, slot: before });
-        Put { slot: Slot { partition, slot }, before, old: None }
+        PutResult { slot: Slot { partition, slot }, before, old: None }
     }
 
-    /// Takes changes back, the last first. `undone` is given each version that goes and the one
-    /// that is there again. Gives the slots whose leaves are others now; some are no more.
-    pub(crate) fn take_back(
+    /// Undoes `changes` in reverse order, calling `undone` with each removed version and the one
+    /// restored in its place. Returns the slots whose leaves changed, some of which no longer
+    /// exist.
+    pub(crate) fn rollback(
         &mut self,
-        changes: Changes<R>,
+        changes: TableUndo<R>,
         mut undone: impl FnMut(&R, Option<&R>),
     ) -> Vec<Slot> {
-        let Changes { added, slots, rows } = changes;
+        let TableUndo { added, slots, rows } = changes;
         let mut touched = slots.clone();
         for (slot, old) in slots.into_iter().zip(rows).rev() {
             let new = self.replace(slot, old);
@@ -436,8 +437,12 @@ impl<R: Row> Table<R> {
         }
         for slot in added.into_iter().rev() {
             let part = self.partition_mut(slot.partition);
-            assert_eq!(part.rows.count(), slot.slot as usize, "rows go in the reverse order");
-            if let Some((row, before)) = part.take_last() {
+            assert_eq!(
+                part.rows.count(),
+                slot.slot as usize,
+                "rows are removed in reverse order of insertion"
+            );
+            if let Some((row, before)) = part.remove_last() {
                 self.count -= 1;
                 undone(&row, None);
                 touched.extend([slot, Slot { slot: before, ..slot }]);
@@ -446,73 +451,75 @@ impl<R: Row> Table<R> {
         touched
     }
 
-    /// Replaces the row at `slot` by one with the same key; gives back the old one.
+    /// Replaces the row at `slot` with one that has the same key, and returns the old one.
     pub(crate) fn replace(&mut self, slot: Slot, row: R) -> Option<R> {
         let part = self.partition_mut(slot.partition);
         assert!(part.key(slot.slot)? == row.key(), "a row keeps its slot");
         part.replace(slot.slot, row)
     }
 
-    /// The leaf of `slot` in its partition's tree.
+    /// Returns the leaf of `slot` in its partition's state tree.
     #[must_use]
     pub fn leaf(&self, slot: Slot) -> Option<Leaf> {
         self.partition(slot.partition).leaf(slot.slot)
     }
 
-    /// The leaves that come together with that of `slot`, itself included.
+    /// Returns all leaves of the group that contains `slot`.
     #[must_use]
-    pub fn beside(&self, slot: Slot) -> Leaves {
+    pub fn leaf_group(&self, slot: Slot) -> LeafGroup {
         let part = self.partition(slot.partition);
-        let first = slot.slot - slot.slot % R::TOGETHER;
+        let first = slot.slot - slot.slot % R::LEAF_GROUP_LEN;
         let bound = (first == 0).then_some(Hash::ZERO);
-        // A row's position is one below its slot.
-        let last = first as usize + R::TOGETHER as usize - 1;
+        // A row's position is its slot minus one.
+        let last = first as usize + R::LEAF_GROUP_LEN as usize - 1;
         let rows = part.rows.hashes((first as usize).saturating_sub(1)..last);
         let leaf = |(slot, row)| Some(Leaf { row, ..part.links(slot)? });
         (first..).zip(bound.into_iter().chain(rows)).filter_map(leaf).collect()
     }
 
-    /// Leaves of a partition by slot, the bound first.
+    /// Returns the leaves of a partition in slot order, starting with the lower bound.
     pub fn leaves(&self, partition: u16) -> impl Iterator<Item = Leaf> {
         self.partition(partition).leaves()
     }
 
-    /// Rows of a partition by slot, in pieces.
-    pub fn pieces(&self, partition: u16) -> impl Iterator<Item = Cow<'_, [R]>> {
-        self.partition(partition).rows.pieces()
+    /// Returns the rows of a partition in slot order, chunk by chunk.
+    pub fn chunks(&self, partition: u16) -> impl Iterator<Item = Cow<'_, [R]>> {
+        self.partition(partition).rows.chunks()
     }
 
-    /// The slot of the greatest key at or below `key` in the partition (slot 0 when there is none).
+    /// Returns the slot of the greatest key at or below `key` in the partition, or slot 0 if there
+    /// is none.
     #[must_use]
     pub fn floor(&self, partition: u16, key: &R::Key) -> Slot {
         let Partition { rows, order, .. } = self.partition(partition);
         Slot { partition, slot: order.floor(&R::row_key(key), key_of::<R>(rows)) }
     }
 
-    /// The slot after `slot` in key order.
+    /// Returns the slot after `slot` in key order.
     #[must_use]
-    pub fn following(&self, slot: Slot) -> Option<Slot> {
-        let next = self.partition(slot.partition).order.following(slot.slot)?;
+    pub fn successor(&self, slot: Slot) -> Option<Slot> {
+        let next = self.partition(slot.partition).order.successor(slot.slot)?;
         Some(Slot { slot: next, ..slot })
     }
 
-    /// How often rows of a partition came, changed or went: as long as this is the same, they are.
+    /// Returns the partition's modification counter. Its rows are unchanged as long as the counter
+    /// is.
     pub(crate) fn changes(&self, partition: u16) -> u64 {
         self.partition(partition).changes
     }
 
-    /// How many rows a partition has.
+    /// Returns the number of rows in a partition.
     pub(crate) fn rows_in(&self, partition: u16) -> usize {
         self.partition(partition).rows.count()
     }
 
-    /// How many rows there are.
+    /// Returns the number of rows.
     #[must_use]
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// True without rows.
+    /// Returns `true` if the table has no rows.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
@@ -520,20 +527,20 @@ impl<R: Row> Table<R> {
 }
 
 impl<R: Row<Rows = Chunked<R>>> Table<R> {
-    /// Rows of a partition by slot.
+    /// Returns the rows of a partition in slot order.
     #[must_use]
     pub fn rows(&self, partition: u16) -> &Chunked<R> {
         &self.partition(partition).rows
     }
 }
 
-impl<R: Row<Rows = Spilled<R>>> Table<R> {
-    /// From here on, rows of a partition go there when there are many.
+impl<R: Row<Rows = SpillableRows<R>>> Table<R> {
+    /// Enables spilling: from now on, the partition's rows move to `spill` when there are many.
     pub(crate) fn spill_to(&mut self, partition: u16, spill: &Arc<dyn Spill>) {
         self.partition_mut(partition).rows.spill_to(spill);
     }
 
-    /// The row at `slot`, unless it is outside of memory.
+    /// Returns the row at `slot` if it is in memory.
     pub(crate) fn in_memory(&self, slot: Slot) -> Option<&R> {
         self.partition(slot.partition).rows.in_memory((slot.slot as usize).checked_sub(1)?)
     }

@@ -1,13 +1,14 @@
-//! A small ledger for tests inside this crate: users with one key each, a block per call.
+//! A small ledger fixture for this crate's unit tests: each user has one key, and each call
+//! produces one block.
 
 use crate::block::{genesis_block, roots};
 use crate::{BlockContext, Ledger, evidence, prepare_value, verify_one};
 use kanjo_types::block::{Certificate, HEADER_VERSION, Header};
-use kanjo_types::genesis::{Cluster, FirstUser, FirstWallet, Rules, Voter};
-use kanjo_types::money::{Act, Evidence, Grant, Order, Reason, Role};
+use kanjo_types::genesis::{Cluster, GenesisUser, GenesisWallet, Rules, Voter};
+use kanjo_types::money::{ActionRequest, AdminAction, Grant, Reason, ReversalEvidence, Role};
 use kanjo_types::policy::Policy;
 use kanjo_types::signature::{KeyKind, SecretKey};
-use kanjo_types::standing::ActRecord;
+use kanjo_types::standing::ActionRecord;
 use kanjo_types::stored::{Block, Entry, Row};
 use kanjo_types::{
     Access, Amount, Genesis, Hash, KeySignature, Operation, Record, ResultCode, SignedTransaction,
@@ -16,7 +17,7 @@ use kanjo_types::{
 use std::collections::BTreeMap;
 
 pub(crate) const START_MS: u64 = 1_700_000_000_000;
-/// The token under test; `bank` issues it.
+/// The token under test, issued by `bank`.
 pub(crate) const TOKEN: TokenId = TokenId(1);
 
 fn key(name: &str) -> SecretKey {
@@ -25,22 +26,22 @@ fn key(name: &str) -> SecretKey {
     SecretKey::from_seed(KeyKind::Ed25519, seed).expect("valid seed")
 }
 
-/// An act as ordered; `expires_ms` counts for one that is proposed only.
-pub(crate) fn order(act: Act, expires_ms: u64) -> Box<Order> {
+/// Builds the order for an action. `expires_ms` matters only if the action becomes a proposal.
+pub(crate) fn order(act: AdminAction, expires_ms: u64) -> Box<ActionRequest> {
     let reason = Reason { code: "COURT_ORDER".to_owned(), reference: String::new() };
-    Box::new(Order { act, reason, expires_ms })
+    Box::new(ActionRequest { act, reason, expires_ms })
 }
 
-/// The act that a transaction recorded.
-pub(crate) fn act_of(entry: &Entry) -> ActRecord {
+/// Returns the action that a transaction recorded.
+pub(crate) fn action_of(entry: &Entry) -> ActionRecord {
     let mut acts = entry.rows.iter().filter_map(|row| match &row.record {
         Record::Act(act) => Some((**act).clone()),
         _ => None,
     });
-    acts.next().expect("an act")
+    acts.next().expect("an action")
 }
 
-pub(crate) struct Bench {
+pub(crate) struct TestLedger {
     pub ledger: Ledger,
     pub time_ms: u64,
     pub blocks: Vec<Block>,
@@ -48,14 +49,15 @@ pub(crate) struct Bench {
     salt: u64,
 }
 
-impl Bench {
-    /// Users with a wallet each, and the token with `policy`, of which `bank` holds all roles.
+impl TestLedger {
+    /// Creates the users with one wallet each, and the token with `policy`. `bank` holds all of its
+    /// roles.
     pub(crate) fn new(names: &[&str], policy: Policy) -> Self {
-        let user = |name: &&str| FirstUser {
+        let user = |name: &&str| GenesisUser {
             name: (*name).to_owned(),
             access: Access::Single(key(name).public()),
         };
-        let wallet = |name: &&str| FirstWallet {
+        let wallet = |name: &&str| GenesisWallet {
             owner: (*name).to_owned(),
             number: 0,
             balances: BTreeMap::new(),
@@ -70,7 +72,7 @@ impl Bench {
                 open_tokens: true,
                 operators: Vec::new(),
             },
-            voters: vec![Voter::alone("v", [1; 32])],
+            voters: vec![Voter::standalone("v", [1; 32])],
             cluster: Cluster::default(),
             users: names.iter().map(user).collect(),
             tokens: Vec::new(),
@@ -88,7 +90,7 @@ impl Bench {
             policy: Box::new(policy),
             grants: Vec::new(),
         };
-        bench.done(&["bank"], vec![create]);
+        bench.run_ok(&["bank"], vec![create]);
         bench
     }
 
@@ -138,14 +140,14 @@ impl Bench {
         SignedTransaction { body, signatures }
     }
 
-    /// One transaction in a block of its own, one millisecond later.
+    /// Advances the time by one millisecond and executes one transaction in a block of its own.
     pub(crate) fn run(&mut self, signers: &[&str], operations: Vec<Operation>) -> Entry {
         self.time_ms += 1;
         let signed = self.sign(signers, operations);
         let prepared = prepare_value(&signed, self.ledger.chain()).expect("well formed");
         let keys = self.ledger.author_keys(prepared.transaction());
         let mut verified = verify_one(prepared, keys).expect("verifies");
-        let wanted = verified.wanted_headers().into_iter();
+        let wanted = verified.required_header_heights().into_iter();
         let below = self.blocks.len() as u64;
         let headers = wanted.filter(|height| *height < below);
         let headers = headers.map(|height| (height, self.header(height))).collect();
@@ -157,12 +159,12 @@ impl Bench {
         entry
     }
 
-    /// What the ledger does by itself by now, in a block of its own.
-    pub(crate) fn due(&mut self) -> Vec<Entry> {
+    /// Runs the timers that are due, in a block of their own.
+    pub(crate) fn run_timers(&mut self) -> Vec<Entry> {
         let height = self.blocks.len() as u64;
         let context = BlockContext { height, time_ms: self.time_ms };
         self.ledger.begin_block(context);
-        let entries = self.ledger.run_due(context).expect("sound");
+        let entries = self.ledger.run_timers(context).expect("sound");
         self.close(context, entries.clone());
         entries
     }
@@ -192,8 +194,8 @@ impl Bench {
         self.blocks.push(Block { header, certificate, entries, genesis_rows: Vec::new() });
     }
 
-    /// As [`Bench::run`]; must pass. Gives the id.
-    pub(crate) fn done(&mut self, signers: &[&str], operations: Vec<Operation>) -> TransactionId {
+    /// Like [`TestLedger::run`], but asserts success and returns the transaction id.
+    pub(crate) fn run_ok(&mut self, signers: &[&str], operations: Vec<Operation>) -> TransactionId {
         let entry = self.run(signers, operations);
         assert_eq!(entry.result, ResultCode::Ok, "operation {:?}", entry.failed_operation);
         entry.record.id
@@ -201,12 +203,12 @@ impl Bench {
 
     pub(crate) fn issue(&mut self, to: &str, amount: u128) -> TransactionId {
         let (to, amount) = (self.wallet(to), Amount(amount));
-        self.done(&["bank"], vec![Operation::Issue { token: TOKEN, to, amount }])
+        self.run_ok(&["bank"], vec![Operation::Issue { token: TOKEN, to, amount }])
     }
 
     pub(crate) fn pay(&mut self, from: &str, to: &str, amount: u128) -> TransactionId {
         let transfer = self.transfer(from, to, amount);
-        self.done(&[from], vec![transfer])
+        self.run_ok(&[from], vec![transfer])
     }
 
     pub(crate) fn transfer(&self, from: &str, to: &str, amount: u128) -> Operation {
@@ -225,22 +227,22 @@ impl Bench {
         Grant { role, holders, threshold }
     }
 
-    /// Orders an act without evidence; proposals hold for ten milliseconds.
-    pub(crate) fn order(&mut self, signers: &[&str], act: Act) -> Entry {
+    /// Orders an action without a reversal proof. A proposal expires after ten milliseconds.
+    pub(crate) fn order(&mut self, signers: &[&str], act: AdminAction) -> Entry {
         let order = order(act, self.time_ms + 10);
         self.run(signers, vec![Operation::Act { order, evidence: Vec::new() }])
     }
 
-    pub(crate) fn evidence(&self, id: TransactionId) -> Evidence {
+    pub(crate) fn evidence(&self, id: TransactionId) -> ReversalEvidence {
         let holds = |block: &&Block| block.entries.iter().any(|entry| entry.record.id == id);
         let block = self.blocks.iter().find(holds).expect("recorded");
         let position = block.entries.iter().position(|entry| entry.record.id == id);
         let position = u32::try_from(position.expect("found")).expect("small");
         let before = |row: &Row| self.records.get(&row.record.previous()).cloned();
-        evidence::make(&block.header, &block.entries, position, before).expect("evidence")
+        evidence::build(&block.header, &block.entries, position, before).expect("evidence")
     }
 
-    pub(crate) fn evidence_of(&self, ids: &[TransactionId]) -> Vec<Evidence> {
+    pub(crate) fn evidence_of(&self, ids: &[TransactionId]) -> Vec<ReversalEvidence> {
         ids.iter().map(|id| self.evidence(*id)).collect()
     }
 }

@@ -1,94 +1,102 @@
-//! Plain payments that have nothing to do with each other, executed together (mission M23).
+//! Batch execution: runs conflict-free simple transfers as a batch and hashes their records in SIMD
+//! lanes.
 //!
 //! ```text
-//!  payment 1 ─▶ tried ─┐                 ┌▶ 3 hashes ─┐                ┌▶ rows change
-//!  payment 2 ─▶ tried ─┼▶ records, links ┼▶ 3 hashes  ├ all at a time ─┼▶ rows change
-//!  payment 3 ─▶ tried ─┘                 └▶ 3 hashes ─┘                └▶ rows change
+//!  transfer 1 ─▶ executed ─┐                 ┌▶ 3 hashes ─┐           ┌▶ rows installed
+//!  transfer 2 ─▶ executed ─┼▶ records, links ┼▶ 3 hashes  ├─ batched ─┼▶ rows installed
+//!  transfer 3 ─▶ executed ─┘                 └▶ 3 hashes ─┘           └▶ rows installed
 //! ```
-//! Each is tried like any other transaction (`execute.rs`), in its turn. But none touches a wallet
-//! state that another one does, so no record of one has the hash of another's in it, and they can
-//! be hashed side by side. Hashing is most of what a payment takes here.
+//! Each transfer is executed in order, like any other transaction. Because no two touch the same
+//! wallet state, no record contains the hash of another transfer's record, so they can be hashed in
+//! parallel. Hashing dominates the cost of executing a transfer.
 //!
 //! # Invariants
-//! - What comes of it is what [`Ledger::execute`] makes of the same transactions one by one.
+//! - The results equal those of calling [`Ledger::execute`] on the same transactions one by one.
 
-use crate::admission::Verified;
-use crate::commit::StatePlace;
-use crate::execute::{Attempt, Taken, result_of};
+use crate::admission::VerifiedTransaction;
+use crate::commit::StateLocation;
+use crate::execute::{Attempt, TransactionParts, result_of};
 use crate::ledger::{BlockContext, Ledger};
 use crate::table::{Row as _, Slot};
 use kanjo_types::record::{Record, TransactionRecord};
 use kanjo_types::stored::{Entry, Location};
-use kanjo_types::transaction::Refused;
+use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Few, Hash, Operation, WalletId};
 use smallvec::SmallVec;
 
-/// Most payments that go together: their hashes fill the widest vector units.
-const TOGETHER_MAX: usize = 16;
+/// Maximum batch size. This many hashes fill the widest SIMD registers.
+const BATCH_MAX: usize = 16;
 
-type Payments<'a> = SmallVec<[&'a Verified; TOGETHER_MAX]>;
+type Payments<'a> = SmallVec<[&'a VerifiedTransaction; BATCH_MAX]>;
 
-/// Of each new state where it goes, and where it was made.
-type Places = SmallVec<[(StatePlace, Location); 2 * TOGETHER_MAX]>;
+/// For each new wallet state, its slots and the location of its transaction.
+type StateLocations = SmallVec<[(StateLocation, Location); 2 * BATCH_MAX]>;
 
 impl Ledger {
-    /// Executes as many of the first transactions as are plain payments between wallets of their
-    /// own. Gives what [`Ledger::execute`] gives for each, at positions from `position` on, which
-    /// refused ones don't take. Empty when the first has to be executed alone.
-    pub fn execute_together<'a>(
+    /// Executes the longest prefix of `transactions`, up to the batch size, that consists of simple
+    /// transfers between distinct wallets.
+    ///
+    /// Returns the result of [`Ledger::execute`] for each. Positions are assigned from `position`
+    /// onwards, skipping refused transactions. Returns an empty list if the first transaction must
+    /// be executed alone.
+    pub fn execute_batch<'a>(
         &mut self,
         block: BlockContext,
         position: u32,
-        transactions: impl Iterator<Item = &'a Verified>,
-    ) -> Vec<Result<Entry, Refused>> {
-        let together = self.plain_payments(transactions);
-        if together.len() < 2 {
+        transactions: impl Iterator<Item = &'a VerifiedTransaction>,
+    ) -> Vec<Result<Entry, RefusalError>> {
+        let batch = self.conflict_free_transfers(transactions);
+        if batch.len() < 2 {
             return Vec::new();
         }
-        let mut entries = Vec::with_capacity(together.len());
-        let mut places = SmallVec::new();
+        let mut entries = Vec::with_capacity(batch.len());
+        let mut locations = SmallVec::new();
         let mut next = position;
-        for transaction in together {
+        for transaction in batch {
             entries.push(self.attempt(block, transaction).map(|attempt| {
                 let at = Location { height: block.height, position: next };
                 next = next.saturating_add(1);
-                self.unhashed(block, at, transaction, &attempt, &mut places)
+                self.unhashed_entry(block, at, transaction, &attempt, &mut locations)
             }));
         }
-        self.finish_together(&mut entries, places);
+        self.finish_batch(&mut entries, locations);
         entries
     }
 
-    /// The first of `transactions` that pay from one wallet to another by the plainest rules, all
-    /// of them different wallets.
-    fn plain_payments<'a>(&self, transactions: impl Iterator<Item = &'a Verified>) -> Payments<'a> {
-        let mut touched: SmallVec<[Slot; 2 * TOGETHER_MAX]> = SmallVec::new();
-        // Where the states are tells this, without a look at them.
-        let is_apart = |transaction: &&Verified| {
-            let [Some(payer), Some(payee)] = transaction.places() else { return false };
-            let is_apart = payer != payee && !touched.contains(&payer) && !touched.contains(&payee);
+    /// Returns the leading simple transfers of `transactions` that have no wallet state in common.
+    fn conflict_free_transfers<'a>(
+        &self,
+        transactions: impl Iterator<Item = &'a VerifiedTransaction>,
+    ) -> Payments<'a> {
+        let mut touched: SmallVec<[Slot; 2 * BATCH_MAX]> = SmallVec::new();
+        // The slots alone reveal conflicts, without reading the rows.
+        let is_conflict_free = |transaction: &&VerifiedTransaction| {
+            let [Some(payer), Some(payee)] = transaction.state_slots() else { return false };
+            let is_conflict_free =
+                payer != payee && !touched.contains(&payer) && !touched.contains(&payee);
             touched.extend([payer, payee]);
-            is_apart
+            is_conflict_free
         };
-        let mut next: Payments<'a> = transactions.take(TOGETHER_MAX).take_while(is_apart).collect();
-        // Where the first goes alone, nothing is read for the others: they will come again.
-        if next.len() < 2 || !next.first().is_some_and(|first| self.is_plain_payment(first)) {
+        let mut next: Payments<'a> =
+            transactions.take(BATCH_MAX).take_while(is_conflict_free).collect();
+        // If the first must run alone, skip the prefetch: the others will be offered again.
+        if next.len() < 2 || !next.first().is_some_and(|first| self.is_simple_transfer(first)) {
             return Payments::new();
         }
-        self.bring_payments_nearer(&next);
-        next.truncate(next.iter().take_while(|payment| self.is_plain_payment(payment)).count());
+        self.prefetch_payments(&next);
+        next.truncate(next.iter().take_while(|payment| self.is_simple_transfer(payment)).count());
         next
     }
 
-    /// Can the payment change nothing but its two wallet states? Both are there, nothing stands
-    /// beside their balances, the token has no rules, and the keys of the signers are those that
-    /// the signatures were checked against.
-    fn is_plain_payment(&self, transaction: &Verified) -> bool {
+    /// Returns `true` if the transaction is a transfer that can change only its two wallet states:
+    /// both exist and have no extra fields, the token has no rules, and the signers' keys are
+    /// unchanged since verification.
+    fn is_simple_transfer(&self, transaction: &VerifiedTransaction) -> bool {
         let operations = &transaction.prepared().transaction().body.operations;
         let [Operation::Transfer { token, from, to, .. }] = operations.as_slice() else {
             return false;
         };
-        let [Some(payer), Some(payee)] = transaction.places() else { return false };
+        let [Some(payer), Some(payee)] = transaction.state_slots() else { return false };
         let is_plain = |slot: Slot, wallet: &WalletId| {
             let row = self.states.at(slot);
             row.is_some_and(|row| row.key() == (*wallet, *token) && row.extra.is_none())
@@ -97,41 +105,45 @@ impl Ledger {
         is_plain(payer, from)
             && is_plain(payee, to)
             && !has_rules()
-            && self.are_signers_present(transaction)
+            && self.are_signers_current(transaction)
     }
 
-    /// The payment whose drafts are on the scratch pad as it will be recorded, but for the hashes.
-    fn unhashed(
+    /// Builds the entry of the transfer in the write set, with its hashes left at zero.
+    fn unhashed_entry(
         &self,
         block: BlockContext,
         at: Location,
-        transaction: &Verified,
+        transaction: &VerifiedTransaction,
         attempt: &Attempt,
-        places: &mut Places,
+        locations: &mut StateLocations,
     ) -> Entry {
-        let taken = Taken::sent(transaction, attempt.author_record);
+        let parts = TransactionParts::from_verified(transaction, attempt.author_record);
         let (mut spent, mut rows) = (Few::default(), Few::<[_; 2]>::default());
         if attempt.failure.is_none() {
-            let (spends, named) = self.spent(taken.operations);
+            let (spends, named) = self.spent(parts.operations);
             spent = spends;
-            for ((key, draft), named) in self.scratch.states.iter().zip(named) {
-                let wallet = self.scratch.found_wallets.get(&key.0).copied();
-                let (row, place) = self.state_row(*key, draft, wallet, Hash::ZERO, named);
+            for ((key, write), named) in self.write_set.states.iter().zip(named) {
+                let wallet = self.write_set.resolved_wallets.get(&key.0).copied();
+                let (row, location) = self.state_row(*key, write, wallet, Hash::ZERO, named);
                 rows.push(row);
-                places.push((place, at));
+                locations.push((location, at));
             }
-            let is_plain = rows.len() == 2 && rows.iter().all(|row| row.named);
-            assert!(is_plain, "a plain payment changes its two wallets");
+            let is_plain = rows.len() == 2 && rows.iter().all(|row| row.implied);
+            assert!(is_plain, "a simple transfer changes exactly its two wallet states");
         }
-        let record = taken.record(block, at.position, spent);
+        let record = parts.record(block, at.position, spent);
         let (result, failed_operation) = result_of(attempt.failure);
-        let raw = taken.raw.clone();
+        let raw = parts.raw.clone();
         Entry { raw, record, hash: Hash::ZERO, result, failed_operation, rows }
     }
 
-    /// Hashes the payments' records, then the states that refer to them, and takes these into the
-    /// table.
-    fn finish_together(&mut self, entries: &mut [Result<Entry, Refused>], places: Places) {
+    /// Hashes the transaction records, then the wallet states that link to them, and installs those
+    /// states.
+    fn finish_batch(
+        &mut self,
+        entries: &mut [Result<Entry, RefusalError>],
+        locations: StateLocations,
+    ) {
         let records = entries.iter().flatten().map(|entry| &entry.record);
         let hashes = TransactionRecord::hashes(records);
         for (entry, hash) in entries.iter_mut().flatten().zip(hashes) {
@@ -144,11 +156,11 @@ impl Ledger {
         }
         let rows = entries.iter().flatten().flat_map(|entry| &entry.rows);
         let hashes = Record::hashes(rows.map(|row| &row.record));
-        assert_eq!(hashes.len(), places.len(), "every state has a place");
+        assert_eq!(hashes.len(), locations.len(), "every state has a location");
         let rows = entries.iter_mut().flatten().flat_map(|entry| &mut entry.rows);
-        for ((row, hash), (place, at)) in rows.zip(hashes).zip(places) {
+        for ((row, hash), (location, at)) in rows.zip(hashes).zip(locations) {
             row.hash = hash;
-            self.install_state_row(row, place, at);
+            self.install_state_row(row, location, at);
         }
     }
 }

@@ -1,25 +1,25 @@
-//! Whose turn it is: what the operations of one transaction are executed with.
+//! Execution context: the signers, time and position of the running transaction.
 
 use crate::ledger::BlockContext;
 use kanjo_types::{Hash, TransactionId, UserId};
 
-/// A transaction at its turn.
+/// The context in which a transaction's operations execute.
 #[derive(Clone, Copy)]
-pub(crate) struct Turn<'a> {
+pub(crate) struct ExecutionContext<'a> {
     pub block: BlockContext,
-    /// Id of the transaction: ids of what it makes follow from it.
+    /// The transaction id, from which the ids of the objects that it creates are derived.
     pub id: TransactionId,
-    /// Position of the operation under way.
+    /// The index of the current operation.
     pub number: u32,
     pub author: UserId,
-    /// Who signed beside the author.
+    /// The signers other than the author.
     pub parties: &'a [UserId],
-    /// Header hashes of blocks that evidence refers to, by ascending height.
+    /// The header hashes of the blocks that reversal proofs refer to, in ascending order of height.
     pub headers: &'a [(u64, Hash)],
 }
 
-impl Turn<'_> {
-    /// Did the user sign?
+impl ExecutionContext<'_> {
+    /// Returns `true` if `user` signed the transaction.
     pub(crate) fn signed_by(&self, user: &UserId) -> bool {
         self.author == *user || self.parties.contains(user)
     }
@@ -28,7 +28,7 @@ impl Turn<'_> {
         self.block.time_ms
     }
 
-    /// All who signed, the author first.
+    /// Returns all signers, the author first.
     pub(crate) fn signers(&self) -> impl Iterator<Item = UserId> + '_ {
         std::iter::once(self.author).chain(self.parties.iter().copied())
     }

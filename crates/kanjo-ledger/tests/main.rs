@@ -1,6 +1,6 @@
-//! The rules, by scenarios, by chance and against a model.
+//! Integration tests of the ledger's rules: scenario tables, property tests and a reference model.
 //!
-//! One program: each file by itself would compile the same code again.
+//! They form one binary, because separate ones would each compile the shared code again.
 #![allow(missing_docs, dead_code, reason = "tests")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 

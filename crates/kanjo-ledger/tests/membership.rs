@@ -1,22 +1,23 @@
-//! The membership from outside: random changes and notices, light clients that follow the epochs,
-//! forged and replayed statements, heights without transactions.
+//! Membership tests: random changes and notices, light clients that follow the epochs, forged and
+//! replayed signatures, and empty heights.
 #![allow(missing_docs, reason = "tests")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use crate::common;
 
-use common::cluster::{certificate, doubt, first_voters, node, state, vote};
-use common::copies::Copies;
-use common::{Chain, KeySet, START_MS, empty_genesis, first_user, snapshots};
+use common::cluster::{certificate, genesis_voters, node, sign_notice, vote, wrong_vote_notice};
+use common::copies::Checkpoints;
+use common::{Chain, KeySet, START_MS, empty_genesis, genesis_user, snapshots};
 use kanjo_ledger::block::{is_empty, membership_proof};
 use kanjo_ledger::membership::notice_of;
-use kanjo_ledger::{BlockContext, NoticeError, Verified};
-use kanjo_proof::proof::{BlockProof, Carried, MembershipProof, Proof};
+use kanjo_ledger::{BlockContext, NoticeError, VerifiedTransaction};
+use kanjo_proof::proof::{BlockProof, MembershipProof, Proof, ProofBundle};
 use kanjo_proof::trust::SignedHeader;
-use kanjo_proof::{ProofError, Trust, check_bytes};
+use kanjo_proof::{LightClient, ProofError, check_bytes};
 use kanjo_types::genesis::Cluster;
 use kanjo_types::membership::{
-    CertificateError, Measurement, MemberKind, MemberStatus, MembershipChange, Notice, Statement,
+    CertificateError, Measurement, MemberKind, MemberStatus, MembershipChange, Notice,
+    NoticeSignature,
 };
 use kanjo_types::stored::Block;
 use kanjo_types::{Genesis, Hash, Header, Operation, ResultCode, codec};
@@ -34,14 +35,14 @@ fn genesis() -> Genesis {
         measurements: Vec::new(),
     };
     Genesis {
-        voters: first_voters(EXECUTORS, WITNESSES),
+        voters: genesis_voters(EXECUTORS, WITNESSES),
         cluster,
-        users: names.map(|name| first_user(name, &KeySet::single(name))).to_vec(),
+        users: names.map(|name| genesis_user(name, &KeySet::single(name))).to_vec(),
         ..empty_genesis()
     }
 }
 
-fn ordered(chain: &Chain, salt: u64, changes: Vec<MembershipChange>) -> Verified {
+fn ordered(chain: &Chain, salt: u64, changes: Vec<MembershipChange>) -> VerifiedTransaction {
     let operations =
         changes.into_iter().map(|change| Operation::ChangeMembership { change }).collect();
     let author = chain.genesis.user_id("ann").unwrap();
@@ -56,15 +57,19 @@ fn order(chain: &mut Chain, changes: Vec<MembershipChange>) -> ResultCode {
     chain.block(START_MS + salt, &[verified]).pop().unwrap().unwrap().result
 }
 
-fn hear(chain: &mut Chain, notice: &Notice, by: Vec<Statement>) -> Result<(), NoticeError> {
+fn apply_notice(
+    chain: &mut Chain,
+    notice: &Notice,
+    by: Vec<NoticeSignature>,
+) -> Result<(), NoticeError> {
     let time_ms = START_MS + chain.height();
-    chain.hear(time_ms, &[(notice.clone(), by)]).pop().unwrap().map(|_| ())
+    chain.apply_notices(time_ms, &[(notice.clone(), by)]).pop().unwrap().map(|_| ())
 }
 
-/// A notice that the members sign in the present epoch.
-fn say(chain: &mut Chain, notice: &Notice, members: &[u16]) -> Result<(), NoticeError> {
-    let statements = state(&chain.ledger, chain.ledger.membership().epoch, notice, members);
-    hear(chain, notice, statements)
+/// Applies a notice signed by `members` in the current epoch.
+fn sign_and_apply(chain: &mut Chain, notice: &Notice, members: &[u16]) -> Result<(), NoticeError> {
+    let statements = sign_notice(&chain.ledger, chain.ledger.membership().epoch, notice, members);
+    apply_notice(chain, notice, statements)
 }
 
 #[derive(Debug, Clone)]
@@ -76,8 +81,8 @@ enum Step {
     Leave(u16),
     Return(u16),
     Eject(u16, u16),
-    Doubt(u16, u8),
-    /// By these members, whoever they are.
+    WrongVote(u16, u8),
+    /// A leave notice signed by an arbitrary set of other members.
     Forged(u16, u8),
     Nothing,
 }
@@ -92,7 +97,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         4 => member.clone().prop_map(Step::Leave),
         6 => member.clone().prop_map(Step::Return),
         2 => (member.clone(), member.clone()).prop_map(|(a, b)| Step::Eject(a, b)),
-        2 => (member.clone(), any::<u8>()).prop_map(|(member, at)| Step::Doubt(member, at)),
+        2 => (member.clone(), any::<u8>()).prop_map(|(member, at)| Step::WrongVote(member, at)),
         1 => (member, any::<u8>()).prop_map(|(member, by)| Step::Forged(member, by)),
         1 => Just(Step::Nothing),
     ];
@@ -116,7 +121,7 @@ fn change_of(chain: &Chain, step: &Step) -> Option<MembershipChange> {
     })
 }
 
-/// A notice and who signs it.
+/// Returns the notice of a step and its signers.
 fn notice_of_step(chain: &Chain, step: &Step) -> Option<(Notice, Vec<u16>)> {
     let membership = chain.ledger.membership();
     let voters = || membership.voters().map(|(number, _)| number);
@@ -130,9 +135,9 @@ fn notice_of_step(chain: &Chain, step: &Step) -> Option<(Notice, Vec<u16>)> {
             let others = voters().filter(|number| !members.contains(number)).collect();
             (Notice::Eject { members }, others)
         }
-        Step::Doubt(member, at) => {
+        Step::WrongVote(member, at) => {
             let height = u64::from(at) % chain.height().max(1);
-            (doubt(&chain.ledger, height, member), vec![])
+            (wrong_vote_notice(&chain.ledger, height, member), vec![])
         }
         Step::Forged(member, by) => {
             let signers = (0..8).filter(|bit| by >> bit & 1 == 1 && *bit != member).collect();
@@ -142,7 +147,7 @@ fn notice_of_step(chain: &Chain, step: &Step) -> Option<(Notice, Vec<u16>)> {
     })
 }
 
-/// Signs the newest block by all voters of its epoch.
+/// Certifies the latest block with the votes of all voters of its epoch.
 fn sign(chain: &mut Chain) {
     let height = chain.height();
     let membership = chain.ledger.membership_at(height);
@@ -152,33 +157,33 @@ fn sign(chain: &mut Chain) {
     block.certificate = certificate(membership.epoch, height, &hash, &voters);
 }
 
-fn play(steps: &[Step]) -> (Chain, Copies) {
-    let (mut chain, mut copies) = (Chain::new(genesis()), Copies::none());
+fn play(steps: &[Step]) -> (Chain, Checkpoints) {
+    let (mut chain, mut checkpoints) = (Chain::new(genesis()), Checkpoints::none());
     chain.compared_every = 8;
     sign(&mut chain);
     for (number, step) in steps.iter().enumerate() {
         if let Some(change) = change_of(&chain, step) {
             order(&mut chain, vec![change]);
         } else if let Some((notice, members)) = notice_of_step(&chain, step) {
-            let heard = say(&mut chain, &notice, &members);
-            assert!(heard.is_err() || !matches!(step, Step::Forged(..)), "{step:?}");
+            let result = sign_and_apply(&mut chain, &notice, &members);
+            assert!(result.is_err() || !matches!(step, Step::Forged(..)), "{step:?}");
         } else {
-            chain.hear(START_MS + chain.height(), &[]);
+            chain.apply_notices(START_MS + chain.height(), &[]);
         }
         sign(&mut chain);
-        // The membership lies in partition 0; some others beside it.
-        let turns: Vec<u8> = (0..64).map(|partition| partition % 40).collect();
-        copies.make(&chain, &turns, steps.len().saturating_sub(number + 1));
+        // The memberships are in partition 0. Checkpoint some other partitions too.
+        let schedule: Vec<u8> = (0..64).map(|partition| partition % 40).collect();
+        checkpoints.take(&chain, &schedule, steps.len().saturating_sub(number + 1));
     }
-    (chain, copies)
+    (chain, checkpoints)
 }
 
 fn signed(block: &Block) -> SignedHeader {
     SignedHeader { header: block.header.clone(), certificate: block.certificate.clone() }
 }
 
-/// Less than half of the votes, and more.
-fn by_part(block: &Block, votes: usize) -> SignedHeader {
+/// Returns the signed header with only its first `votes` votes.
+fn with_votes(block: &Block, votes: usize) -> SignedHeader {
     let mut signed = signed(block);
     signed.certificate.votes.truncate(votes);
     signed
@@ -192,8 +197,8 @@ proptest! {
         ..ProptestConfig::default()
     })]
 
-    /// After every block [`common::cluster::check`] looks at all epochs: consecutive, one voter
-    /// that executes at least.
+    /// [`common::cluster::check`] also asserts after every block that epochs are consecutive and
+    /// that each has a voting executor.
     #[test]
     fn a_light_client_follows_every_epoch(steps in steps()) {
         let (chain, _) = play(&steps);
@@ -201,7 +206,7 @@ proptest! {
             chain.blocks.iter().filter_map(membership_proof).collect();
         let newest = chain.ledger.membership().epoch;
         prop_assert_eq!(proofs.len() as u64, newest);
-        let mut trust = Trust::new(&chain.genesis).unwrap();
+        let mut trust = LightClient::new(&chain.genesis).unwrap();
         let ignorant = trust.clone();
         for proof in &proofs {
             trust.advance(proof).expect("the next epoch");
@@ -215,14 +220,14 @@ proptest! {
             prop_assert_eq!(checked.epoch, membership.epoch);
             prop_assert_eq!(checked.vouched.voters, membership.voters().count());
             prop_assert_eq!(ignorant.check(&signed(block)).is_ok(), membership.epoch == 0);
-            prop_assert!(trust.check(&by_part(block, membership.quorum() - 1)).is_err());
+            prop_assert!(trust.check(&with_votes(block, membership.quorum() - 1)).is_err());
             for epoch in (0..=newest).filter(|epoch| *epoch != membership.epoch) {
                 let other = chain.ledger.membership_of(epoch).unwrap();
                 let voters: Vec<u16> = other.voters().map(|(number, _)| number).collect();
                 let mut signed = signed(block);
                 let hash = block.header.hash();
                 signed.certificate = certificate(epoch, height, &hash, &voters);
-                let refused = ProofError::OtherEpoch { epoch, height };
+                let refused = ProofError::WrongEpoch { epoch, height };
                 prop_assert_eq!(trust.check(&signed), Err(refused));
             }
             for (number, member) in membership.numbered().filter(|(_, member)| !member.votes()) {
@@ -236,13 +241,14 @@ proptest! {
         }
     }
 
-    /// Restarted from copies of different heights, or redone from the log, it is the same.
+    /// Recovery from checkpoints at different heights, or from the log alone, gives the same
+    /// membership.
     #[test]
     fn a_restart_finds_the_same_membership(steps in steps(), cut in any::<prop::sample::Index>()) {
-        let (chain, copies) = play(&steps);
+        let (chain, checkpoints) = play(&steps);
         chain.compare();
         let last = cut.index(chain.blocks.len());
-        let restored = copies.restart(&chain, last);
+        let restored = checkpoints.restart(&chain, last);
         let above = chain.ledger.membership_at(last as u64 + 1);
         prop_assert_eq!(restored.membership(), &above);
     }
@@ -256,7 +262,7 @@ fn a_proof_carries_the_memberships_it_needs() {
     let at = signed(chain.blocks.last().unwrap());
     let carried = |memberships: &[MembershipProof]| {
         let proof = Proof::Block(BlockProof { at: at.clone(), within: None });
-        let carried = Carried { memberships: memberships.to_vec(), proof };
+        let carried = ProofBundle { memberships: memberships.to_vec(), proof };
         check_bytes(&codec::to_bytes(&carried), &chain.genesis)
     };
     let text = carried(&memberships).expect("checks").to_string();
@@ -270,15 +276,15 @@ fn a_proof_carries_the_memberships_it_needs() {
 }
 
 #[test]
-fn a_membership_that_the_block_did_not_make_is_refused() {
+fn forged_membership_proof_is_rejected() {
     let (chain, _) = play(&[Step::Leave(4), Step::Leave(3), Step::Nothing]);
     let proofs: Vec<_> = chain.blocks.iter().filter_map(membership_proof).collect();
     let refused = |change: &dyn Fn(&mut MembershipProof)| {
-        let mut trust = Trust::new(&chain.genesis).unwrap();
+        let mut trust = LightClient::new(&chain.genesis).unwrap();
         let mut proof = proofs[0].clone();
         change(&mut proof);
         let error = trust.advance(&proof).expect_err("refused");
-        assert_eq!(trust.epoch(), 0, "nothing is learnt");
+        assert_eq!(trust.epoch(), 0, "the light client does not advance");
         error
     };
     let tree = |error| matches!(error, ProofError::Tree { .. });
@@ -287,16 +293,16 @@ fn a_membership_that_the_block_did_not_make_is_refused() {
     assert!(tree(refused(&|proof| proof.membership.height = 9)));
     assert!(tree(refused(&|proof| proof.receipt.receipt.rows += 1)));
     let other = refused(&|proof| proof.membership.links.transaction = Hash::ZERO);
-    assert!(matches!(other, ProofError::ReceiptOfAnother { .. }));
+    assert!(matches!(other, ProofError::ReceiptMismatch { .. }));
     let few = refused(&|proof| proof.at.certificate.votes.truncate(2));
     assert_eq!(few, CertificateError::NotEnoughVotes { needed: 3, found: 2 }.into());
     let later = refused(&|proof| proof.at = signed(&chain.blocks[2]));
     assert_eq!(later, ProofError::Epoch { found: 1, known: 0 });
 
-    let mut trust = Trust::new(&chain.genesis).unwrap();
+    let mut trust = LightClient::new(&chain.genesis).unwrap();
     trust.advance(&proofs[0]).expect("the next");
     trust.advance(&proofs[1]).expect("the next");
-    let again = trust.learn(chain.ledger.membership().clone());
+    let again = trust.add_trusted(chain.ledger.membership().clone());
     assert_eq!(again, Err(ProofError::NotNextEpoch { expected: 3, found: 2 }));
 }
 
@@ -304,57 +310,59 @@ fn a_membership_that_the_block_did_not_make_is_refused() {
 fn forged_and_replayed_statements_are_refused() {
     let mut chain = Chain::new(genesis());
     let leave = Notice::Leave { member: 2 };
-    // By another member's key, under its number.
-    let mut forged = state(&chain.ledger, 0, &leave, &[1]);
+    // Signed with another member's key, under this member's number.
+    let mut forged = sign_notice(&chain.ledger, 0, &leave, &[1]);
     forged[0].member = 2;
-    assert_eq!(hear(&mut chain, &leave, forged), Err(NoticeError::Signature(2)));
-    // Of another epoch.
-    let early = state(&chain.ledger, 1, &leave, &[2]);
-    assert_eq!(hear(&mut chain, &leave, early), Err(NoticeError::Signature(2)));
-    // Of another notice.
-    let other = state(&chain.ledger, 0, &Notice::Leave { member: 3 }, &[2]);
-    assert_eq!(hear(&mut chain, &leave, other), Err(NoticeError::Signature(2)));
+    assert_eq!(apply_notice(&mut chain, &leave, forged), Err(NoticeError::Signature(2)));
+    // Signed for another epoch.
+    let early = sign_notice(&chain.ledger, 1, &leave, &[2]);
+    assert_eq!(apply_notice(&mut chain, &leave, early), Err(NoticeError::Signature(2)));
+    // Signed for another notice.
+    let other = sign_notice(&chain.ledger, 0, &Notice::Leave { member: 3 }, &[2]);
+    assert_eq!(apply_notice(&mut chain, &leave, other), Err(NoticeError::Signature(2)));
 
-    let right = state(&chain.ledger, 0, &leave, &[2]);
-    assert_eq!(hear(&mut chain, &leave, right.clone()), Ok(()));
+    let right = sign_notice(&chain.ledger, 0, &leave, &[2]);
+    assert_eq!(apply_notice(&mut chain, &leave, right.clone()), Ok(()));
     let back = Notice::Return { member: 2 };
-    let returning = state(&chain.ledger, 1, &back, &[2]);
-    assert_eq!(hear(&mut chain, &back, returning.clone()), Ok(()));
-    // The same once more, in another epoch.
-    assert_eq!(hear(&mut chain, &leave, right), Err(NoticeError::Signature(2)));
-    assert_eq!(say(&mut chain, &leave, &[2]), Ok(()));
-    assert_eq!(hear(&mut chain, &back, returning), Err(NoticeError::Signature(2)));
-    assert_eq!(say(&mut chain, &back, &[2]), Ok(()));
+    let returning = sign_notice(&chain.ledger, 1, &back, &[2]);
+    assert_eq!(apply_notice(&mut chain, &back, returning.clone()), Ok(()));
+    // Replayed in a later epoch.
+    assert_eq!(apply_notice(&mut chain, &leave, right), Err(NoticeError::Signature(2)));
+    assert_eq!(sign_and_apply(&mut chain, &leave, &[2]), Ok(()));
+    assert_eq!(apply_notice(&mut chain, &back, returning), Err(NoticeError::Signature(2)));
+    assert_eq!(sign_and_apply(&mut chain, &back, &[2]), Ok(()));
 
-    // One of those who eject did not sign; 5 → 3 takes three.
+    // One signature is invalid. Ejecting two of five voters needs three.
     let eject = Notice::Eject { members: vec![3, 4] };
     let epoch = chain.ledger.membership().epoch;
-    let mut three = state(&chain.ledger, epoch, &eject, &[0, 1, 2]);
+    let mut three = sign_notice(&chain.ledger, epoch, &eject, &[0, 1, 2]);
     three[1].signature[5] ^= 1;
-    assert_eq!(hear(&mut chain, &eject, three), Err(NoticeError::Signature(1)));
-    let twice = state(&chain.ledger, epoch, &eject, &[0, 1, 1]);
-    assert_eq!(hear(&mut chain, &eject, twice), Err(NoticeError::Order));
-    assert_eq!(say(&mut chain, &eject, &[0, 1, 2]), Ok(()));
+    assert_eq!(apply_notice(&mut chain, &eject, three), Err(NoticeError::Signature(1)));
+    let twice = sign_notice(&chain.ledger, epoch, &eject, &[0, 1, 1]);
+    assert_eq!(apply_notice(&mut chain, &eject, twice), Err(NoticeError::Order));
+    assert_eq!(sign_and_apply(&mut chain, &eject, &[0, 1, 2]), Ok(()));
 }
 
 #[test]
-fn doubt_takes_a_vote_against_a_certificate() {
+fn quarantine_requires_a_vote_that_contradicts_a_certificate() {
     let mut chain = Chain::new(genesis());
-    chain.hear(START_MS, &[]);
+    chain.apply_notices(START_MS, &[]);
     let membership = chain.ledger.membership().clone();
-    let good = doubt(&chain.ledger, 1, 2);
+    let good = wrong_vote_notice(&chain.ledger, 1, 2);
     let altered = |change: &dyn Fn(&mut Notice)| {
         let mut notice = good.clone();
         change(&mut notice);
         let block = BlockContext { height: 2, time_ms: START_MS };
-        chain.ledger.judge_notice(block, &notice, &[]).expect_err("refused")
+        chain.ledger.validate_notice(block, &notice, &[]).expect_err("refused")
     };
     let parts = |notice: &mut Notice, change: &dyn Fn(&mut u64, &mut Hash, &mut Hash)| {
-        let Notice::Doubt { height, voted, certified, .. } = notice else { panic!("a doubt") };
+        let Notice::Doubt { height, voted, certified, .. } = notice else {
+            panic!("a wrong-vote notice")
+        };
         change(height, voted, certified);
     };
     let votes = |notice: &mut Notice, kept: &[usize]| {
-        let Notice::Doubt { certificate, .. } = notice else { panic!("a doubt") };
+        let Notice::Doubt { certificate, .. } = notice else { panic!("a wrong-vote notice") };
         let all = certificate.votes.clone();
         certificate.votes = kept.iter().map(|position| all[*position]).collect();
     };
@@ -369,15 +377,15 @@ fn doubt_takes_a_vote_against_a_certificate() {
     let few = CertificateError::NotEnoughVotes { needed: 3, found: 2 };
     assert_eq!(altered(&|n| votes(n, &[0, 1])), NoticeError::Evidence(few));
     let later = altered(&|n| {
-        let Notice::Doubt { certificate, .. } = n else { panic!("a doubt") };
+        let Notice::Doubt { certificate, .. } = n else { panic!("a wrong-vote notice") };
         certificate.epoch = 1;
     });
     assert_eq!(later, NoticeError::Epoch { found: 1, first: 0, last: 0 });
 
-    let needless = state(&chain.ledger, 0, &good, &[0]);
-    let error = hear(&mut chain, &good, needless);
+    let needless = sign_notice(&chain.ledger, 0, &good, &[0]);
+    let error = apply_notice(&mut chain, &good, needless);
     assert_eq!(error, Err(NoticeError::Signers { needed: 0, found: 1 }));
-    assert_eq!(say(&mut chain, &good, &[]), Ok(()));
+    assert_eq!(sign_and_apply(&mut chain, &good, &[]), Ok(()));
     let now = chain.ledger.membership();
     assert_eq!(now.members[2].status, MemberStatus::Doubted);
     assert_eq!(now.members[2].reason, "voted for another header at height 1");
@@ -385,10 +393,10 @@ fn doubt_takes_a_vote_against_a_certificate() {
 }
 
 #[test]
-fn a_replica_takes_the_notice_it_finds_in_a_block() {
+fn replica_reproduces_the_notice_in_a_block() {
     let mut chain = Chain::new(genesis());
     let mut replica = kanjo_ledger::block::genesis_block(&chain.genesis).1;
-    assert_eq!(say(&mut chain, &Notice::Leave { member: 4 }, &[4]), Ok(()));
+    assert_eq!(sign_and_apply(&mut chain, &Notice::Leave { member: 4 }, &[4]), Ok(()));
     let other = MembershipChange::Disallow { program: Hash::ZERO };
     let ordered = ordered(&chain, 1, vec![other]);
     assert!(notice_of(ordered.prepared().raw()).is_none());
@@ -398,7 +406,7 @@ fn a_replica_takes_the_notice_it_finds_in_a_block() {
         for entry in &block.entries {
             let Some((notice, statements)) = notice_of(&entry.raw) else { continue };
             let position = entry.record.position;
-            let taken = replica.take_notice(context, position, notice, statements);
+            let taken = replica.apply_notice(context, position, notice, statements);
             assert_eq!(taken.as_ref(), Ok(entry));
         }
         replica.end_block();
@@ -440,9 +448,9 @@ fn only_the_header_changes_at_a_height_without_a_block() {
     assert!(membership_proof(&block).is_none());
 }
 
-/// Otherwise the properties above would say little.
+/// Guards the property tests above against being vacuous.
 #[test]
-fn random_steps_reach_every_standing() {
+fn random_steps_reach_every_member_status() {
     use proptest::strategy::ValueTree as _;
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let mut seen = [0usize; 6];
@@ -453,6 +461,6 @@ fn random_steps_reach_every_standing() {
             seen[member.status as usize] += 1;
         }
     }
-    println!("voting, standby, left, ejected, doubted, removed: {seen:?}");
+    println!("voting, standby, left, ejected, quarantined, removed: {seen:?}");
     assert!(seen.iter().all(|count| *count > 0), "{seen:?}");
 }

@@ -1,21 +1,22 @@
-//! Random histories against a simple model, and against the ledger itself by other ways.
+//! Property tests: random histories are compared with a reference model, and with the same ledger
+//! after re-execution, recovery and rollback.
 //!
-//! [`common::Chain`] checks after every block: conservation, version chains and links, trees built
-//! in steps against trees built at once, blocks through their encoding, and a ledger that only
-//! redoes blocks.
+//! After every block, [`common::Chain`] checks conservation of money, version chains and hash
+//! links, incremental against bulk-built trees, the block encoding round trip, and a ledger that
+//! only redoes blocks.
 #![allow(missing_docs, reason = "tests")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
 
 use crate::common;
 use crate::model;
 
-use common::copies::Copies;
+use common::copies::Checkpoints;
 use common::{Chain, KeySet, START_MS, snapshots};
 use kanjo_ledger::block::build_trees;
-use kanjo_ledger::{BlockContext, Ledger, Verified};
+use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::Entry;
-use kanjo_types::transaction::Refused;
+use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Amount, Genesis, Operation, TokenId, UserId, WalletId};
 use model::Model;
 use proptest::prelude::*;
@@ -27,17 +28,17 @@ const KEY_SETS: u8 = 3;
 const SYMBOLS: [&str; 5] = ["JPY", "VSM", "EUR", "X1", "X2"];
 const WINDOW_MS: u64 = 60_000;
 
-/// A wallet by owner and number.
-type Purse = (u8, u8);
+/// A wallet, identified by owner and number.
+type WalletRef = (u8, u8);
 
 #[derive(Debug, Clone)]
 enum Plan {
     User(u8),
-    Wallet(Purse),
+    Wallet(WalletRef),
     Token { symbol: u8, issuer: u8 },
-    Issue { token: u8, to: Purse, amount: u128 },
-    Redeem { token: u8, from: Purse, amount: u128 },
-    Pay { token: u8, from: Purse, to: Purse, amount: u128 },
+    Issue { token: u8, to: WalletRef, amount: u128 },
+    Redeem { token: u8, from: WalletRef, amount: u128 },
+    Pay { token: u8, from: WalletRef, to: WalletRef, amount: u128 },
     Rotate { user: u8, keys: u8 },
 }
 
@@ -53,7 +54,7 @@ enum Fault {
 }
 
 #[derive(Debug, Clone)]
-struct Sent {
+struct TransactionPlan {
     author: u8,
     fault: Fault,
     plans: Vec<Plan>,
@@ -63,9 +64,9 @@ struct Sent {
 struct History {
     open_registration: bool,
     open_tokens: bool,
-    blocks: Vec<(u64, Vec<Sent>)>,
-    /// For each partition the block after which it is copied, for the restart.
-    copied: Vec<u8>,
+    blocks: Vec<(u64, Vec<TransactionPlan>)>,
+    /// For each partition, the block after which it is checkpointed for the restart.
+    checkpoint_schedule: Vec<u8>,
 }
 
 fn amounts() -> impl Strategy<Value = u128> {
@@ -79,7 +80,7 @@ fn amounts() -> impl Strategy<Value = u128> {
     ]
 }
 
-fn purses() -> impl Strategy<Value = Purse> {
+fn wallet_refs() -> impl Strategy<Value = WalletRef> {
     (0..USERS, prop_oneof![3 => Just(0u8), 1 => Just(1u8)])
 }
 
@@ -87,19 +88,19 @@ fn plans() -> impl Strategy<Value = Plan> {
     let token = || prop_oneof![6 => Just(1u8), 2 => Just(2u8), 1 => 0..7u8];
     prop_oneof![
         2 => (0..USERS).prop_map(Plan::User),
-        2 => purses().prop_map(Plan::Wallet),
+        2 => wallet_refs().prop_map(Plan::Wallet),
         1 => (0..5u8, 0..USERS).prop_map(|(symbol, issuer)| Plan::Token { symbol, issuer }),
-        3 => (token(), purses(), amounts())
+        3 => (token(), wallet_refs(), amounts())
             .prop_map(|(token, to, amount)| Plan::Issue { token, to, amount }),
-        2 => (token(), purses(), amounts())
+        2 => (token(), wallet_refs(), amounts())
             .prop_map(|(token, from, amount)| Plan::Redeem { token, from, amount }),
-        12 => (token(), purses(), purses(), amounts())
+        12 => (token(), wallet_refs(), wallet_refs(), amounts())
             .prop_map(|(token, from, to, amount)| Plan::Pay { token, from, to, amount }),
         1 => (0..USERS, 0..KEY_SETS).prop_map(|(user, keys)| Plan::Rotate { user, keys }),
     ]
 }
 
-/// What the author may do, mostly: otherwise nearly every batch would fail.
+/// Biases a plan towards what its author may do. Otherwise almost every batch would fail.
 fn biased(author: u8, plan: Plan, honest: bool) -> Plan {
     if !honest {
         return plan;
@@ -111,13 +112,13 @@ fn biased(author: u8, plan: Plan, honest: bool) -> Plan {
         Plan::Redeem { token, from, amount } => {
             Plan::Redeem { token, from: (author, from.1), amount }
         }
-        Plan::Wallet(purse) => Plan::Wallet((author, purse.1)),
+        Plan::Wallet(wallet) => Plan::Wallet((author, wallet.1)),
         Plan::Rotate { keys, .. } => Plan::Rotate { user: author, keys },
         other => other,
     }
 }
 
-fn sents() -> impl Strategy<Value = Sent> {
+fn transaction_plans() -> impl Strategy<Value = TransactionPlan> {
     let fault = prop_oneof![
         20 => Just(Fault::None),
         1 => Just(Fault::OtherKeys),
@@ -134,20 +135,21 @@ fn sents() -> impl Strategy<Value = Sent> {
     let author = prop_oneof![3 => Just(0u8), 5 => 0..USERS];
     (author, fault, plans).prop_map(|(author, fault, plans)| {
         let plans = plans.into_iter().map(|(plan, honest)| biased(author, plan, honest)).collect();
-        Sent { author, fault, plans }
+        TransactionPlan { author, fault, plans }
     })
 }
 
 fn histories() -> impl Strategy<Value = History> {
     let gap = prop_oneof![4 => 0..2_000u64, 1 => 30_000..90_000u64];
-    let blocks = prop::collection::vec((gap, prop::collection::vec(sents(), 0..9)), 1..12);
-    let copied = prop::collection::vec(0..14u8, 64);
-    (any::<bool>(), any::<bool>(), blocks, copied).prop_map(
-        |(open_registration, open_tokens, blocks, copied)| History {
+    let blocks =
+        prop::collection::vec((gap, prop::collection::vec(transaction_plans(), 0..9)), 1..12);
+    let checkpoint_schedule = prop::collection::vec(0..14u8, 64);
+    (any::<bool>(), any::<bool>(), blocks, checkpoint_schedule).prop_map(
+        |(open_registration, open_tokens, blocks, checkpoint_schedule)| History {
             open_registration,
             open_tokens,
             blocks,
-            copied,
+            checkpoint_schedule,
         },
     )
 }
@@ -163,8 +165,8 @@ struct Names {
 }
 
 impl Names {
-    fn wallet(&self, purse: Purse) -> WalletId {
-        WalletId::derive(self.chain, self.users[usize::from(purse.0)], u64::from(purse.1))
+    fn wallet(&self, wallet: WalletRef) -> WalletId {
+        WalletId::derive(self.chain, self.users[usize::from(wallet.0)], u64::from(wallet.1))
     }
 
     fn operation(&self, plan: &Plan) -> Operation {
@@ -216,35 +218,35 @@ fn genesis_of(history: &History) -> Genesis {
     genesis.rules.open_tokens = history.open_tokens;
     genesis.rules.operators = vec!["0".to_owned()];
     for user in 0..FIRST_USERS {
-        genesis.users.push(common::first_user(&user.to_string(), &key_set(user, 0)));
+        genesis.users.push(common::genesis_user(&user.to_string(), &key_set(user, 0)));
     }
-    genesis.tokens.push(common::first_token("JPY", "0"));
-    genesis.tokens.push(common::first_token("VSM", "1"));
+    genesis.tokens.push(common::genesis_token("JPY", "0"));
+    genesis.tokens.push(common::genesis_token("VSM", "1"));
     for user in 0..3u8 {
         let balances: &[(&str, u128)] = match user {
             0 => &[("JPY", 100), ("VSM", 7)],
             1 => &[("JPY", 60)],
-            // Nearly all that can be: sums overflow when they are made in the wrong order.
+            // Close to the maximum, so that sums overflow if they are computed in the wrong order.
             _ => &[("VSM", u128::MAX - 20)],
         };
-        genesis.wallets.push(common::first_wallet(&user.to_string(), 0, balances));
-        genesis.wallets.push(common::first_wallet(&user.to_string(), 1, &[]));
+        genesis.wallets.push(common::genesis_wallet(&user.to_string(), 0, balances));
+        genesis.wallets.push(common::genesis_wallet(&user.to_string(), 1, &[]));
     }
     genesis
 }
 
-type Fed = Vec<(BlockContext, Vec<(Verified, Result<Entry, Refused>)>)>;
+type ExecutedBlocks = Vec<(BlockContext, Vec<(VerifiedTransaction, Result<Entry, RefusalError>)>)>;
 
 struct Run {
     chain: Chain,
     model: Model,
-    fed: Fed,
-    copies: Copies,
+    executed: ExecutedBlocks,
+    checkpoints: Checkpoints,
 }
 
-/// A transaction waiting for its turn.
-struct Waiting {
-    verified: Verified,
+/// An admitted transaction that awaits execution.
+struct AdmittedTransaction {
+    verified: VerifiedTransaction,
     keys: KeySet,
 }
 
@@ -258,61 +260,62 @@ fn run(history: &History) -> Run {
     let mut run = Run {
         model: Model::new(&genesis),
         chain: Chain::new(genesis),
-        fed: Vec::new(),
-        copies: Copies::none(),
+        executed: Vec::new(),
+        checkpoints: Checkpoints::none(),
     };
     run.chain.compared_every = 3;
     let mut time_ms = START_MS;
     let mut salt = 0;
-    let mut late: Vec<Waiting> = Vec::new();
+    let mut late: Vec<AdmittedTransaction> = Vec::new();
     let mut sent_before: Vec<kanjo_types::SignedTransaction> = Vec::new();
-    for (number, (gap, sents)) in history.blocks.iter().enumerate() {
+    for (number, (gap, transaction_plans)) in history.blocks.iter().enumerate() {
         time_ms += gap;
-        let mut turn = std::mem::take(&mut late);
-        for sent in sents {
+        let mut queue = std::mem::take(&mut late);
+        for planned in transaction_plans {
             salt += 1;
-            let Some(waiting) = admit(&run, &names, sent, time_ms, salt, &mut sent_before) else {
+            let Some(waiting) = admit(&run, &names, planned, time_ms, salt, &mut sent_before)
+            else {
                 continue;
             };
-            if matches!(sent.fault, Fault::NextBlock) { &mut late } else { &mut turn }
+            if matches!(planned.fault, Fault::NextBlock) { &mut late } else { &mut queue }
                 .push(waiting);
         }
-        execute(&mut run, time_ms, &turn);
-        run.copies.make(&run.chain, &history.copied, number);
+        execute(&mut run, time_ms, &queue);
+        run.checkpoints.take(&run.chain, &history.checkpoint_schedule, number);
     }
     run.chain.compare();
     run
 }
 
-/// Signs and admits, and compares what admission says with the model.
+/// Signs and admits a transaction, and compares the result of admission with the model.
 fn admit(
     run: &Run,
     names: &Names,
-    sent: &Sent,
+    planned: &TransactionPlan,
     time_ms: u64,
     salt: u64,
     sent_before: &mut Vec<kanjo_types::SignedTransaction>,
-) -> Option<Waiting> {
-    let author = names.users[usize::from(sent.author)];
-    let valid_until = match sent.fault {
+) -> Option<AdmittedTransaction> {
+    let author = names.users[usize::from(planned.author)];
+    let valid_until = match planned.fault {
         Fault::Expired => time_ms - 1,
         Fault::TooLong => time_ms + WINDOW_MS + 1,
         Fault::AtTheLastMoment => time_ms,
         _ => time_ms + WINDOW_MS / 2,
     };
-    let operations = sent.plans.iter().map(|plan| names.operation(plan)).collect();
+    let operations = planned.plans.iter().map(|plan| names.operation(plan)).collect();
     let body = common::body(run.chain.chain(), author, valid_until, salt, operations);
     let sets = names.key_sets.iter().flatten();
     let find = |access: &kanjo_types::Access| {
         sets.clone().find(|set| set.access == *access).expect("known keys").clone()
     };
-    let first = &names.key_sets[usize::from(sent.author)][0];
+    let first = &names.key_sets[usize::from(planned.author)][0];
     let mut keys = run.model.access_of(&author).map_or_else(|| first.clone(), find);
-    if matches!(sent.fault, Fault::OtherKeys) {
-        keys = key_set(sent.author, 9);
+    if matches!(planned.fault, Fault::OtherKeys) {
+        keys = key_set(planned.author, 9);
     }
     let mut signed = keys.sign(body);
-    if let Fault::Again(which) = sent.fault
+    if let Fault::Again(which) = planned.fault
         && let Some(earlier) = sent_before.get(usize::from(which))
     {
         signed = earlier.clone();
@@ -328,13 +331,14 @@ fn admit(
     let expected = run.model.admission(&signed.body, &keys.access);
     let admitted = run.chain.admit(&signed);
     assert_eq!(admitted.as_ref().err().map(|refused| refused.refusal), expected);
-    Some(Waiting { verified: admitted.ok()?, keys })
+    Some(AdmittedTransaction { verified: admitted.ok()?, keys })
 }
 
-fn execute(run: &mut Run, time_ms: u64, turn: &[Waiting]) {
-    let transactions: Vec<Verified> = turn.iter().map(|item| item.verified.clone()).collect();
+fn execute(run: &mut Run, time_ms: u64, queue: &[AdmittedTransaction]) {
+    let transactions: Vec<VerifiedTransaction> =
+        queue.iter().map(|item| item.verified.clone()).collect();
     let outcomes = run.chain.block(time_ms, &transactions);
-    for (item, outcome) in turn.iter().zip(&outcomes) {
+    for (item, outcome) in queue.iter().zip(&outcomes) {
         let body = &item.verified.prepared().transaction().body;
         let expected = run.model.execute(time_ms, body, &item.keys.access);
         let found: Result<_, Refusal> = outcome
@@ -345,15 +349,15 @@ fn execute(run: &mut Run, time_ms: u64, turn: &[Waiting]) {
     }
     run.model.compare(&run.chain.ledger);
     let context = BlockContext { height: run.chain.height(), time_ms };
-    run.fed.push((context, transactions.into_iter().zip(outcomes).collect()));
+    run.executed.push((context, transactions.into_iter().zip(outcomes).collect()));
 }
 
-/// Executes the same on another ledger.
+/// Executes the same transactions on another ledger.
 fn feed(
     ledger: &mut Ledger,
     context: BlockContext,
-    items: &[(Verified, Result<Entry, Refused>)],
-) -> Vec<Result<Entry, Refused>> {
+    items: &[(VerifiedTransaction, Result<Entry, RefusalError>)],
+) -> Vec<Result<Entry, RefusalError>> {
     ledger.begin_block(context);
     let mut position = 0;
     let mut outcomes = Vec::new();
@@ -378,13 +382,13 @@ fn config(cases: u32) -> ProptestConfig {
 proptest! {
     #![proptest_config(config(400))]
 
-    /// The model agrees, every invariant of `Chain` holds, and a second ledger does exactly the
-    /// same.
+    /// The model agrees, all invariants of `Chain` hold, and a second ledger produces identical
+    /// results.
     #[test]
     fn the_ledger_follows_the_model_and_is_deterministic(history in histories()) {
         let run = run(&history);
         let (_, mut second, _) = kanjo_ledger::block::genesis_block(&run.chain.genesis);
-        for (context, items) in &run.fed {
+        for (context, items) in &run.executed {
             let outcomes = feed(&mut second, *context, items);
             let before: Vec<_> = items.iter().map(|(_, outcome)| outcome.clone()).collect();
             prop_assert!(outcomes == before);
@@ -393,20 +397,20 @@ proptest! {
         prop_assert!(snapshots(&second) == snapshots(&run.chain.ledger));
     }
 
-    /// A ledger put together from partitions copied at different heights, then redoing the log up
-    /// to some height, is the same ledger: same rows, same roots, same answers from then on.
+    /// Loading partition checkpoints of different heights and redoing the log up to some height
+    /// restores the same rows and roots, and gives the same results from then on.
     #[test]
-    fn a_restart_from_copies_of_different_heights_gives_the_same_ledger(
+    fn recovery_from_fuzzy_checkpoints_gives_the_same_ledger(
         history in histories(),
         cut in any::<prop::sample::Index>(),
     ) {
         let run = run(&history);
         let restart_at = cut.index(run.chain.blocks.len());
-        let mut restored = run.copies.restart(&run.chain, restart_at);
+        let mut restored = run.checkpoints.restart(&run.chain, restart_at);
         let state_root = run.chain.blocks[restart_at].header.state_root;
         prop_assert_eq!(build_trees(&restored).root(), state_root);
         prop_assert!(restored.audit_supply().is_ok());
-        for (context, items) in run.fed.iter().skip(restart_at) {
+        for (context, items) in run.executed.iter().skip(restart_at) {
             let outcomes = feed(&mut restored, *context, items);
             let before: Vec<_> = items.iter().map(|(_, outcome)| outcome.clone()).collect();
             prop_assert!(outcomes == before);
@@ -415,15 +419,15 @@ proptest! {
             prop_assert_eq!(&supply, &header.supply);
         }
         prop_assert!(snapshots(&restored) == snapshots(&run.chain.ledger));
-        nothing_is_taken_twice(restored, run)?;
+        assert_no_id_is_recorded_twice(restored, run)?;
     }
 
-    /// Leaving out whatever failed or was refused changes nothing for the others, bit for bit.
+    /// Omitting failed and refused transactions leaves the other results bit-identical.
     #[test]
     fn a_failed_transaction_leaves_no_trace_but_its_id(history in histories()) {
         let run = run(&history);
         let (_, mut other, mut tree) = kanjo_ledger::block::genesis_block(&run.chain.genesis);
-        for (number, (context, items)) in run.fed.iter().enumerate() {
+        for (number, (context, items)) in run.executed.iter().enumerate() {
             other.begin_block(*context);
             let done = items.iter().filter_map(|(verified, outcome)| {
                 let entry = outcome.as_ref().ok().filter(|entry| entry.result.is_ok())?;
@@ -442,10 +446,10 @@ proptest! {
 proptest! {
     #![proptest_config(config(50))]
 
-    /// Blocks that were executed and taken back leave no trace: same rows and slots, same trees,
-    /// same answers when they come again.
+    /// Rolled-back blocks leave no trace: rows, slots and trees are restored, and re-executing the
+    /// blocks gives the same results.
     #[test]
-    fn blocks_that_are_taken_back_leave_no_trace(
+    fn rolled_back_blocks_leave_no_trace(
         history in histories(),
         cut in any::<prop::sample::Index>(),
         is_ended in any::<bool>(),
@@ -453,12 +457,12 @@ proptest! {
         let run = run(&history);
         let stays = cut.index(run.chain.blocks.len());
         let (_, mut other, mut tree) = kanjo_ledger::block::genesis_block(&run.chain.genesis);
-        other.remember_changes(0);
+        other.enable_undo(0);
         let mut before = snapshots(&other);
-        for (number, (context, items)) in (1..).zip(&run.fed) {
+        for (number, (context, items)) in (1..).zip(&run.executed) {
             feed(&mut other, *context, items);
-            if number <= stays || number < run.fed.len() || is_ended {
-                // The trees are behind: a block is sealed after it was executed.
+            if number <= stays || number < run.executed.len() || is_ended {
+                // The trees lag behind, because a block is sealed only after it was executed.
                 let effects = other.end_block();
                 if number <= stays + 1 {
                     tree.update(&effects.leaves);
@@ -466,15 +470,15 @@ proptest! {
             }
             if number == stays {
                 before = snapshots(&other);
-                other.settle(context.height / 2);
+                other.prune_undo(context.height / 2);
             }
         }
-        let taken = other.take_back(stays as u64).expect("remembered");
+        let taken = other.rollback(stays as u64).expect("remembered");
         prop_assert!(snapshots(&other) == before);
         prop_assert!(other.audit_supply().is_ok());
-        tree.take_back(&taken.ends, &taken.leaves);
+        tree.rollback(&taken.ends, &taken.leaves);
         prop_assert_eq!(tree.root(), run.chain.blocks[stays].header.state_root);
-        for (context, items) in run.fed.iter().skip(stays) {
+        for (context, items) in run.executed.iter().skip(stays) {
             let outcomes = feed(&mut other, *context, items);
             let first: Vec<_> = items.iter().map(|(_, outcome)| outcome.clone()).collect();
             prop_assert!(outcomes == first);
@@ -483,16 +487,17 @@ proptest! {
             prop_assert_eq!(tree.root(), header.state_root);
         }
         prop_assert!(snapshots(&other) == snapshots(&run.chain.ledger));
-        prop_assert!(other.take_back(stays as u64).is_some());
+        prop_assert!(other.rollback(stays as u64).is_some());
         prop_assert!(snapshots(&other) == before);
     }
 }
 
-/// Sends everything once more: all ids are used or expired, and both ledgers say the same.
-fn nothing_is_taken_twice(mut restored: Ledger, mut run: Run) -> Result<(), TestCaseError> {
-    let last = run.fed.last().map_or(START_MS, |(context, _)| context.time_ms);
+/// Resubmits every transaction: all recorded ids are refused as used or expired, and both ledgers
+/// agree.
+fn assert_no_id_is_recorded_twice(mut restored: Ledger, mut run: Run) -> Result<(), TestCaseError> {
+    let last = run.executed.last().map_or(START_MS, |(context, _)| context.time_ms);
     let context = BlockContext { height: run.chain.height() + 1, time_ms: last + 10 };
-    let again: Vec<_> = run.fed.iter().flat_map(|(_, items)| items.clone()).collect();
+    let again: Vec<_> = run.executed.iter().flat_map(|(_, items)| items.clone()).collect();
     let mine = feed(&mut run.chain.ledger, context, &again);
     prop_assert!(mine == feed(&mut restored, context, &again));
     let recorded = again.iter().zip(&mine).filter(|((_, before), _)| before.is_ok());

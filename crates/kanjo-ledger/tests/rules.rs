@@ -1,9 +1,8 @@
-//! Random histories with every operation under several policies.
+//! Property tests over random histories with many kinds of operations and several policies.
 //!
-//! There is no second implementation to compare with here: [`common::Chain`] checks what must hold
-//! of every state, and the histories are played again in other ways that must give the same, bit
-//! for bit. The plain operations have their model in `properties.rs`, the rules their tables in
-//! `scenarios`.
+//! There is no reference model here. [`common::Chain`] checks the invariants of every state, and
+//! each history is replayed in several ways that must give bit-identical results. The basic
+//! operations have a model in `properties.rs`, and the rules have tables in `scenarios`.
 #![allow(missing_docs, reason = "tests")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
@@ -19,44 +18,45 @@ use random::{History, Kind, Run, histories, run};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-/// More, or others: `KANJO_CASES=20000 KANJO_SEED=7 cargo test --release --test ledger rules`.
+/// Default number of cases. To run more or other ones: `KANJO_CASES=20000 KANJO_SEED=7 cargo test
+/// --release --test ledger rules`.
 const CASES: u64 = 400;
 
-/// The ledger after the genesis.
+/// Returns the ledger right after the genesis.
 fn fresh(run: &Run) -> Ledger {
     let mut ledger = Ledger::new(&run.chain.genesis);
     ledger.redo(&run.chain.blocks[0], |_| true);
     ledger
 }
 
-/// Plays blocks from `first` on again; every entry must be the same.
+/// Re-executes the blocks from `first` onwards and asserts that every entry is identical.
 fn play_again(run: &Run, ledger: &mut Ledger, first: usize) {
-    for fed in run.fed.iter().skip(first) {
-        ledger.begin_block(fed.context);
-        let due = ledger.run_due(fed.context).expect("recorded before");
-        assert!(due == fed.due, "the ledger's own work");
+    for executed in run.executed.iter().skip(first) {
+        ledger.begin_block(executed.context);
+        let due = ledger.run_timers(executed.context).expect("recorded before");
+        assert!(due == executed.due, "the same timers fire");
         let mut position = u32::try_from(due.len()).unwrap();
-        for (verified, before) in &fed.items {
-            let outcome = ledger.execute(fed.context, position, verified);
+        for (verified, before) in &executed.items {
+            let outcome = ledger.execute(executed.context, position, verified);
             assert!(outcome == *before, "the same transaction, the same entry");
             position += u32::from(outcome.is_ok());
         }
         ledger.end_block();
-        assert_eq!(ledger.next_due_ms(), fed.next_due_ms);
+        assert_eq!(ledger.next_due_ms(), executed.next_due_ms);
     }
     assert!(snapshots(ledger) == snapshots(&run.chain.ledger), "the same rows at the end");
 }
 
-/// What failed or was refused leaves no trace: without it all others are done as before.
+/// Asserts that omitting failed and refused transactions does not change the other results.
 fn play_without_failures(run: &Run) {
     let mut ledger = fresh(run);
-    for (fed, block) in run.fed.iter().zip(run.chain.blocks.iter().skip(1)) {
-        ledger.begin_block(fed.context);
-        assert!(ledger.run_due(fed.context).expect("recorded before") == fed.due);
-        for (verified, before) in &fed.items {
+    for (executed, block) in run.executed.iter().zip(run.chain.blocks.iter().skip(1)) {
+        ledger.begin_block(executed.context);
+        assert!(ledger.run_timers(executed.context).expect("recorded before") == executed.due);
+        for (verified, before) in &executed.items {
             let Ok(entry) = before else { continue };
             if entry.result.is_ok() {
-                let again = ledger.execute(fed.context, entry.record.position, verified);
+                let again = ledger.execute(executed.context, entry.record.position, verified);
                 assert_eq!(again.as_ref().ok(), Some(entry));
             }
         }
@@ -68,44 +68,48 @@ fn play_without_failures(run: &Run) {
     assert_eq!(build_trees(&ledger).root(), last.header.state_root);
 }
 
-/// Copies of partitions made at different heights, then the log up to a block, then on from there.
+/// Recovers from partition checkpoints of different heights and the log, then re-executes the
+/// remaining blocks.
 fn restart(run: &Run, history: &History) {
-    let cut = usize::from(history.cut) % run.chain.blocks.len();
-    let mut restored = run.copies.restart(&run.chain, cut);
+    let cut = usize::from(history.restart_after) % run.chain.blocks.len();
+    let mut restored = run.checkpoints.restart(&run.chain, cut);
     assert_eq!(build_trees(&restored).root(), run.chain.blocks[cut].header.state_root);
     restored.audit_supply().expect("balances add up after a restart");
-    let next_due_ms = cut.checked_sub(1).map(|last| run.fed[last].next_due_ms);
-    assert_eq!(restored.next_due_ms(), next_due_ms.flatten(), "agenda after a restart");
+    let next_due_ms = cut.checked_sub(1).map(|last| run.executed[last].next_due_ms);
+    assert_eq!(restored.next_due_ms(), next_due_ms.flatten(), "timer queue after a restart");
     play_again(run, &mut restored, cut);
 }
 
-/// What the histories showed, so that a test that tries nothing is noticed.
+/// Coverage statistics, which reveal a generator that exercises too little.
 #[derive(Default)]
-struct Seen {
+struct Coverage {
     done: BTreeMap<Kind, u32>,
     codes: BTreeMap<ResultCode, u32>,
     due: usize,
     recorded: usize,
-    looked_at: usize,
+    loss_checks: usize,
 }
 
-impl Seen {
-    fn take(&mut self, run: &Run) {
+impl Coverage {
+    fn add(&mut self, run: &Run) {
         for (kind, count) in &run.done {
             *self.done.entry(*kind).or_default() += count;
         }
-        for entry in
-            run.fed.iter().flat_map(|fed| &fed.items).filter_map(|(_, one)| one.as_ref().ok())
+        for entry in run
+            .executed
+            .iter()
+            .flat_map(|executed| &executed.items)
+            .filter_map(|(_, one)| one.as_ref().ok())
         {
             *self.codes.entry(entry.result).or_default() += 1;
             self.recorded += 1;
         }
-        self.due += run.fed.iter().map(|fed| fed.due.len()).sum::<usize>();
+        self.due += run.executed.iter().map(|executed| executed.due.len()).sum::<usize>();
     }
 }
 
 #[test]
-fn random_histories_keep_every_promise() {
+fn random_histories_keep_all_invariants() {
     let number = |name: &str, usual: u64| {
         std::env::var(name).map_or(usual, |text| text.parse().expect("a number"))
     };
@@ -117,24 +121,27 @@ fn random_histories_keep_every_promise() {
         max_shrink_iters: 2_000,
         ..Config::default()
     };
-    let seen = RefCell::new(Seen::default());
+    let coverage = RefCell::new(Coverage::default());
     let mut runner = TestRunner::new(config);
     let result = runner.run(&histories(), |history| {
         let run = run(&history);
-        seen.borrow_mut().take(&run);
-        seen.borrow_mut().looked_at += run.check_losses();
+        coverage.borrow_mut().add(&run);
+        coverage.borrow_mut().loss_checks += run.check_losses();
         let mut second = fresh(&run);
         play_again(&run, &mut second, 0);
         play_without_failures(&run);
         restart(&run, &history);
         Ok(())
     });
-    let seen = seen.into_inner();
-    println!("{cases} histories, {} transactions, {} by the ledger", seen.recorded, seen.due);
-    println!("{:?}\n{:?}", seen.done, seen.codes);
+    let coverage = coverage.into_inner();
+    println!(
+        "{cases} histories, {} transactions, {} by the ledger",
+        coverage.recorded, coverage.due
+    );
+    println!("{:?}\n{:?}", coverage.done, coverage.codes);
     result.unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(seen.done.len(), 32, "every kind of operation was done: {:?}", seen.done);
-    assert!(seen.codes.len() > 40, "many ways to fail: {:?}", seen.codes);
-    assert!(seen.looked_at > 1_000, "losses were looked for");
-    assert!(seen.due as u64 > cases, "the ledger had things to do");
+    assert_eq!(coverage.done.len(), 32, "every kind of operation succeeded: {:?}", coverage.done);
+    assert!(coverage.codes.len() > 40, "many ways to fail: {:?}", coverage.codes);
+    assert!(coverage.loss_checks > 1_000, "enough entries were checked for losses");
+    assert!(coverage.due as u64 > cases, "enough timers fired");
 }

@@ -1,11 +1,12 @@
-//! Tables of users against a simple model, over restarts; and what no small scenario shows.
+//! Tests of user-defined tables against a reference model, across restarts, and at limits that
+//! small scenarios cannot reach.
 #![allow(missing_docs, reason = "tests")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use crate::common;
 
-use common::copies::Copies;
-use common::{Chain, KeySet, START_MS, body, empty_genesis, first_user};
+use common::copies::Checkpoints;
+use common::{Chain, KeySet, START_MS, body, empty_genesis, genesis_user};
 use kanjo_ledger::BlockContext;
 use kanjo_types::record::RowKey;
 use kanjo_types::relation::*;
@@ -20,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const TABLE: RelationId = RelationId(1);
 
-struct Bench {
+struct Fixture {
     chain: Chain,
     keys: KeySet,
     salt: u64,
@@ -45,12 +46,12 @@ fn foreign(name: &str, column: u16) -> Constraint {
     Constraint::Foreign {
         name: name.to_owned(),
         columns: vec![column],
-        target: Target::Rows { relation: RelationId(0), columns: vec![0] },
+        target: ForeignKeyTarget::Rows { relation: RelationId(0), columns: vec![0] },
         on_delete: OnDelete::Restrict,
     }
 }
 
-/// `id` the key, `code` unique, `parent` a row of the same table.
+/// Returns a table with the primary key `id`, a unique `code`, and a self-referencing `parent`.
 fn definition() -> Definition {
     let names = ["id", "code", "parent"];
     Definition {
@@ -69,12 +70,12 @@ fn create(name: &str, definition: Definition) -> Operation {
     Operation::Define { relation: None, expected: Hash::ZERO, change: Box::new(change) }
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
         let keys = KeySet::single("owner");
         let mut genesis = empty_genesis();
         genesis.rules.operators.push("owner".to_owned());
-        genesis.users.push(first_user("owner", &keys));
+        genesis.users.push(genesis_user("owner", &keys));
         Self { chain: Chain::new(genesis), keys, salt: 0 }
     }
 
@@ -92,11 +93,11 @@ impl Bench {
     }
 
     fn hash(&self, table: Table, key: RowKey) -> Hash {
-        self.chain.ledger.standing(table).get(&key).map_or(Hash::ZERO, |row| row.hash)
+        self.chain.ledger.auxiliary(table).get(&key).map_or(Hash::ZERO, |row| row.hash)
     }
 
     fn live(&self, key: RowKey) -> Hash {
-        match self.chain.ledger.standing(Table::Rows).get(&key).map(|row| &row.record) {
+        match self.chain.ledger.auxiliary(Table::Rows).get(&key).map(|row| &row.record) {
             Some(Record::Row(row)) if row.values.is_some() => self.hash(Table::Rows, key),
             _ => Hash::ZERO,
         }
@@ -139,8 +140,8 @@ fn key(id: i64) -> RowKey {
 
 type Model = BTreeMap<i64, (Option<i64>, Option<i64>)>;
 
-/// What a transaction does to the model, or the code it fails with.
-fn modelled(model: &Model, changes: &[Change]) -> Result<Model, ResultCode> {
+/// Returns the model after a transaction, or the code with which the transaction fails.
+fn apply_to_model(model: &Model, changes: &[Change]) -> Result<Model, ResultCode> {
     let mut after = model.clone();
     let mut touched = BTreeSet::new();
     for change in changes {
@@ -180,7 +181,7 @@ fn modelled(model: &Model, changes: &[Change]) -> Result<Model, ResultCode> {
     }
 }
 
-impl Bench {
+impl Fixture {
     fn planned(&self, changes: &[Change]) -> Vec<RowChange> {
         let planned = |change: &Change| match *change {
             Change::Insert(id, code, parent) => {
@@ -219,19 +220,19 @@ proptest! {
         ..ProptestConfig::default()
     })]
 
-    /// Random writes; now and then the next transaction is also executed by a ledger that was
-    /// restarted from copies of partitions at different heights and the log: it does the same.
+    /// Runs random writes. Some transactions are also executed by a ledger recovered from fuzzy
+    /// checkpoints and the log, which must give the same result.
     #[test]
-    fn writes_do_what_a_simple_model_does_also_after_a_restart(
+    fn writes_match_the_model_across_restarts(
         transactions in proptest::collection::vec(proptest::collection::vec(change(), 1..5), 1..40),
         turns in proptest::collection::vec(0u8..40, 64),
     ) {
-        let mut bench = Bench::new();
+        let mut bench = Fixture::new();
         prop_assert_eq!(bench.run(vec![create("t", definition())]).result, ResultCode::Ok);
         let mut model = Model::new();
-        let mut copies = Copies::none();
+        let mut copies = Checkpoints::none();
         for (number, changes) in transactions.iter().enumerate() {
-            let expected = modelled(&model, changes);
+            let expected = apply_to_model(&model, changes);
             let planned = bench.planned(changes);
             let operation = bench.write(planned);
             let signed = bench.sign(vec![operation]);
@@ -242,7 +243,8 @@ proptest! {
             let entry = entry.expect("recorded");
             if let Some(mut ledger) = restarted {
                 let context = BlockContext { height: last as u64 + 1, time_ms: START_MS };
-                // A leader executes first, and begins the block when it has something for it.
+                // A leader executes first and begins the block only once it has a transaction for
+                // it.
                 if number % 2 == 0 {
                     ledger.begin_block(context);
                 }
@@ -251,38 +253,40 @@ proptest! {
             prop_assert_eq!(entry.result, expected.as_ref().err().copied().unwrap_or(ResultCode::Ok));
             model = expected.unwrap_or(model);
             prop_assert_eq!(&bench.rows(), &model);
-            copies.make(&bench.chain, &turns, number);
+            copies.take(&bench.chain, &turns, number);
         }
     }
 }
 
-/// A leader executes before it begins a block. After a restart, too, it must know what is taken.
+/// A leader executes before it begins a block, so after a restart its unique indexes must already
+/// be usable then.
 #[test]
 fn a_restarted_leader_refuses_a_duplicate_in_its_first_block() {
-    let mut bench = Bench::new();
+    let mut bench = Fixture::new();
     let insert = |id| vec![RowChange::Insert { values: values(id, Some(7), None) }];
     assert_eq!(bench.run(vec![create("t", definition())]).result, ResultCode::Ok);
     assert_eq!(bench.run(vec![bench.write(insert(1))]).result, ResultCode::Ok);
     let signed = bench.sign(vec![bench.write(insert(2))]);
     let verified = bench.chain.admit(&signed).expect("well formed");
     let last = bench.chain.blocks.len() - 1;
-    let mut restarted = Copies::none().restart(&bench.chain, last);
+    let mut restarted = Checkpoints::none().restart(&bench.chain, last);
     let context = BlockContext { height: last as u64 + 1, time_ms: START_MS };
     let entry = restarted.execute(context, 0, &verified).expect("recorded");
     assert_eq!(entry.result, ResultCode::NotUnique);
 }
 
-/// References name the records of the same transaction, whatever the order of its operations.
+/// Foreign keys link to the versions written by the same transaction, whatever the order of its
+/// changes.
 #[test]
-fn references_name_records_as_they_are_after_the_transaction() {
-    let mut bench = Bench::new();
+fn references_link_to_records_as_of_the_end_of_the_transaction() {
+    let mut bench = Fixture::new();
     let made = bench.run(vec![create("t", definition())]);
     let insert = |id, parent| RowChange::Insert { values: values(id, None, parent) };
     let changes = vec![insert(1, Some(2)), insert(2, Some(3)), insert(3, None)];
     let entry = bench.run(vec![bench.write(changes)]);
     assert_eq!(entry.result, ResultCode::Ok);
     let references =
-        |id| match &bench.chain.ledger.standing(Table::Rows).get(&key(id)).unwrap().record {
+        |id| match &bench.chain.ledger.auxiliary(Table::Rows).get(&key(id)).unwrap().record {
             Record::Row(row) => row.references.clone(),
             other => panic!("{other:?}"),
         };
@@ -293,8 +297,8 @@ fn references_name_records_as_they_are_after_the_transaction() {
 }
 
 #[test]
-fn more_than_there_may_be_is_refused() {
-    let mut bench = Bench::new();
+fn definitions_over_the_limits_fail() {
+    let mut bench = Fixture::new();
     let wide = |columns: usize| Definition {
         columns: (0..columns)
             .map(|number| column(&format!("c{number}"), ColumnType::Bigint))

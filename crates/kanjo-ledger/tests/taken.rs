@@ -4,9 +4,9 @@
 use crate::common::{self, Chain, KeySet, START_MS};
 use bytes::Bytes;
 use kanjo_ledger::block::genesis_block;
-use kanjo_ledger::chain::{Chain as Headers, Offered};
+use kanjo_ledger::chain::{Chain as Headers, ProposedEntry};
 use kanjo_ledger::recompute::{
-    Difference, Looked, ReadyBlock, check_all, digest_of_checked, recompute,
+    BlockMismatch, CheckedBlock, DecodedBlock, check_all, digest_of_checked, reexecute,
 };
 use kanjo_ledger::{BlockContext, Ledger};
 use kanjo_proof::merkle::Frontier;
@@ -26,10 +26,10 @@ impl World {
     fn new() -> Self {
         let keys = KeySet::single("payer");
         let mut genesis = common::empty_genesis();
-        genesis.users.push(common::first_user("payer", &keys));
-        genesis.wallets.push(common::first_wallet("payer", 0, &[("JPY", 10)]));
-        genesis.wallets.push(common::first_wallet("payer", 1, &[]));
-        genesis.tokens.push(common::first_token("JPY", "payer"));
+        genesis.users.push(common::genesis_user("payer", &keys));
+        genesis.wallets.push(common::genesis_wallet("payer", 0, &[("JPY", 10)]));
+        genesis.wallets.push(common::genesis_wallet("payer", 1, &[]));
+        genesis.tokens.push(common::genesis_token("JPY", "payer"));
         Self { chain: Chain::new(genesis), keys }
     }
 
@@ -51,14 +51,15 @@ impl World {
         self.signed(by, salt, Operation::Transfer { token, from, to, amount, reference })
     }
 
-    fn look(&self, ledger: &Ledger, transactions: &[SignedTransaction]) -> Looked {
+    fn look(&self, ledger: &Ledger, transactions: &[SignedTransaction]) -> DecodedBlock {
         let raws = transactions.iter().map(|it| Bytes::from(codec::to_bytes(it))).collect();
-        Looked::new(self.chain.chain(), raws, |batch| ledger.look_up(batch)).expect("well formed")
+        DecodedBlock::new(self.chain.chain(), raws, |batch| ledger.look_up(batch))
+            .expect("well formed")
     }
 }
 
-fn execute(ledger: &mut Ledger, ready: ReadyBlock) -> Result<Vec<Entry>, Difference> {
-    recompute(ledger, BLOCK, ready, &mut |_| Vec::new())
+fn execute(ledger: &mut Ledger, ready: CheckedBlock) -> Result<Vec<Entry>, BlockMismatch> {
+    reexecute(ledger, BLOCK, ready, &mut |_| Vec::new())
 }
 
 #[test]
@@ -86,7 +87,7 @@ fn long_blocks_that_are_checked_together_keep_their_order_and_a_forgery_its_plac
     let joined = |all: &[SignedTransaction]| {
         let mut ledger = world.ledger();
         let parts = [0..768, 768..768, 768..1_200].map(|part| world.look(&ledger, &all[part]));
-        let mut block = ReadyBlock::default();
+        let mut block = CheckedBlock::default();
         check_all(parts.into()).expect("well formed").into_iter().for_each(|it| block.append(it));
         assert_eq!(block.count(), all.len());
         execute(&mut ledger, block)
@@ -97,7 +98,7 @@ fn long_blocks_that_are_checked_together_keep_their_order_and_a_forgery_its_plac
         all[at as usize] = world.payment(&KeySet::single("thief"), u64::from(at));
         let refused = joined(&all).err();
         assert!(
-            matches!(refused, Some(Difference::Transaction { position, .. }) if position == at)
+            matches!(refused, Some(BlockMismatch::Transaction { position, .. }) if position == at)
         );
     }
 }
@@ -114,13 +115,13 @@ fn a_word_about_old_keys_counts_for_nothing_once_they_were_replaced() {
     let mut ledger = world.ledger();
     let before = world.look(&ledger, std::slice::from_ref(&late));
     let word: Hash = before.digest().expect("the author is known");
-    let ready = world.look(&ledger, &[rotate]).take().expect("its word is taken");
+    let ready = world.look(&ledger, &[rotate]).assume_valid().expect("its word is taken");
     let done = execute(&mut ledger, ready).expect("it is in the block");
     assert_eq!(done[0].result, ResultCode::Ok);
     assert_ne!(world.look(&ledger, &[late]).digest(), Some(word), "other keys, another question");
     // Looked up before the keys changed, executed after: the signature is checked at its turn.
-    let refused = execute(&mut ledger, before.take().expect("taken too early"));
-    assert!(matches!(refused, Err(Difference::Transaction { .. })), "{:?}", refused.err());
+    let refused = execute(&mut ledger, before.assume_valid().expect("taken too early"));
+    assert!(matches!(refused, Err(BlockMismatch::Transaction { .. })), "{:?}", refused.err());
 }
 
 #[test]
@@ -130,7 +131,7 @@ fn who_made_a_block_is_who_signed_its_proposal_whatever_the_header_says() {
     history.push(genesis.hash());
     let forged = Header::empty(&genesis, genesis.hash(), history.root(), 2);
     let offered =
-        Offered { proposer: 1, signature: &[1; 64], block: Some(&forged), known_void: None };
-    let placed = Headers::new(genesis, history).place(offered);
+        ProposedEntry { proposer: 1, signature: &[1; 64], block: Some(&forged), known_void: None };
+    let placed = Headers::new(genesis, history).append(offered);
     assert_eq!((placed.void, placed.header.producer, placed.proposer), (None, 2, 1));
 }

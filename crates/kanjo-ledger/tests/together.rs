@@ -1,35 +1,36 @@
-//! Payments that are executed together: which are, and that it makes no difference.
+//! Tests of batch execution: which transfers are batched, and that batching does not change
+//! results.
 
 use crate::common::{self, Chain, KeySet, START_MS, snapshots};
 use kanjo_ledger::block::genesis_block;
-use kanjo_ledger::{BlockContext, Ledger, Verified, prepare_value, verify};
+use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction, prepare_value, verify};
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::stored::Entry;
-use kanjo_types::transaction::Refused;
+use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Amount, Operation, TokenId, UserId, WalletId};
 
 const USERS: usize = 9;
 
-struct World {
+struct Fixture {
     chain: Chain,
     keys: Vec<KeySet>,
 }
 
-impl World {
-    /// Each user has a wallet with 10.
+impl Fixture {
+    /// Creates the users, each with a wallet that holds 10.
     fn new() -> Self {
         let keys: Vec<KeySet> =
             (0..USERS).map(|user| KeySet::single(&format!("user {user}"))).collect();
         let mut genesis = common::empty_genesis();
         for (user, keys) in keys.iter().enumerate() {
-            genesis.users.push(common::first_user(&user.to_string(), keys));
-            genesis.wallets.push(common::first_wallet(&user.to_string(), 0, &[("JPY", 10)]));
+            genesis.users.push(common::genesis_user(&user.to_string(), keys));
+            genesis.wallets.push(common::genesis_wallet(&user.to_string(), 0, &[("JPY", 10)]));
         }
-        genesis.tokens.push(common::first_token("JPY", "0"));
+        genesis.tokens.push(common::genesis_token("JPY", "0"));
         Self { chain: Chain::new(genesis), keys }
     }
 
-    fn pay(&self, from: usize, to: usize, amount: u128, salt: u64) -> Verified {
+    fn pay(&self, from: usize, to: usize, amount: u128, salt: u64) -> VerifiedTransaction {
         let user = |user: usize| UserId::derive(self.chain.chain(), &self.keys[user].access, 0);
         let wallet = |of: usize| WalletId::derive(self.chain.chain(), user(of), 0);
         let operation = Operation::Transfer {
@@ -52,22 +53,25 @@ impl World {
 
 const BLOCK: BlockContext = BlockContext { height: 1, time_ms: START_MS + 1 };
 
-fn together(ledger: &mut Ledger, payments: &[Verified]) -> Vec<Result<Entry, Refused>> {
-    ledger.execute_together(BLOCK, 0, payments.iter())
+fn execute_batch(
+    ledger: &mut Ledger,
+    payments: &[VerifiedTransaction],
+) -> Vec<Result<Entry, RefusalError>> {
+    ledger.execute_batch(BLOCK, 0, payments.iter())
 }
 
 #[test]
-fn a_failed_and_a_refused_payment_leave_the_others_as_they_are() {
-    let world = World::new();
-    let used = world.pay(4, 5, 1, 1);
+fn failed_and_refused_transfers_do_not_affect_the_rest_of_the_batch() {
+    let fixture = Fixture::new();
+    let used = fixture.pay(4, 5, 1, 1);
     let payments =
-        [world.pay(0, 1, 10, 2), world.pay(2, 3, 11, 3), used.clone(), world.pay(6, 7, 3, 4)];
-    let (mut ledger, mut other) = (world.ledger(), world.ledger());
+        [fixture.pay(0, 1, 10, 2), fixture.pay(2, 3, 11, 3), used.clone(), fixture.pay(6, 7, 3, 4)];
+    let (mut ledger, mut other) = (fixture.ledger(), fixture.ledger());
     for ledger in [&mut ledger, &mut other] {
         ledger.begin_block(BLOCK);
         ledger.execute(BLOCK, 0, &used).expect("the first time");
     }
-    let outcomes = ledger.execute_together(BLOCK, 1, payments.iter());
+    let outcomes = ledger.execute_batch(BLOCK, 1, payments.iter());
     let results: Vec<_> = outcomes
         .iter()
         .map(|outcome| match outcome {
@@ -84,7 +88,7 @@ fn a_failed_and_a_refused_payment_leave_the_others_as_they_are() {
     assert_eq!(results, expected);
     let mut position = 1;
     for (payment, outcome) in payments.iter().zip(outcomes) {
-        assert!(other.execute(BLOCK, position, payment) == outcome, "as one by one");
+        assert!(other.execute(BLOCK, position, payment) == outcome, "same as sequential execution");
         position += u32::from(outcome.is_ok());
     }
     assert_eq!(ledger.end_block().leaves, other.end_block().leaves);
@@ -92,69 +96,73 @@ fn a_failed_and_a_refused_payment_leave_the_others_as_they_are() {
 }
 
 #[test]
-fn a_wallet_that_pays_or_gets_again_ends_what_goes_together() {
-    let world = World::new();
-    let first = [world.pay(0, 1, 1, 1), world.pay(2, 3, 1, 2)];
+fn conflicting_wallet_ends_the_batch() {
+    let fixture = Fixture::new();
+    let first = [fixture.pay(0, 1, 1, 1), fixture.pay(2, 3, 1, 2)];
     for (from, to) in [(4, 0), (4, 1), (0, 4), (1, 4), (3, 2)] {
-        let payments = [&first[..], &[world.pay(from, to, 1, 3), world.pay(5, 6, 1, 4)]].concat();
-        let executed = together(&mut world.ledger(), &payments);
+        let payments =
+            [&first[..], &[fixture.pay(from, to, 1, 3), fixture.pay(5, 6, 1, 4)]].concat();
+        let executed = execute_batch(&mut fixture.ledger(), &payments);
         assert_eq!(executed.len(), 2, "{from} to {to}");
     }
-    let all = [&first[..], &[world.pay(4, 5, 1, 3), world.pay(6, 7, 1, 4)]].concat();
-    assert_eq!(together(&mut world.ledger(), &all).len(), 4);
-    assert!(together(&mut world.ledger(), &all[..1]).is_empty(), "one alone goes as always");
+    let all = [&first[..], &[fixture.pay(4, 5, 1, 3), fixture.pay(6, 7, 1, 4)]].concat();
+    assert_eq!(execute_batch(&mut fixture.ledger(), &all).len(), 4);
+    assert!(
+        execute_batch(&mut fixture.ledger(), &all[..1]).is_empty(),
+        "a single transfer is not batched"
+    );
 }
 
 #[test]
-fn keys_that_were_found_before_do_not_count_once_they_are_others() {
-    let world = World::new();
-    let chain = world.chain.chain();
-    let (old, new) = (&world.keys[0], &KeySet::single("new"));
+fn pre_resolved_keys_are_invalidated_when_keys_change() {
+    let fixture = Fixture::new();
+    let chain = fixture.chain.chain();
+    let (old, new) = (&fixture.keys[0], &KeySet::single("new"));
     let user = UserId::derive(chain, &old.access, 0);
     let admit = |ledger: &Ledger, keys: &KeySet, operations| {
         let body = common::body(chain, user, START_MS + 30_000, 1, operations);
         let mut batch = vec![(prepare_value(&keys.sign(body), chain).unwrap(), None)];
         ledger.look_up(&mut batch);
-        verify(batch).pop().unwrap().expect("signed with the keys of that moment")
+        verify(batch).pop().unwrap().expect("signed with the current keys")
     };
-    let transfer = world.pay(0, 1, 1, 1).prepared().transaction().body.operations.to_vec();
+    let transfer = fixture.pay(0, 1, 1, 1).prepared().transaction().body.operations.to_vec();
     let rotate = |ledger: &mut Ledger| {
         let operation = Operation::RotateKeys { user, access: new.access.clone() };
         let rotation = admit(ledger, old, vec![operation]);
-        ledger.remember_changes(0);
+        ledger.enable_undo(0);
         ledger.begin_block(BLOCK);
         assert_eq!(ledger.execute(BLOCK, 0, &rotation).unwrap().result, ResultCode::Ok);
         ledger.end_block();
     };
-    let assert_refused = |ledger: &mut Ledger, payment: Verified, case: &str| {
-        let payments = [payment, world.pay(2, 3, 1, 2)];
-        assert!(together(ledger, &payments).is_empty(), "{case}");
+    let assert_refused = |ledger: &mut Ledger, payment: VerifiedTransaction, case: &str| {
+        let payments = [payment, fixture.pay(2, 3, 1, 2)];
+        assert!(execute_batch(ledger, &payments).is_empty(), "{case}");
         let refused = ledger.execute(BLOCK, 1, &payments[0]).err().map(|it| it.refusal);
         assert_eq!(refused, Some(Refusal::BadSignature), "{case}");
     };
 
-    let mut ledger = world.ledger();
+    let mut ledger = fixture.ledger();
     let payment = admit(&ledger, old, transfer.clone());
     rotate(&mut ledger);
     assert_refused(&mut ledger, payment, "rotated");
 
     let payment = admit(&ledger, new, transfer.clone());
-    assert_refused(&mut world.ledger(), payment.clone(), "another ledger");
-    ledger.take_back(0).expect("remembered");
-    assert_refused(&mut ledger, payment, "taken back");
+    assert_refused(&mut fixture.ledger(), payment.clone(), "another ledger");
+    ledger.rollback(0).expect("remembered");
+    assert_refused(&mut ledger, payment, "rolled back");
 
     rotate(&mut ledger);
     let payment = admit(&ledger, new, transfer);
-    (0..).zip(snapshots(&world.ledger())).for_each(|(number, copy)| ledger.load(number, copy));
+    (0..).zip(snapshots(&fixture.ledger())).for_each(|(number, copy)| ledger.load(number, copy));
     assert_refused(&mut ledger, payment, "loaded");
 }
 
 #[test]
-fn what_was_found_before_changes_no_record() {
-    let mut world = World::new();
-    let payments = [world.pay(0, 1, 1, 1), world.pay(2, 3, 11, 2), world.pay(4, 5, 10, 3)];
-    // Another ledger looks up everything again.
-    let expected = together(&mut world.ledger(), &payments);
+fn pre_resolved_reads_do_not_change_results() {
+    let mut fixture = Fixture::new();
+    let payments = [fixture.pay(0, 1, 1, 1), fixture.pay(2, 3, 11, 2), fixture.pay(4, 5, 10, 3)];
+    // A different ledger has another generation, so it repeats all look-ups.
+    let expected = execute_batch(&mut fixture.ledger(), &payments);
     assert_eq!(expected.len(), 3);
-    assert!(together(&mut world.chain.ledger, &payments) == expected);
+    assert!(execute_batch(&mut fixture.chain.ledger, &payments) == expected);
 }

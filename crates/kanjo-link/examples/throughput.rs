@@ -1,12 +1,12 @@
-//! Prints how fast links over loopback are:
-//! `cargo run --release -p kanjo-link --example throughput [SIZE]`. With a size: 4 GiB of requests
-//! of that size and nothing else, to measure the processor's time from outside.
+//! Measures mesh latency and throughput over loopback: `cargo run --release -p kanjo-transport
+//! --example throughput [SIZE]`. With `SIZE`, only sends 4 GiB of requests of that size, so that
+//! CPU time can be measured externally.
 //!
-//! Both sides share this machine's processors, so a real network's ends do better than half of it.
+//! Both endpoints share this machine's CPUs, so the results understate what separate hosts achieve.
 
 use bytes::Bytes;
 use kanjo_link::mesh::{Limits, Mesh, MeshConfig, Peer};
-use kanjo_link::{BoxFuture, Bus, BusError, Handler, LinkKey, Topic};
+use kanjo_link::{BoxFuture, Bus, BusError, Handler, Topic, TransportKey};
 use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,13 +14,13 @@ use std::time::{Duration, Instant};
 
 const TTL: Duration = Duration::from_secs(20);
 
-/// Answers with as many bytes as it got on Elect, and with none otherwise.
+/// A handler that echoes requests on `Elect` and returns an empty response otherwise.
 #[derive(Default)]
-struct Desk {
-    heard: AtomicU64,
+struct EchoHandler {
+    received: AtomicU64,
 }
 
-impl Handler for Desk {
+impl Handler for EchoHandler {
     fn call(
         &self,
         _from: u16,
@@ -31,12 +31,15 @@ impl Handler for Desk {
     }
 
     fn message(&self, _from: u16, _topic: Topic, _body: Bytes) {
-        self.heard.fetch_add(1, Ordering::Relaxed);
+        self.received.fetch_add(1, Ordering::Relaxed);
     }
 }
 
-async fn start(me: u16, key: LinkKey) -> Result<(Arc<Mesh>, Arc<Desk>), Box<dyn Error>> {
-    let desk = Arc::new(Desk::default());
+async fn start(
+    me: u16,
+    key: TransportKey,
+) -> Result<(Arc<Mesh>, Arc<EchoHandler>), Box<dyn Error>> {
+    let handler = Arc::new(EchoHandler::default());
     let config = MeshConfig {
         chain: [1; 32],
         me,
@@ -45,7 +48,7 @@ async fn start(me: u16, key: LinkKey) -> Result<(Arc<Mesh>, Arc<Desk>), Box<dyn 
         peers: Vec::new(),
         limits: Limits::default(),
     };
-    Ok((Mesh::start(config, Arc::clone(&desk) as Arc<dyn Handler>).await?, desk))
+    Ok((Mesh::start(config, Arc::clone(&handler) as Arc<dyn Handler>).await?, handler))
 }
 
 async fn round_trips(mesh: &Mesh, count: usize) -> Result<Vec<Duration>, BusError> {
@@ -67,7 +70,7 @@ fn print_round_trips(what: &str, took: &[Duration]) {
 async fn throughput(mesh: &Mesh, size: usize, total: usize) -> Result<(), BusError> {
     let body = Bytes::from(vec![7u8; size]);
     let began = Instant::now();
-    // Four under way, as with a pipelined log.
+    // Keep four requests in flight, like pipelined log replication.
     let calls = total / size / 4;
     let one = || async {
         for _ in 0..calls {
@@ -78,23 +81,23 @@ async fn throughput(mesh: &Mesh, size: usize, total: usize) -> Result<(), BusErr
     tokio::try_join!(one(), one(), one(), one())?;
     let sent = calls * 4 * size;
     let rate = sent as u128 * 1_000 / began.elapsed().as_micros().max(1);
-    println!("requests of {size} B, four under way: {}.{:03} MB/s", rate / 1_000, rate % 1_000);
+    println!("requests of {size} B, four in flight: {}.{:03} MB/s", rate / 1_000, rate % 1_000);
     Ok(())
 }
 
-async fn messages(mesh: &Mesh, desk: &Desk, count: u64) {
+async fn messages(mesh: &Mesh, handler: &EchoHandler, count: u64) {
     let began = Instant::now();
-    let (mut sent, before) = (0, desk.heard.load(Ordering::Relaxed));
+    let (mut sent, before) = (0, handler.received.load(Ordering::Relaxed));
     while sent < count {
-        let heard = desk.heard.load(Ordering::Relaxed) - before;
-        if sent - heard < 2_000 {
+        let received = handler.received.load(Ordering::Relaxed) - before;
+        if sent - received < 2_000 {
             mesh.send(1, Topic::Votes, Bytes::from_static(&[0; 150]));
             sent += 1;
         } else {
             tokio::task::yield_now().await;
         }
     }
-    while desk.heard.load(Ordering::Relaxed) - before < count {
+    while handler.received.load(Ordering::Relaxed) - before < count {
         tokio::task::yield_now().await;
     }
     let rate = u128::from(count) * 1_000_000 / began.elapsed().as_micros().max(1);
@@ -103,11 +106,11 @@ async fn messages(mesh: &Mesh, desk: &Desk, count: u64) {
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let keys = [LinkKey::generate()?, LinkKey::generate()?];
+    let keys = [TransportKey::generate()?, TransportKey::generate()?];
     let [first, second] = keys;
     let peers = [first.public(), second.public()];
     let (near, _) = start(0, first).await?;
-    let (far, desk) = start(1, second).await?;
+    let (far, handler) = start(1, second).await?;
     let listed = (0u16..).zip(peers).zip([&near, &far]).map(|((number, key), mesh)| Peer {
         number,
         key,
@@ -128,7 +131,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     {
         throughput(&near, size, total).await?;
     }
-    messages(&near, &desk, 500_000).await;
+    messages(&near, &handler, 500_000).await;
     let stop = Arc::new(AtomicBool::new(false));
     let bulk = {
         let (near, stop) = (Arc::clone(&near), Arc::clone(&stop));

@@ -1,4 +1,4 @@
-//! The boundary between the ledger and whatever carries its messages: [`Bus`] and [`Handler`].
+//! The message bus abstraction: [`Bus`] sends requests and messages, and [`Handler`] receives them.
 //!
 //! ```text
 //!   consensus, votes, notices, fetch         consensus, votes, notices, fetch
@@ -7,16 +7,16 @@
 //!           Bus ───────── topic, sender, bytes ─────── Bus
 //! ```
 //!
-//! Nothing here knows of sockets: the built-in bus is [`crate::mesh`], the simulator has its own,
-//! brokers may follow.
+//! This module is independent of sockets. The built-in implementation is [`crate::mesh`], and the
+//! simulator has its own.
 //!
-//! # What a bus promises, and what not
-//! - The sender's number that a handler sees is authenticated.
-//! - Bodies arrive whole and unaltered, or not at all.
-//! - A call ends once: with the answer, or with an error no later than its time to live. After an
-//!   error the other side may still have handled the call. So calls must bear repetition.
-//! - Messages ([`Bus::send`], [`Bus::publish`]) are best effort: lost when queues are full or the
-//!   receiver is away. They may overtake each other. Nothing is stored.
+//! # Delivery guarantees
+//! - The sender's member number passed to a handler is authenticated.
+//! - A body arrives complete and unaltered, or not at all.
+//! - A call completes exactly once: with a response, or with an error no later than its time to
+//!   live (TTL). The peer may have handled a call that failed, so calls must be idempotent.
+//! - One-way messages ([`Bus::send`], [`Bus::publish`]) are best effort. They are dropped if a
+//!   queue is full or the receiver is offline, may be reordered, and are never persisted.
 //! - Every queue is bounded.
 
 use bytes::Bytes;
@@ -24,47 +24,47 @@ use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
-/// A boxed future that may move between threads.
+/// A boxed `Send` future.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// What a message is about.
+/// The type of a message, which determines how it is routed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Topic {
-    /// Entries of the replicated log, and heartbeats.
+    /// Raft log replication.
     Append = 0,
-    /// Requests for votes of an election.
+    /// Raft election votes and heartbeats.
     Elect = 1,
-    /// Hand-over of leadership.
+    /// Raft leadership transfer.
     Transfer = 2,
-    /// State for a node that is far behind.
+    /// State transfer to a lagging node. Reserved: requests currently fail.
     Snapshot = 3,
-    /// Votes over headers.
+    /// Votes on block headers.
     Votes = 4,
-    /// Notices of members about themselves or each other.
+    /// Signed notices from members about themselves or other members.
     Notices = 5,
-    /// Heights that became final.
+    /// Announcements of finalised heights.
     Final = 6,
-    /// Blocks and certificates on demand.
+    /// Requests for blocks and certificates.
     Fetch = 7,
-    /// Measurements that roles are assigned by.
+    /// Capacity and latency reports, used to assign roles.
     Measures = 8,
-    /// Evidence of a member's sentinel, for an asker's nonce.
+    /// Remote attestation: a sentinel's report for the requester's nonce.
     Evidence = 9,
-    /// Obligations between terminals that net.
+    /// Obligations exchanged between netting terminals.
     Netting = 10,
-    /// A ring among them.
+    /// The ring protocol between netting terminals.
     Ring = 11,
-    /// What makes signatures of entries cheaper to check.
+    /// Point-decompression hints that make verifying an entry's signatures cheaper.
     Roots = 12,
-    /// The same for entries of earlier, on demand.
+    /// Requests for the point-decompression hints of earlier entries.
     PastRoots = 13,
-    /// Whose signatures were checked, on demand.
+    /// Requests for the blocks whose signatures a member has verified.
     Checked = 14,
 }
 
 impl Topic {
-    /// Every topic, by number.
+    /// All topics, indexed by number.
     pub const ALL: [Self; 15] = [
         Self::Append,
         Self::Elect,
@@ -83,7 +83,7 @@ impl Topic {
         Self::Checked,
     ];
 
-    /// Its name in metrics and broker topics.
+    /// Returns the topic's name, as used in metrics and broker topics.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -105,13 +105,13 @@ impl Topic {
         }
     }
 
-    /// Its number on the wire.
+    /// Returns the topic's number on the wire.
     #[must_use]
     pub const fn number(self) -> u8 {
         self as u8
     }
 
-    /// The topic with this number.
+    /// Returns the topic with this number, if any.
     #[must_use]
     pub fn from_number(number: u8) -> Option<Self> {
         Self::ALL.get(usize::from(number)).copied()
@@ -124,34 +124,34 @@ impl std::fmt::Display for Topic {
     }
 }
 
-/// Why a call has no answer.
+/// The reason a call failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BusError {
-    /// Not connected, not known, or the connection broke before the answer came.
+    /// The member is unknown or not connected, or the connection broke before it responded.
     #[error("member {to} is unreachable: {why}")]
     Unreachable {
-        /// Whom.
+        /// The target member.
         to: u16,
-        /// Why, for people.
+        /// A human-readable reason.
         why: String,
     },
-    /// No answer within the time to live.
-    #[error("no answer in time")]
+    /// No response arrived within the TTL.
+    #[error("the request timed out")]
     Timeout,
-    /// The other side answered that it won't.
+    /// The peer responded with an error.
     #[error("refused: {0}")]
     Refused(String),
-    /// The body is longer than a bus carries.
+    /// The body exceeds the bus's size limit.
     #[error("the message is too large")]
     TooLarge,
-    /// This bus is shut down.
+    /// The bus has been shut down.
     #[error("the bus is closed")]
     Closed,
 }
 
-/// Carries messages to members of the ledger.
+/// Sends requests and messages to the ledger's members.
 pub trait Bus: Send + Sync {
-    /// Asks a member and waits for its answer, at most `ttl`.
+    /// Sends a request to a member and waits up to `ttl` for the response.
     fn call(
         &self,
         to: u16,
@@ -160,17 +160,17 @@ pub trait Bus: Send + Sync {
         ttl: Duration,
     ) -> BoxFuture<'static, Result<Bytes, BusError>>;
 
-    /// Sends to a member; lost when it can't be sent now.
+    /// Sends a one-way message to a member. Drops it if it cannot be queued immediately.
     fn send(&self, to: u16, topic: Topic, body: Bytes);
 
-    /// Sends to all other members; lost for those it can't be sent to now.
+    /// Broadcasts a one-way message to all other members, on the same terms as `send`.
     fn publish(&self, topic: Topic, body: Bytes);
 }
 
-/// Takes what a bus brings. Must not block: it is called from the bus's own tasks.
+/// Receives requests and messages from a bus. Must not block, because it runs on the bus's tasks.
 pub trait Handler: Send + Sync {
-    /// A member asks. An error is told to it as text ([`BusError::Refused`]). The future is dropped
-    /// when the member's time to live is over or its connection breaks.
+    /// Handles a request. The caller receives an error as [`BusError::Refused`]. The future is
+    /// dropped when the request's TTL expires or the connection breaks.
     fn call(
         &self,
         from: u16,
@@ -178,7 +178,7 @@ pub trait Handler: Send + Sync {
         body: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, String>>;
 
-    /// A member says something and expects no answer.
+    /// Handles a one-way message.
     fn message(&self, from: u16, topic: Topic, body: Bytes);
 }
 

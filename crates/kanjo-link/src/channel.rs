@@ -1,8 +1,8 @@
-//! A session over any blocking stream: a Unix socket between a node and its sentinel, say.
+//! A Noise session over a blocking stream, such as the Unix socket between a node and its sentinel.
 
 use crate::frame::MESSAGE_MAX;
-use crate::keys::PublicLinkKey;
-use crate::session::{Handshake, Identity, LinkError, Outgoing, Progress, Session};
+use crate::keys::TransportPublicKey;
+use crate::session::{ConnectionError, Handshake, Identity, OutgoingMessage, Progress, Session};
 use bytes::Bytes;
 use std::io::{ErrorKind, Read, Write};
 use std::time::{Duration, Instant};
@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 const READ_BYTES: usize = 64 << 10;
 const WRITE_BYTES: usize = 256 << 10;
 
-/// A session and its stream. Timeouts within a message are the stream's own: set them there.
+/// An encrypted message channel over a blocking stream. Set read and write timeouts on the stream.
 #[derive(Debug)]
 pub struct BlockingChannel<S> {
     stream: S,
     session: Session,
-    peer: PublicLinkKey,
+    peer: TransportPublicKey,
     greeting: Vec<u8>,
     read: Box<[u8]>,
     out: Vec<u8>,
@@ -23,46 +23,53 @@ pub struct BlockingChannel<S> {
 }
 
 impl<S: Read + Write> BlockingChannel<S> {
-    /// Dials a process that must hold `expected`. `limit` bounds the whole handshake if the stream
-    /// has a read timeout; a silent other side is noticed by that timeout.
+    /// Performs the handshake as initiator with a peer that must hold the key `expected`.
     ///
-    /// The other side may still refuse our key: then the first [`Self::receive`] fails.
+    /// `limit` bounds the whole handshake, but is only checked between reads: the stream needs a
+    /// read timeout to detect a silent peer. If the peer rejects our key, the first
+    /// [`Self::receive`] fails.
     ///
     /// # Errors
-    /// Those of [`Handshake::feed`]; [`LinkError::Slow`], [`LinkError::Closed`], [`LinkError::Io`].
+    /// Returns the errors of [`Handshake::feed`], [`ConnectionError::Timeout`],
+    /// [`ConnectionError::Closed`] or [`ConnectionError::Io`].
     pub fn dial(
         mut stream: S,
         identity: &Identity,
-        expected: PublicLinkKey,
+        expected: TransportPublicKey,
         greeting: &[u8],
         limit: Duration,
-    ) -> Result<Self, LinkError> {
+    ) -> Result<Self, ConnectionError> {
         let (handshake, first) = Handshake::dial(identity, expected, greeting)?;
         stream.write_all(&first)?;
         stream.flush()?;
-        Self::shake(stream, handshake, limit)
+        Self::run_handshake(stream, handshake, limit)
     }
 
-    /// Answers a process that must hold one of `known`. `limit` as in [`Self::dial`].
+    /// Performs the handshake as responder with a peer that must hold one of the `known` keys.
+    /// `limit` works as in [`Self::dial`].
     ///
     /// # Errors
-    /// As [`Self::dial`].
-    pub fn answer(
+    /// See [`Self::dial`].
+    pub fn accept(
         stream: S,
         identity: &Identity,
-        known: Vec<PublicLinkKey>,
+        known: Vec<TransportPublicKey>,
         limit: Duration,
-    ) -> Result<Self, LinkError> {
-        Self::shake(stream, Handshake::answer(identity, known)?, limit)
+    ) -> Result<Self, ConnectionError> {
+        Self::run_handshake(stream, Handshake::accept(identity, known)?, limit)
     }
 
-    fn shake(mut stream: S, mut handshake: Handshake, limit: Duration) -> Result<Self, LinkError> {
-        let begun = Instant::now();
+    fn run_handshake(
+        mut stream: S,
+        mut handshake: Handshake,
+        limit: Duration,
+    ) -> Result<Self, ConnectionError> {
+        let started = Instant::now();
         let mut read = vec![0u8; READ_BYTES].into_boxed_slice();
         loop {
             let count = read_some(&mut stream, &mut read)?;
-            if begun.elapsed() > limit {
-                return Err(LinkError::Slow);
+            if started.elapsed() > limit {
+                return Err(ConnectionError::Timeout);
             }
             match handshake.feed(read.get(..count).unwrap_or_default())? {
                 Progress::Wait => {}
@@ -81,42 +88,43 @@ impl<S: Read + Write> BlockingChannel<S> {
         }
     }
 
-    /// The other side's proven key.
+    /// Returns the peer's authenticated public key.
     #[must_use]
-    pub fn peer(&self) -> PublicLinkKey {
+    pub fn peer(&self) -> TransportPublicKey {
         self.peer
     }
 
-    /// What the dialling side said in its handshake.
+    /// Returns the initiator's handshake payload. Empty on the initiator's side.
     #[must_use]
     pub fn greeting(&self) -> &[u8] {
         &self.greeting
     }
 
-    /// The stream, to set its timeouts. Reading or writing it breaks the session.
+    /// Returns the stream, for setting timeouts. Reading from or writing to it corrupts the
+    /// session.
     pub fn stream(&self) -> &S {
         &self.stream
     }
 
-    /// Lowers the longest message that is accepted. To be called before any message came.
+    /// Lowers the size limit for incoming messages. Call this before receiving any.
     pub fn set_message_max(&mut self, max: usize) {
-        self.session.opener.set_message_max(max.min(MESSAGE_MAX));
+        self.session.decryptor.set_message_max(max.min(MESSAGE_MAX));
     }
 
     /// Sends a message.
     ///
     /// # Errors
-    /// [`LinkError::TooLarge`]: nothing was sent. All others: the channel is of no more use, and
-    /// further calls fail with [`LinkError::Closed`].
-    pub fn send(&mut self, message: Bytes) -> Result<(), LinkError> {
+    /// After [`ConnectionError::TooLarge`] nothing was sent and the channel is still usable. After
+    /// any other error, further sends fail with [`ConnectionError::Closed`].
+    pub fn send(&mut self, message: Bytes) -> Result<(), ConnectionError> {
         if self.broken {
-            return Err(LinkError::Closed);
+            return Err(ConnectionError::Closed);
         }
-        let mut message = Outgoing::new(&[], message)?;
+        let mut message = OutgoingMessage::new(&[], message)?;
         self.broken = true;
         loop {
             self.out.clear();
-            let done = self.session.sealer.seal(&mut message, &mut self.out, WRITE_BYTES)?;
+            let done = self.session.encryptor.encrypt(&mut message, &mut self.out, WRITE_BYTES)?;
             self.stream.write_all(&self.out)?;
             if done {
                 break;
@@ -127,27 +135,27 @@ impl<S: Read + Write> BlockingChannel<S> {
         Ok(())
     }
 
-    /// Waits for the next message, as long as the stream's read timeout allows between two pieces.
+    /// Blocks until the next message arrives. The stream's read timeout applies to each read.
     ///
     /// # Errors
-    /// [`LinkError::Io`] of kind `WouldBlock` or `TimedOut`: nothing is lost, call again. All
-    /// others: the channel is of no more use.
-    pub fn receive(&mut self) -> Result<Bytes, LinkError> {
+    /// After [`ConnectionError::Io`] of kind `WouldBlock` or `TimedOut` no data is lost and the
+    /// call can be retried. Any other error is fatal for the channel.
+    pub fn receive(&mut self) -> Result<Bytes, ConnectionError> {
         loop {
-            if let Some(message) = self.session.opener.take()? {
+            if let Some(message) = self.session.decryptor.take()? {
                 return Ok(message);
             }
             let count = read_some(&mut self.stream, &mut self.read)?;
-            let piece = self.read.get(..count).unwrap_or_default();
-            self.session.opener.buffer().extend_from_slice(piece);
+            let chunk = self.read.get(..count).unwrap_or_default();
+            self.session.decryptor.buffer().extend_from_slice(chunk);
         }
     }
 }
 
-fn read_some(stream: &mut impl Read, place: &mut [u8]) -> Result<usize, LinkError> {
+fn read_some(stream: &mut impl Read, buffer: &mut [u8]) -> Result<usize, ConnectionError> {
     loop {
-        match stream.read(place) {
-            Ok(0) => return Err(LinkError::Closed),
+        match stream.read(buffer) {
+            Ok(0) => return Err(ConnectionError::Closed),
             Ok(count) => return Ok(count),
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => return Err(error.into()),

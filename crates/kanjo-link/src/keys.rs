@@ -1,6 +1,6 @@
-//! The static key of a link: X25519. Its public half is in the node's certificate.
+//! Static X25519 transport keys. A node's public key is part of its certificate.
 
-use crate::session::LinkError;
+use crate::session::ConnectionError;
 use snow::params::DHChoice;
 use snow::resolvers::{CryptoResolver, DefaultResolver};
 use std::fs;
@@ -8,53 +8,54 @@ use std::io::{Read, Write};
 use std::path::Path;
 use zeroize::Zeroizing;
 
-/// Bytes of a key, public or private.
+/// Size of a public or private key.
 pub const KEY_LEN: usize = 32;
-/// The public half.
-pub type PublicLinkKey = [u8; KEY_LEN];
+/// The public key of a transport key pair.
+pub type TransportPublicKey = [u8; KEY_LEN];
 
 const FILE_START: &str = "kanjo-link-key-1 ";
 const FILE_LEN: usize = FILE_START.len() + 2 * KEY_LEN + 1;
 
-/// Both halves. Wiped from memory when dropped; never shown.
+/// A transport key pair. The private key is zeroized on drop and omitted from `Debug` output.
 #[derive(Clone)]
-pub struct LinkKey {
+pub struct TransportKey {
     private: Zeroizing<[u8; KEY_LEN]>,
-    public: PublicLinkKey,
+    public: TransportPublicKey,
 }
 
-impl std::fmt::Debug for LinkKey {
+impl std::fmt::Debug for TransportKey {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(formatter, "LinkKey({})", hex::encode(self.public))
     }
 }
 
-impl LinkKey {
-    /// A new key from the operating system's randomness.
+impl TransportKey {
+    /// Generates a key pair from the operating system's random number generator.
     ///
     /// # Errors
-    /// [`LinkError::Random`].
-    pub fn generate() -> Result<Self, LinkError> {
+    /// Returns [`ConnectionError::Random`] if no randomness is available.
+    pub fn generate() -> Result<Self, ConnectionError> {
         let mut private = Zeroizing::new([0u8; KEY_LEN]);
-        getrandom::fill(private.as_mut_slice()).map_err(|_| LinkError::Random)?;
+        getrandom::fill(private.as_mut_slice()).map_err(|_| ConnectionError::Random)?;
         Self::from_private(&private)
     }
 
-    /// The key with this private half.
+    /// Derives the key pair from a private key.
     ///
     /// # Errors
-    /// [`LinkError::Setup`]: never, as the library is built with X25519.
-    pub fn from_private(private: &[u8; KEY_LEN]) -> Result<Self, LinkError> {
+    /// Returns [`ConnectionError::Setup`] if X25519 is unavailable, which cannot happen in this
+    /// build.
+    pub fn from_private(private: &[u8; KEY_LEN]) -> Result<Self, ConnectionError> {
         let mut agreement =
-            DefaultResolver.resolve_dh(&DHChoice::Curve25519).ok_or(LinkError::Setup)?;
+            DefaultResolver.resolve_dh(&DHChoice::Curve25519).ok_or(ConnectionError::Setup)?;
         agreement.set(private);
-        let public = agreement.pubkey().try_into().map_err(|_| LinkError::Setup)?;
+        let public = agreement.pubkey().try_into().map_err(|_| ConnectionError::Setup)?;
         Ok(Self { private: Zeroizing::new(*private), public })
     }
 
-    /// The public half.
+    /// Returns the public key.
     #[must_use]
-    pub fn public(&self) -> PublicLinkKey {
+    pub fn public(&self) -> TransportPublicKey {
         self.public
     }
 
@@ -62,42 +63,44 @@ impl LinkKey {
         &self.private
     }
 
-    /// Reads the key from its file.
+    /// Reads a key file.
     ///
     /// # Errors
-    /// [`LinkError::KeyFile`]: it can't be read, is not a key, or others than its owner may open
-    /// it.
-    pub fn read(path: &Path) -> Result<Self, LinkError> {
-        let refused = |why: String| LinkError::KeyFile { path: path.display().to_string(), why };
+    /// Returns [`ConnectionError::KeyFile`] if the file is unreadable, malformed, or accessible to
+    /// users other than its owner.
+    pub fn read(path: &Path) -> Result<Self, ConnectionError> {
+        let refused =
+            |why: String| ConnectionError::KeyFile { path: path.display().to_string(), why };
         let file = fs::File::open(path).map_err(|error| refused(error.to_string()))?;
         let about = file.metadata().map_err(|error| refused(error.to_string()))?;
         if open_to_others(&about) {
-            return Err(refused("others than its owner may open it; set its mode to 0600".into()));
+            return Err(refused("accessible to other users; set its mode to 0600".into()));
         }
         let mut text = Zeroizing::new(Vec::with_capacity(FILE_LEN + 1));
-        let most = FILE_LEN as u64 + 1;
-        file.take(most).read_to_end(&mut text).map_err(|error| refused(error.to_string()))?;
+        let read_max = FILE_LEN as u64 + 1;
+        file.take(read_max).read_to_end(&mut text).map_err(|error| refused(error.to_string()))?;
         let digits =
             text.strip_prefix(FILE_START.as_bytes()).and_then(|rest| rest.strip_suffix(b"\n"));
         let mut private = Zeroizing::new([0u8; KEY_LEN]);
         digits
             .and_then(|digits| hex::decode_to_slice(digits, private.as_mut_slice()).ok())
-            .ok_or_else(|| refused(format!("it is not `{FILE_START}` and 64 hex digits")))?;
+            .ok_or_else(|| refused(format!("expected `{FILE_START}` followed by 64 hex digits")))?;
         Self::from_private(&private)
     }
 
-    /// Writes the key to a new file with mode 0600, and syncs it and its directory.
+    /// Writes the key to a new file with mode 0600, then fsyncs the file and its directory.
     ///
     /// # Errors
-    /// [`LinkError::KeyFile`]: it exists already, or can't be written.
-    pub fn write_new(&self, path: &Path) -> Result<(), LinkError> {
+    /// Returns [`ConnectionError::KeyFile`] if the file already exists or cannot be written.
+    pub fn write_new(&self, path: &Path) -> Result<(), ConnectionError> {
         let refused = |error: std::io::Error| {
             let path = path.display().to_string();
-            LinkError::KeyFile { path, why: error.to_string() }
+            ConnectionError::KeyFile { path, why: error.to_string() }
         };
         let mut text = Zeroizing::new(Vec::with_capacity(FILE_LEN));
         let mut digits = Zeroizing::new([0u8; 2 * KEY_LEN]);
-        hex::encode_to_slice(*self.private, digits.as_mut_slice()).map_err(|_| LinkError::Setup)?;
+        hex::encode_to_slice(*self.private, digits.as_mut_slice())
+            .map_err(|_| ConnectionError::Setup)?;
         text.extend_from_slice(FILE_START.as_bytes());
         text.extend_from_slice(digits.as_slice());
         text.push(b'\n');
@@ -109,15 +112,14 @@ impl LinkKey {
     }
 }
 
-/// Can only the holder of the private half agree on a secret with this key? Not so for the few
-/// points of low order, zero among them: whoever was admitted with such a key could be played by
-/// anybody.
+/// Returns `false` for the low-order points, including zero. Their shared secret is predictable, so
+/// anyone could impersonate a member admitted with such a key.
 #[must_use]
-pub fn is_usable(public: &PublicLinkKey) -> bool {
+pub fn is_usable(public: &TransportPublicKey) -> bool {
     let Some(mut agreement) = DefaultResolver.resolve_dh(&DHChoice::Curve25519) else {
         return false;
     };
-    // Any private key does: clamped, it is a multiple of the cofactor.
+    // Any private key works, because clamping makes it a multiple of the cofactor.
     agreement.set(&[1; KEY_LEN]);
     let mut secret = [0u8; KEY_LEN];
     agreement.dh(public, &mut secret).is_ok() && secret != [0; KEY_LEN]
@@ -148,22 +150,22 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn a_key_is_read_back_from_its_file_and_no_other() {
+    fn key_files_round_trip_and_invalid_ones_are_rejected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("link.key");
-        let key = LinkKey::generate().unwrap();
+        let key = TransportKey::generate().unwrap();
         key.write_new(&path).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert_eq!(LinkKey::read(&path).unwrap().public(), key.public());
+        assert_eq!(TransportKey::read(&path).unwrap().public(), key.public());
         assert!(key.write_new(&path).is_err(), "a key is never overwritten");
 
         fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
-        assert!(LinkKey::read(&path).unwrap_err().to_string().contains("0600"));
+        assert!(TransportKey::read(&path).unwrap_err().to_string().contains("0600"));
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         let mut text = fs::read(&path).unwrap();
         text.push(b'\n');
         fs::write(&path, &text).unwrap();
-        assert!(LinkKey::read(&path).is_err(), "trailing bytes");
+        assert!(TransportKey::read(&path).is_err(), "trailing bytes");
     }
 
     #[test]
@@ -184,18 +186,18 @@ mod tests {
         for key in [[0; 32], one, near(0xec), near(0xed), eighth] {
             assert!(!is_usable(&key), "{}", hex::encode(key));
         }
-        assert!(is_usable(&LinkKey::generate().unwrap().public()));
+        assert!(is_usable(&TransportKey::generate().unwrap().public()));
     }
 
     #[test]
-    fn the_public_half_is_that_of_rfc_7748() {
-        // Section 6.1: Alice's key pair.
+    fn the_public_key_matches_rfc_7748() {
+        // Alice's key pair from RFC 7748, section 6.1.
         let alice: [u8; 32] = [
             0x77, 0x07, 0x6d, 0x0a, 0x73, 0x18, 0xa5, 0x7d, 0x3c, 0x16, 0xc1, 0x72, 0x51, 0xb2,
             0x66, 0x45, 0xdf, 0x4c, 0x2f, 0x87, 0xeb, 0xc0, 0x99, 0x2a, 0xb1, 0x77, 0xfb, 0xa5,
             0x1d, 0xb9, 0x2c, 0x2a,
         ];
-        let key = LinkKey::from_private(&alice).unwrap();
+        let key = TransportKey::from_private(&alice).unwrap();
         assert_eq!(
             hex::encode(key.public()),
             "8520f0098930a754748b7ddcb43ef75a0dbf3a0d26381af4eba4a98eaa9b4e6a"

@@ -1,39 +1,40 @@
-//! Links between a ledger's processes: authenticated, encrypted, bounded; and the bus over them.
+//! Network transport: authenticated, encrypted and bounded connections between a ledger's
+//! processes, and a message bus on top of them.
 //!
 //! ```text
 //!   consensus, votes, notices, fetch                      node              sentinel
 //!        │ call, send, publish    ▲ Handler                 │                   ▲
 //!        ▼                        │                         ▼                   │
-//!   bus    the boundary: topics, members, bytes        channel   blocking, over a Unix socket
-//!   mesh   the built-in bus: TCP, three connections         │                   │
-//!          to each member, one for each class               │                   │
-//!   wire   items: request, answer, message, ping            │                   │
+//!   bus    the interface: topics, members, bytes       channel   blocking, over a Unix socket
+//!   mesh   the built-in bus: three TCP connections          │                   │
+//!          per member, one per traffic class                │                   │
+//!   wire   items: request, response, message, ping          │                   │
 //!        └──────────────────────┬───────────────────────────┴───────────────────┘
-//!                        session   Noise XX, keys pinned on both sides, ledger in the prologue
-//!                        frame     length, record; records to messages
+//!                        session   Noise XX, keys pinned on both sides, chain id in the prologue
+//!                        frame     length-prefixed records, reassembled into messages
 //! ```
 //!
-//! Everything that a member of a ledger says to another one goes through [`bus::Bus`]. What carries
-//! it can be replaced: the simulator does, brokers will. The built-in one is [`mesh`].
+//! All traffic between members goes through [`bus::Bus`]. The implementation is pluggable: [`mesh`]
+//! is the built-in one, and the simulator has its own.
 //!
 //! # Invariants
-//! - Nothing reaches a handler unless the other side proved a key that is expected, for the same
+//! - Nothing reaches a handler unless the peer has authenticated with an expected key, for the same
 //!   ledger and purpose.
-//! - Nothing from outside is stored or reserved for before its length was checked; every queue,
-//!   buffer and set of things under way has a bound.
-//! - An altered, repeated, missing or reordered byte ends the connection; it never reaches a
+//! - Every length is checked before memory is allocated for it. Every queue, buffer and set of
+//!   in-flight operations is bounded.
+//! - An altered, replayed, missing or reordered byte closes the connection and never reaches a
 //!   handler.
-//! - [`frame`], [`session`] and [`wire`] do no I/O and read no clock. (A session takes randomness
+//! - [`frame`], [`session`] and [`wire`] are sans-I/O and read no clock. (A session uses randomness
 //!   for its ephemeral keys.)
 //!
-//! # What links don't do
-//! - They say who sent something, not that it is true: votes and notices carry signatures of their
-//!   own, since a link proves nothing to third parties.
-//! - They don't hide who talks to whom, when, and how much.
-//! - A flood of half-open handshakes from strangers can keep members from connecting anew
-//!   (established links are not affected). Members' ports belong behind a packet filter.
+//! # Limitations
+//! - A connection authenticates the sender but proves nothing to third parties, so votes and
+//!   notices carry their own signatures.
+//! - There is no protection against traffic analysis: endpoints, timing and volume are visible.
+//! - A flood of half-open handshakes can keep members from reconnecting, although established
+//!   connections are unaffected. Put members' ports behind a firewall.
 //!
-//! The formats are drawn to the byte in `docs/format-links.md`.
+//! The byte-level formats are specified in `docs/format-links.md`.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
@@ -48,7 +49,7 @@ pub mod wire;
 
 pub use bus::{BoxFuture, Bus, BusError, Handler, Topic};
 pub use channel::BlockingChannel;
-pub use keys::{LinkKey, PublicLinkKey};
+pub use keys::{TransportKey, TransportPublicKey};
 #[cfg(feature = "mesh")]
 pub use mesh::{Mesh, MeshConfig, Peer};
-pub use session::{Identity, LinkError};
+pub use session::{ConnectionError, Identity};

@@ -1,42 +1,46 @@
-//! Tests of sessions: what they accept, and what ends them.
+//! Session tests: handshakes, framing and tamper detection.
 
 use super::*;
 use crate::frame::MESSAGE_HEAD;
 use proptest::prelude::*;
 
-fn key(byte: u8) -> LinkKey {
-    LinkKey::from_private(&[byte; 32]).unwrap()
+fn key(byte: u8) -> TransportKey {
+    TransportKey::from_private(&[byte; 32]).unwrap()
 }
 
 fn identity(byte: u8) -> Identity {
     Identity { purpose: PURPOSE_MESH, chain: [7; 32], key: key(byte) }
 }
 
-/// Runs a handshake, in pieces of `piece` bytes.
-fn shake(
+/// Runs a handshake, feeding the input in chunks of `chunk` bytes.
+fn run_handshake(
     a: &Identity,
     b: &Identity,
-    expected: PublicLinkKey,
-    known: Vec<PublicLinkKey>,
-    piece: usize,
-) -> Result<(Established, Established), LinkError> {
+    expected: TransportPublicKey,
+    known: Vec<TransportPublicKey>,
+    chunk: usize,
+) -> Result<(CompletedHandshake, CompletedHandshake), ConnectionError> {
     let (mut dialling, first) = Handshake::dial(a, expected, b"hello")?;
-    let mut answering = Handshake::answer(b, known)?;
-    let Progress::Send(second) = feed(&mut answering, &first, piece)? else {
+    let mut answering = Handshake::accept(b, known)?;
+    let Progress::Send(second) = feed(&mut answering, &first, chunk)? else {
         panic!("the responder answers the first message")
     };
-    let Progress::Done(dialled) = feed(&mut dialling, &second, piece)? else {
+    let Progress::Done(dialled) = feed(&mut dialling, &second, chunk)? else {
         panic!("the initiator is done with the second message")
     };
-    let Progress::Done(answered) = feed(&mut answering, &dialled.send, piece)? else {
+    let Progress::Done(answered) = feed(&mut answering, &dialled.send, chunk)? else {
         panic!("the responder is done with the third message")
     };
     Ok((*dialled, *answered))
 }
 
-fn feed(handshake: &mut Handshake, input: &[u8], piece: usize) -> Result<Progress, LinkError> {
+fn feed(
+    handshake: &mut Handshake,
+    input: &[u8],
+    chunk: usize,
+) -> Result<Progress, ConnectionError> {
     let mut last = Progress::Wait;
-    for part in input.chunks(piece) {
+    for part in input.chunks(chunk) {
         assert!(matches!(last, Progress::Wait));
         last = handshake.feed(part)?;
     }
@@ -46,20 +50,20 @@ fn feed(handshake: &mut Handshake, input: &[u8], piece: usize) -> Result<Progres
 fn pair() -> (Session, Session) {
     let (a, b) = (identity(1), identity(2));
     let (dialled, answered) =
-        shake(&a, &b, b.key.public(), vec![a.key.public()], usize::MAX).unwrap();
+        run_handshake(&a, &b, b.key.public(), vec![a.key.public()], usize::MAX).unwrap();
     (dialled.session, answered.session)
 }
 
-fn take_all(opener: &mut Opener) -> Result<Vec<Bytes>, LinkError> {
+fn take_all(opener: &mut Decryptor) -> Result<Vec<Bytes>, ConnectionError> {
     std::iter::from_fn(|| opener.take().transpose()).collect()
 }
 
 #[test]
-fn both_sides_prove_their_keys_whatever_the_pieces() {
+fn both_sides_authenticate_with_any_chunk_size() {
     let (a, b) = (identity(1), identity(2));
-    for piece in [1, 2, 3, 31, 64, usize::MAX] {
+    for chunk in [1, 2, 3, 31, 64, usize::MAX] {
         let known = vec![key(9).public(), a.key.public()];
-        let (dialled, answered) = shake(&a, &b, b.key.public(), known, piece).unwrap();
+        let (dialled, answered) = run_handshake(&a, &b, b.key.public(), known, chunk).unwrap();
         assert_eq!(dialled.peer, b.key.public());
         assert_eq!(answered.peer, a.key.public());
         assert_eq!(answered.greeting, b"hello");
@@ -70,12 +74,12 @@ fn both_sides_prove_their_keys_whatever_the_pieces() {
 #[test]
 fn a_key_that_is_not_expected_ends_the_handshake() {
     let (a, b) = (identity(1), identity(2));
-    let wrong = shake(&a, &b, key(3).public(), vec![a.key.public()], usize::MAX);
-    assert!(matches!(wrong, Err(LinkError::UnknownKey(found)) if found == b.key.public()));
-    let unknown = shake(&a, &b, b.key.public(), vec![key(3).public()], usize::MAX);
-    assert!(matches!(unknown, Err(LinkError::UnknownKey(found)) if found == a.key.public()));
-    let none = shake(&a, &b, b.key.public(), Vec::new(), usize::MAX);
-    assert!(matches!(none, Err(LinkError::UnknownKey(_))));
+    let wrong = run_handshake(&a, &b, key(3).public(), vec![a.key.public()], usize::MAX);
+    assert!(matches!(wrong, Err(ConnectionError::UnknownKey(found)) if found == b.key.public()));
+    let unknown = run_handshake(&a, &b, b.key.public(), vec![key(3).public()], usize::MAX);
+    assert!(matches!(unknown, Err(ConnectionError::UnknownKey(found)) if found == a.key.public()));
+    let none = run_handshake(&a, &b, b.key.public(), Vec::new(), usize::MAX);
+    assert!(matches!(none, Err(ConnectionError::UnknownKey(_))));
 }
 
 #[test]
@@ -84,15 +88,15 @@ fn other_ledgers_and_other_purposes_cannot_talk() {
     let elsewhere = Identity { chain: [8; 32], ..b.clone() };
     let otherwise = Identity { purpose: PURPOSE_SENTINEL, ..b.clone() };
     for other in [elsewhere, otherwise] {
-        let shaken = shake(&a, &other, b.key.public(), vec![a.key.public()], usize::MAX);
-        assert!(matches!(shaken, Err(LinkError::Handshake)));
+        let outcome = run_handshake(&a, &other, b.key.public(), vec![a.key.public()], usize::MAX);
+        assert!(matches!(outcome, Err(ConnectionError::Handshake)));
     }
 }
 
 #[test]
 fn no_flipped_bit_of_the_handshake_leads_to_a_session() {
     let (a, b) = (identity(1), identity(2));
-    let run = |turn: usize, at: usize| -> Result<(), LinkError> {
+    let run = |turn: usize, at: usize| -> Result<(), ConnectionError> {
         let flip = |mut bytes: Vec<u8>, now: usize| {
             if now == turn {
                 bytes[at] ^= 1;
@@ -100,16 +104,16 @@ fn no_flipped_bit_of_the_handshake_leads_to_a_session() {
             bytes
         };
         let (mut dialling, first) = Handshake::dial(&a, b.key.public(), b"hello")?;
-        let mut answering = Handshake::answer(&b, vec![a.key.public()])?;
+        let mut answering = Handshake::accept(&b, vec![a.key.public()])?;
         let Progress::Send(second) = answering.feed(&flip(first, 0))? else {
-            return Err(LinkError::Closed);
+            return Err(ConnectionError::Closed);
         };
         let Progress::Done(dialled) = dialling.feed(&flip(second, 1))? else {
-            return Err(LinkError::Closed);
+            return Err(ConnectionError::Closed);
         };
         match answering.feed(&flip(dialled.send, 2))? {
             Progress::Done(_) => Ok(()),
-            _ => Err(LinkError::Closed),
+            _ => Err(ConnectionError::Closed),
         }
     };
     assert!(run(3, 0).is_ok());
@@ -121,30 +125,31 @@ fn no_flipped_bit_of_the_handshake_leads_to_a_session() {
 }
 
 #[test]
-fn a_key_that_sealed_all_it_may_seals_no_more() {
+fn an_exhausted_key_encrypts_no_more_records() {
     let (mut a, mut b) = pair();
-    for counter in [&mut a.sealer.counter, &mut b.opener.counter] {
+    for counter in [&mut a.encryptor.counter, &mut b.decryptor.counter] {
         *counter = RECORDS_MAX - 1;
     }
     let mut stream = Vec::new();
-    a.sealer.seal_all(b"the last", &mut stream).unwrap();
-    let error = a.sealer.seal_all(b"one more", &mut stream).unwrap_err();
-    assert!(matches!(error, LinkError::UsedUp) && !error.is_breach());
-    b.opener.buffer().extend_from_slice(&stream);
-    assert_eq!(take_all(&mut b.opener).unwrap(), ["the last"]);
+    a.encryptor.encrypt_all(b"the last", &mut stream).unwrap();
+    let error = a.encryptor.encrypt_all(b"one more", &mut stream).unwrap_err();
+    assert!(matches!(error, ConnectionError::KeyExhausted) && !error.is_protocol_violation());
+    b.decryptor.buffer().extend_from_slice(&stream);
+    assert_eq!(take_all(&mut b.decryptor).unwrap(), ["the last"]);
 }
 
 #[test]
 fn messages_of_every_critical_length_arrive() {
     let (mut a, mut b) = pair();
-    let full = PLAIN_MAX - MESSAGE_HEAD;
-    for length in [0, 1, full - 1, full, full + 1, full + PLAIN_MAX, full + PLAIN_MAX + 1, 3 << 20]
+    let full = PLAINTEXT_MAX - MESSAGE_HEAD;
+    for length in
+        [0, 1, full - 1, full, full + 1, full + PLAINTEXT_MAX, full + PLAINTEXT_MAX + 1, 3 << 20]
     {
         let body: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
         let mut out = Vec::new();
-        a.sealer.seal_all(&body, &mut out).unwrap();
-        b.opener.buffer().extend_from_slice(&out);
-        assert_eq!(take_all(&mut b.opener).unwrap(), vec![Bytes::from(body)], "{length}");
+        a.encryptor.encrypt_all(&body, &mut out).unwrap();
+        b.decryptor.buffer().extend_from_slice(&out);
+        assert_eq!(take_all(&mut b.decryptor).unwrap(), vec![Bytes::from(body)], "{length}");
     }
 }
 
@@ -152,43 +157,43 @@ fn messages_of_every_critical_length_arrive() {
 fn the_longest_message_is_sent_and_a_longer_one_is_not() {
     let (mut a, mut b) = pair();
     let body = Bytes::from(vec![5u8; MESSAGE_MAX - 1]);
-    let mut message = Outgoing::new(&[9], body.clone()).unwrap();
+    let mut message = OutgoingMessage::new(&[9], body.clone()).unwrap();
     let mut got = Vec::new();
     loop {
         let mut out = Vec::new();
-        let done = a.sealer.seal(&mut message, &mut out, 1 << 20).unwrap();
-        assert!(out.len() < (1 << 20) + FRAME_HEAD + RECORD_MAX, "about as much as asked for");
-        b.opener.buffer().extend_from_slice(&out);
-        got.extend(take_all(&mut b.opener).unwrap());
+        let done = a.encryptor.encrypt(&mut message, &mut out, 1 << 20).unwrap();
+        assert!(out.len() < (1 << 20) + FRAME_HEAD + RECORD_MAX, "output stays near the limit");
+        b.decryptor.buffer().extend_from_slice(&out);
+        got.extend(take_all(&mut b.decryptor).unwrap());
         if done {
             break;
         }
     }
     assert!(got.len() == 1 && got[0].len() == MESSAGE_MAX && got[0][0] == 9);
-    assert!(matches!(Outgoing::new(&[9, 9], body), Err(LinkError::TooLarge { .. })));
+    assert!(matches!(OutgoingMessage::new(&[9, 9], body), Err(ConnectionError::TooLarge { .. })));
 }
 
 #[test]
-fn a_message_longer_than_allowed_is_refused_by_its_head() {
+fn an_oversized_message_is_rejected_by_its_length_prefix() {
     let (mut a, mut b) = pair();
-    b.opener.set_message_max(1_000);
+    b.decryptor.set_message_max(1_000);
     let mut out = Vec::new();
-    a.sealer.seal_all(&[1; 1_000], &mut out).unwrap();
-    a.sealer.seal_all(&[1; 200_000], &mut out).unwrap();
-    // The first record of the second message is enough to refuse it.
-    b.opener.buffer().extend_from_slice(&out[..70_000]);
-    assert_eq!(b.opener.take().unwrap().unwrap().len(), 1_000);
-    let refused = b.opener.take();
-    assert!(matches!(refused, Err(LinkError::TooLarge { length: 200_000, max: 1_000 })));
-    assert!(matches!(b.opener.take(), Err(LinkError::Closed)), "dead after an error");
+    a.encryptor.encrypt_all(&[1; 1_000], &mut out).unwrap();
+    a.encryptor.encrypt_all(&[1; 200_000], &mut out).unwrap();
+    // The second message's first record is enough to reject it.
+    b.decryptor.buffer().extend_from_slice(&out[..70_000]);
+    assert_eq!(b.decryptor.take().unwrap().unwrap().len(), 1_000);
+    let refused = b.decryptor.take();
+    assert!(matches!(refused, Err(ConnectionError::TooLarge { length: 200_000, max: 1_000 })));
+    assert!(matches!(b.decryptor.take(), Err(ConnectionError::Closed)), "errors are fatal");
 }
 
 #[test]
-fn altered_repeated_left_out_and_reordered_records_end_the_session() {
-    let frames = |sealer: &mut Sealer| -> Vec<Vec<u8>> {
+fn altered_replayed_dropped_and_reordered_records_end_the_session() {
+    let frames = |sealer: &mut Encryptor| -> Vec<Vec<u8>> {
         let one = |body: &[u8]| {
             let mut out = Vec::new();
-            sealer.seal_all(body, &mut out).unwrap();
+            sealer.encrypt_all(body, &mut out).unwrap();
             out
         };
         [b"first".as_slice(), b"second", b"third"].map(one).to_vec()
@@ -203,34 +208,34 @@ fn altered_repeated_left_out_and_reordered_records_end_the_session() {
     ];
     for change in changes {
         let (mut a, mut b) = pair();
-        let mut sent = frames(&mut a.sealer);
+        let mut sent = frames(&mut a.encryptor);
         change(&mut sent);
-        b.opener.buffer().extend_from_slice(&sent.concat());
-        assert_eq!(b.opener.take().unwrap().unwrap(), "first");
-        assert!(matches!(b.opener.take(), Err(LinkError::Seal)));
-        assert!(b.opener.take().is_err());
+        b.decryptor.buffer().extend_from_slice(&sent.concat());
+        assert_eq!(b.decryptor.take().unwrap().unwrap(), "first");
+        assert!(matches!(b.decryptor.take(), Err(ConnectionError::BadTag)));
+        assert!(b.decryptor.take().is_err());
     }
     let (mut a, _) = pair();
     let mut echoed = Vec::new();
-    a.sealer.seal_all(b"mine", &mut echoed).unwrap();
-    a.opener.buffer().extend_from_slice(&echoed);
+    a.encryptor.encrypt_all(b"mine", &mut echoed).unwrap();
+    a.decryptor.buffer().extend_from_slice(&echoed);
     assert!(
-        matches!(a.opener.take(), Err(LinkError::Seal)),
-        "what one sent doesn't count as sent to one"
+        matches!(a.decryptor.take(), Err(ConnectionError::BadTag)),
+        "a reflected record is rejected"
     );
 }
 
 #[test]
 fn frames_out_of_bounds_are_refused_before_they_are_read() {
-    let mut handshake = Handshake::answer(&identity(1), vec![key(2).public()]).unwrap();
+    let mut handshake = Handshake::accept(&identity(1), vec![key(2).public()]).unwrap();
     let length = u16::try_from(HANDSHAKE_MAX + 1).unwrap().to_le_bytes();
-    assert!(matches!(handshake.feed(&length), Err(LinkError::Frame(_))));
+    assert!(matches!(handshake.feed(&length), Err(ConnectionError::Frame(_))));
     let (_, mut b) = pair();
-    b.opener.buffer().extend_from_slice(&15u16.to_le_bytes());
-    assert!(matches!(b.opener.take(), Err(LinkError::Frame(15))));
+    b.decryptor.buffer().extend_from_slice(&15u16.to_le_bytes());
+    assert!(matches!(b.decryptor.take(), Err(ConnectionError::Frame(15))));
 }
 
-/// With fixed ephemeral keys a whole conversation is fixed to the byte (docs/format-links.md).
+/// With fixed ephemeral keys the whole transcript is deterministic (docs/format-links.md).
 #[test]
 fn the_frame_layout_is_pinned() {
     let (a, b) = (identity(1), identity(2));
@@ -249,17 +254,17 @@ fn the_frame_layout_is_pinned() {
     assert_eq!(hex::encode(a.prologue()), prologue);
     let (mut dialling, first) =
         Handshake::dial_from(state(&a, true, [3; 32]), b.key.public(), &[1]).unwrap();
-    let mut answering = Handshake::answer(&b, vec![a.key.public()]).unwrap();
+    let mut answering = Handshake::accept(&b, vec![a.key.public()]).unwrap();
     answering.noise = Some(state(&b, false, [4; 32]));
     let Progress::Send(second) = answering.feed(&first).unwrap() else { panic!() };
     let Progress::Done(mut dialled) = dialling.feed(&second).unwrap() else { panic!() };
     let Progress::Done(mut answered) = answering.feed(&dialled.send).unwrap() else { panic!() };
     let mut there = Vec::new();
-    dialled.session.sealer.seal_all(b"payment", &mut there).unwrap();
+    dialled.session.encryptor.encrypt_all(b"payment", &mut there).unwrap();
     let mut back = Vec::new();
-    answered.session.sealer.seal_all(b"receipt", &mut back).unwrap();
-    let spoken = [&first, &second, &dialled.send, &there, &back].map(hex::encode);
-    assert_eq!(spoken.as_slice(), VECTOR);
+    answered.session.encryptor.encrypt_all(b"receipt", &mut back).unwrap();
+    let transcript = [&first, &second, &dialled.send, &there, &back].map(hex::encode);
+    assert_eq!(transcript.as_slice(), VECTOR);
 }
 
 const VECTOR: &[&str] = &[
@@ -287,13 +292,13 @@ proptest! {
         bodies.push(Bytes::from(vec![3u8; long]));
         let mut stream = Vec::new();
         for body in &bodies {
-            a.sealer.seal_all(body, &mut stream).unwrap();
+            a.encryptor.encrypt_all(body, &mut stream).unwrap();
         }
         let (mut got, mut rest, mut cuts) = (Vec::new(), stream.as_slice(), cuts.iter().cycle());
         while !rest.is_empty() {
-            let (piece, after) = rest.split_at((*cuts.next().unwrap()).min(rest.len()));
-            b.opener.buffer().extend_from_slice(piece);
-            got.extend(take_all(&mut b.opener).unwrap());
+            let (chunk, after) = rest.split_at((*cuts.next().unwrap()).min(rest.len()));
+            b.decryptor.buffer().extend_from_slice(chunk);
+            got.extend(take_all(&mut b.decryptor).unwrap());
             rest = after;
         }
         prop_assert_eq!(got, bodies);
@@ -302,12 +307,12 @@ proptest! {
     #[test]
     fn frames_never_panic_and_keep_every_byte(
         input in prop::collection::vec(any::<u8>(), 0..3_000),
-        piece in 1usize..500,
+        chunk in 1usize..500,
     ) {
         let mut decoder = FrameDecoder::new(1_024);
         let mut again = Vec::new();
         let mut failed = false;
-        'feed: for part in input.chunks(piece) {
+        'feed: for part in input.chunks(chunk) {
             decoder.buffer().extend_from_slice(part);
             loop {
                 match decoder.take() {

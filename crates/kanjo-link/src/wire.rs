@@ -1,70 +1,71 @@
-//! What the built-in bus says inside a session: one [`Item`] in each message. No I/O.
+//! The mesh's application protocol: each session message carries one [`Item`]. Performs no I/O.
 //!
 //! ```text
-//! kind u8   0 welcome                                          answers ▶ dials, once, first
-//!           1 request    id u64 | topic u8 | ttl_ms u32 | body dials ▶ answers
-//!           2 answer     id u64 | body                         answers ▶ dials
-//!           3 refusal    id u64 | text, UTF-8, at most 1,024 B answers ▶ dials
-//!           4 message    topic u8 | body                       dials ▶ answers
-//!           5 ping       id u64                                dials ▶ answers
-//!           6 pong       id u64                                answers ▶ dials
+//! kind u8       fields                                     sent by
+//! 0 welcome                                                responder, once, first
+//! 1 request     id u64 | topic u8 | ttl_ms u32 | body      initiator
+//! 2 response    id u64 | body                              responder
+//! 3 refusal     id u64 | UTF-8 text, at most 1,024 bytes   responder
+//! 4 message     topic u8 | body                            initiator
+//! 5 ping        id u64                                     initiator
+//! 6 pong        id u64                                     responder
 //! ```
 //!
 //! Integers are little-endian.
 
-use crate::session::LinkError;
+use crate::session::ConnectionError;
 use bytes::{Buf, Bytes};
 
-/// Most bytes of the text of a refusal.
+/// Maximum size of a refusal's text, in bytes.
 pub const TEXT_MAX: usize = 1_024;
-/// Bytes in front of the body of a request: the longest head.
+/// Size of the longest item header, which is a request's.
 pub const HEAD_MAX: usize = 14;
 
-/// One thing said.
+/// One protocol message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
-    /// The dialling side's key is accepted.
+    /// Confirms that the initiator's key was accepted.
     Welcome,
-    /// A call.
+    /// A request that expects a response.
     Request {
-        /// Chosen by the dialling side; used once in a connection.
+        /// Chosen by the initiator; unique within the connection.
         id: u64,
-        /// Number of the topic.
+        /// The topic number.
         topic: u8,
-        /// How long an answer is awaited.
+        /// Time for which the caller still waits for the response.
         ttl_ms: u32,
-        /// What is asked.
+        /// The request payload.
         body: Bytes,
     },
-    /// The answer to a call.
-    Answer {
-        /// Of the request.
+    /// A successful response.
+    Response {
+        /// The request's id.
         id: u64,
-        /// What is answered.
+        /// The response payload.
         body: Bytes,
     },
-    /// A call is refused.
+    /// An error response.
     Refusal {
-        /// Of the request.
+        /// The request's id.
         id: u64,
-        /// Why, for people.
+        /// A human-readable reason.
         text: String,
     },
-    /// Said without expecting an answer.
+    /// A one-way message.
     Message {
-        /// Number of the topic.
+        /// The topic number.
         topic: u8,
-        /// What is said.
+        /// The message payload.
         body: Bytes,
     },
-    /// Are you there?
+    /// A liveness probe.
     Ping(u64),
-    /// Here.
+    /// The reply to the ping with the same id.
     Pong(u64),
 }
 
 impl Item {
-    /// A refusal with a text that is not too long.
+    /// Creates a refusal, truncating the text to the size limit.
     #[must_use]
     pub fn refusal(id: u64, mut text: String) -> Self {
         let mut end = TEXT_MAX.min(text.len());
@@ -75,19 +76,19 @@ impl Item {
         Self::Refusal { id, text }
     }
 
-    /// Bytes of its body, for bounds.
+    /// Returns the body size in bytes, for queue accounting.
     #[must_use]
     pub fn body_len(&self) -> usize {
         match self {
-            Self::Request { body, .. } | Self::Answer { body, .. } | Self::Message { body, .. } => {
-                body.len()
-            }
+            Self::Request { body, .. }
+            | Self::Response { body, .. }
+            | Self::Message { body, .. } => body.len(),
             Self::Refusal { text, .. } => text.len(),
             Self::Welcome | Self::Ping(_) | Self::Pong(_) => 0,
         }
     }
 
-    /// Head and body, as sent.
+    /// Encodes the item as a header and a body.
     #[must_use]
     pub fn into_parts(self) -> (Vec<u8>, Bytes) {
         let mut head = Vec::with_capacity(HEAD_MAX);
@@ -106,7 +107,7 @@ impl Item {
                 head.extend_from_slice(&ttl_ms.to_le_bytes());
                 body
             }
-            Self::Answer { id, body } => {
+            Self::Response { id, body } => {
                 begin(2, Some(id));
                 body
             }
@@ -131,12 +132,12 @@ impl Item {
         (head, body)
     }
 
-    /// Reads what was sent.
+    /// Decodes an item.
     ///
     /// # Errors
-    /// [`LinkError::Record`]: it is none of the above.
-    pub fn parse(mut from: Bytes) -> Result<Self, LinkError> {
-        let wrong = |_| LinkError::Record;
+    /// Returns [`ConnectionError::Record`] if the bytes are not a valid item.
+    pub fn parse(mut from: Bytes) -> Result<Self, ConnectionError> {
+        let wrong = |_| ConnectionError::Record;
         let item = match from.try_get_u8().map_err(wrong)? {
             0 => Self::Welcome,
             1 => Self::Request {
@@ -145,7 +146,7 @@ impl Item {
                 ttl_ms: from.try_get_u32_le().map_err(wrong)?,
                 body: std::mem::take(&mut from),
             },
-            2 => Self::Answer {
+            2 => Self::Response {
                 id: from.try_get_u64_le().map_err(wrong)?,
                 body: std::mem::take(&mut from),
             },
@@ -153,9 +154,9 @@ impl Item {
                 let id = from.try_get_u64_le().map_err(wrong)?;
                 let text = std::mem::take(&mut from);
                 if text.len() > TEXT_MAX {
-                    return Err(LinkError::Record);
+                    return Err(ConnectionError::Record);
                 }
-                let text = std::str::from_utf8(&text).map_err(|_| LinkError::Record)?;
+                let text = std::str::from_utf8(&text).map_err(|_| ConnectionError::Record)?;
                 Self::Refusal { id, text: text.to_owned() }
             }
             4 => Self::Message {
@@ -164,9 +165,9 @@ impl Item {
             },
             5 => Self::Ping(from.try_get_u64_le().map_err(wrong)?),
             6 => Self::Pong(from.try_get_u64_le().map_err(wrong)?),
-            _ => return Err(LinkError::Record),
+            _ => return Err(ConnectionError::Record),
         };
-        if from.is_empty() { Ok(item) } else { Err(LinkError::Record) }
+        if from.is_empty() { Ok(item) } else { Err(ConnectionError::Record) }
     }
 }
 
@@ -188,7 +189,7 @@ mod tests {
         let pinned = [
             (Item::Welcome, "00"),
             (request, "01020100000000000004f4010000aabb"),
-            (Item::Answer { id: 3, body: body.clone() }, "020300000000000000aabb"),
+            (Item::Response { id: 3, body: body.clone() }, "020300000000000000aabb"),
             (Item::refusal(3, "no".into()), "0303000000000000006e6f"),
             (Item::Message { topic: 5, body }, "0405aabb"),
             (Item::Ping(9), "050900000000000000"),
@@ -212,7 +213,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_read_is_written_the_same(input in prop::collection::vec(any::<u8>(), 0..40)) {
+        fn parsed_items_encode_to_the_same_bytes(input in prop::collection::vec(any::<u8>(), 0..40)) {
             let mut input = input;
             if let Some(kind) = input.first_mut() {
                 *kind %= 8;

@@ -1,4 +1,4 @@
-//! The mesh among honest members.
+//! The mesh with well-behaved members.
 #![allow(
     missing_docs,
     clippy::expect_used,
@@ -12,7 +12,7 @@ mod common;
 
 use bytes::Bytes;
 use common::{Node, SECOND, all_connected, key, limits, nodes, until};
-use kanjo_link::mesh::{Class, Limits, Peer};
+use kanjo_link::mesh::{Limits, Peer, TrafficClass};
 use kanjo_link::{Bus, BusError, Topic};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ fn unreachable(answer: &Result<Bytes, BusError>, part: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_members_call_each_other_and_know_who_asks() {
+async fn three_members_call_each_other_with_authenticated_senders() {
     let nodes = nodes(3, limits()).await;
     for a in &nodes {
         for b in nodes.iter().filter(|b| b.number != a.number) {
@@ -33,7 +33,7 @@ async fn three_members_call_each_other_and_know_who_asks() {
         }
     }
     for node in &nodes {
-        let mut asked = node.desk.asked.lock().clone();
+        let mut asked = node.handler.callers.lock().clone();
         asked.sort_unstable();
         let expected = (0..3u16).filter(|other| *other != node.number);
         assert_eq!(asked, expected.flat_map(|other| [other; 4]).collect::<Vec<_>>());
@@ -44,7 +44,7 @@ async fn three_members_call_each_other_and_know_who_asks() {
     assert!(unreachable(&nodes[0].call(0, Topic::Elect, "me").await, "not a member"));
     assert!(unreachable(&nodes[0].call(9, Topic::Elect, "who").await, "not a member"));
     let counted = nodes[0].mesh.counters();
-    assert_eq!((counted.refused, counted.unreachable, counted.broken), (1, 2, 0));
+    assert_eq!((counted.refused, counted.unreachable, counted.protocol_violations), (1, 2, 0));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -63,20 +63,23 @@ async fn answers_come_in_any_order() {
         ended.push(at);
     }
     assert!(ended[0] > ended[59], "the first call pauses longest");
-    assert!(began.elapsed() < SECOND, "one after the other they would take 1.8 s");
+    assert!(began.elapsed() < SECOND, "sequential handling would take 1.8 s");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_reaches_one_and_a_publication_all_others() {
+async fn send_reaches_one_member_and_publish_reaches_all_others() {
     let nodes = nodes(3, limits()).await;
     nodes[0].mesh.send(2, Topic::Notices, Bytes::from_static(b"for two"));
     nodes[1].mesh.publish(Topic::Votes, Bytes::from_static(b"for all"));
-    until(|| nodes[2].desk.heard.lock().len() == 2 && nodes[0].desk.heard.lock().len() == 1).await;
-    let mut heard = nodes[2].desk.heard.lock().clone();
+    until(|| {
+        nodes[2].handler.messages.lock().len() == 2 && nodes[0].handler.messages.lock().len() == 1
+    })
+    .await;
+    let mut heard = nodes[2].handler.messages.lock().clone();
     heard.sort_by_key(|(from, ..)| *from);
     assert_eq!(heard[0], (0, Topic::Notices, Bytes::from_static(b"for two")));
     assert_eq!(heard[1], (1, Topic::Votes, Bytes::from_static(b"for all")));
-    assert!(nodes[1].desk.heard.lock().is_empty());
+    assert!(nodes[1].handler.messages.lock().is_empty());
     nodes[0].mesh.send(9, Topic::Votes, Bytes::from_static(b"nobody"));
     let counted = nodes[0].mesh.counters();
     let votes = counted.topics.iter().find(|of| of.topic == Topic::Votes).unwrap();
@@ -93,29 +96,29 @@ async fn messages_of_32_mib_arrive_both_ways() {
         nodes[1].call(0, Topic::Append, body.clone())
     );
     assert!(there.unwrap() == body && back.unwrap() == body);
-    let too_large = Bytes::from(vec![0; Class::Control.body_max() + 1]);
+    let too_large = Bytes::from(vec![0; TrafficClass::Control.body_max() + 1]);
     assert_eq!(nodes[0].call(1, Topic::Votes, too_large).await, Err(BusError::TooLarge));
-    let just = Bytes::from(vec![0; Class::Control.body_max()]);
+    let just = Bytes::from(vec![0; TrafficClass::Control.body_max()]);
     assert_eq!(nodes[0].call(1, Topic::Elect, just.clone()).await.unwrap(), just);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_ends_with_its_time_to_live_on_both_sides() {
+async fn a_call_expires_on_both_sides() {
     let nodes = nodes(2, limits()).await;
     let began = Instant::now();
     let ttl = Duration::from_millis(200);
     let call = nodes[0].mesh.call(1, Topic::Transfer, Bytes::new(), ttl);
     let call = tokio::spawn(call);
-    until(|| nodes[1].desk.asleep.load(Ordering::SeqCst) == 1).await;
+    until(|| nodes[1].handler.hanging.load(Ordering::SeqCst) == 1).await;
     assert_eq!(call.await.unwrap(), Err(BusError::Timeout));
     assert!(began.elapsed() >= ttl && began.elapsed() < 5 * SECOND);
-    until(|| nodes[1].desk.asleep.load(Ordering::SeqCst) == 0).await;
+    until(|| nodes[1].handler.hanging.load(Ordering::SeqCst) == 0).await;
     assert_eq!(nodes[0].mesh.counters().timeouts, 1);
     assert_eq!(nodes[0].call(1, Topic::Elect, "still").await.unwrap(), "still");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_under_way_are_limited_on_both_sides() {
+async fn in_flight_calls_are_limited_on_both_sides() {
     let limited = |calls_max| Limits { calls_max, ..limits() };
     let nodes = [
         Node::start(0, limited(3)).await,
@@ -126,14 +129,14 @@ async fn calls_under_way_are_limited_on_both_sides() {
     nodes.iter().for_each(|node| node.mesh.set_peers(peers.clone()));
     all_connected(&nodes).await;
     let sleep = |to| nodes[0].mesh.call(to, Topic::Transfer, Bytes::new(), 10 * SECOND);
-    // The one who asks: three and no more, until one is given up.
+    // The caller allows three in-flight calls until one is dropped.
     let mut held = vec![sleep(1), sleep(1), sleep(1)];
     assert!(unreachable(&sleep(1).await, "too many"));
     held.pop();
     assert_eq!(nodes[0].call(1, Topic::Elect, "x").await.unwrap(), "x");
-    // The one who is asked: one and no more.
+    // The callee allows only one.
     held.push(sleep(2));
-    until(|| nodes[2].desk.asleep.load(Ordering::SeqCst) == 1).await;
+    until(|| nodes[2].handler.hanging.load(Ordering::SeqCst) == 1).await;
     assert!(matches!(sleep(2).await, Err(BusError::Refused(why)) if why.contains("too many")));
     assert_eq!(nodes[2].mesh.counters().busy, 1);
 }
@@ -148,8 +151,8 @@ async fn a_full_queue_drops_messages_and_counts_them() {
     let counted = nodes[0].mesh.counters();
     let of = *counted.topics.iter().find(|of| of.topic == Topic::Measures).unwrap();
     assert!(of.dropped > 0 && of.sent > 0 && of.dropped + of.sent == 200_000, "{of:?}");
-    until(|| nodes[1].desk.heard.lock().len() as u64 == of.sent).await;
-    // Bytes count too, but what is larger than the bound still goes through alone.
+    until(|| nodes[1].handler.messages.lock().len() as u64 == of.sent).await;
+    // Queues are also bounded in bytes, but a single oversized item still goes through.
     let small = Limits { queue_bytes: 1_000, ..limits() };
     nodes[0].mesh.close();
     let other = Node::start_at(0, "127.0.0.1:0", small, vec![nodes[1].peer()]).await;
@@ -169,7 +172,7 @@ async fn a_member_that_restarts_is_reached_again() {
     let (address, peers) =
         (gone.mesh.address().to_string(), vec![nodes[0].peer(), nodes[1].peer()]);
     let waiting = tokio::spawn(nodes[0].mesh.call(1, Topic::Transfer, Bytes::new(), 60 * SECOND));
-    until(|| gone.desk.asleep.load(Ordering::SeqCst) == 1).await;
+    until(|| gone.handler.hanging.load(Ordering::SeqCst) == 1).await;
     gone.mesh.shut_down().await;
     assert!(unreachable(&waiting.await.unwrap(), "broke during the call"));
     assert_eq!(gone.call(0, Topic::Elect, "x").await, Err(BusError::Closed));
@@ -177,7 +180,7 @@ async fn a_member_that_restarts_is_reached_again() {
     let began = Instant::now();
     assert!(matches!(nodes[0].call(1, Topic::Elect, "x").await, Err(BusError::Unreachable { .. })));
     assert!(began.elapsed() < SECOND, "a call without a connection fails at once");
-    assert_eq!(nodes[0].call(2, Topic::Elect, "x").await.unwrap(), "x", "the others go on");
+    assert_eq!(nodes[0].call(2, Topic::Elect, "x").await.unwrap(), "x", "others are unaffected");
 
     let back = Node::start_at(1, &address, limits(), peers).await;
     until(|| nodes[0].connected(1) && nodes[1].connected(1) && back.connected(0)).await;
@@ -191,20 +194,20 @@ async fn members_are_replaced_at_run_time() {
     let peers: Vec<Peer> = nodes.iter().map(Node::peer).collect();
     let before = nodes[0].mesh.counters().dialled;
     nodes[0].mesh.set_peers(peers.clone());
-    assert!(nodes[0].connected(1) && nodes[0].connected(2), "the same members: nothing ends");
+    assert!(nodes[0].connected(1) && nodes[0].connected(2), "unchanged members stay connected");
 
     nodes[0].mesh.set_peers(peers[..2].to_vec());
     assert!(unreachable(&nodes[0].call(2, Topic::Elect, "x").await, "not a member"));
     until(|| !nodes[2].mesh.peers()[0].connected.contains(&true)).await;
     assert_eq!(nodes[0].call(1, Topic::Elect, "x").await.unwrap(), "x");
-    assert_eq!(nodes[0].mesh.counters().dialled, before, "the other links went on");
+    assert_eq!(nodes[0].mesh.counters().dialled, before, "the other connections stayed open");
     until(|| nodes[0].mesh.counters().unknown_keys > 0).await;
 
     nodes[0].mesh.set_peers(peers.clone());
     all_connected(&nodes).await;
     assert_eq!(nodes[2].call(0, Topic::Elect, "x").await.unwrap(), "x");
 
-    // Member 1 has another key now: neither direction works, until the right one is back.
+    // Member 1 now has the wrong key: neither direction works until it is restored.
     let mut other = peers.clone();
     other[1].key = key(77).public();
     nodes[0].mesh.set_peers(other);
@@ -214,7 +217,7 @@ async fn members_are_replaced_at_run_time() {
     nodes[0].mesh.set_peers(peers.clone());
     all_connected(&nodes).await;
 
-    // One key, two numbers: the lower one has it.
+    // If two numbers share a key, the lower one wins.
     let mut twice = peers;
     twice.push(Peer { number: 7, ..twice[1].clone() });
     twice.push(Peer { number: 8, key: [0; 32], ..twice[1].clone() });
@@ -232,11 +235,11 @@ async fn round_trips_and_bytes_are_measured() {
     let after = nodes[0].mesh.peers()[0].clone();
     assert!(after.bytes_out >= before.bytes_out + 100_000);
     assert!(after.bytes_in >= before.bytes_in + 100_000);
-    let silent = Limits { silence: Duration::from_millis(400), ..limits() };
+    let silent = Limits { idle_timeout: Duration::from_millis(400), ..limits() };
     let third = Node::start_at(3, "127.0.0.1:0", silent, vec![nodes[0].peer()]).await;
     nodes[0].mesh.set_peers(vec![nodes[1].peer(), third.peer()]);
     until(|| third.connected(0)).await;
     let dialled = third.mesh.counters().dialled;
     tokio::time::sleep(SECOND).await;
-    assert_eq!(third.mesh.counters().dialled, dialled, "pings keep an idle link alive");
+    assert_eq!(third.mesh.counters().dialled, dialled, "pings keep an idle connection alive");
 }

@@ -1,165 +1,175 @@
-//! How a member keeps the cluster in order: whom it asks, whom it hands leadership to, when it
-//! leaves, comes back, or finds others gone.
+//! Failover and reconfiguration rules: failure detection, choice of the next leader, and when a
+//! member leaves, rejoins or is ejected.
 
 use borsh::{BorshDeserialize, BorshSerialize};
-use kanjo_consensus::engine::{EngineState, Role};
+use kanjo_consensus::engine::{RaftStatus, Role};
 use kanjo_types::Hash;
-use kanjo_types::membership::{Member, MemberStatus, Membership, Notice, Statement};
+use kanjo_types::membership::{Member, MemberStatus, Membership, Notice, NoticeSignature};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A node this close to the newest committed height may vote.
+/// Maximum number of heights by which a replica may trail the commit index and still ask to vote
+/// again.
 pub const LAG_MAX: u64 = 64;
 
-/// A link to a leader that is well, and broke, is back after so long. Members look every 100 ms:
-/// with just that, their next look would be too early every other time.
-const MENDED_AFTER: Duration = Duration::from_millis(90);
-/// How long one executor has for its election before it is the next one's turn.
-const TURN: Duration = Duration::from_millis(300);
+/// Time for a broken connection to a healthy leader to be re-established. It is slightly below the
+/// 100 ms polling interval; at exactly 100 ms, every other poll would come just too early.
+const RECONNECT_GRACE: Duration = Duration::from_millis(90);
+/// Time that each executor gets for its election before the next one starts its own.
+const CANDIDATE_SLOT: Duration = Duration::from_millis(300);
 
-/// Between members, on topic notices.
+/// A membership request between members, sent on the notices topic.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub enum Question {
-    /// To the leader: bring this notice to the ledger.
-    Take {
-        /// What changes.
+pub enum MembershipRequest {
+    /// Asks the leader to record a notice in the ledger.
+    Submit {
+        /// The membership change.
         notice: Notice,
-        /// Who agrees.
-        statements: Vec<Statement>,
+        /// Signatures of the members that agree to it.
+        statements: Vec<NoticeSignature>,
     },
-    /// To a voter: do you find these members unreachable too?
+    /// Asks a voter to confirm that these members are unreachable.
     Eject {
-        /// The epoch that the question is about.
+        /// The epoch that the request applies to.
         epoch: u64,
-        /// By number.
+        /// Member numbers.
         members: Vec<u16>,
     },
 }
 
-/// The engine's voters and learners that a membership asks for: all but those that are out for
-/// good follow, so that a doubted one can be compared again.
+/// Returns the Raft voters and learners that `membership` requires. Every non-voter that is not
+/// removed is a learner, so that a quarantined member's state can be compared again.
 #[must_use]
-pub fn engine_members(membership: &Membership) -> (BTreeSet<u16>, BTreeSet<u16>) {
+pub fn raft_members(membership: &Membership) -> (BTreeSet<u16>, BTreeSet<u16>) {
     let follows = |status| !matches!(status, MemberStatus::Voting | MemberStatus::Removed);
     let learners = membership.numbered().filter(|(_, member)| follows(member.status));
     (numbers(membership.voters()), numbers(learners))
 }
 
-/// Does the engine count whom the membership asks for?
+/// Returns whether Raft's voters and learners match `membership`.
 #[must_use]
-pub fn is_aligned(engine: &EngineState, membership: &Membership) -> bool {
-    let (voters, learners) = engine_members(membership);
-    engine.voters.as_slice() == [voters] && engine.learners == learners
+pub fn is_aligned(raft: &RaftStatus, membership: &Membership) -> bool {
+    let (voters, learners) = raft_members(membership);
+    raft.voters.as_slice() == [voters] && raft.learners == learners
 }
 
 fn numbers<T>(members: impl Iterator<Item = (u16, T)>) -> BTreeSet<u16> {
     members.map(|(number, _)| number).collect()
 }
 
-/// Would a vote of this member count? With a program that is not allowed it would not, and be held
-/// against it.
+/// Returns whether this member's vote would count. A vote from a binary that is not allowed is
+/// invalid and is held against the member.
 #[must_use]
-pub fn has_vote(membership: &Membership, me: u16, program: &Hash) -> bool {
-    membership.member(me).is_some_and(Member::votes) && membership.allows(program)
+pub fn has_vote(membership: &Membership, me: u16, binary_hash: &Hash) -> bool {
+    membership.member(me).is_some_and(Member::votes) && membership.allows(binary_hash)
 }
 
-/// Voters that execute, but `me`: who may lead instead. A witness makes no blocks and hands over at
-/// once, also to whom it has the leadership from.
+/// Returns the voting executors other than `me`: the members that may take over leadership.
+/// Witnesses are excluded because they produce no blocks and transfer leadership at once, possibly
+/// back to the previous leader.
 #[must_use]
 pub fn other_executors(membership: &Membership, me: u16) -> BTreeSet<u16> {
     let others = membership.voters().filter(|(number, _)| *number != me);
     numbers(others.filter(|(_, member)| member.executes()))
 }
 
-/// Who is to ask for votes `now` that the links to `leader` have broken: the executors that can be
-/// reached, one after the other, so that they don't compete. Nobody while the leader is there.
+/// Returns the executor that should start an election at `now`, given that `leader` is unreachable.
+/// Reachable executors take turns to avoid split votes. Returns `None` while the leader is
+/// reachable or may still reconnect.
 #[must_use]
-pub fn heir(membership: &Membership, leader: u16, absent: &Absent, now: Duration) -> Option<u16> {
-    let gone_for = now.checked_sub(*absent.0.get(&leader)?)?.checked_sub(MENDED_AFTER)?;
-    let mut there = other_executors(membership, leader);
-    there.retain(|number| !absent.0.contains_key(number));
-    let turn = usize::try_from(gone_for.as_millis() / TURN.as_millis()).ok()?;
-    let place = turn.checked_rem(there.len())?;
-    there.into_iter().nth(place)
+pub fn next_candidate(
+    membership: &Membership,
+    leader: u16,
+    detector: &FailureDetector,
+    now: Duration,
+) -> Option<u16> {
+    let down_for = now.checked_sub(*detector.0.get(&leader)?)?.checked_sub(RECONNECT_GRACE)?;
+    let mut available = other_executors(membership, leader);
+    available.retain(|number| !detector.0.contains_key(number));
+    let turn = usize::try_from(down_for.as_millis() / CANDIDATE_SLOT.as_millis()).ok()?;
+    let index = turn.checked_rem(available.len())?;
+    available.into_iter().nth(index)
 }
 
-/// Who should lead of those that can be reached: the one that has most of the log.
+/// Returns the best target for a leadership transfer: the reachable voter that has replicated most
+/// of the log.
 #[must_use]
-pub fn successor(
+pub fn transfer_target(
     voters: &BTreeSet<u16>,
     reachable: &BTreeSet<u16>,
-    engine: &EngineState,
+    raft: &RaftStatus,
 ) -> Option<u16> {
-    let there = voters.intersection(reachable).copied();
-    there.max_by_key(|voter| engine.progress.get(voter).copied().flatten())
+    let available = voters.intersection(reachable).copied();
+    available.max_by_key(|voter| raft.progress.get(voter).copied().flatten())
 }
 
-/// Has one of these the whole log of the leader?
+/// Returns whether any of `members` has replicated the leader's whole log.
 #[must_use]
-pub fn any_is_up_to_date(members: &BTreeSet<u16>, engine: &EngineState) -> bool {
-    let has = |number: &u16| engine.progress.get(number).copied().flatten();
-    members.iter().any(|number| has(number) >= engine.last_log)
+pub fn any_is_up_to_date(members: &BTreeSet<u16>, raft: &RaftStatus) -> bool {
+    let has = |number: &u16| raft.progress.get(number).copied().flatten();
+    members.iter().any(|number| has(number) >= raft.last_log)
 }
 
-/// Can a majority of the voters be heard from `me`?
+/// Returns whether `me` and the reachable voters together form a quorum.
 #[must_use]
-pub fn majority_is_there(membership: &Membership, me: u16, reachable: &BTreeSet<u16>) -> bool {
+pub fn is_quorum_reachable(membership: &Membership, me: u16, reachable: &BTreeSet<u16>) -> bool {
     let voters = membership.voters();
-    let there = voters.filter(|(number, _)| *number == me || reachable.contains(number));
-    there.count() >= membership.quorum()
+    let available = voters.filter(|(number, _)| *number == me || reachable.contains(number));
+    available.count() >= membership.quorum()
 }
 
-/// Who may have certificates that are missing here: the leader, and one of the others, another one
-/// each time, because those that were asked before may miss them, too.
+/// Returns the peers to ask for missing certificates: the leader, plus one peer chosen round-robin,
+/// because the peers asked earlier may lack the certificates too.
 #[must_use]
-pub fn whom_to_ask(leader: Option<u16>, peers: &BTreeSet<u16>, turn: usize) -> Vec<u16> {
+pub fn certificate_sources(leader: Option<u16>, peers: &BTreeSet<u16>, turn: usize) -> Vec<u16> {
     let other = peers.iter().nth(turn.checked_rem(peers.len()).unwrap_or(0)).copied();
     leader.filter(|leader| peers.contains(leader)).into_iter().chain(other).collect()
 }
 
-/// May a node with this status ask for its vote again, `next_final` being the lowest height that
-/// is not final here?
+/// Returns whether a non-voting member has caught up far enough to rejoin the voters. `next_final`
+/// is the lowest height that is not final locally.
 #[must_use]
-pub fn may_come_back(status: MemberStatus, committed: Option<u64>, next_final: u64) -> bool {
-    let is_away =
+pub fn may_rejoin(status: MemberStatus, committed: Option<u64>, next_final: u64) -> bool {
+    let is_inactive =
         matches!(status, MemberStatus::Standby | MemberStatus::Left | MemberStatus::Ejected);
-    is_away && committed.is_some_and(|committed| committed.saturating_sub(next_final) <= LAG_MAX)
+    is_inactive
+        && committed.is_some_and(|committed| committed.saturating_sub(next_final) <= LAG_MAX)
 }
 
-/// What a member that wants to leave does next.
+/// The next step of a member that is leaving the quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Leaving {
-    /// Nothing is left to do: it is out, or nobody else could go on.
+pub enum LeaveStep {
+    /// Nothing to do: the member is out, or no other executor could continue.
     Done,
-    /// Hand leadership over first.
-    HandOver,
-    /// Sign that it leaves.
+    /// Transfer leadership first.
+    TransferLeadership,
+    /// Sign a leave notice.
     Sign,
-    /// Others have to act.
+    /// Wait for other members to act.
     Wait,
 }
 
-/// The next step of `me` out of the quorum.
+/// Returns the next step that `me` takes to leave the quorum.
 #[must_use]
-pub fn leaving(membership: &Membership, me: u16, engine: &EngineState) -> Leaving {
-    let leads = engine.role == Role::Leader;
+pub fn next_leave_step(membership: &Membership, me: u16, raft: &RaftStatus) -> LeaveStep {
+    let leads = raft.role == Role::Leader;
     let is_voter = membership.member(me).is_some_and(Member::votes);
-    let is_out = !engine.voters.iter().any(|set| set.contains(&me));
+    let is_out = !raft.voters.iter().any(|set| set.contains(&me));
     if other_executors(membership, me).is_empty() || (!is_voter && (is_out || !leads)) {
-        return Leaving::Done;
+        return LeaveStep::Done;
     }
     match (leads, is_voter) {
-        (true, _) => Leaving::HandOver,
-        (false, true) => Leaving::Sign,
-        (false, false) => Leaving::Wait,
+        (true, _) => LeaveStep::TransferLeadership,
+        (false, true) => LeaveStep::Sign,
+        (false, false) => LeaveStep::Wait,
     }
 }
 
-/// May a leader take this notice of another member? One that leaves while others are down could
-/// leave too few voters to let anybody back.
+/// Checks whether the leader may accept another member's notice. A member that leaves while others
+/// are down could leave too few voters to let anyone rejoin.
 ///
 /// # Errors
-/// Why not.
+/// Returns the reason for rejecting the notice.
 pub fn check_notice(
     notice: &Notice,
     membership: &Membership,
@@ -167,18 +177,18 @@ pub fn check_notice(
     reachable: &BTreeSet<u16>,
 ) -> Result<(), String> {
     let Notice::Leave { member } = notice else { return Ok(()) };
-    let mut there = reachable.clone();
-    there.insert(me);
-    if membership.goes_on_without(*member, &there) {
+    let mut available = reachable.clone();
+    available.insert(me);
+    if membership.has_quorum_without(*member, &available) {
         return Ok(());
     }
-    Err(format!("without member {member} too few of the voters left can be reached"))
+    Err(format!("member {member} cannot leave: too few of the remaining voters are reachable"))
 }
 
-/// Does this member agree that others are ejected?
+/// Checks whether this member agrees to ejecting `members`.
 ///
 /// # Errors
-/// Why not.
+/// Returns the reason if the epoch differs or one of them is not in `down`.
 pub fn check_ejection(
     epoch: u64,
     members: &[u16],
@@ -186,28 +196,28 @@ pub fn check_ejection(
     down: &BTreeSet<u16>,
 ) -> Result<(), String> {
     if membership.epoch != epoch {
-        return Err(format!("the epoch here is {}", membership.epoch));
+        return Err(format!("this node is at epoch {}", membership.epoch));
     }
     match members.iter().find(|member| !down.contains(member)) {
-        Some(here) => Err(format!("member {here} can be reached from here")),
+        Some(here) => Err(format!("member {here} is reachable from this node")),
         None => Ok(()),
     }
 }
 
-/// Voters that can't be reached, and since when.
+/// Failure detector: tracks which voters are unreachable, and since when.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Absent(BTreeMap<u16, Duration>);
+pub struct FailureDetector(BTreeMap<u16, Duration>);
 
-impl Absent {
-    /// Takes who can be reached `now`, as a time since some beginning.
-    pub fn look(
+impl FailureDetector {
+    /// Records which members are reachable at `now`, measured from an arbitrary fixed origin.
+    pub fn observe(
         &mut self,
         membership: &Membership,
         me: u16,
         reachable: &BTreeSet<u16>,
         now: Duration,
     ) {
-        // Who has no vote is not missed, and begins anew when it has one again.
+        // Non-voters are not tracked; the timer restarts when a member becomes a voter again.
         self.0.retain(|number, _| membership.member(*number).is_some_and(Member::votes));
         for (number, _) in membership.voters() {
             if number == me || reachable.contains(&number) {
@@ -218,7 +228,7 @@ impl Absent {
         }
     }
 
-    /// Those that could not be reached for that long.
+    /// Returns the voters that have been unreachable for at least `eject_after`.
     #[must_use]
     pub fn down(&self, now: Duration, eject_after: Duration) -> BTreeSet<u16> {
         let is_down = |since: &Duration| now.saturating_sub(*since) >= eject_after;
@@ -234,40 +244,53 @@ mod tests {
 
     #[test]
     fn leadership_is_never_offered_to_a_witness() {
-        let membership = Membership::of_genesis(&genesis(&WITH_WITNESS));
+        let membership = Membership::from_genesis(&genesis(&WITH_WITNESS));
         assert_eq!(membership.voters().count(), 3);
         assert_eq!(other_executors(&membership, 0), BTreeSet::from([1]));
     }
 
     #[test]
-    fn executors_want_to_lead_in_turn_once_the_leader_is_gone() {
-        let membership = Membership::of_genesis(&genesis(&[MemberKind::Executor; 4]));
+    fn executors_take_turns_as_candidate_once_the_leader_is_unreachable() {
+        let membership = Membership::from_genesis(&genesis(&[MemberKind::Executor; 4]));
         let ms = Duration::from_millis;
-        let mut absent = Absent::default();
-        let mut look = |there: &[u16], at| {
-            absent.look(&membership, 1, &there.iter().copied().collect(), at);
-            absent.clone()
+        let mut detector = FailureDetector::default();
+        let mut observe = |available: &[u16], at| {
+            detector.observe(&membership, 1, &available.iter().copied().collect(), at);
+            detector.clone()
         };
-        let all = look(&[0, 2, 3], ms(5_000));
-        assert_eq!(heir(&membership, 0, &all, ms(9_000)), None, "it is there");
-        let gone = look(&[2, 3], ms(10_000));
-        let heir_at = |absent: &Absent, at| heir(&membership, 0, absent, ms(at));
-        assert_eq!(heir_at(&gone, 10_089), None, "its link may come back");
-        let heirs = [10_090, 10_389, 10_390, 10_690, 10_990].map(|at| heir_at(&gone, at));
-        assert_eq!(heirs, [Some(1), Some(1), Some(2), Some(3), Some(1)]);
-        let two_gone = look(&[3], ms(10_200));
-        assert_eq!([10_400, 10_700].map(|at| heir_at(&two_gone, at)), [Some(3), Some(1)]);
-        assert_eq!(heir_at(&look(&[0, 3], ms(10_500)), 10_800), None, "it is back");
+        let all = observe(&[0, 2, 3], ms(5_000));
+        assert_eq!(
+            next_candidate(&membership, 0, &all, ms(9_000)),
+            None,
+            "the leader is reachable"
+        );
+        let gone = observe(&[2, 3], ms(10_000));
+        let candidate_at =
+            |detector: &FailureDetector, at| next_candidate(&membership, 0, detector, ms(at));
+        assert_eq!(candidate_at(&gone, 10_089), None, "the leader may still reconnect");
+        let candidates = [10_090, 10_389, 10_390, 10_690, 10_990].map(|at| candidate_at(&gone, at));
+        assert_eq!(candidates, [Some(1), Some(1), Some(2), Some(3), Some(1)]);
+        let two_gone = observe(&[3], ms(10_200));
+        assert_eq!([10_400, 10_700].map(|at| candidate_at(&two_gone, at)), [Some(3), Some(1)]);
+        assert_eq!(
+            candidate_at(&observe(&[0, 3], ms(10_500)), 10_800),
+            None,
+            "the leader has reconnected"
+        );
     }
 
     #[test]
-    fn everybody_is_asked_in_turn() {
+    fn certificate_sources_rotate_through_all_peers() {
         let peers = BTreeSet::from([0, 1, 3, 4]);
-        let asked = |turn| whom_to_ask(Some(3), &peers, turn);
-        assert!((0..9).all(|turn| asked(turn).first() == Some(&3)), "the leader each time");
+        let asked = |turn| certificate_sources(Some(3), &peers, turn);
+        assert!((0..9).all(|turn| asked(turn).first() == Some(&3)), "the leader is always asked");
         let others: BTreeSet<u16> = (5..9).flat_map(asked).collect();
         assert_eq!(others, peers);
-        assert_eq!(whom_to_ask(Some(2), &peers, 0), [0], "a leader that can't be reached");
-        assert!(whom_to_ask(None, &BTreeSet::new(), 7).is_empty());
+        assert_eq!(
+            certificate_sources(Some(2), &peers, 0),
+            [0],
+            "an unreachable leader is skipped"
+        );
+        assert!(certificate_sources(None, &BTreeSet::new(), 7).is_empty());
     }
 }

@@ -1,21 +1,20 @@
-//! From a committed entry to a final block: headers in the order of the log, own results, votes,
-//! certificates.
+//! Finality state machine: turns committed Raft entries into final blocks by matching them with
+//! local execution results and collecting votes into certificates.
 //!
 //! ```text
-//!   sealer ──── Sealed ─┐      ┌─▶ Propose (blocks made here)
-//!   engine ─ Committed ─┼─▶ ■ ─┼─▶ Replay (blocks made elsewhere) ─▶ executed, sealed
-//!   members ─── Votes ──┤      ├─▶ AskVote, once committed and executed
-//!   a peer ── Fetched ──┘      └─▶ Final, once certified: Release, HeightOnly
+//!   sealer ──── Sealed ─┐      ┌─▶ Propose (locally produced blocks)
+//!   Raft ─── Committed ─┼─▶ ■ ─┼─▶ Execute (other leaders' blocks) ─▶ executed, sealed
+//!   members ─── Votes ──┤      ├─▶ SignVote, once committed and executed
+//!   a peer ── Fetched ──┘      └─▶ Final, once certified: Release, AdvanceTip
 //! ```
-//! One [`Finality::step`] for each thing that comes; what is to be done then comes out of
-//! [`Finality::next_action`], in order. A node does it with threads and disks, the simulator with
-//! tasks.
+//! Call [`Finality::step`] for each input, then perform the actions from [`Finality::next_action`]
+//! in order. The node does so with threads and disks, the simulator with tasks.
 //!
 //! # Invariants
 //! - Nothing is released before its height is certified, and heights are released in order.
-//! - A vote is asked for only when the entry is committed and this node computed its header.
-//! - A block made here that the cluster did not commit at its height is never voted for: the ledger
-//!   in memory goes back.
+//! - A vote is requested only after the entry is committed and this node has computed its header.
+//! - A locally produced block that the cluster did not commit at its height is never voted for: the
+//!   in-memory ledger is rolled back.
 
 mod committed;
 #[cfg(test)]
@@ -24,12 +23,12 @@ pub(crate) mod testing;
 mod tests;
 mod votes;
 
-use crate::witness::OtherRows;
+use crate::witness::RowsMismatch;
 use bytes::Bytes;
-use kanjo_consensus::ballots::Ballots;
+use kanjo_consensus::ballots::VoteAggregator;
 use kanjo_consensus::boundary::CommittedEntry;
 use kanjo_consensus::vote::SignedVote;
-use kanjo_ledger::chain::{Chain, Placed};
+use kanjo_ledger::chain::{Chain, CommittedHeader};
 use kanjo_proof::merkle::Frontier;
 use kanjo_proof::trust::SignedHeader;
 use kanjo_types::membership::{Membership, Notice};
@@ -37,458 +36,462 @@ use kanjo_types::{Certificate, Hash};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// How far votes may run ahead of certificates on disk; less than a sentinel remembers.
+/// Maximum number of heights by which votes may run ahead of the certificates on disk. Must be
+/// smaller than the sentinel's signing history.
 pub const VOTES_AHEAD: u64 = 48;
 
-/// What was executed together, with everything that waits for it to be final.
+/// An executed batch, with everything that waits for it to become final.
 pub trait Batch {
-    /// Somebody to be told when nothing that was made before is on its way any more.
-    type Mark;
+    /// A waiter to notify once all blocks produced before it are committed.
+    type Barrier;
 
-    /// Its block, if there is one.
+    /// Returns the batch's block, if it has one.
     fn block(&self) -> Option<ExecutedBlock>;
 
-    /// Who is to be told.
-    fn take_marks(&mut self) -> Vec<Self::Mark>;
+    /// Removes and returns the batch's barriers.
+    fn take_barriers(&mut self) -> Vec<Self::Barrier>;
 }
 
-/// A block that was made or executed here.
+/// A block that this node produced or re-executed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExecutedBlock {
-    /// Its height.
+    /// The block's height.
     pub height: u64,
-    /// Hash of its header.
+    /// The header hash.
     pub hash: Hash,
-    /// Of a block made here: its encoding.
+    /// The encoded block, if it was produced locally.
     pub bytes: Bytes,
-    /// Made here, and still to be proposed.
-    pub is_made: bool,
-    /// The membership after it.
+    /// Whether the block was produced locally and still has to be proposed.
+    pub is_local: bool,
+    /// The membership after the block.
     pub membership: Arc<Membership>,
-    /// What this node computed otherwise than the block's leader.
+    /// How the local result differs from the proposer's, if it does.
     pub difference: Option<String>,
 }
 
-/// What a step is told.
+/// An input to the state machine.
 #[derive(Debug)]
 pub enum Input<B, P> {
-    /// In order of heights.
+    /// A batch from the sealer, in height order.
     Sealed(Box<B>),
-    /// From the engine, in order of heights, with its share of the room for entries under way.
+    /// A committed Raft entry, in height order, with its permit from the in-flight memory budget.
     Committed(Box<CommittedEntry>, P),
-    /// Votes of this node, or of another member that sent them itself.
+    /// Votes of this node, or votes received directly from their voter.
     Votes(Vec<SignedVote>),
-    /// Certificates got from a peer.
+    /// Certificates fetched from a peer.
     Fetched(Vec<SignedHeader>),
-    /// The term in which this node leads; nothing when it leads no more.
+    /// This node gained or lost leadership.
     Role {
-        /// Which.
+        /// The term in which it leads; `None` if it no longer leads.
         term: Option<u64>,
     },
-    /// Certificates were written: the sentinel may go on.
-    Kept,
-    /// The engine's voters are changed: blocks are made again, behind what is committed.
+    /// Certificates were written to disk, so more votes may be signed.
+    CertificatesPersisted,
+    /// A Raft reconfiguration ended: block production resumes after the committed entries.
     Resume,
-    /// This witness called an executor in vain, for as long as it waits for a vote.
-    Unanswered(u16),
-    /// Nothing came for a while.
+    /// An executor did not answer this witness's probes for as long as a witness waits for a vote.
+    ProbeTimedOut(u16),
+    /// A timer tick without other input.
     Tick,
 }
 
-/// What is outside, at the time of a step.
+/// The external state at the time of a step.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Surroundings {
-    /// Milliseconds since whenever; for a witness, others need not be told.
+pub struct StepContext {
+    /// Milliseconds since an arbitrary origin. Only witnesses use it.
     pub now_ms: u64,
-    /// Height after the last certificate on disk.
-    pub kept_to: u64,
-    /// Term in which this node leads; 0 when it does not.
+    /// The height after the last certificate on disk.
+    pub persisted_to: u64,
+    /// The term in which this node leads; 0 if it does not lead.
     pub leading_term: u64,
 }
 
-/// What is to be done, in order.
+/// An action for the driver. Actions must be performed in order.
 #[derive(Debug)]
 pub enum Action<B: Batch, P> {
     // ---- The log ----
-    /// A block made here goes to the engine.
+    /// Propose a locally produced block to Raft.
     Propose {
-        /// Its height.
+        /// The block's height.
         height: u64,
-        /// Hash of its header.
+        /// The header hash.
         header: Hash,
-        /// Its encoding.
+        /// The encoded block.
         bytes: Bytes,
     },
-    /// An entry has its place in the chain.
-    Placed {
+    /// A committed entry was assigned its header in the chain.
+    HeaderAssigned {
         /// The entry.
         entry: Box<CommittedEntry>,
-        /// Hash of the header that its height has.
+        /// The hash of the header at the entry's height.
         hash: Hash,
-        /// Why the block in it does not count, if there is one that does not.
+        /// The reason why the entry's block is void, if it is.
         void: Option<&'static str>,
     },
-    /// A committed height is to be executed.
-    Replay {
-        /// What stands there.
-        placed: Box<Placed>,
-        /// The encoding of its block; nothing for an empty height.
+    /// Execute a committed height.
+    Execute {
+        /// The header at that height.
+        assigned: Box<CommittedHeader>,
+        /// The encoded block; `None` for an empty height.
         block: Option<Bytes>,
-        /// Afterwards this node makes blocks.
+        /// Whether this node starts producing blocks afterwards.
         leads_after: bool,
     },
-    /// An entry's share of the room for entries under way is free again.
-    Free(P),
+    /// Return an entry's permit to the in-flight memory budget.
+    ReleasePermit(P),
 
-    // ---- Who makes blocks ----
-    /// Behind what was to be replayed, this node makes blocks.
+    // ---- Block production ----
+    /// Start producing blocks once the queued heights are executed.
     Lead,
-    /// It makes none any more, from now on.
+    /// Stop producing blocks immediately.
     Follow,
-    /// Behind what was to be replayed, a pause ends.
+    /// End a pause once the queued heights are executed.
     Resume,
-    /// The lowest block made here that is not committed is another one, or there is none.
-    Made {
-        /// Its height.
+    /// The lowest locally produced block that is not committed has changed.
+    LowestUncommitted {
+        /// That block's height; `None` if all are committed.
         lowest: Option<u64>,
     },
-    /// Nothing made here is on its way: those who asked are told.
-    Drained(Vec<B::Mark>),
+    /// All locally produced blocks are committed: notify these barriers.
+    Drained(Vec<B::Barrier>),
 
     // ---- Votes ----
-    /// The sentinel is asked for this node's vote.
-    AskVote {
-        /// Of the membership that votes.
+    /// Ask the sentinel to sign this node's vote.
+    SignVote {
+        /// The epoch of the membership that votes.
         epoch: u64,
-        /// For which height.
+        /// The height to vote for.
         height: u64,
-        /// What stands there.
+        /// The header hash at that height.
         header: Hash,
-        /// What the sentinel answers.
+        /// The integrity challenge that the sentinel answers.
         challenge: Hash,
     },
-    /// A membership was made that was not known.
+    /// A block created a new membership.
     SetMembership(Arc<Membership>),
-    /// A witness does not take a change of the membership.
-    OtherRows(OtherRows),
-    /// A vote counts for nothing.
+    /// A witness rejected a membership change because the block's rows do not match its header.
+    MembershipRejected(RowsMismatch),
+    /// A vote is invalid.
     BadVote {
-        /// Whose it says it is.
+        /// The claimed voter.
         voter: u16,
-        /// For which height.
+        /// The height that it was for.
         height: u64,
-        /// What is wrong.
+        /// The reason.
         why: String,
     },
-    /// A member voted for another header than the certified one: the ledger should know.
-    Differs {
+    /// A member voted for a header other than the certified one: report it to the ledger.
+    ConflictingVote {
         /// A [`Notice::Doubt`].
         notice: Notice,
     },
 
-    // ---- What is final ----
+    // ---- Finality ----
     /// The next height is final.
     Final {
-        /// Its header, certified.
+        /// The header with its certificate.
         signed: SignedHeader,
     },
-    /// Answers may go out; all that they need is final.
+    /// Send a batch's replies: everything they depend on is final.
     Release {
-        /// What waited.
+        /// The batch.
         batch: Box<B>,
-        /// Its block is that of the height that became final last.
+        /// Whether the batch holds the block that has just become final.
         is_newest: bool,
     },
-    /// Nothing waits for the height that became final last: it is the genesis, or a witness's.
-    HeightOnly {
-        /// What a witness is to write down.
-        remembers: Option<Arc<Membership>>,
+    /// Advance the tip to the height that has just become final. No batch waits for it, because it
+    /// is the genesis or this node is a witness.
+    AdvanceTip {
+        /// The membership that a witness must checkpoint now, if any.
+        checkpoint: Option<Arc<Membership>>,
     },
-    /// A certificate has more votes than before.
-    Strengthen {
-        /// Of which height.
+    /// A certificate gained votes.
+    UpdateCertificate {
+        /// The certificate's height.
         height: u64,
         /// All votes so far.
         certificate: Certificate,
     },
 
-    // ---- The end of a run ----
-    /// The ledger in memory is not the cluster's: it is to go back to the last final block.
-    Rewind {
-        /// Why.
+    // ---- Termination ----
+    /// The in-memory ledger has diverged from the cluster: roll back to the last final block.
+    Rollback {
+        /// The reason.
         reason: String,
-        /// A block that this node executed otherwise.
+        /// Height and header hash of a block whose local execution gave a different result.
         void: Option<(u64, Hash)>,
     },
-    /// The node must not go on.
+    /// Stop the node.
     Fail(Failure),
 }
 
-/// Why a node must not go on.
+/// A fatal error: the node must stop.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// The engine left heights out.
-    #[error("the engine committed height {committed} after {last}")]
+    /// Raft skipped heights.
+    #[error("Raft committed height {committed} after {last}")]
     OutOfOrder {
-        /// What came.
+        /// The height that was delivered.
         committed: u64,
-        /// What came before.
+        /// The previous height.
         last: u64,
     },
-    /// Another header than this node's is certified.
+    /// The certified header differs from the one that this node computed.
     #[error(
-        "at height {height} a majority certified {certified}, this node computed {ours}: its \
-         memory, its disk or its program is faulty"
+        "at height {height} a majority certified {certified}, this node computed {ours}: \
+            its memory, disk or binary is faulty"
     )]
     Contradicted {
-        /// Where.
+        /// The height.
         height: u64,
-        /// What others found.
+        /// The certified header hash.
         certified: Hash,
-        /// What this node found.
+        /// The locally computed header hash.
         ours: Hash,
     },
-    /// Two headers are certified.
+    /// Two different headers are certified at one height.
     #[error(
-        "two certificates at height {height}: voters signed twice; the proof is in the log of this \
-         process"
+        "two certificates at height {height}: voters signed twice; both certificates are \
+            in this process's log output"
     )]
     Equivocation {
-        /// Where.
+        /// The height.
         height: u64,
-        /// One of them.
+        /// The first header hash and its certificate.
         first: Box<(Hash, Certificate)>,
-        /// The other one.
+        /// The second header hash and its certificate.
         second: Box<(Hash, Certificate)>,
     },
-    /// What is certified is neither what the log holds nor an empty height.
-    #[error("at height {height} {header} is certified, and no entry of the log has that header")]
+    /// The certified header is neither the block in the log nor the empty header of that height.
+    #[error("header {header} is certified at height {height}, but no log entry has that header")]
     NotInLog {
-        /// Where.
+        /// The height.
         height: u64,
-        /// What is certified.
+        /// The certified header hash.
         header: Hash,
     },
 }
 
-/// What finality begins with.
+/// The state that [`Finality`] starts from.
 #[derive(Debug)]
-pub struct Beginning {
-    /// Number of this member.
+pub struct InitialState {
+    /// This member's number.
     pub me: u16,
-    /// Does it execute nothing?
+    /// Whether this member is a witness, which executes nothing.
     pub is_witness: bool,
-    /// SHA-256 of its program.
-    pub program: Hash,
-    /// The newest header on disk; without votes it is that of a genesis nobody has certified yet.
+    /// SHA-256 of this node's binary.
+    pub binary_hash: Hash,
+    /// The newest header on disk. It has no votes if it is a genesis that is not certified yet.
     pub last: SignedHeader,
-    /// Hashes of all headers up to that one.
+    /// The Merkle frontier over all header hashes up to and including `last`.
     pub history: Frontier,
-    /// The membership after it.
+    /// The membership after `last`.
     pub membership: Arc<Membership>,
-    /// Height and header hash of blocks that this node executed otherwise, before a rewind.
+    /// Height and header hash of the blocks whose local execution differed before a rollback.
     pub void: BTreeSet<(u64, Hash)>,
 }
 
-/// A committed height that is not final.
-struct Pending<P> {
-    placed: Placed,
-    /// This node computed the same header; a witness needs not.
+/// A height that is committed but not final.
+struct PendingHeight<P> {
+    assigned: CommittedHeader,
+    /// Whether this node has computed the same header. Always true on a witness.
     is_computed: bool,
-    /// Kept until this node has executed it.
+    /// Held until this node has executed the height.
     permit: Option<P>,
-    /// On a witness: the header of this height if its block does not count.
+    /// On a witness: the header hash that this height has if its block is void.
     empty: Option<Hash>,
 }
 
-/// A batch that is not released.
-struct Waiting<B> {
+/// A batch that is waiting for finality.
+struct WaitingBatch<B> {
     /// The height that must be final first.
     needs: u64,
     has_block: bool,
     batch: Box<B>,
 }
 
-/// See the [module](self).
+/// The finality state machine; see the [module](self).
 pub struct Finality<B: Batch, P> {
     me: u16,
     is_witness: bool,
-    program: Hash,
+    binary_hash: Hash,
     chain: Chain,
-    ballots: Ballots,
+    aggregator: VoteAggregator,
     void: BTreeSet<(u64, Hash)>,
-    /// As told at the beginning of this step.
-    around: Surroundings,
-    pending: BTreeMap<u64, Pending<P>>,
-    /// Hashes of the headers of blocks made here and not committed yet.
-    made: BTreeMap<u64, Hash>,
-    /// The lowest of them, as was said last.
-    said_made: Option<u64>,
-    waiting: VecDeque<Waiting<B>>,
+    /// The context passed to the current step.
+    context: StepContext,
+    pending: BTreeMap<u64, PendingHeight<P>>,
+    /// Header hashes of locally produced blocks that are not committed yet.
+    uncommitted: BTreeMap<u64, Hash>,
+    /// The lowest of those heights, as last reported to the driver.
+    reported_lowest: Option<u64>,
+    waiting: VecDeque<WaitingBatch<B>>,
     /// Certified heights that are not released yet.
     certified: BTreeMap<u64, SignedHeader>,
-    /// Memberships by the first height that they count for.
+    /// Memberships, keyed by the first height at which they vote.
     memberships: BTreeMap<u64, Arc<Membership>>,
     /// The lowest height that is not final.
     next_release: u64,
     sealed_to: u64,
-    /// The lowest height for which no votes are expected yet.
-    next_ask: u64,
-    marks: Vec<B::Mark>,
-    /// Term of the newest first entry of this node as leader.
+    /// The lowest height for which vote collection has not started.
+    next_vote: u64,
+    barriers: Vec<B::Barrier>,
+    /// The term of the newest committed blank entry that this node appended as leader.
     own_blank: Option<u64>,
-    /// A witness: the height at which it last wrote down what it knows.
-    remembered: u64,
+    /// On a witness: the height of its last checkpoint.
+    checkpointed_at: u64,
     actions: VecDeque<Action<B, P>>,
 }
 
 impl<B: Batch, P> Finality<B, P> {
-    /// Everything up to the last header on disk is final, if that has a certificate.
+    /// Creates the state machine. Everything up to the last header on disk is final, provided that
+    /// this header has a certificate.
     ///
     /// # Panics
-    /// When the history does not end with the last header.
+    /// Panics if the history does not end with the last header.
     #[must_use]
-    pub fn new(beginning: Beginning) -> Self {
-        let Beginning { me, is_witness, program, last, history, membership, void } = beginning;
+    pub fn new(initial: InitialState) -> Self {
+        let InitialState { me, is_witness, binary_hash, last, history, membership, void } = initial;
         let tip = last.header.height;
         let next = if last.certificate.votes.is_empty() { tip } else { tip + 1 };
         Self {
             me,
             is_witness,
-            program,
-            ballots: Ballots::new(last.header.chain, next),
+            binary_hash,
+            aggregator: VoteAggregator::new(last.header.chain, next),
             chain: Chain::new(last.header, history),
             void,
-            around: Surroundings::default(),
+            context: StepContext::default(),
             pending: BTreeMap::new(),
-            made: BTreeMap::new(),
-            said_made: None,
+            uncommitted: BTreeMap::new(),
+            reported_lowest: None,
             waiting: VecDeque::new(),
             certified: BTreeMap::new(),
             memberships: BTreeMap::from([(next, membership)]),
             next_release: next,
             sealed_to: tip,
-            next_ask: next,
-            marks: Vec::new(),
+            next_vote: next,
+            barriers: Vec::new(),
             own_blank: None,
-            remembered: tip,
+            checkpointed_at: tip,
             actions: VecDeque::new(),
         }
     }
 
-    /// Takes what came; then its [actions](Self::next_action) are to be carried out.
-    pub fn step(&mut self, input: Input<B, P>, around: Surroundings) {
-        self.around = around;
+    /// Processes one input. The caller must then perform the resulting
+    /// [actions](Self::next_action).
+    pub fn step(&mut self, input: Input<B, P>, context: StepContext) {
+        self.context = context;
         match input {
-            Input::Sealed(batch) => self.sealed(batch),
-            Input::Committed(entry, permit) => self.committed(entry, permit),
+            Input::Sealed(batch) => self.on_sealed(batch),
+            Input::Committed(entry, permit) => self.on_committed(entry, permit),
             Input::Votes(votes) => votes.iter().for_each(|vote| {
-                let events = self.ballots.vote(vote);
-                self.count(events);
+                let events = self.aggregator.vote(vote);
+                self.handle_vote_events(events);
             }),
-            Input::Fetched(signed) => signed.iter().for_each(|one| self.fetched(one)),
-            Input::Role { term } => self.role(term),
-            Input::Kept => self.ask_votes(),
-            Input::Resume => self.act(Action::Resume),
-            Input::Unanswered(executor) if self.is_witness => {
-                let events = self.ballots.unanswered(executor, around.now_ms);
-                self.count(events);
+            Input::Fetched(signed) => signed.iter().for_each(|one| self.on_fetched(one)),
+            Input::Role { term } => self.on_role(term),
+            Input::CertificatesPersisted => self.request_votes(),
+            Input::Resume => self.emit(Action::Resume),
+            Input::ProbeTimedOut(executor) if self.is_witness => {
+                let events = self.aggregator.unresponsive(executor, context.now_ms);
+                self.handle_vote_events(events);
             }
-            Input::Unanswered(_) | Input::Tick => {}
+            Input::ProbeTimedOut(_) | Input::Tick => {}
         }
         if self.is_witness {
-            // Executors that it waits for may have had their time.
-            let events = self.ballots.tick(around.now_ms);
-            self.count(events);
+            // The wait for executors' votes may have timed out.
+            let events = self.aggregator.tick(context.now_ms);
+            self.handle_vote_events(events);
         }
         self.release_ready();
-        self.say_made();
+        self.report_uncommitted();
     }
 
-    /// What is to be done next.
+    /// Returns the next action to perform.
     pub fn next_action(&mut self) -> Option<Action<B, P>> {
         self.actions.pop_front()
     }
 
-    /// The lowest height that is not final.
+    /// Returns the lowest height that is not final.
     #[must_use]
     pub fn next_height(&self) -> u64 {
         self.next_release
     }
 
-    /// Does nobody wait for a height to be final?
+    /// Returns whether no batch is waiting for finality.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    fn act(&mut self, action: Action<B, P>) {
+    fn emit(&mut self, action: Action<B, P>) {
         self.actions.push_back(action);
     }
 
-    /// The membership whose votes count at a height; nothing before this node has executed the
-    /// height below.
+    /// Returns the membership whose votes count at `height`. The result is valid only after this
+    /// node has executed the height below.
     fn membership_at(&self, height: u64) -> Option<&Arc<Membership>> {
         self.memberships.range(..=height).next_back().map(|(_, membership)| membership)
     }
 
-    /// A leader makes blocks once its first entry is committed and executed; which of the two is
-    /// heard first is open.
-    fn role(&mut self, term: Option<u64>) {
+    /// Handles a leadership change. A leader produces blocks once its blank entry is committed and
+    /// executed; the role change and that commit may arrive in either order.
+    fn on_role(&mut self, term: Option<u64>) {
         match term {
-            None => self.act(Action::Follow),
-            Some(term) if self.own_blank == Some(term) => self.act(Action::Lead),
+            None => self.emit(Action::Follow),
+            Some(term) if self.own_blank == Some(term) => self.emit(Action::Lead),
             Some(_) => {}
         }
     }
 
-    fn sealed(&mut self, mut batch: Box<B>) {
-        self.marks.append(&mut batch.take_marks());
+    fn on_sealed(&mut self, mut batch: Box<B>) {
+        self.barriers.append(&mut batch.take_barriers());
         let Some(block) = batch.block() else {
             let needs = self.sealed_to;
-            return self.waiting.push_back(Waiting { needs, has_block: false, batch });
+            return self.waiting.push_back(WaitingBatch { needs, has_block: false, batch });
         };
-        let ExecutedBlock { height, hash, bytes, is_made, membership, difference } = block;
+        let ExecutedBlock { height, hash, bytes, is_local, membership, difference } = block;
         self.sealed_to = height;
         if let Some(reason) = difference {
-            let void = self.pending.get(&height).map(|pending| (height, pending.placed.hash));
-            return self.act(Action::Rewind { reason, void });
+            let void = self.pending.get(&height).map(|pending| (height, pending.assigned.hash));
+            return self.emit(Action::Rollback { reason, void });
         }
         let newest = self.memberships.last_key_value().map(|(_, newest)| newest.epoch);
         if newest != Some(membership.epoch) {
             self.set_membership(height, membership);
         }
-        if is_made {
-            self.made.insert(height, hash);
-            self.act(Action::Propose { height, header: hash, bytes });
+        if is_local {
+            self.uncommitted.insert(height, hash);
+            self.emit(Action::Propose { height, header: hash, bytes });
         } else if let Some(pending) = self.pending.get_mut(&height) {
             pending.is_computed = true;
             let permit = pending.permit.take();
-            self.free(permit);
+            self.release_permit(permit);
         }
-        self.waiting.push_back(Waiting { needs: height, has_block: true, batch });
-        self.ask_votes();
+        self.waiting.push_back(WaitingBatch { needs: height, has_block: true, batch });
+        self.request_votes();
     }
 
-    /// What a block makes of the membership counts above it.
+    /// Records the membership created at `height`, which takes effect at the next height.
     fn set_membership(&mut self, height: u64, membership: Arc<Membership>) {
         self.memberships.insert(height + 1, membership.clone());
-        self.act(Action::SetMembership(membership));
+        self.emit(Action::SetMembership(membership));
     }
 
-    fn free(&mut self, permit: Option<P>) {
-        self.actions.extend(permit.map(Action::Free));
+    fn release_permit(&mut self, permit: Option<P>) {
+        self.actions.extend(permit.map(Action::ReleasePermit));
     }
 
-    fn say_made(&mut self) {
-        let lowest = self.made.first_key_value().map(|(height, _)| *height);
-        if lowest != self.said_made {
-            self.said_made = lowest;
-            self.act(Action::Made { lowest });
+    fn report_uncommitted(&mut self) {
+        let lowest = self.uncommitted.first_key_value().map(|(height, _)| *height);
+        if lowest != self.reported_lowest {
+            self.reported_lowest = lowest;
+            self.emit(Action::LowestUncommitted { lowest });
         }
-        if lowest.is_none() && !self.marks.is_empty() {
-            let marks = std::mem::take(&mut self.marks);
-            self.act(Action::Drained(marks));
+        if lowest.is_none() && !self.barriers.is_empty() {
+            let barriers = std::mem::take(&mut self.barriers);
+            self.emit(Action::Drained(barriers));
         }
     }
 }

@@ -1,17 +1,18 @@
-//! Members that stand in a node's log and not yet in its ledger.
+//! Effective (uncommitted) membership: members that appear in a node's Raft log but not yet in its
+//! ledger.
 //!
-//! A node knows members by the blocks it has executed, and executes what is committed. After a
-//! power cut of all nodes nothing is, until a leader is heard; and that leader, or a voter without
-//! whom there is no majority, may be one that the newest blocks of the log admitted. Whom to link
-//! with, and whose proposals to append, is then taken from the log. Votes are not: they count by
-//! the membership that was executed.
+//! A node learns about members by executing blocks, and it executes only committed ones. After a
+//! cluster-wide power failure, nothing is known to be committed until a leader is elected. That
+//! leader, or a voter needed for its quorum, may have been admitted by the newest blocks of the
+//! log. The node therefore reads from the log which peers to connect to and whose proposals to
+//! append. Votes still count only under the executed membership.
 //!
 //! # Invariants
-//! - What is known of a member from executed blocks stays; the log only adds members.
-//! - The blocks were appended with the signatures of members' sentinels.
+//! - The log only adds members; it never changes one that is known from executed blocks.
+//! - The blocks that are read were appended with the signature of a member's sentinel.
 
-use crate::witness::made_in;
-use kanjo_consensus::engine::EngineState;
+use crate::witness::membership_created_by;
+use kanjo_consensus::engine::RaftStatus;
 use kanjo_consensus::entry::Content;
 use kanjo_consensus::log::LogReader;
 use kanjo_types::ChainId;
@@ -20,22 +21,22 @@ use kanjo_types::stored::decode_block;
 use std::io;
 use std::sync::Arc;
 
-/// So many entries at the end of a log are looked at: many times what is ever under way.
+/// Number of entries to scan at the end of the log; many times more than are ever in flight.
 const ENTRIES_MAX: u64 = 1_024;
 
-/// Does the engine count, or bring entries to, a number that is no member here?
+/// Returns whether Raft has a voter or learner that is not in `known`.
 #[must_use]
-pub fn names_strangers(engine: &EngineState, known: &Membership) -> bool {
-    let mut numbers = engine.voters.iter().flatten().chain(&engine.learners);
+pub fn has_unknown_members(raft: &RaftStatus, known: &Membership) -> bool {
+    let mut numbers = raft.voters.iter().flatten().chain(&raft.learners);
     numbers.any(|number| known.member(*number).is_none())
 }
 
-/// `executed` with the members that the newest blocks of the log above it add; nothing when they
-/// add none. Reads the disk.
+/// Returns `executed` extended by the members that later blocks in the log add, or `None` if they
+/// add none. Reads from disk.
 ///
 /// # Errors
-/// The log's.
-pub fn foresee(
+/// Returns the I/O error if the log cannot be read.
+pub fn read_effective_membership(
     log: &LogReader,
     chain: ChainId,
     executed: &Membership,
@@ -46,15 +47,15 @@ pub fn foresee(
         let Some(entry) = log.entry(index)? else { continue };
         let Content::Block(bytes) = entry.content() else { continue };
         let Ok(block) = decode_block(bytes, chain) else { continue };
-        // One whose rows don't give its roots will be found void: what is below it counts.
-        if let Ok(Some(newest)) = made_in(&block) {
-            return Ok(added(executed, &newest));
+        // A block whose rows do not match its header will be void, so keep scanning below it.
+        if let Ok(Some(newest)) = membership_created_by(&block) {
+            return Ok(with_added_members(executed, &newest));
         }
     }
     Ok(None)
 }
 
-fn added(executed: &Membership, newest: &Membership) -> Option<Arc<Membership>> {
+fn with_added_members(executed: &Membership, newest: &Membership) -> Option<Arc<Membership>> {
     let more = newest.members.get(executed.members.len()..)?;
     if more.is_empty() {
         return None;
@@ -97,17 +98,20 @@ mod tests {
     fn the_log_adds_members_and_changes_none() {
         let executed = membership(&["a", "b"], MemberStatus::Voting);
         let newest = membership(&["a", "mallory", "c"], MemberStatus::Standby);
-        let merged = added(&executed, &newest).expect("one more");
+        let merged = with_added_members(&executed, &newest).expect("one member is added");
         assert_eq!(merged.members[..2], executed.members[..]);
         assert_eq!(merged.members[2..], newest.members[2..]);
-        assert_eq!(merged.voters().count(), 2, "who votes is as it was");
-        assert!(added(&newest, &executed).is_none() && added(&executed, &executed).is_none());
+        assert_eq!(merged.voters().count(), 2, "the voters are unchanged");
+        assert!(
+            with_added_members(&newest, &executed).is_none()
+                && with_added_members(&executed, &executed).is_none()
+        );
     }
 
     #[test]
-    fn a_voter_that_is_no_member_here_is_a_stranger() {
+    fn raft_nodes_missing_from_the_membership_are_detected() {
         let known = membership(&["a", "b"], MemberStatus::Voting);
-        let engine = |voters: &[u16], learners: &[u16]| EngineState {
+        let raft = |voters: &[u16], learners: &[u16]| RaftStatus {
             role: kanjo_consensus::engine::Role::Follower,
             term: 1,
             leader: None,
@@ -118,8 +122,8 @@ mod tests {
             progress: Default::default(),
             stopped: None,
         };
-        assert!(!names_strangers(&engine(&[0, 1], &[]), &known));
-        assert!(names_strangers(&engine(&[0, 1, 2], &[]), &known));
-        assert!(names_strangers(&engine(&[0, 1], &[2]), &known));
+        assert!(!has_unknown_members(&raft(&[0, 1], &[]), &known));
+        assert!(has_unknown_members(&raft(&[0, 1, 2], &[]), &known));
+        assert!(has_unknown_members(&raft(&[0, 1], &[2]), &known));
     }
 }

@@ -1,17 +1,19 @@
-//! The rules of a member of a cluster, without clock, disk or network.
+//! Replica logic: the deterministic rules of a cluster member, without clock, disk or network I/O.
 //!
-//! ```text
-//!  kanjo-node (threads)  ┐               ┌ conduct:   who leads, leaves, is ejected
-//!                        │               ├ making:    whether it makes blocks
-//!                        ├▶ kanjo-member ┼ finality:  from a committed entry to a final block
-//!  kanjo-sim (simulated) ┘               ├ foresight: members in the log, not in the ledger
-//!                                        └ witness:   what one keeps that executes nothing
-//! ```
-//! A node and the simulator drive the same rules: what a seed shows is what a node does.
+//! | module | decides |
+//! |---|---|
+//! | `conduct` | failover, leadership transfer, leaving, rejoining and ejection |
+//! | `production` | whether this replica produces blocks |
+//! | `finality` | how a committed Raft entry becomes a final block |
+//! | `effective_membership` | which members are in the log but not yet in the ledger |
+//! | `witness` | how a replica that executes nothing tracks the membership |
+//!
+//! The node (on threads) and the simulator (on tasks) drive the same rules, so a simulation seed
+//! reproduces what a real node does.
 //!
 //! # Invariants
-//! - The same calls in the same order give the same answers; time is an argument.
-//! - Whatever comes from another member is checked by the membership of the ledger, never believed.
+//! - The same calls in the same order give the same results; time is an argument.
+//! - Input from other members is verified against the ledger's membership, never trusted.
 #![forbid(unsafe_code)]
 
 pub mod conduct;

@@ -1,32 +1,32 @@
-//! Whether a member makes blocks.
+//! Block production state: whether a member is leading, paused or following.
 
-/// Who makes blocks.
+/// The block production mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// This member.
+    /// This member produces blocks.
     Leading,
-    /// This member, once the pause is over: the engine changes its voters, or another one is to
-    /// lead.
+    /// This member leads but is paused, for a Raft reconfiguration or a leadership transfer.
     Paused,
-    /// Another one.
+    /// Another member produces blocks.
     Following,
 }
 
-/// What a member's mode follows from.
+/// The two flags that determine the production mode.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Making {
-    /// It leads, and has executed what was committed before.
+pub struct ProductionState {
+    /// Whether this member leads and has executed everything committed before its term.
     pub leads: bool,
-    /// Its manager asked for a pause and has not ended it. That may be before it comes to lead:
-    /// what it made then would be lost when it hands over.
-    pub on_hold: bool,
+    /// Whether the manager has requested a pause and not ended it. The request may arrive before
+    /// the member starts leading; it still applies, because blocks produced then would be lost in
+    /// the leadership transfer.
+    pub paused: bool,
 }
 
-impl Making {
-    /// Who makes blocks.
+impl ProductionState {
+    /// Returns the current mode.
     #[must_use]
     pub fn mode(self) -> Mode {
-        match (self.leads, self.on_hold) {
+        match (self.leads, self.paused) {
             (false, _) => Mode::Following,
             (true, true) => Mode::Paused,
             (true, false) => Mode::Leading,
@@ -39,12 +39,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pause_holds_for_a_member_that_comes_to_lead_meanwhile() {
-        let mut making = Making { on_hold: true, ..Making::default() };
-        assert_eq!(making.mode(), Mode::Following);
-        making.leads = true;
-        assert_eq!(making.mode(), Mode::Paused);
-        making.on_hold = false;
-        assert_eq!(making.mode(), Mode::Leading);
+    fn a_pause_still_applies_after_becoming_leader() {
+        let mut production = ProductionState { paused: true, ..ProductionState::default() };
+        assert_eq!(production.mode(), Mode::Following);
+        production.leads = true;
+        assert_eq!(production.mode(), Mode::Paused);
+        production.paused = false;
+        assert_eq!(production.mode(), Mode::Leading);
     }
 }

@@ -1,8 +1,8 @@
-//! What a witness takes from blocks: who the members are, and nothing else.
+//! Membership tracking on a witness.
 //!
-//! A witness executes nothing and holds no balances (design, section 6), but it must know whose
-//! votes count. It takes changes of the membership from the rows of the blocks in its log, once
-//! those give the roots in the header, which the executors certify.
+//! A witness executes nothing and holds no balances, but it must know whose votes count. It reads
+//! membership changes from the rows of the blocks in its log, after checking the rows against the
+//! roots in the header, which the executors certify.
 
 use kanjo_ledger::block::roots_of;
 use kanjo_types::Record;
@@ -10,27 +10,28 @@ use kanjo_types::membership::Membership;
 use kanjo_types::stored::Block;
 use std::sync::Arc;
 
-/// A witness writes what it knows at least once in so many heights, so that a restart reads little.
-pub const HEIGHTS_MAX: u64 = 8_192;
+/// Maximum number of heights between two checkpoints of a witness, which bounds the work of a
+/// restart.
+pub const CHECKPOINT_INTERVAL: u64 = 8_192;
 
 /// The rows of a block are not those that its header commits to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the rows of block {0} don't give the roots in its header")]
-pub struct OtherRows(pub u64);
+#[error("the rows of block {0} do not match the roots in its header")]
+pub struct RowsMismatch(pub u64);
 
-/// The membership that a block made, if it made one.
+/// Returns the membership that `block` created, if any.
 ///
 /// # Errors
-/// [`OtherRows`] when its rows are not those of its header.
-pub fn made_in(block: &Block) -> Result<Option<Arc<Membership>>, OtherRows> {
+/// Returns [`RowsMismatch`] if the block's rows do not match its header.
+pub fn membership_created_by(block: &Block) -> Result<Option<Arc<Membership>>, RowsMismatch> {
     let rows = block.entries.iter().flat_map(|entry| &entry.rows);
-    let made = rows.filter_map(|row| match &row.record {
+    let memberships = rows.filter_map(|row| match &row.record {
         Record::Membership(membership) => Some(membership),
         _ => None,
     });
-    let Some(newest) = made.last() else { return Ok(None) };
+    let Some(newest) = memberships.last() else { return Ok(None) };
     if roots_of(block).receipts != block.header.receipts_root {
-        return Err(OtherRows(block.header.height));
+        return Err(RowsMismatch(block.header.height));
     }
     Ok(Some(Arc::new((**newest).clone())))
 }

@@ -1,11 +1,11 @@
-//! A coin that all toss together: the order of a ring, drawn at random, that anybody can check.
+//! Commit-reveal shuffle: the parties jointly draw a random, verifiable order for a ring.
 //!
-//! Each party commits to 32 random bytes; when all have, each shows them. The order follows from
-//! all of them, so it is random if only one party's bytes were.
+//! Each party commits to a 32-byte nonce and reveals it once all have committed. The order depends
+//! on every nonce, so it is random if at least one nonce is.
 //!
-//! The last to show knows the outcome before the others, and can withhold its bytes if it dislikes
-//! it. It is named then, and the toss repeated without it: that buys one more toss for the price of
-//! being out of the round.
+//! The last party to reveal learns the outcome first and can withhold its nonce. It is then
+//! identified and the draw is repeated without it, so it gains one redraw at the cost of exclusion
+//! from the round.
 
 use crate::obligation::Party;
 use kanjo_types::hash::{Hash, Tag, digest};
@@ -15,138 +15,145 @@ const TAG_COIN: Tag = Tag(b"kanjo/coin/1\0\0\0\0");
 const TAG_ORDER: Tag = Tag(b"kanjo/order/1\0\0\0");
 const TAG_TOSSED: Tag = Tag(b"kanjo/tossed/1\0\0");
 
-/// A party's random bytes.
+/// A party's random contribution to the draw.
 pub type Nonce = [u8; 32];
 
-/// A message of a toss that is not taken.
+/// The reason a step of the draw failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum CoinError {
-    /// A second, different commitment.
-    #[error("{0} has committed to other bytes already")]
+pub enum ShuffleError {
+    /// The party sent a second, different commitment.
+    #[error("{0} has already committed to a different nonce")]
     CommittedAlready(Party),
-    /// Shown before all have committed: whoever commits later could choose.
-    #[error("{0} shows its bytes too early: wait until all have committed")]
+    /// A nonce was revealed before all parties committed, which would let a later one bias the
+    /// order.
+    #[error("{0} revealed its nonce too early: wait until all have committed")]
     TooEarly(Party),
-    /// Bytes of a party without a commitment.
-    #[error("{0} has committed to nothing in this toss")]
+    /// A party revealed a nonce without having committed.
+    #[error("{0} has made no commitment in this draw")]
     NotCommitted(Party),
-    /// Other bytes than committed to: a misdeed.
-    #[error("{0} shows other bytes than it committed to")]
-    OtherBytes(Party),
-    /// Some have not shown their bytes.
-    #[error("the toss is not over: {0} has not shown its bytes")]
-    NotOver(Party),
+    /// The nonce does not match the commitment: a protocol violation.
+    #[error("{0} revealed a nonce that does not match its commitment")]
+    NonceMismatch(Party),
+    /// A party has not revealed its nonce yet.
+    #[error("the draw is incomplete: {0} has not revealed its nonce")]
+    Incomplete(Party),
 }
 
-/// One toss.
+/// The state of one commit-reveal draw.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Coin {
+pub struct Shuffle {
     round: u64,
-    /// By party: what it committed to, and the bytes once it showed them.
-    tossed: BTreeMap<Party, (Hash, Option<Nonce>)>,
-    is_shown: bool,
+    /// Each party's commitment, and its nonce once revealed.
+    commitments: BTreeMap<Party, (Hash, Option<Nonce>)>,
+    is_revealing: bool,
 }
 
-impl Coin {
-    /// A toss for `round`.
+impl Shuffle {
+    /// Starts a draw for `round`.
     #[must_use]
     pub fn new(round: u64) -> Self {
-        Self { round, tossed: BTreeMap::new(), is_shown: false }
+        Self { round, commitments: BTreeMap::new(), is_revealing: false }
     }
 
-    /// What a party says first.
+    /// Returns a party's commitment to `nonce`.
     #[must_use]
     pub fn commitment(round: u64, party: Party, nonce: &Nonce) -> Hash {
         digest(TAG_COIN, &[&round.to_le_bytes(), &party.0.to_le_bytes(), nonce])
     }
 
-    /// Takes a commitment.
+    /// Records a party's commitment.
     ///
     /// # Errors
-    /// [`CoinError::CommittedAlready`] for another one of the same party, and for any after the
-    /// first bytes were shown.
-    pub fn commit(&mut self, party: Party, commitment: Hash) -> Result<(), CoinError> {
-        match self.tossed.get(&party) {
+    /// [`ShuffleError::CommittedAlready`] if the party has committed to a different value, or if a
+    /// new party commits after the first nonce was revealed.
+    pub fn commit(&mut self, party: Party, commitment: Hash) -> Result<(), ShuffleError> {
+        match self.commitments.get(&party) {
             Some((known, _)) if *known == commitment => Ok(()),
-            None if !self.is_shown => {
-                self.tossed.insert(party, (commitment, None));
+            None if !self.is_revealing => {
+                self.commitments.insert(party, (commitment, None));
                 Ok(())
             }
-            _ => Err(CoinError::CommittedAlready(party)),
+            _ => Err(ShuffleError::CommittedAlready(party)),
         }
     }
 
-    /// Takes the bytes of a party, when `expected` parties have committed.
+    /// Records a party's nonce, provided that `expected` parties have committed.
     ///
     /// # Errors
-    /// [`CoinError`]; only [`CoinError::OtherBytes`] is a misdeed.
-    pub fn show(&mut self, party: Party, nonce: Nonce, expected: usize) -> Result<(), CoinError> {
-        if self.tossed.len() < expected {
-            return Err(CoinError::TooEarly(party));
+    /// [`ShuffleError`]; only [`ShuffleError::NonceMismatch`] is a protocol violation.
+    pub fn reveal(
+        &mut self,
+        party: Party,
+        nonce: Nonce,
+        expected: usize,
+    ) -> Result<(), ShuffleError> {
+        if self.commitments.len() < expected {
+            return Err(ShuffleError::TooEarly(party));
         }
         let round = self.round;
-        let tossed = self.tossed.get_mut(&party).ok_or(CoinError::NotCommitted(party))?;
-        if Self::commitment(round, party, &nonce) != tossed.0 {
-            return Err(CoinError::OtherBytes(party));
+        let commitments =
+            self.commitments.get_mut(&party).ok_or(ShuffleError::NotCommitted(party))?;
+        if Self::commitment(round, party, &nonce) != commitments.0 {
+            return Err(ShuffleError::NonceMismatch(party));
         }
-        tossed.1 = Some(nonce);
-        self.is_shown = true;
+        commitments.1 = Some(nonce);
+        self.is_revealing = true;
         Ok(())
     }
 
-    /// Has a party committed?
+    /// Returns whether `party` has committed.
     #[must_use]
-    pub fn has(&self, party: Party) -> bool {
-        self.tossed.contains_key(&party)
+    pub fn has_committed(&self, party: Party) -> bool {
+        self.commitments.contains_key(&party)
     }
 
-    /// How many have committed.
+    /// Returns the number of parties that have committed.
     #[must_use]
     pub fn committed(&self) -> usize {
-        self.tossed.len()
+        self.commitments.len()
     }
 
-    /// Digest of all commitments: two that show their bytes compare it, so that nobody can have
-    /// told them different ones.
+    /// Returns a digest of all commitments. Parties compare it when they reveal, to detect a party
+    /// that sent different commitments to different peers.
     #[must_use]
-    pub fn tossed(&self) -> Hash {
-        let all = self.tossed.iter();
+    pub fn commitments(&self) -> Hash {
+        let all = self.commitments.iter();
         let all: Vec<(Party, Hash)> = all.map(|(party, (hash, _))| (*party, *hash)).collect();
         let all = kanjo_types::codec::to_bytes(&all);
         digest(TAG_TOSSED, &[&self.round.to_le_bytes(), &all])
     }
 
-    /// All parties of the toss in the order that it gives.
+    /// Returns the parties in the drawn order.
     ///
     /// # Errors
-    /// [`CoinError::NotOver`] names one that has not shown its bytes.
-    pub fn order(&self) -> Result<Vec<Party>, CoinError> {
-        let mut all = Vec::with_capacity(self.tossed.len() * 34);
-        for (party, (_, nonce)) in &self.tossed {
+    /// [`ShuffleError::Incomplete`] with a party that has not revealed its nonce.
+    pub fn order(&self) -> Result<Vec<Party>, ShuffleError> {
+        let mut all = Vec::with_capacity(self.commitments.len() * 34);
+        for (party, (_, nonce)) in &self.commitments {
             all.extend_from_slice(&party.0.to_le_bytes());
-            all.extend_from_slice(nonce.as_ref().ok_or(CoinError::NotOver(*party))?);
+            all.extend_from_slice(nonce.as_ref().ok_or(ShuffleError::Incomplete(*party))?);
         }
         let seed = digest(TAG_ORDER, &[&self.round.to_le_bytes(), &all]);
-        Ok(shuffled(self.tossed.keys().copied().collect(), &seed))
+        Ok(shuffled(self.commitments.keys().copied().collect(), &seed))
     }
 }
 
-/// Fisher–Yates: each order is as likely as any other.
+/// Returns a uniformly random permutation (Fisher–Yates).
 fn shuffled(mut all: Vec<Party>, seed: &Hash) -> Vec<Party> {
     let mut counter = 0u64;
     for last in (1..all.len()).rev() {
-        let places = last as u64 + 1;
-        // Numbers above the last whole multiple would make the first places likelier.
-        let limit = u64::MAX - u64::MAX % places;
-        let place = loop {
+        let choices = last as u64 + 1;
+        // Rejection sampling avoids modulo bias.
+        let limit = u64::MAX - u64::MAX % choices;
+        let index = loop {
             let drawn = digest(TAG_ORDER, &[&seed.0, &counter.to_le_bytes()]);
             counter += 1;
             let number = drawn.0.iter().take(8).fold(0u64, |all, byte| all << 8 | u64::from(*byte));
             if number < limit {
-                break number % places;
+                break number % choices;
             }
         };
-        all.swap(last, usize::try_from(place).unwrap_or(last));
+        all.swap(last, usize::try_from(index).unwrap_or(last));
     }
     all
 }
@@ -155,37 +162,41 @@ fn shuffled(mut all: Vec<Party>, seed: &Hash) -> Vec<Party> {
 mod tests {
     use super::*;
 
-    fn toss(round: u64, nonces: &[Nonce]) -> Coin {
-        let mut coin = Coin::new(round);
+    fn draw(round: u64, nonces: &[Nonce]) -> Shuffle {
+        let mut shuffle = Shuffle::new(round);
         let all: Vec<(Party, &Nonce)> = (0..).map(Party).zip(nonces).collect();
         for (party, nonce) in &all {
-            coin.commit(*party, Coin::commitment(round, *party, nonce)).expect("first");
+            shuffle.commit(*party, Shuffle::commitment(round, *party, nonce)).expect("first");
         }
         for (party, nonce) in &all {
-            coin.show(*party, **nonce, all.len()).expect("same bytes");
+            shuffle.reveal(*party, **nonce, all.len()).expect("the nonce matches");
         }
-        coin
+        shuffle
     }
 
     #[test]
-    fn one_partys_bytes_change_the_order_for_all() {
+    fn every_nonce_affects_the_order() {
         let nonces: Vec<Nonce> = (0..8).map(|byte| [byte; 32]).collect();
-        let order = toss(3, &nonces).order().expect("over");
+        let order = draw(3, &nonces).order().expect("over");
         let mut sorted = order.clone();
         sorted.sort_unstable();
         assert_eq!(sorted, (0..8).map(Party).collect::<Vec<_>>());
-        assert_eq!(toss(3, &nonces).order(), Ok(order.clone()), "everybody computes the same");
+        assert_eq!(
+            draw(3, &nonces).order(),
+            Ok(order.clone()),
+            "all parties compute the same order"
+        );
         let mut other = nonces.clone();
         other[7][0] ^= 1;
-        assert_ne!(toss(3, &other).order(), Ok(order.clone()));
-        assert_ne!(toss(4, &nonces).order(), Ok(order));
+        assert_ne!(draw(3, &other).order(), Ok(order.clone()));
+        assert_ne!(draw(4, &nonces).order(), Ok(order));
     }
 
     #[test]
-    fn every_order_of_three_comes_up_about_as_often() {
+    fn orders_of_three_are_uniformly_distributed() {
         let mut counts: BTreeMap<Vec<Party>, u32> = BTreeMap::new();
         for round in 0..6_000 {
-            let order = toss(round, &[[1; 32], [2; 32], [3; 32]]).order().expect("over");
+            let order = draw(round, &[[1; 32], [2; 32], [3; 32]]).order().expect("over");
             *counts.entry(order).or_default() += 1;
         }
         // Mean 1,000, standard deviation 29.
@@ -193,18 +204,18 @@ mod tests {
     }
 
     #[test]
-    fn nobody_chooses_after_seeing_others() {
+    fn no_party_can_choose_its_nonce_after_a_reveal() {
         let (a, b, nonce) = (Party(0), Party(1), [9; 32]);
-        let mut coin = Coin::new(1);
-        coin.commit(a, Coin::commitment(1, a, &nonce)).expect("first");
-        assert_eq!(coin.show(a, nonce, 2), Err(CoinError::TooEarly(a)));
-        coin.commit(b, Coin::commitment(1, b, &nonce)).expect("first");
-        let other = Coin::commitment(1, b, &[8; 32]);
-        assert_eq!(coin.commit(b, other), Err(CoinError::CommittedAlready(b)));
-        coin.show(a, nonce, 2).expect("same bytes");
-        assert_eq!(coin.order(), Err(CoinError::NotOver(b)));
-        assert_eq!(coin.show(b, [8; 32], 2), Err(CoinError::OtherBytes(b)));
-        assert_eq!(coin.commit(Party(2), other), Err(CoinError::CommittedAlready(Party(2))));
-        assert_eq!(coin.show(Party(2), nonce, 2), Err(CoinError::NotCommitted(Party(2))));
+        let mut shuffle = Shuffle::new(1);
+        shuffle.commit(a, Shuffle::commitment(1, a, &nonce)).expect("first");
+        assert_eq!(shuffle.reveal(a, nonce, 2), Err(ShuffleError::TooEarly(a)));
+        shuffle.commit(b, Shuffle::commitment(1, b, &nonce)).expect("first");
+        let other = Shuffle::commitment(1, b, &[8; 32]);
+        assert_eq!(shuffle.commit(b, other), Err(ShuffleError::CommittedAlready(b)));
+        shuffle.reveal(a, nonce, 2).expect("the nonce matches");
+        assert_eq!(shuffle.order(), Err(ShuffleError::Incomplete(b)));
+        assert_eq!(shuffle.reveal(b, [8; 32], 2), Err(ShuffleError::NonceMismatch(b)));
+        assert_eq!(shuffle.commit(Party(2), other), Err(ShuffleError::CommittedAlready(Party(2))));
+        assert_eq!(shuffle.reveal(Party(2), nonce, 2), Err(ShuffleError::NotCommitted(Party(2))));
     }
 }

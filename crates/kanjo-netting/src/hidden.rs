@@ -1,9 +1,9 @@
-//! Amounts that nobody sees and everybody can add: Pedersen commitments on ristretto255, and proofs
-//! that a hidden amount is not negative (Bulletproofs, Bünz et al. 2018).
+//! Pedersen commitments on ristretto255, and range proofs that a committed amount is not negative
+//! (Bulletproofs, Bünz et al. 2018).
 //!
-//! A commitment to `value` under `blinding` is `value·G + blinding·H`. It hides the value
-//! perfectly, whatever computer looks at it; committing to one value and opening to another takes
-//! discrete logarithms. Sums of commitments are commitments to sums.
+//! A commitment to `value` under `blinding` is `value·G + blinding·H`. It is perfectly hiding, and
+//! binding under the discrete logarithm assumption. Commitments are additively homomorphic: a sum
+//! of commitments commits to the sum of the values.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use bulletproofs::{BulletproofGens, PedersenGens, RangeProof};
@@ -22,13 +22,13 @@ use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::sync::OnceLock;
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
-/// Bits of a hidden balance that is proven.
+/// Bit width of range proofs.
 const BITS: usize = 64;
-/// Bytes of a proof: 2·log₂(64) + 9 numbers and points of 32 bytes.
+/// Size of a range proof in bytes: 2·log₂(64) + 9 scalars and points of 32 bytes each.
 pub const PROOF_BYTES: usize = 672;
 const KEY_CONTEXT: &str = "kanjo netting 2026-12 secret of a pair";
 
-/// A commitment that is being added to.
+/// A decompressed commitment, which supports addition and subtraction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sum(RistrettoPoint);
 
@@ -39,19 +39,19 @@ impl Default for Sum {
 }
 
 impl Sum {
-    /// For adding; nothing when the bytes are no commitment.
+    /// Decompresses a commitment. Returns `None` if the bytes are not a valid point.
     #[must_use]
-    pub fn of(commitment: &Commitment) -> Option<Self> {
+    pub fn decompress(commitment: &Commitment) -> Option<Self> {
         CompressedRistretto(commitment.0).decompress().map(Self)
     }
 
-    /// A commitment that everybody can open: to an amount that is public.
+    /// Returns an unblinded commitment to a public amount.
     #[must_use]
     pub fn public(value: u64) -> Self {
         Self(&Scalar::from(value) * RISTRETTO_BASEPOINT_TABLE)
     }
 
-    /// As it is sent.
+    /// Returns the compressed encoding.
     #[must_use]
     pub fn commitment(&self) -> Commitment {
         Commitment(self.0.compress().to_bytes())
@@ -84,7 +84,7 @@ impl SubAssign for Sum {
     }
 }
 
-/// What is behind a commitment: known to those that made it.
+/// The secret value and blinding factor of a commitment.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Opening {
     /// The amount.
@@ -106,13 +106,13 @@ impl Drop for Opening {
 }
 
 impl Opening {
-    /// Of a public amount: without blinding.
+    /// Returns the opening of a public amount, with a blinding factor of zero.
     #[must_use]
     pub fn public(value: u64) -> Self {
         Self { value: i128::from(value), blinding: Scalar::ZERO }
     }
 
-    /// The commitment that this opens.
+    /// Returns the commitment that this opens.
     #[must_use]
     pub fn sum(&self) -> Sum {
         let size = Scalar::from(self.value.unsigned_abs());
@@ -120,27 +120,26 @@ impl Opening {
         Sum(&value * RISTRETTO_BASEPOINT_TABLE + &self.blinding * blinding_table())
     }
 
-    /// Opens the sum of both commitments.
+    /// Returns the opening of the sum of both commitments.
     #[must_use]
     pub fn plus(&self, other: &Self) -> Self {
         let blinding = self.blinding + other.blinding;
         Self { value: self.value + other.value, blinding }
     }
 
-    /// Opens the difference of both commitments.
+    /// Returns the opening of the difference of both commitments.
     #[must_use]
     pub fn minus(&self, other: &Self) -> Self {
         let blinding = self.blinding - other.blinding;
         Self { value: self.value - other.value, blinding }
     }
 
-    /// Proves that the amount is 0 … 2⁶⁴ − 1, and nothing else about it. `context` is what the
-    /// proof is for: it holds for no other. `random` are 32 random bytes. Nothing when the amount
-    /// is not in the range.
+    /// Proves in zero knowledge that the amount is in 0 … 2⁶⁴ − 1. The proof is valid only for
+    /// `context`. `random` must be 32 random bytes. Returns `None` if the amount is out of range.
     #[must_use]
     pub fn prove(&self, context: &Hash, random: &[u8; 32]) -> Option<Proof> {
         let value = u64::try_from(self.value).ok()?;
-        // With the secrets in the seed, poor random bytes don't give them away.
+        // Hedge the seed with the secrets, so that weak randomness does not leak them.
         let mut seed = blake3::Hasher::new_keyed(random);
         seed.update(self.blinding.as_bytes()).update(&value.to_le_bytes()).update(&context.0);
         let mut random = ChaCha20Rng::from_seed(*seed.finalize().as_bytes());
@@ -158,20 +157,20 @@ impl Opening {
     }
 }
 
-/// Proves that a hidden amount is 0 … 2⁶⁴ − 1. [`PROOF_BYTES`] long.
+/// A range proof that a committed amount is in 0 … 2⁶⁴ − 1. Its length is [`PROOF_BYTES`].
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Proof(pub Vec<u8>);
 
 impl Proof {
-    /// Does it hold for `commitment` and what it is for?
+    /// Returns whether the proof is valid for `commitment` and `context`.
     #[must_use]
     pub fn check(&self, commitment: &Commitment, context: &Hash) -> bool {
         if self.0.len() != PROOF_BYTES {
             return false;
         }
         let Ok(proof) = RangeProof::from_bytes(&self.0) else { return false };
-        // Two equations are checked as one with a random factor that the prover can't know before
-        // its proof is fixed. From the proof itself it is the same everywhere.
+        // The verifier combines two equations with a random factor that the prover must not know in
+        // advance. Deriving it from the proof keeps verification deterministic.
         let mut seed = blake3::Hasher::new();
         seed.update(&commitment.0).update(&context.0).update(&self.0);
         let mut random = ChaCha20Rng::from_seed(*seed.finalize().as_bytes());
@@ -190,17 +189,16 @@ fn transcript(context: &Hash) -> Transcript {
 }
 
 fn generators() -> &'static (BulletproofGens, PedersenGens) {
-    static MADE: OnceLock<(BulletproofGens, PedersenGens)> = OnceLock::new();
-    MADE.get_or_init(|| (BulletproofGens::new(BITS, 1), PedersenGens::default()))
+    static CACHED: OnceLock<(BulletproofGens, PedersenGens)> = OnceLock::new();
+    CACHED.get_or_init(|| (BulletproofGens::new(BITS, 1), PedersenGens::default()))
 }
 
 fn blinding_table() -> &'static RistrettoBasepointTable {
-    static MADE: OnceLock<Box<RistrettoBasepointTable>> = OnceLock::new();
-    MADE.get_or_init(|| Box::new(RistrettoBasepointTable::create(&generators().1.B_blinding)))
+    static CACHED: OnceLock<Box<RistrettoBasepointTable>> = OnceLock::new();
+    CACHED.get_or_init(|| Box::new(RistrettoBasepointTable::create(&generators().1.B_blinding)))
 }
 
-/// What two parties know and nobody else: both compute it from their own secret key and the other's
-/// public one (X25519).
+/// A secret shared by two parties, derived by X25519 key agreement.
 #[derive(Clone, Zeroize, ZeroizeOnDrop)]
 pub struct PairSecret([u8; 32]);
 
@@ -211,14 +209,14 @@ impl fmt::Debug for PairSecret {
 }
 
 impl PairSecret {
-    /// The public key of a secret one.
+    /// Returns the X25519 public key for `secret`.
     #[must_use]
     pub fn public(secret: &[u8; 32]) -> [u8; 32] {
         MontgomeryPoint::mul_base_clamped(*secret).to_bytes()
     }
 
-    /// With the owner of the key `other`, for one `context`. Nothing when that key has a small
-    /// order: others would know the secret.
+    /// Derives the secret shared with the owner of the public key `other`, for one `context`.
+    /// Returns `None` if that key has small order, which would make the secret predictable.
     #[must_use]
     pub fn agree(secret: &[u8; 32], other: &[u8; 32], context: &Hash) -> Option<Self> {
         let mut shared = MontgomeryPoint(*other).mul_clamped(*secret).to_bytes();
@@ -231,12 +229,12 @@ impl PairSecret {
         Some(Self(*hasher.finalize().as_bytes()))
     }
 
-    /// An opening that both parties make alike: the blinding follows from the secret and `about`,
-    /// which must differ wherever the amount does.
+    /// Derives an opening that both parties compute identically. The blinding factor depends on the
+    /// shared secret and `label`, which must differ whenever the amount does.
     #[must_use]
-    pub fn opening(&self, value: i128, about: &[u8]) -> Opening {
+    pub fn opening(&self, value: i128, label: &[u8]) -> Opening {
         let mut wide = [0; 64];
-        blake3::Hasher::new_keyed(&self.0).update(about).finalize_xof().fill(&mut wide);
+        blake3::Hasher::new_keyed(&self.0).update(label).finalize_xof().fill(&mut wide);
         let blinding = Scalar::from_bytes_mod_order_wide(&wide);
         wide.zeroize();
         Opening { value, blinding }
@@ -250,15 +248,15 @@ mod tests {
 
     fn pair() -> PairSecret {
         let public = PairSecret::public(&[2; 32]);
-        PairSecret::agree(&[1; 32], &public, &Hash([0; 32])).expect("a good key")
+        PairSecret::agree(&[1; 32], &public, &Hash([0; 32])).expect("a valid key")
     }
 
     #[test]
-    fn both_parties_have_one_secret_and_others_another() {
+    fn the_shared_secret_is_specific_to_the_pair_and_context() {
         let (a, b, c) = ([1; 32], [2; 32], [3; 32]);
         let context = Hash([7; 32]);
         let agree = |mine: &[u8; 32], other: &[u8; 32], context: &Hash| {
-            PairSecret::agree(mine, &PairSecret::public(other), context).expect("a good key").0
+            PairSecret::agree(mine, &PairSecret::public(other), context).expect("a valid key").0
         };
         assert_eq!(agree(&a, &b, &context), agree(&b, &a, &context));
         assert_ne!(agree(&a, &b, &context), agree(&c, &a, &context));
@@ -287,7 +285,7 @@ mod tests {
         }
     }
 
-    /// A bank that wants to prove a negative amount may try any amount that is in the range.
+    /// A bank with a negative amount may try to substitute a proof for an amount that is in range.
     #[test]
     fn a_proof_for_another_amount_fails() {
         let purpose = Hash([1; 32]);
@@ -304,7 +302,7 @@ mod tests {
             prop_assert_eq!(a.plus(&b).sum(), a.sum() + b.sum());
             prop_assert_eq!(a.minus(&b).sum(), a.sum() - b.sum());
             prop_assert_ne!(a.sum(), a.plus(&Opening::public(1)).sum());
-            prop_assert_eq!(Sum::of(&a.sum().commitment()), Some(a.sum()));
+            prop_assert_eq!(Sum::decompress(&a.sum().commitment()), Some(a.sum()));
         }
     }
 }

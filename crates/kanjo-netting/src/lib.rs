@@ -1,32 +1,33 @@
-//! Netting between banks without a centre (missions H1–H5): who owes whom becomes one amount a
-//! bank, and nobody sees the whole list.
+//! Decentralised multilateral netting: reduces the obligations between banks to one net amount per
+//! bank, without any party seeing all obligations.
 //!
-//! - [`obligation`]: what one bank owes another, and positions: what a bank gets less what it owes.
-//! - [`ring`]: netting by a message that goes around, plain or under a mask, as in the patent; its
-//!   order by hand or by the [`coin`] that all toss together. [`circuit`] is one among terminals.
-//! - [`chain`], [`terminal`], [`round`]: the default. Two banks sign every obligation between them
-//!   and a commitment to their total; a round adds up commitments, and each bank proves that it can
-//!   pay. [`settlement`] is what comes of it, and anybody can check that.
-//! - [`gridlock`]: which payments to leave out when not all can pay (Bech and Soramäki 2001).
-//! - [`hidden`]: commitments to amounts, and proofs that an amount is not negative.
+//! - [`obligation`]: payment obligations and net positions (receivables minus payables).
+//! - [`ring`]: netting by passing a running total around a ring, plain or masked, as in patent JP
+//!   6971127. The order is configured, or drawn by commit-reveal ([`coin`]). [`circuit`] runs a
+//!   ring between terminals.
+//! - [`chain`], [`terminal`], [`round`]: the default, confidential protocol. Each pair of banks
+//!   signs its obligations and a commitment to their total. A round sums the commitments, and each
+//!   bank proves that it can pay. The result is a publicly verifiable [`settlement`].
+//! - [`gridlock`]: selects the payments to defer when not all can be paid (Bech and Soramäki 2001).
+//! - [`hidden`]: Pedersen commitments and range proofs.
 //!
-//! # Place in the flow
+//! # Data flow
 //! ```text
-//!  bank A ◄── offer, acceptance ──► bank B      obligations, signed by both, seen by nobody else
+//!  bank A ◄── offer, acceptance ──► bank B      obligations: signed by both, private to the pair
 //!    │                                │
-//!    └── tallies, proofs ──► board ◄──┘         a list that all see alike, with times
+//!    └── tallies, proofs ──► board ◄──┘         bulletin board: totally ordered, timestamped
 //!                              │
-//!                           round ──► settlement ──► new hidden balances
+//!                           round ──► settlement ──► new confidential balances
 //! ```
 //!
 //! # Invariants
-//! - Pure: messages in, messages out. Time and random bytes are arguments, so the same input gives
-//!   the same answer at every bank and in the simulator.
-//! - What banks hold together never changes in a round: every amount is added once and taken once.
-//! - A round settles for all that are in it, or for none.
-//! - Whoever keeps to the protocol is never named for a misdeed.
+//! - No I/O: time and randomness are arguments, so the same input gives the same output at every
+//!   bank and in the simulator.
+//! - A round preserves the sum of all balances: every amount is credited once and debited once.
+//! - A round settles atomically, for all of its participants or for none.
+//! - An honest participant is never blamed for a protocol violation.
 //!
-//! What each way reveals, and to whom, is in `docs/netting.md`.
+//! `docs/netting.md` describes what each protocol reveals, and to whom.
 #![forbid(unsafe_code)]
 
 pub mod chain;

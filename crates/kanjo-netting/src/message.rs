@@ -1,4 +1,4 @@
-//! What is said in a [round](crate::round), and why something is not taken.
+//! Messages, phases and errors of a netting [round](crate::round).
 
 use crate::chain::SignedTally;
 use crate::hidden::{Commitment, Proof};
@@ -6,174 +6,177 @@ use crate::obligation::Party;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::Hash;
 
-/// What a party posts. The board says who it was.
+/// A message posted on the bulletin board, which authenticates its author.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Message {
-    /// The round it is for.
+    /// The round number.
     pub round: u64,
-    /// What it says.
-    pub said: Said,
+    /// The content.
+    pub body: Body,
 }
 
-/// What a message says.
+/// The content of a message.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub enum Said {
-    /// "I am here."
-    Here {
-        /// The newest tallies it has, by pair, ascending.
+pub enum Body {
+    /// Joins the round during the gathering phase.
+    Join {
+        /// The author's latest tallies, sorted by pair.
         tallies: Vec<SignedTally>,
-        /// What it wants to pay at most, by receiver, ascending.
+        /// The author's limits, sorted by payee.
         limits: Vec<Limit>,
     },
-    /// "I can pay."
+    /// Proves that the author can pay all of its obligations.
     Covered {
-        /// What it consents to ([`consent`](crate::settlement::consent)).
-        about: Hash,
-        /// That it does, and that it can.
+        /// The digest that the author consents to ([`consent`](crate::settlement::consent)).
+        consent_digest: Hash,
+        /// The signature over that digest and the proof of solvency.
         cover: Cover,
     },
-    /// "I can't pay all, but this."
+    /// Defers some of the author's payments and proves that it can pay the rest.
     Short(Box<Short>),
 }
 
-/// Most that a party wants to pay net in a round. Others see that there is a limit, and not which:
-/// so they can check that payments are left out for it, and for nothing else.
+/// The maximum net amount that a party is willing to pay in a round. Others see that the limit
+/// exists, but not its value. This lets them verify that it justifies any deferred payments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Limit {
-    /// To one other (bilateral), or to all together (multilateral).
+    /// The payee of a bilateral limit, or `None` for the multilateral limit.
     pub to: Option<Party>,
-    /// How much.
-    pub most: Commitment,
+    /// Commitment to the limit.
+    pub max: Commitment,
 }
 
-/// A party agrees to a new balance, and shows that it is not negative.
+/// A party's consent to its new balance, with a proof that the balance is not negative.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Cover {
-    /// The balance is not negative.
+    /// Range proof for the new balance.
     pub proof: Proof,
-    /// Under what it consents to.
+    /// Signature over the consent digest.
     pub signature: [u8; 64],
 }
 
-/// A party leaves out its newest payments, as few as it can.
+/// A party's declaration that it defers its newest payments, as few as possible.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Short {
-    /// What it would have to consent to with all of them.
-    pub about: Hash,
-    /// To whom it owes less now, ascending, and the tally that counts instead; none when nothing
-    /// does.
-    pub kept: Vec<(Party, Option<SignedTally>)>,
-    /// It can pay without them.
+    /// The consent digest for the state before the deferral.
+    pub consent_digest: Hash,
+    /// The payees with deferred payments, in ascending order, each with the tally that now counts
+    /// (`None` if all payments to it are deferred).
+    pub retained: Vec<(Party, Option<SignedTally>)>,
+    /// Proof that the party can pay the remaining payments.
     pub cover: Cover,
-    /// With one payment more it would be too much: one proof for each receiver whose limit is the
-    /// reason, and one for all others that it owes less. Nothing when it leaves out all that it
-    /// owes, as it must after [`SHORTS_MAX`] times, and when the time of the phase has passed once;
-    /// or all that it owes those for whom it has limits, when it can pay the rest.
-    pub needs: Vec<Need>,
+    /// Proofs that one more payment would be too much: one for each payee whose bilateral limit is
+    /// the reason, and one for all other affected payees.
+    ///
+    /// Empty after [`SHORTS_MAX`] deferrals or once the phase's initial deadline has passed. The
+    /// party must then defer everything it owes or, if it can pay the rest, everything it owes to
+    /// payees with a bilateral limit.
+    pub proofs: Vec<DeferralProof>,
 }
 
-/// What one payment more would exceed.
+/// The constraint that one more payment would violate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub enum Exceeds {
-    /// What the party has.
+pub enum Constraint {
+    /// The party's funds.
     Funds,
-    /// Its limit to all.
+    /// The party's multilateral limit.
     ToAll,
-    /// Its limit to the receiver.
+    /// The party's bilateral limit for the payee.
     ToOne,
 }
 
-/// Shows that a party does not leave out a payment that it could make.
+/// Proof that a deferral is necessary, because the next payment would violate a constraint.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Need {
-    /// The tally after one of those that count instead.
+pub struct DeferralProof {
+    /// The tally that directly follows one of the retained tallies.
     pub next: SignedTally,
-    /// What would be exceeded with it.
-    pub exceeds: Exceeds,
-    /// It would be.
+    /// The constraint that `next` would violate.
+    pub exceeds: Constraint,
+    /// Range proof that the excess is positive.
     pub proof: Proof,
-    /// For a limit: what is paid net is more than nothing. So a limit below nothing is no reason to
-    /// pay less than one gets.
-    pub pays: Option<Proof>,
+    /// For a limit: proof that the net payment would be positive. Without it, a negative limit
+    /// would let a party pay less than it receives.
+    pub positive_net_proof: Option<Proof>,
 }
 
-/// How often a party can leave out some of what it owes, since proving last began; the next time it
-/// must leave out all. Or two could make others answer for ever, each short after the other.
+/// Maximum number of partial deferrals per party since the proving phase last began; after that it
+/// must defer everything. Otherwise two parties could prolong a round indefinitely by deferring in
+/// turn.
 pub const SHORTS_MAX: u8 = 8;
 
-/// Most others for which a party can state limits: a message must have room for the proofs that it
-/// passes all of them.
+/// Maximum number of bilateral limits per party, so that proofs for all of them fit in one message.
 pub const LIMITS_MAX: usize = 20;
 
-/// How long the phases may take.
+/// Timeouts of a round's phases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Times {
-    /// For tallies, in milliseconds.
+pub struct Timeouts {
+    /// Time allowed for posting tallies, in milliseconds.
     pub gathering_ms: u64,
-    /// For proofs, in milliseconds, from the last change of any balance.
+    /// Time allowed for posting proofs, in milliseconds since any balance last changed.
     pub proving_ms: u64,
 }
 
-/// Where a round is.
+/// The phase of a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
     /// Parties post tallies.
     Gathering,
     /// Parties post proofs.
     Proving,
-    /// All is proven.
+    /// All proofs are in, and the settlement is available.
     Settled,
-    /// Nobody who takes part owes another one anything new.
-    Nothing,
+    /// The round ended with nothing to settle between its participants.
+    Empty,
 }
 
-/// Why a party is out of a round. All can see it on the board.
+/// The reason a party is excluded from a round. Anyone can verify it from the board.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// Nothing came in time: it was away, late, or did not want to. No proof of a misdeed.
-    #[error("posted nothing in time")]
+    /// The party missed a deadline. It may be offline or slow, so this does not prove misbehaviour.
+    #[error("missed the deadline")]
     Silent,
-    /// It paid in, was paid out, or settled with others while the round was open.
+    /// The party deposited, withdrew or settled with others while the round was open.
     #[error("changed its account while the round was open")]
     Changed,
-    /// A tally that is not its own, or not signed by both.
-    #[error("posted a tally that both parties have not signed")]
+    /// The party posted a tally of another pair, or one without both signatures.
+    #[error("posted a tally that is not signed by both parties")]
     Forged,
-    /// Both parties have signed two tallies with one count.
+    /// Both parties signed two different tallies with the same count.
     #[error("signed two different tallies with the same number of obligations")]
-    TwoTallies,
-    /// A proof or a consent that does not hold.
-    #[error("posted a proof that does not hold")]
-    WrongProof,
-    /// Limits that are none, or not in order.
-    #[error("stated limits that are none")]
-    WrongLimit,
-    /// Left out payments that it may not leave out.
-    #[error("left out payments in a way that is not allowed")]
-    WrongShort,
+    ConflictingTallies,
+    /// The party posted an invalid proof or consent signature.
+    #[error("posted an invalid proof")]
+    InvalidProof,
+    /// The party's limits are malformed or unsorted.
+    #[error("declared invalid limits")]
+    InvalidLimit,
+    /// The party deferred payments without a valid reason.
+    #[error("deferred payments in a way that is not allowed")]
+    InvalidDeferral,
 }
 
-/// A message that changes nothing, or puts its author out.
+/// The reason a message was rejected. It either has no effect or excludes its author.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
-    /// Of another round, or a copy of an old message.
-    #[error("this message is for round {got}; round {expected} is under way")]
+pub enum MessageError {
+    /// The message belongs to another round, and may be a replay.
+    #[error("this message is for round {got}, but the current round is {expected}")]
     OtherRound {
         /// The round of the message.
         got: u64,
-        /// This round.
+        /// The current round.
         expected: u64,
     },
-    /// Not in the roster, or out already.
-    #[error("{0} does not take part in this round")]
-    NotIn(Party),
-    /// Said before, or not asked in this phase.
-    #[error("this is not what the round waits for from {0}")]
-    NotNow(Party),
-    /// About a balance or obligations that have changed since. The party answers again.
-    #[error("what {0} owes or is owed has changed meanwhile: prove the new balance")]
+    /// The author is not in the roster, or is already excluded.
+    #[error("{0} is not a participant of this round")]
+    NotParticipant(Party),
+    /// The message is a duplicate, or is not expected in this phase.
+    #[error("the round does not expect this message from {0} now")]
+    Unexpected(Party),
+    /// The message refers to a balance or obligations that have since changed. The party should
+    /// respond again.
+    #[error("the obligations of {0} have changed: prove the new balance")]
     Outdated(Party),
-    /// The party is out of the round from here on.
-    #[error("{0} {1}: the round goes on without it")]
-    Out(Party, Fault),
+    /// The author is excluded from the rest of the round.
+    #[error("{0} {1}: the round continues without it")]
+    Excluded(Party, Fault),
 }

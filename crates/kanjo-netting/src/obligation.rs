@@ -1,16 +1,16 @@
-//! What one bank owes another, and what comes out of it for each.
+//! Payment obligations between banks, and the net positions that result from them.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::hash::{Hash, Tag, digest};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Longest reference of an obligation, in bytes: the longest of an ISO 20022 message that is one
-/// line.
+/// Maximum length of an obligation's reference in bytes: the longest single-line text field of an
+/// ISO 20022 message.
 pub const REFERENCE_MAX: usize = 140;
 const TAG_OBLIGATION: Tag = Tag(b"kanjo/obligat/1\0");
 
-/// A participant, by its place in the roster.
+/// A participant, identified by its index in the roster.
 #[derive(
     Debug,
     Clone,
@@ -35,50 +35,50 @@ impl fmt::Display for Party {
 /// One payment instruction: `payer` owes `payee` an amount.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Obligation {
-    /// Who owes.
+    /// The debtor.
     pub payer: Party,
-    /// Who is owed.
+    /// The creditor.
     pub payee: Party,
-    /// Smallest units of the token that is netted.
+    /// The amount, in smallest units of the netted token.
     pub amount: u64,
-    /// What it is for; at most [`REFERENCE_MAX`] bytes.
+    /// The payment reference, at most [`REFERENCE_MAX`] bytes.
     pub reference: String,
 }
 
-/// An obligation breaks a rule.
+/// The reason an obligation is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ObligationError {
     /// Payer and payee are the same.
-    #[error("{0} can't owe itself: name another payee")]
+    #[error("{0} can't owe itself: choose another payee")]
     OwesItself(Party),
-    /// Nothing is owed.
-    #[error("an obligation over 0 is none: name an amount of 1 or more")]
-    Nothing,
-    /// Its reference is too long.
+    /// The amount is zero.
+    #[error("the amount of an obligation must be at least 1")]
+    ZeroAmount,
+    /// The reference is too long.
     #[error("a reference of {0} bytes is too long: at most {REFERENCE_MAX} are allowed")]
     LongReference(usize),
-    /// Its reference would break files that it is written to.
-    #[error("a reference has no control characters, such as line ends")]
+    /// The reference contains a control character, which would corrupt exported files.
+    #[error("a reference must not contain control characters, such as line breaks")]
     ControlCharacter,
 }
 
 impl Obligation {
-    /// An obligation without a reference.
+    /// Creates an obligation without a reference.
     #[must_use]
     pub fn new(payer: Party, payee: Party, amount: u64) -> Self {
         Self { payer, payee, amount, reference: String::new() }
     }
 
-    /// Checks what can be seen from the obligation alone.
+    /// Performs the stateless validation of an obligation.
     ///
     /// # Errors
-    /// [`ObligationError`] says which rule it breaks.
+    /// [`ObligationError`] with the violated rule.
     pub fn check(&self) -> Result<(), ObligationError> {
         if self.payer == self.payee {
             return Err(ObligationError::OwesItself(self.payer));
         }
         if self.amount == 0 {
-            return Err(ObligationError::Nothing);
+            return Err(ObligationError::ZeroAmount);
         }
         if self.reference.len() > REFERENCE_MAX {
             return Err(ObligationError::LongReference(self.reference.len()));
@@ -89,15 +89,15 @@ impl Obligation {
         Ok(())
     }
 
-    /// What both parties sign, as a leaf of their chain.
+    /// Returns the obligation's leaf hash in the Merkle tree of its chain.
     #[must_use]
     pub fn hash(&self) -> Hash {
         digest(TAG_OBLIGATION, &[&kanjo_types::codec::to_bytes(self)])
     }
 }
 
-/// The position of every party that owes or is owed: what it gets less what it pays (mission H2).
-/// They add up to zero.
+/// Returns the net position (receivables minus payables) of every party in `obligations`. The
+/// positions sum to zero.
 #[must_use]
 pub fn positions<'a>(
     obligations: impl IntoIterator<Item = &'a Obligation>,
@@ -111,17 +111,17 @@ pub fn positions<'a>(
     positions
 }
 
-/// How much money netting saves.
+/// The liquidity saved by netting.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Saving {
-    /// Sum of all obligations: what moves without netting.
+    /// Sum of all obligations: the amount that would move without netting.
     pub gross: u128,
-    /// Sum of what parties with a negative position pay: what moves with it.
+    /// Sum of all net debit positions: the amount that moves with netting.
     pub net: u128,
 }
 
 impl Saving {
-    /// Of the obligations that were netted.
+    /// Computes the saving from netting `obligations`.
     #[must_use]
     pub fn of<'a>(obligations: impl IntoIterator<Item = &'a Obligation> + Clone) -> Self {
         let gross = obligations.clone().into_iter().map(|one| u128::from(one.amount)).sum();
@@ -129,7 +129,8 @@ impl Saving {
         Self { gross, net: paid.map(i128::unsigned_abs).sum() }
     }
 
-    /// Netting efficiency in thousandths: 1 − net / gross. Nothing without obligations.
+    /// Returns the netting efficiency, 1 − net / gross, in thousandths, or `None` if there are no
+    /// obligations.
     #[must_use]
     pub fn efficiency(&self) -> Option<u64> {
         let saved = self.gross.checked_sub(self.net)?.checked_mul(1_000)?;
@@ -137,8 +138,9 @@ impl Saving {
     }
 }
 
-/// Eight payments between four terminals with the positions of the patent's example: +40, −80, +60,
-/// −20. Who pays whom and the first amount are the patent's too; its text does not tell the others.
+/// Returns eight payments between four terminals that yield the positions in the patent's example:
+/// +40, −80, +60, −20. The payers, payees and first amount also come from the patent, which does
+/// not state the other amounts.
 #[must_use]
 pub fn example() -> Vec<Obligation> {
     let payments = [
@@ -172,10 +174,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_obligation_is_refused() {
+    fn invalid_obligations_are_rejected() {
         let (a, b) = (Party(0), Party(1));
         assert_eq!(Obligation::new(a, a, 1).check(), Err(ObligationError::OwesItself(a)));
-        assert_eq!(Obligation::new(a, b, 0).check(), Err(ObligationError::Nothing));
+        assert_eq!(Obligation::new(a, b, 0).check(), Err(ObligationError::ZeroAmount));
         let long = Obligation { reference: "x".repeat(141), ..Obligation::new(a, b, 1) };
         assert_eq!(long.check(), Err(ObligationError::LongReference(141)));
     }

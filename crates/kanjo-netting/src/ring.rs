@@ -1,94 +1,94 @@
-//! Netting by a message that goes around (missions H3–H5; patent JP 6971127).
+//! Ring netting (patent JP 6971127): a running total is passed from terminal to terminal.
 //!
 //! ```text
 //!  positions      +40        −80        +60        −20
 //!  plain           1 ──−40──▶ 2 ───40──▶ 3 ──−20──▶ 4        −20 − (−20) = 0: all agree
 //!  masked          1 ─−40−r─▶ 2 ──40−r─▶ 3 ─−20−r─▶ 4 ──−r──▶ 1   the first knows r
 //! ```
-//! Each terminal takes its position from the amount it got and sends the rest on. A negative amount
-//! is a claim: the receiver pays the sender.
+//! Each terminal subtracts its position from the amount it received and forwards the result. A
+//! negative amount is a claim: the receiver pays the sender.
 //!
-//! Amounts are numbers modulo 2¹²⁸, which is above any possible sum, and are shown centred around
-//! zero. A mask drawn uniformly from all of them hides a sum perfectly; one from a smaller range
-//! would leak at its ends.
+//! Amounts are integers modulo 2¹²⁸, which exceeds any possible sum, and are shown as signed
+//! values. A mask drawn uniformly from the whole range hides a sum perfectly; a mask from a smaller
+//! range would leak information near its bounds.
 //!
-//! The mask hides a position from one other terminal, not from two: whoever stand before and behind
-//! a terminal subtract what they saw. And nobody finds out who lied. Use a [`round`](crate::round)
-//! where that matters.
+//! The mask hides a position from any single terminal, but a terminal's two neighbours can collude
+//! and subtract the amounts they saw. The ring also cannot identify a party that lies. Use a
+//! [`round`](crate::round) where either matters.
 
 use crate::obligation::Party;
 use borsh::{BorshDeserialize, BorshSerialize};
 
-/// What terminals send each other. It has the fields of a payment (mission H5).
+/// The message that terminals pass around the ring. It has the fields of a payment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct NettingTransaction {
-    /// The round that it belongs to.
+    /// The round's id.
     pub id: u64,
-    /// Who sends it.
+    /// The sending terminal.
     pub sender: Party,
-    /// Who gets it.
+    /// The receiving terminal.
     pub receiver: Party,
-    /// What the sender pays the receiver, modulo 2¹²⁸; a claim when negative.
+    /// The amount that the sender pays the receiver, modulo 2¹²⁸; a claim if negative.
     pub amount: i128,
 }
 
-/// Where a terminal stands.
+/// A terminal's role in the ring.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
-    /// Begins; with a mask the message comes back to it.
+enum Role {
+    /// Starts the ring. In a masked ring it also receives the last message.
     First { mask: Option<i128> },
-    /// Sends on what it gets.
+    /// Forwards the running total.
     Middle,
-    /// The end of a plain ring.
+    /// Ends an unmasked ring.
     Last,
 }
 
-/// One terminal in one round. It knows its successor and nobody else's.
+/// One terminal's state in one round. It knows only its own successor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Terminal {
     id: u64,
     me: Party,
     successor: Party,
-    place: Place,
+    role: Role,
     position: i128,
     is_done: bool,
 }
 
-/// What a terminal does with a message.
+/// The result of handling a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// Sends this.
+    /// Forward this transaction.
     Send(NettingTransaction),
-    /// All positions cancelled out: the round is over.
+    /// The positions sum to zero and the round is complete.
     Balanced,
 }
 
-/// A message that a terminal does not take, or that ends the round.
+/// The reason a message was rejected or the round failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RingError {
-    /// Of another round, or a copy of an old message.
-    #[error("this netting transaction is of round {got}; round {expected} is under way")]
+    /// The message belongs to another round, and may be a replay.
+    #[error("this netting transaction is for round {got}, but the current round is {expected}")]
     OtherRound {
         /// The round of the message.
         got: u64,
-        /// This round.
+        /// The current round.
         expected: u64,
     },
-    /// For somebody else.
+    /// The message is addressed to another terminal.
     #[error("this netting transaction is for {0}")]
     NotForMe(Party),
-    /// It has passed here already, or should never come here.
+    /// This terminal has already handled its message, or expects none.
     #[error("{0} expects no netting transaction now")]
-    NotExpected(Party),
-    /// The positions don't cancel out: two banks have different lists, or one lied. Which one, the
-    /// ring can't tell.
-    #[error("the positions add up to {0} instead of 0: compare the payments of the round in pairs")]
+    Unexpected(Party),
+    /// The positions do not sum to zero: two banks' records differ, or one bank lied. The ring
+    /// cannot tell which.
+    #[error("the positions add up to {0} instead of 0: reconcile the round's payments bilaterally")]
     NotBalanced(i128),
 }
 
 impl Terminal {
-    /// The terminal that begins, and its first message. `mask` is 16 random bytes as a number;
-    /// without one its successor learns its position.
+    /// Creates the first terminal and its opening message. `mask` is 16 random bytes as an integer;
+    /// without it, the successor learns this terminal's position.
     #[must_use]
     pub fn first(
         id: u64,
@@ -98,28 +98,28 @@ impl Terminal {
         mask: Option<i128>,
     ) -> (Self, NettingTransaction) {
         let amount = position.wrapping_neg().wrapping_sub(mask.unwrap_or(0));
-        let place = Place::First { mask };
+        let place = Role::First { mask };
         let message = NettingTransaction { id, sender: me, receiver: successor, amount };
-        (Self { id, me, successor, place, position, is_done: mask.is_none() }, message)
+        (Self { id, me, successor, role: place, position, is_done: mask.is_none() }, message)
     }
 
-    /// Any terminal between the first and the last; with a mask, the last one too.
+    /// Creates a terminal that forwards the total. In a masked ring, this includes the last one.
     #[must_use]
     pub fn middle(id: u64, me: Party, successor: Party, position: i128) -> Self {
-        Self { id, me, successor, place: Place::Middle, position, is_done: false }
+        Self { id, me, successor, role: Role::Middle, position, is_done: false }
     }
 
-    /// The last terminal of a plain ring.
+    /// Creates the last terminal of an unmasked ring.
     #[must_use]
     pub fn last(id: u64, me: Party, position: i128) -> Self {
-        Self { id, me, successor: me, place: Place::Last, position, is_done: false }
+        Self { id, me, successor: me, role: Role::Last, position, is_done: false }
     }
 
-    /// Takes a message.
+    /// Handles an incoming netting transaction.
     ///
     /// # Errors
-    /// [`RingError`]: the message was not taken, or the round failed.
-    pub fn take(&mut self, message: &NettingTransaction) -> Result<Step, RingError> {
+    /// [`RingError`] if the message is rejected or the round fails.
+    pub fn handle(&mut self, message: &NettingTransaction) -> Result<Step, RingError> {
         if message.id != self.id {
             return Err(RingError::OtherRound { got: message.id, expected: self.id });
         }
@@ -127,17 +127,17 @@ impl Terminal {
             return Err(RingError::NotForMe(message.receiver));
         }
         if self.is_done {
-            return Err(RingError::NotExpected(self.me));
+            return Err(RingError::Unexpected(self.me));
         }
         self.is_done = true;
         let rest = message.amount.wrapping_sub(self.position);
-        let left = match self.place {
-            Place::Middle => {
+        let left = match self.role {
+            Role::Middle => {
                 let (id, sender, receiver) = (self.id, self.me, self.successor);
                 return Ok(Step::Send(NettingTransaction { id, sender, receiver, amount: rest }));
             }
-            Place::Last => rest,
-            Place::First { mask } => message.amount.wrapping_add(mask.unwrap_or(0)),
+            Role::Last => rest,
+            Role::First { mask } => message.amount.wrapping_add(mask.unwrap_or(0)),
         };
         if left == 0 {
             Ok(Step::Balanced)
@@ -147,11 +147,11 @@ impl Terminal {
     }
 }
 
-/// A whole round among `positions`, in this order: every message in it. For figures, examples, and
-/// banks that trust one machine.
+/// Runs a whole round in one process, in the order of `positions`, and returns every message.
+/// Intended for benchmarks, examples, and banks that trust a single machine.
 ///
 /// # Errors
-/// [`RingError::NotBalanced`] when the positions don't cancel out.
+/// [`RingError::NotBalanced`] if the positions do not sum to zero.
 pub fn run(
     id: u64,
     positions: &[(Party, i128)],
@@ -159,7 +159,7 @@ pub fn run(
 ) -> Result<Vec<NettingTransaction>, RingError> {
     let Some(((first, position), others)) = positions.split_first() else { return Ok(Vec::new()) };
     let after = |place: usize| others.get(place).map_or(*first, |(party, _)| *party);
-    let (mut begins, mut message) = Terminal::first(id, *first, after(0), *position, mask);
+    let (mut initiator, mut message) = Terminal::first(id, *first, after(0), *position, mask);
     let mut sent = vec![message];
     for (place, (me, position)) in (1..).zip(others) {
         let is_last = place == others.len() && mask.is_none();
@@ -168,15 +168,15 @@ pub fn run(
         } else {
             Terminal::middle(id, *me, after(place), *position)
         };
-        match terminal.take(&message)? {
+        match terminal.handle(&message)? {
             Step::Send(next) => message = next,
             Step::Balanced => return Ok(sent),
         }
         sent.push(message);
     }
-    // One terminal alone has sent to itself.
+    // The message is back at the first terminal: the ring is masked, or has only one terminal.
     if mask.is_some() {
-        begins.take(&message)?;
+        initiator.handle(&message)?;
     } else if message.amount != 0 {
         return Err(RingError::NotBalanced(message.amount.wrapping_neg()));
     }
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn the_example_of_the_patent_has_its_figures() {
+    fn the_patent_example_yields_the_published_amounts() {
         let plain = run(1, &patent(), None).expect("balanced");
         assert_eq!(amounts(&plain), [-40, 40, -20]);
         let ends: Vec<(u16, u16)> = plain.iter().map(|t| (t.sender.0, t.receiver.0)).collect();
@@ -211,20 +211,21 @@ mod tests {
         }
     }
 
-    /// What the patent's mask does not hide (docs/netting.md).
+    /// Demonstrates a privacy limit of the patent's mask (docs/netting.md).
     #[test]
     fn the_neighbours_of_a_terminal_learn_its_position() {
         let masked = run(1, &patent(), Some(0x5eed)).expect("balanced");
         let (got, sent) = (masked[1].amount, masked[2].amount);
         assert_eq!(got.wrapping_sub(sent), 60, "terminal 3, from 2 and 4 alone");
-        // The first knows r. With any other it learns the sum of all between them.
+        // The first terminal knows r. By colluding with any other, it learns the sum of the
+        // positions between them.
         let to_last = masked[2].amount.wrapping_add(0x5eed);
         assert_eq!(-to_last, 40 - 80 + 60);
     }
 
-    /// What the ring can't find out.
+    /// Demonstrates the cheating that the ring cannot detect or attribute.
     #[test]
-    fn two_lies_that_cancel_go_unnoticed_and_one_has_no_name() {
+    fn offsetting_lies_go_undetected_and_a_single_lie_is_not_attributed() {
         let mut lies = patent();
         lies[1].1 += 1_000;
         assert_eq!(run(1, &lies, Some(3)), Err(RingError::NotBalanced(1_000)));
@@ -234,23 +235,23 @@ mod tests {
     }
 
     #[test]
-    fn messages_of_other_rounds_for_others_or_twice_are_refused() {
+    fn stale_misaddressed_and_duplicate_messages_are_rejected() {
         let (me, next) = (Party(1), Party(2));
         let mut terminal = Terminal::middle(5, me, next, 10);
         let good = NettingTransaction { id: 5, sender: Party(0), receiver: me, amount: 3 };
         let old = NettingTransaction { id: 4, ..good };
         let other = NettingTransaction { receiver: next, ..good };
-        assert_eq!(terminal.take(&old), Err(RingError::OtherRound { got: 4, expected: 5 }));
-        assert_eq!(terminal.take(&other), Err(RingError::NotForMe(next)));
-        assert!(matches!(terminal.take(&good), Ok(Step::Send(sent)) if sent.amount == -7));
-        assert_eq!(terminal.take(&good), Err(RingError::NotExpected(me)));
+        assert_eq!(terminal.handle(&old), Err(RingError::OtherRound { got: 4, expected: 5 }));
+        assert_eq!(terminal.handle(&other), Err(RingError::NotForMe(next)));
+        assert!(matches!(terminal.handle(&good), Ok(Step::Send(sent)) if sent.amount == -7));
+        assert_eq!(terminal.handle(&good), Err(RingError::Unexpected(me)));
         let (mut first, _) = Terminal::first(5, me, next, 10, None);
-        assert_eq!(first.take(&good), Err(RingError::NotExpected(me)), "a plain ring has an end");
+        assert_eq!(first.handle(&good), Err(RingError::Unexpected(me)), "a plain ring has an end");
     }
 
     proptest! {
         #[test]
-        fn any_balanced_positions_close_the_ring_and_no_others(
+        fn a_ring_closes_only_if_positions_are_balanced(
             mut given in proptest::collection::vec(-(1i128 << 100)..(1i128 << 100), 2..20),
             mask in proptest::option::of(any::<i128>()),
             off in 1i128..1_000,

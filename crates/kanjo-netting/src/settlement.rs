@@ -1,20 +1,20 @@
-//! What a round comes to, and how anybody checks it.
+//! Settlements: the publicly verifiable result of a netting round.
 //!
 //! ```text
-//!  settlement:  chains   payer → payee: settled until now, settled from now on
-//!               parties  balance before, balance after, proof that it is not negative, consent
+//!  settlement:  chains   payer → payee: settled before, settled after
+//!               parties  balance before, balance after, range proof, consent signature
 //! ```
-//! The new hidden balance of a party is its old one, plus what others owe it, less what it owes, of
-//! the chains in the settlement. Whatever is taken from one is added to another, so the balances
-//! together can't change.
+//! A party's new confidential balance is its old balance plus its receivables minus its payables,
+//! over the chains in the settlement. Every debit is another party's credit, so the sum of all
+//! balances is preserved.
 //!
-//! Two halves: [`Settlement::check`] takes nothing but the settlement, and is where the work is;
-//! [`Settlement::fits`] compares it with what everybody has, and is quick. On a ledger the first
-//! is done before a settlement's turn, by any thread.
+//! Verification has two parts. [`Settlement::check`] is stateless and expensive; the ledger runs it
+//! on any thread, before execution. [`Settlement::fits`] is cheap and compares the settlement with
+//! the current accounts.
 //!
 //! # Invariants
-//! - A party consents to exactly the chains of its own that are settled, its balance before and
-//!   after, and the round. Without its signature nothing of it changes.
+//! - A party's consent covers the round, exactly those of its chains that are settled, and its
+//!   balance before and after. None of these changes without its signature.
 
 use crate::hidden::{Commitment, Proof, Sum};
 use crate::obligation::{Obligation, Party};
@@ -24,83 +24,83 @@ use kanjo_proof::merkle;
 use kanjo_types::PublicKey;
 use kanjo_types::codec::to_bytes;
 use kanjo_types::hash::{Hash, Tag, digest};
-use kanjo_types::signature::{Check, verify_batch};
+use kanjo_types::signature::{SignatureCheck, verify_batch};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const TAG_PURPOSE: Tag = Tag(b"kanjo/purpose/1\0");
 const TAG_CONSENT: Tag = Tag(b"kanjo/consent/1\0");
 
-/// What a proof is for. It holds for nothing else.
+/// Domain separator for range proofs: a proof is valid for only one purpose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// The balance after a round is not negative.
     Cover = 1,
-    /// With one payment more it would be.
-    Need = 2,
+    /// One more payment would exceed the party's funds or a limit.
+    Excess = 2,
     /// The balance after a payout is not negative.
     Payout = 3,
-    /// With one payment more a party would pay more than it gets.
-    Pays = 4,
+    /// With one more payment, the party would pay more than it receives.
+    PositiveNet = 4,
 }
 
-/// The context of a proof about something that a digest names.
+/// Returns the context that binds a proof to a digest and a purpose.
 pub(crate) fn context(about: &Hash, purpose: Purpose) -> Hash {
     digest(TAG_PURPOSE, &[&about.0, &[purpose as u8]])
 }
 
-/// From whom, to whom.
+/// A (payer, payee) pair.
 pub type Pair = (Party, Party);
 
-/// How much of a chain is settled.
+/// The settled prefix of a chain.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Mark {
-    /// Obligations.
+pub struct SettledPrefix {
+    /// Number of settled obligations.
     pub count: u64,
-    /// Their sum, hidden.
+    /// Commitment to their sum.
     pub total: Commitment,
 }
 
-/// What a settlement does to one chain.
+/// The effect of a settlement on one chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct SettledChain {
-    /// Who owes.
+    /// The debtor.
     pub payer: Party,
-    /// Who is owed.
+    /// The creditor.
     pub payee: Party,
-    /// What was settled until then.
-    pub before: Mark,
-    /// What is settled from then on.
-    pub after: Mark,
-    /// RFC 6962 root over all obligations that are: it leads to every one of them.
+    /// The settled prefix before the settlement.
+    pub before: SettledPrefix,
+    /// The settled prefix after the settlement.
+    pub after: SettledPrefix,
+    /// RFC 6962 Merkle root of all settled obligations, for inclusion proofs.
     pub root: Hash,
 }
 
 impl SettledChain {
-    /// From whom, to whom.
+    /// Returns the (payer, payee) pair.
     #[must_use]
     pub fn pair(&self) -> Pair {
         (self.payer, self.payee)
     }
 }
 
-/// What a settlement does to one party, and that it agrees.
+/// The effect of a settlement on one party, with the party's consent.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct SettledParty {
-    /// Who.
+    /// The party.
     pub party: Party,
-    /// Its balance until then.
+    /// Its balance before the settlement.
     pub before: Commitment,
-    /// Its balance from then on.
+    /// Its balance after the settlement.
     pub after: Commitment,
-    /// The new balance is not negative.
+    /// Range proof that the new balance is not negative.
     pub proof: Proof,
-    /// Under [`consent`].
+    /// Its signature over [`consent`].
     pub signature: [u8; 64],
 }
 
-/// What a party signs: its balance before and after, and what happens to each chain that it is in,
-/// by pair, ascending.
+/// Returns the digest that a party signs. It covers the party's balance before and after, and the
+/// updates to its chains, which must be sorted by pair.
 #[must_use]
 pub fn consent(
     roster: &Hash,
@@ -114,61 +114,61 @@ pub fn consent(
     digest(TAG_CONSENT, &[&roster.0, &round, &party, &before.0, &after.0, &chains])
 }
 
-/// One round, settled for all that are in it at once.
+/// The atomic result of one round.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Settlement {
     /// Id of the roster.
     pub roster: Hash,
     /// Number of the round.
     pub round: u64,
-    /// By pair, ascending.
+    /// The updated chains, sorted by pair.
     pub chains: Vec<SettledChain>,
-    /// All parties of these, ascending.
+    /// All payers and payees of those chains, in ascending order.
     pub parties: Vec<SettledParty>,
 }
 
-/// A settlement is not valid, or not for these accounts.
+/// The reason a settlement is invalid or does not match the accounts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SettlementError {
-    /// For other members, or another round.
-    #[error("the settlement is of other members or another round")]
-    Other,
-    /// A chain that is named twice, not in order, without a commitment, or goes back.
-    #[error("what {0} owes {1} is not in order")]
+    /// The settlement is for another roster or round.
+    #[error("the settlement is for another roster or round")]
+    OtherRosterOrRound,
+    /// A chain is duplicated, out of order, has an invalid commitment, or does not advance.
+    #[error("the entry for the obligations of {0} to {1} is invalid")]
     Chain(Party, Party),
-    /// Parties are not those of the chains, in order.
-    #[error("the parties are not those that owe or are owed, each once and in order")]
+    /// The list of parties does not match the chains.
+    #[error("the parties must be exactly the payers and payees, each listed once and in order")]
     Parties,
-    /// A balance does not follow from the one before.
+    /// A new balance does not follow from the old balance and the chains.
     #[error("the new balance of {0} does not follow from the chains")]
     Balance(Party),
-    /// A proof does not hold.
-    #[error("{0} has not shown that it can pay")]
+    /// A range proof is invalid.
+    #[error("{0} has not proven that it can pay")]
     NotCovered(Party),
-    /// A party had something else before, or something else was settled.
-    #[error("{0} had another balance, or something else of what it owes was settled")]
+    /// A party's balance or settled obligations differ from those that the settlement assumes.
+    #[error("the balance or settled obligations of {0} have changed")]
     Changed(Party),
     /// A signature is missing or wrong.
-    #[error("not every party has signed what is settled for it")]
+    #[error("not every party has signed its part of the settlement")]
     NoConsent,
 }
 
-/// What everybody has, wherever it is kept.
+/// Read access to the public state of a netting, independent of where it is stored.
 pub trait Accounts {
-    /// The key that a party signs with.
+    /// Returns a party's signature verification key.
     fn key(&self, party: Party) -> Option<PublicKey>;
-    /// The hidden balance of a party.
+    /// Returns the commitment to a party's balance.
     fn balance(&self, party: Party) -> Option<Commitment>;
-    /// How much of what the first owes the second is settled.
-    fn settled(&self, pair: Pair) -> Mark;
+    /// Returns the settled prefix of a (payer, payee) pair's chain.
+    fn settled(&self, pair: Pair) -> SettledPrefix;
 }
 
 impl Settlement {
-    /// Everything that can be said without the accounts: it adds up, and nobody ends with less than
-    /// nothing. About a millisecond for each party.
+    /// Performs the stateless checks: the amounts add up and no new balance is negative. Takes
+    /// about a millisecond per party.
     ///
     /// # Errors
-    /// [`SettlementError`] says what is wrong; then nothing of it counts.
+    /// [`SettlementError`] if any part is invalid, which invalidates the whole settlement.
     pub fn check(&self) -> Result<(), SettlementError> {
         let mut gains: BTreeMap<Party, Sum> = BTreeMap::new();
         let mut last = None;
@@ -180,7 +180,8 @@ impl Settlement {
                 return Err(wrong);
             }
             last = Some(pair);
-            let [before, after] = [chain.before, chain.after].map(|mark| Sum::of(&mark.total));
+            let [before, after] =
+                [chain.before, chain.after].map(|mark| Sum::decompress(&mark.total));
             let moved = after.ok_or(wrong)? - before.ok_or(wrong)?;
             *gains.entry(pair.0).or_default() -= moved;
             *gains.entry(pair.1).or_default() += moved;
@@ -190,12 +191,12 @@ impl Settlement {
             return Err(SettlementError::Parties);
         }
         for (one, gain) in self.parties.iter().zip(gains.values()) {
-            let after = Sum::of(&one.before).map(|before| (before + *gain).commitment());
+            let after = Sum::decompress(&one.before).map(|before| (before + *gain).commitment());
             if after != Some(one.after) {
                 return Err(SettlementError::Balance(one.party));
             }
         }
-        // Last, because they take longest.
+        // Verify the range proofs last, since they are expensive.
         let is_covered = |(one, about): &(&SettledParty, Hash)| {
             one.proof.check(&one.after, &context(about, Purpose::Cover))
         };
@@ -203,7 +204,7 @@ impl Settlement {
         uncovered.map_or(Ok(()), |(one, _)| Err(SettlementError::NotCovered(one.party)))
     }
 
-    /// What each party signs, in their order.
+    /// Returns each party's consent digest, in the order of `parties`.
     fn consents(&self) -> Vec<Hash> {
         let mut own: BTreeMap<Party, Vec<SettledChain>> = BTreeMap::new();
         for chain in &self.chains {
@@ -217,7 +218,8 @@ impl Settlement {
         self.parties.iter().map(of).collect()
     }
 
-    /// Is it about what everybody has now? Comparisons only.
+    /// Checks that the settlement starts from the current state of `accounts`, using only
+    /// comparisons.
     ///
     /// # Errors
     /// [`SettlementError::Changed`].
@@ -235,8 +237,8 @@ impl Settlement {
         Ok(())
     }
 
-    /// Is it about what everybody has now, and does everybody in it agree? Takes no arithmetic on
-    /// the curve but that of one signature for each party.
+    /// Checks that the settlement starts from the current state of `accounts` and that every party
+    /// has signed it. The only curve arithmetic is one signature verification per party.
     ///
     /// # Errors
     /// [`SettlementError::Changed`], [`SettlementError::NoConsent`].
@@ -244,87 +246,90 @@ impl Settlement {
         self.is_current(accounts)?;
         let check = |(one, digest): (&SettledParty, Hash)| {
             let key = accounts.key(one.party)?;
-            Some(Check { key, digest, signature: one.signature })
+            Some(SignatureCheck { key, digest, signature: one.signature })
         };
-        let checks: Option<Vec<Check>> =
+        let checks: Option<Vec<SignatureCheck>> =
             self.parties.iter().zip(self.consents()).map(check).collect();
         let checks = checks.ok_or(SettlementError::NoConsent)?;
         let are_good = verify_batch(&checks).into_iter().all(|is_good| is_good);
         if are_good { Ok(()) } else { Err(SettlementError::NoConsent) }
     }
 
-    /// RFC 6962 root over the roots of all chains in it: one hash that settles every obligation.
+    /// Returns the RFC 6962 Merkle root of the chains' roots: one hash that commits to every
+    /// settled obligation.
     #[must_use]
     pub fn root(&self) -> Hash {
         let roots: Vec<Hash> = self.chains.iter().map(|chain| chain.root).collect();
         merkle::root(&roots)
     }
 
-    /// Is `obligation` settled by it, or by an earlier one? It is number `place` (from 0) of its
-    /// chain; `path` leads from it to the chain's root, as one of the two parties gives it out.
+    /// Returns whether `obligation` was settled by this or an earlier settlement. `index` is its
+    /// zero-based position in its chain, and `path` is its inclusion path, which either party can
+    /// supply.
     #[must_use]
-    pub fn settles(&self, obligation: &Obligation, place: u64, path: &[Hash]) -> bool {
+    pub fn settles(&self, obligation: &Obligation, index: u64, path: &[Hash]) -> bool {
         let pair = (obligation.payer, obligation.payee);
         let chain = self.chains.iter().find(|chain| chain.pair() == pair);
         chain.is_some_and(|chain| {
             let SettledChain { after, root, .. } = *chain;
-            merkle::verify_inclusion(obligation.hash(), place, after.count, path, root).is_ok()
+            merkle::verify_inclusion(obligation.hash(), index, after.count, path, root).is_ok()
         })
     }
 }
 
-/// Shows that a party has what it wants to be paid out.
+/// Proof that a party's balance covers a withdrawal.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Payout {
     /// Id of the roster.
     pub roster: Hash,
-    /// Who.
+    /// The withdrawing party.
     pub party: Party,
-    /// Its balance before.
+    /// Its balance before the withdrawal.
     pub before: Commitment,
-    /// The balance after it is not negative.
+    /// Range proof that the remaining balance is not negative.
     pub proof: Proof,
 }
 
 impl Payout {
-    /// The balance after a payout of `amount`, without a look at the proof.
+    /// Returns the balance after a payout of `amount`, without verifying the proof.
     #[must_use]
     pub fn after(&self, amount: u64) -> Option<Commitment> {
-        Some((Sum::of(&self.before)? - Sum::public(amount)).commitment())
+        Some((Sum::decompress(&self.before)? - Sum::public(amount)).commitment())
     }
 
-    /// The balance after a payout of `amount`; nothing when the proof does not hold for it.
+    /// Verifies the proof and returns the balance after a payout of `amount`, or `None` if the
+    /// proof is invalid.
     #[must_use]
     pub fn check(&self, amount: u64) -> Option<Commitment> {
         let after = self.after(amount)?;
-        let about = payout_about(&self.roster, self.party, &after);
+        let about = payout_digest(&self.roster, self.party, &after);
         self.proof.check(&after, &context(&about, Purpose::Payout)).then_some(after)
     }
 }
 
-/// What the proof of a payout names.
-pub(crate) fn payout_about(roster: &Hash, party: Party, after: &Commitment) -> Hash {
+/// Returns the digest that a payout's proof is bound to.
+pub(crate) fn payout_digest(roster: &Hash, party: Party, after: &Commitment) -> Hash {
     digest(TAG_PURPOSE, &[&roster.0, &party.0.to_le_bytes(), &after.0])
 }
 
-/// The balance after somebody paid in; nothing when the bytes are no commitment.
+/// Returns the balance after a deposit, or `None` if `before` is not a valid commitment.
 #[must_use]
 pub fn paid_in(before: &Commitment, amount: u64) -> Option<Commitment> {
-    Some((Sum::of(before)? + Sum::public(amount)).commitment())
+    Some((Sum::decompress(before)? + Sum::public(amount)).commitment())
 }
 
-/// What everybody knows between two rounds.
+/// The public state of a netting between two rounds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Books {
     roster: Arc<Roster>,
     balances: BTreeMap<Party, Commitment>,
-    settled: BTreeMap<Pair, Mark>,
+    settled: BTreeMap<Pair, SettledPrefix>,
 }
 
-/// A payout is refused.
+/// The error for a payout that the party's balance is not proven to cover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the proof does not show that {0} has that much: it has less, or was proven for another balance"
+    "the proof does not show that {0} can cover the payout: its balance is too low or has changed"
 )]
 pub struct NotCovered(pub Party);
 
@@ -338,35 +343,35 @@ impl Accounts for Books {
         Some(self.balances.get(&party).copied().unwrap_or_default())
     }
 
-    fn settled(&self, pair: Pair) -> Mark {
+    fn settled(&self, pair: Pair) -> SettledPrefix {
         self.settled.get(&pair).copied().unwrap_or_default()
     }
 }
 
 impl Books {
-    /// The first books: nobody has anything.
+    /// Creates books in which every balance is zero.
     #[must_use]
     pub fn new(roster: Arc<Roster>) -> Self {
-        Self::with(roster, BTreeMap::new(), BTreeMap::new())
+        Self::from_parts(roster, BTreeMap::new(), BTreeMap::new())
     }
 
-    /// Books as they are kept elsewhere.
+    /// Creates books from existing state.
     #[must_use]
-    pub fn with(
+    pub fn from_parts(
         roster: Arc<Roster>,
         balances: BTreeMap<Party, Commitment>,
-        settled: BTreeMap<Pair, Mark>,
+        settled: BTreeMap<Pair, SettledPrefix>,
     ) -> Self {
         Self { roster, balances, settled }
     }
 
-    /// Who takes part.
+    /// Returns the roster.
     #[must_use]
     pub fn roster(&self) -> &Arc<Roster> {
         &self.roster
     }
 
-    /// A party pays in: publicly, from a wallet.
+    /// Credits a public deposit from a wallet to a party's balance.
     pub fn pay_in(&mut self, party: Party, amount: u64) {
         let before = self.balance(party).unwrap_or_default();
         if let Some(after) = paid_in(&before, amount) {
@@ -374,10 +379,10 @@ impl Books {
         }
     }
 
-    /// A party is paid out, publicly.
+    /// Debits a public withdrawal from a party's balance.
     ///
     /// # Errors
-    /// [`NotCovered`] unless `payout` shows that it has that much.
+    /// [`NotCovered`] unless `payout` proves that the balance covers `amount`.
     pub fn pay_out(&mut self, amount: u64, payout: &Payout) -> Result<(), NotCovered> {
         let Payout { roster, party, before, .. } = *payout;
         let fits = roster == *self.roster.id() && self.balance(party) == Some(before);
@@ -386,13 +391,13 @@ impl Books {
         Ok(())
     }
 
-    /// The books after the settlement of a round.
+    /// Verifies a settlement and returns the books that result from applying it.
     ///
     /// # Errors
-    /// [`SettlementError`] says what is wrong; then nothing of it counts.
+    /// [`SettlementError`] if any part is invalid, which invalidates the whole settlement.
     pub fn settle(&self, round: u64, settlement: &Settlement) -> Result<Self, SettlementError> {
         if settlement.round != round || settlement.roster != *self.roster.id() {
-            return Err(SettlementError::Other);
+            return Err(SettlementError::OtherRosterOrRound);
         }
         settlement.check()?;
         settlement.fits(self)?;

@@ -1,11 +1,13 @@
-//! Limits in hidden rounds: a bank never pays more than it wants, others see why it leaves payments
-//! out, and nobody sees the limit.
+//! Limits in confidential rounds: a bank never exceeds its limits, and others can verify its
+//! deferrals without learning the limits.
 
-use crate::world::World;
-use kanjo_netting::chain::Chain;
+use crate::world::Harness;
+use kanjo_netting::chain::ObligationChain;
 use kanjo_netting::hidden::{Commitment, Opening};
-use kanjo_netting::round::{Exceeds, Fault, Limit, Message, Need, Phase, Refused, Said};
-use kanjo_netting::terminal::{Lost, Wishes};
+use kanjo_netting::round::{
+    Body, Constraint, DeferralProof, Fault, Limit, Message, MessageError, Phase,
+};
+use kanjo_netting::terminal::{Preferences, StateMismatch};
 use kanjo_netting::{Obligation, Party};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -14,73 +16,77 @@ const A: Party = Party(0);
 const B: Party = Party(1);
 const C: Party = Party(2);
 
-fn world(funds: &[u64], owed: &[(Party, Party, u64)]) -> World {
-    let mut world = World::new(funds);
+fn world(funds: &[u64], owed: &[(Party, Party, u64)]) -> Harness {
+    let mut world = Harness::new(funds);
     for (payer, payee, amount) in owed {
         world.owe(&Obligation::new(*payer, *payee, *amount));
     }
     world
 }
 
-/// What is settled of what one owes the other.
-fn paid(world: &World, payer: Party, payee: Party) -> i128 {
+/// Returns the settled amount that `payer` has paid `payee`.
+fn paid(world: &Harness, payer: Party, payee: Party) -> i128 {
     let chain = world.banks[usize::from(payer.0)].chain((payer, payee));
-    chain.map_or(0, |chain: &Chain| chain.sum(chain.settled()).expect("settled"))
+    chain.map_or(0, |chain: &ObligationChain| chain.sum(chain.settled()).expect("settled"))
 }
 
-fn to_one(payee: Party, most: u64) -> Wishes {
-    Wishes { to_one: BTreeMap::from([(payee, most)]), ..Wishes::default() }
+fn to_one(payee: Party, most: u64) -> Preferences {
+    Preferences { to_one: BTreeMap::from([(payee, most)]), ..Preferences::default() }
 }
 
-fn shorts(world: &World) -> Vec<Exceeds> {
-    let needs = world.posted.iter().filter_map(|(_, message)| match &message.said {
-        Said::Short(short) => Some(short.needs.iter().map(|need| need.exceeds)),
+fn shorts(world: &Harness) -> Vec<Constraint> {
+    let needs = world.posted.iter().filter_map(|(_, message)| match &message.body {
+        Body::Short(short) => Some(short.proofs.iter().map(|need| need.exceeds)),
         _ => None,
     });
     needs.flatten().collect()
 }
 
 #[test]
-fn a_limit_to_one_bank_counts_net_of_what_comes_back() {
+fn a_bilateral_limit_applies_to_the_net_flow() {
     let owed = [(A, B, 50), (A, C, 30), (A, B, 20), (B, A, 15)];
     for (most, expected) in [(55, 70), (54, 50), (35, 50), (34, 0)] {
         let mut world = world(&[500, 50, 0], &owed);
-        world.bank(A).wish(to_one(B, most));
+        world.bank(A).set_preferences(to_one(B, most));
         let mut round = world.open();
         world.run(&mut round, &[]);
         world.settle(&round);
         assert_eq!((paid(&world, A, B), paid(&world, A, C)), (expected, 30), "at most {most}");
-        assert!(round.out().is_empty());
-        let reasons = if expected == 70 { vec![] } else { vec![Exceeds::ToOne] };
+        assert!(round.excluded().is_empty());
+        let reasons = if expected == 70 { vec![] } else { vec![Constraint::ToOne] };
         assert_eq!(shorts(&world), reasons);
     }
 }
 
 #[test]
-fn a_limit_to_all_leaves_out_the_newest_of_the_lowest_priority() {
+fn a_multilateral_limit_defers_the_newest_lowest_priority_payment() {
     let owed = [(A, B, 50), (A, C, 30), (A, B, 20)];
     let settled = |priorities: &[(Party, u8)]| {
         let mut world = world(&[500, 0, 0], &owed);
         let priorities = priorities.iter().copied().collect();
-        world.bank(A).wish(Wishes { to_all: Some(70), priorities, ..Wishes::default() });
+        world.bank(A).set_preferences(Preferences {
+            to_all: Some(70),
+            priorities,
+            ..Preferences::default()
+        });
         let mut round = world.open();
         world.run(&mut round, &[]);
         world.settle(&round);
-        assert_eq!(shorts(&world), [Exceeds::ToAll]);
+        assert_eq!(shorts(&world), [Constraint::ToAll]);
         (paid(&world, A, B), paid(&world, A, C))
     };
-    assert_eq!(settled(&[]), (50, 0), "80 are too much without the newest, too");
+    assert_eq!(settled(&[]), (50, 0), "without the newest payment, 80 still exceeds the limit");
     assert_eq!(settled(&[(B, 1)]), (70, 0));
     assert_eq!(settled(&[(C, 1)]), (0, 30));
 }
 
-/// Payments are held back for a limit that was stated, and proven to be exceeded, and for no other.
+/// A deferral is valid only for a declared limit that is proven to be exceeded.
 #[test]
-fn a_limit_that_is_not_exceeded_is_no_reason() {
+fn a_limit_justifies_a_deferral_only_if_exceeded() {
     let mut strict = world(&[500, 0, 0], &[(A, B, 50), (A, C, 30)]);
     let mut loose = world(&[500, 0, 0], &[(A, B, 50), (A, C, 30)]);
-    strict.bank(A).wish(to_one(B, 49));
-    loose.bank(A).wish(to_one(B, 50));
+    strict.bank(A).set_preferences(to_one(B, 49));
+    loose.bank(A).set_preferences(to_one(B, 50));
     let mut rounds = [strict.open(), loose.open()];
     for (world, round) in [&mut strict, &mut loose].into_iter().zip(&mut rounds) {
         for party in [A, B, C] {
@@ -91,74 +97,73 @@ fn a_limit_that_is_not_exceeded_is_no_reason() {
     let [strict_round, loose_round] = &mut rounds;
     let short = strict.bank(A).answer(strict_round, &[8; 32]).expect("fits").expect("asked");
     let refused = loose.post(loose_round, A, short.clone());
-    assert_eq!(refused, Err(Refused::Out(A, Fault::WrongProof)));
-    // The reason is for what B is owed, and for nobody else.
-    let Said::Short(mut more) = short.said.clone() else { panic!("it wants to pay less") };
-    more.kept.push((C, None));
+    assert_eq!(refused, Err(MessageError::Excluded(A, Fault::InvalidProof)));
+    // A bilateral limit for B does not justify deferring payments to C.
+    let Body::Short(mut more) = short.body.clone() else { panic!("expected a deferral") };
+    more.retained.push((C, None));
     let mut round = strict_round.clone();
-    let refused = strict.post(&mut round, A, Message { round: 1, said: Said::Short(more) });
-    assert_eq!(refused, Err(Refused::Out(A, Fault::WrongShort)));
-    let Said::Short(mut twice) = short.said.clone() else { panic!("it wants to pay less") };
-    let again: Vec<Need> = twice.needs.clone();
-    twice.needs.extend(again);
+    let refused = strict.post(&mut round, A, Message { round: 1, body: Body::Short(more) });
+    assert_eq!(refused, Err(MessageError::Excluded(A, Fault::InvalidDeferral)));
+    let Body::Short(mut twice) = short.body.clone() else { panic!("expected a deferral") };
+    let again: Vec<DeferralProof> = twice.proofs.clone();
+    twice.proofs.extend(again);
     let mut round = strict_round.clone();
-    let refused = strict.post(&mut round, A, Message { round: 1, said: Said::Short(twice) });
-    assert_eq!(refused, Err(Refused::Out(A, Fault::WrongShort)));
-    // A limit below nothing would always be exceeded: so what is paid net is proven to be
-    // something.
-    let Said::Short(mut silent) = short.said.clone() else { panic!("it wants to pay less") };
-    silent.needs[0].pays = None;
+    let refused = strict.post(&mut round, A, Message { round: 1, body: Body::Short(twice) });
+    assert_eq!(refused, Err(MessageError::Excluded(A, Fault::InvalidDeferral)));
+    // A negative limit would always be exceeded, so the net payment must be proven positive.
+    let Body::Short(mut silent) = short.body.clone() else { panic!("expected a deferral") };
+    silent.proofs[0].positive_net_proof = None;
     let mut round = strict_round.clone();
-    let refused = strict.post(&mut round, A, Message { round: 1, said: Said::Short(silent) });
-    assert_eq!(refused, Err(Refused::Out(A, Fault::WrongProof)));
+    let refused = strict.post(&mut round, A, Message { round: 1, body: Body::Short(silent) });
+    assert_eq!(refused, Err(MessageError::Excluded(A, Fault::InvalidProof)));
     strict.post(strict_round, A, short).expect("taken");
 }
 
 #[test]
-fn who_wants_to_pay_nothing_still_pays_as_much_as_it_gets() {
+fn a_zero_limit_still_allows_offsetting_payments() {
     let mut world = world(&[500, 50, 0], &[(A, B, 20), (B, A, 30)]);
-    world.bank(A).wish(to_one(B, 0));
+    world.bank(A).set_preferences(to_one(B, 0));
     let mut round = world.open();
     world.run(&mut round, &[]);
     world.settle(&round);
-    assert_eq!((paid(&world, A, B), paid(&world, B, A)), (20, 30), "it gets more than it pays");
+    assert_eq!((paid(&world, A, B), paid(&world, B, A)), (20, 30), "A receives more than it pays");
     assert!(shorts(&world).is_empty());
 }
 
 #[test]
-fn limits_that_are_none_put_a_bank_out() {
+fn invalid_limits_exclude_a_bank() {
     let most = Opening::public(1).sum().commitment();
-    let limit = |to| Limit { to, most };
+    let limit = |to| Limit { to, max: most };
     let wrong = [
         vec![limit(Some(A))],
         vec![limit(Some(Party(9)))],
         vec![limit(Some(B)), limit(None)],
         vec![limit(None), limit(None)],
-        vec![Limit { to: None, most: Commitment([0xff; 32]) }],
+        vec![Limit { to: None, max: Commitment([0xff; 32]) }],
     ];
     for limits in wrong {
         let mut world = world(&[1, 1, 1], &[(A, B, 1)]);
         let mut round = world.open();
-        let said = Said::Here { tallies: Vec::new(), limits };
-        let refused = world.post(&mut round, A, Message { round: 1, said });
-        assert_eq!(refused, Err(Refused::Out(A, Fault::WrongLimit)));
+        let body = Body::Join { tallies: Vec::new(), limits };
+        let refused = world.post(&mut round, A, Message { round: 1, body });
+        assert_eq!(refused, Err(MessageError::Excluded(A, Fault::InvalidLimit)));
     }
 }
 
-/// Two that limit each other, and whose payments are larger than the limits, take turns in leaving
-/// out payments. In the end they pay each other nothing, and the others all the same.
+/// Two banks with mutual limits smaller than their payments defer in turn. They end up paying each
+/// other nothing, but still pay other banks.
 #[test]
-fn a_limit_to_one_bank_never_keeps_payments_from_others() {
+fn a_bilateral_limit_never_defers_payments_to_other_banks() {
     let mut owed = vec![(A, C, 7), (B, C, 8)];
     (0..12).for_each(|_| owed.extend([(A, B, 100), (B, A, 100)]));
     let mut world = world(&[500, 500, 0], &owed);
-    // One payment more is on A's side, so somebody always pays more than it wants.
+    // A has one extra payment, so one of the two always exceeds its limit.
     world.owe(&Obligation::new(A, B, 100));
-    world.bank(A).wish(to_one(B, 10));
-    world.bank(B).wish(to_one(A, 10));
+    world.bank(A).set_preferences(to_one(B, 10));
+    world.bank(B).set_preferences(to_one(A, 10));
     let mut round = world.open();
     world.run(&mut round, &[]);
-    assert!(round.out().is_empty(), "{:?}", round.out());
+    assert!(round.excluded().is_empty(), "{:?}", round.excluded());
     world.settle(&round);
     assert_eq!((paid(&world, A, C), paid(&world, B, C)), (7, 8));
     assert!((paid(&world, A, B) - paid(&world, B, A)).abs() <= 10);
@@ -172,16 +177,16 @@ fn a_limit_that_changes_in_a_round_keeps_the_bank_out_of_it() {
         let here = world.bank(party).answer(&round, &[8; 32]).expect("fits").expect("asked");
         world.post(&mut round, party, here).expect("taken");
     }
-    world.bank(A).wish(to_one(B, 1));
-    assert_eq!(world.bank(A).answer(&round, &[8; 32]), Err(Lost::Limits));
+    world.bank(A).set_preferences(to_one(B, 1));
+    assert_eq!(world.bank(A).answer(&round, &[8; 32]), Err(StateMismatch::Limits));
     world.run(&mut round, &[A]);
-    assert_eq!(round.out().get(&A), Some(&Fault::Silent));
+    assert_eq!(round.excluded().get(&A), Some(&Fault::Silent));
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
     #[test]
-    fn nobody_pays_more_than_it_wants_and_nobody_is_blamed(
+    fn all_limits_hold_and_no_bank_is_excluded(
         funds in proptest::collection::vec(0u64..150, 4),
         owed in proptest::collection::vec((0u16..4, 1u16..4, 1u64..100), 1..30),
         to_all in proptest::collection::vec(proptest::option::of(0u64..100), 4),
@@ -195,7 +200,7 @@ proptest! {
         for (party, to_all) in (0..).map(Party).zip(&to_all) {
             let own = to_one.iter().filter(|(to, _)| of(party, to));
             let ranks = priorities.iter().filter(|(to, _)| of(party, to));
-            world.bank(party).wish(Wishes {
+            world.bank(party).set_preferences(Preferences {
                 to_all: *to_all,
                 to_one: own.map(|((_, payee), most)| (Party(*payee), *most)).collect(),
                 priorities: ranks.map(|((_, payee), rank)| (Party(*payee), *rank)).collect(),
@@ -203,7 +208,7 @@ proptest! {
         }
         let mut round = world.open();
         world.run(&mut round, &[]);
-        prop_assert!(round.out().is_empty(), "{:?}", round.out());
+        prop_assert!(round.excluded().is_empty(), "{:?}", round.excluded());
         if round.phase() == Phase::Settled {
             world.settle(&round);
         }

@@ -1,4 +1,4 @@
-//! The netting protocol through its public API, among simulated banks.
+//! Integration tests of the netting protocol's public API, with simulated banks.
 #![allow(missing_docs, dead_code, reason = "tests")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 

@@ -1,131 +1,142 @@
-//! Every misdeed at every point: the guilty is named, nobody else ever is, and money is kept.
+//! Byzantine behaviour in every phase: the faulty bank is identified, honest banks are never
+//! blamed, and money is conserved.
 
-use crate::world::World;
+use crate::world::Harness;
 use kanjo_netting::chain::SignedTally;
 use kanjo_netting::hidden::{Opening, Proof};
-use kanjo_netting::round::{Cover, Fault, Message, Phase, Refused, Round, SHORTS_MAX, Said};
+use kanjo_netting::round::{Body, Cover, Fault, Message, MessageError, Phase, Round, SHORTS_MAX};
 use kanjo_netting::settlement::SettlementError;
 use kanjo_netting::{Obligation, Party};
 use kanjo_types::Hash;
 use proptest::prelude::*;
 
-const GUILTY: Party = Party(2);
+const FAULTY: Party = Party(2);
 
-/// What a bank can do instead of what it should.
+/// A way to deviate from the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Misdeed {
-    /// Says nothing from here on.
+enum Misbehaviour {
+    /// Stops posting.
     Silent,
-    /// Answers, but after the phase.
+    /// Responds after the deadline.
     Late,
-    /// A proof for another amount than its balance.
+    /// Posts a proof that does not match its balance.
     WrongAmount,
-    /// A tally that only one party has signed.
+    /// Posts a tally that is not signed by both parties.
     ForgedObligation,
-    /// Two messages where one is asked for.
+    /// Posts two messages where one is expected.
     TwoMessages,
-    /// What it posted in the round before.
+    /// Posts a message of the previous round.
     Replay,
-    /// A proof when tallies are asked for, and the other way around.
+    /// Posts a proof during gathering, or tallies during proving.
     WrongOrder,
 }
 
-const ALL: [Misdeed; 7] = [
-    Misdeed::Silent,
-    Misdeed::Late,
-    Misdeed::WrongAmount,
-    Misdeed::ForgedObligation,
-    Misdeed::TwoMessages,
-    Misdeed::Replay,
-    Misdeed::WrongOrder,
+const ALL: [Misbehaviour; 7] = [
+    Misbehaviour::Silent,
+    Misbehaviour::Late,
+    Misbehaviour::WrongAmount,
+    Misbehaviour::ForgedObligation,
+    Misbehaviour::TwoMessages,
+    Misbehaviour::Replay,
+    Misbehaviour::WrongOrder,
 ];
 
-fn world() -> World {
-    let mut world = World::new(&[50, 50, 50, 50]);
+fn world() -> Harness {
+    let mut world = Harness::new(&[50, 50, 50, 50]);
     for (payer, payee, amount) in [(0, 1, 20), (1, 2, 30), (2, 3, 70), (3, 0, 10), (2, 0, 5)] {
         world.owe(&Obligation::new(Party(payer), Party(payee), amount));
     }
     world
 }
 
-fn forged(world: &World) -> Vec<SignedTally> {
-    let pair = (GUILTY, Party(3));
-    let bank = &world.banks[usize::from(GUILTY.0)];
-    let mut signed = bank.chain(pair).and_then(|chain| chain.newest()).expect("it owes");
+fn forged(world: &Harness) -> Vec<SignedTally> {
+    let pair = (FAULTY, Party(3));
+    let bank = &world.banks[usize::from(FAULTY.0)];
+    let mut signed =
+        bank.chain(pair).and_then(|chain| chain.newest()).expect("the chain has a signed tally");
     signed.tally.total = Opening::public(0).sum().commitment();
     signed.tally.count += 1;
     vec![signed]
 }
 
-/// Does it, when the round waits for the guilty party in `phase`. What it must be named for.
-fn commit(world: &mut World, round: &mut Round, misdeed: Misdeed, phase: Phase) -> Option<Fault> {
-    let honest = world.bank(GUILTY).answer(round, &[8; 32]).expect("fits").expect("asked");
+/// Misbehaves while the round waits for the faulty party in `phase`. Returns the fault that the
+/// round must report.
+fn misbehave(
+    world: &mut Harness,
+    round: &mut Round,
+    misbehaviour: Misbehaviour,
+    phase: Phase,
+) -> Option<Fault> {
+    let honest = world.bank(FAULTY).answer(round, &[8; 32]).expect("fits").expect("asked");
     let number = round.number();
     let wrong_proof = || {
-        let about = round.consent(GUILTY).expect("its balance changes");
-        Said::Covered { about, cover: no_cover() }
+        let about = round.consent(FAULTY).expect("its balance changes");
+        Body::Covered { consent_digest: about, cover: invalid_cover() }
     };
-    match misdeed {
-        Misdeed::Silent => Some(Fault::Silent),
-        Misdeed::Late => {
+    match misbehaviour {
+        Misbehaviour::Silent => Some(Fault::Silent),
+        Misbehaviour::Late => {
             for party in [0, 1, 3].map(Party) {
                 let answer = world.bank(party).answer(round, &[8; 32]).expect("fits");
                 world.post(round, party, answer.expect("asked")).expect("taken");
             }
-            world.now_ms = round.until_ms();
-            let refused = world.post(round, GUILTY, honest);
-            assert_eq!(refused, Err(Refused::NotIn(GUILTY)));
+            world.now_ms = round.deadline_ms();
+            let refused = world.post(round, FAULTY, honest);
+            assert_eq!(refused, Err(MessageError::NotParticipant(FAULTY)));
             Some(Fault::Silent)
         }
-        Misdeed::WrongAmount if phase == Phase::Proving => {
-            let said = wrong_proof();
-            let refused = world.post(round, GUILTY, Message { round: number, said });
-            assert_eq!(refused, Err(Refused::Out(GUILTY, Fault::WrongProof)));
-            Some(Fault::WrongProof)
+        Misbehaviour::WrongAmount if phase == Phase::Proving => {
+            let body = wrong_proof();
+            let refused = world.post(round, FAULTY, Message { round: number, body });
+            assert_eq!(refused, Err(MessageError::Excluded(FAULTY, Fault::InvalidProof)));
+            Some(Fault::InvalidProof)
         }
-        Misdeed::WrongAmount | Misdeed::ForgedObligation if phase == Phase::Gathering => {
-            let said = here(forged(world));
-            let refused = world.post(round, GUILTY, Message { round: number, said });
-            assert_eq!(refused, Err(Refused::Out(GUILTY, Fault::Forged)));
+        Misbehaviour::WrongAmount | Misbehaviour::ForgedObligation if phase == Phase::Gathering => {
+            let body = here(forged(world));
+            let refused = world.post(round, FAULTY, Message { round: number, body });
+            assert_eq!(refused, Err(MessageError::Excluded(FAULTY, Fault::Forged)));
             Some(Fault::Forged)
         }
-        Misdeed::TwoMessages => {
-            world.post(round, GUILTY, honest.clone()).expect("the first counts");
-            let said = here(Vec::new());
-            let second = world.post(round, GUILTY, Message { round: number, said });
-            assert_eq!(second, Err(Refused::NotNow(GUILTY)));
+        Misbehaviour::TwoMessages => {
+            world.post(round, FAULTY, honest.clone()).expect("the first counts");
+            let body = here(Vec::new());
+            let second = world.post(round, FAULTY, Message { round: number, body });
+            assert_eq!(second, Err(MessageError::Unexpected(FAULTY)));
             None
         }
-        Misdeed::Replay => {
+        Misbehaviour::Replay => {
             let old = Message { round: number - 1, ..honest };
-            let refused = world.post(round, GUILTY, old);
-            assert_eq!(refused, Err(Refused::OtherRound { got: number - 1, expected: number }));
+            let refused = world.post(round, FAULTY, old);
+            assert_eq!(
+                refused,
+                Err(MessageError::OtherRound { got: number - 1, expected: number })
+            );
             Some(Fault::Silent)
         }
-        Misdeed::WrongOrder | Misdeed::ForgedObligation | Misdeed::WrongAmount => {
-            let said = if phase == Phase::Gathering {
-                Said::Covered { about: Hash::ZERO, cover: no_cover() }
+        Misbehaviour::WrongOrder | Misbehaviour::ForgedObligation | Misbehaviour::WrongAmount => {
+            let body = if phase == Phase::Gathering {
+                Body::Covered { consent_digest: Hash::ZERO, cover: invalid_cover() }
             } else {
                 here(forged(world))
             };
-            let refused = world.post(round, GUILTY, Message { round: number, said });
-            assert_eq!(refused, Err(Refused::NotNow(GUILTY)));
+            let refused = world.post(round, FAULTY, Message { round: number, body });
+            assert_eq!(refused, Err(MessageError::Unexpected(FAULTY)));
             Some(Fault::Silent)
         }
     }
 }
 
-fn here(tallies: Vec<SignedTally>) -> Said {
-    Said::Here { tallies, limits: Vec::new() }
+fn here(tallies: Vec<SignedTally>) -> Body {
+    Body::Join { tallies, limits: Vec::new() }
 }
 
-fn no_cover() -> Cover {
+fn invalid_cover() -> Cover {
     Cover { proof: Proof(vec![1; 672]), signature: [1; 64] }
 }
 
 #[test]
-fn the_guilty_is_named_and_the_others_settle() {
-    for misdeed in ALL {
+fn the_faulty_bank_is_excluded_and_the_others_settle() {
+    for misbehaviour in ALL {
         for phase in [Phase::Gathering, Phase::Proving] {
             let mut world = world();
             let mut round = world.open();
@@ -136,46 +147,50 @@ fn the_guilty_is_named_and_the_others_settle() {
                 }
                 assert_eq!(round.phase(), phase);
             }
-            let fault = commit(&mut world, &mut round, misdeed, phase);
-            // Who was not named goes on as it should; the others never see it again.
-            let away: &[Party] = if fault.is_some() { &[GUILTY] } else { &[] };
-            world.run(&mut round, away);
-            let named: Vec<_> = round.out().iter().map(|(party, fault)| (*party, *fault)).collect();
-            let expected: Vec<_> = fault.map(|fault| (GUILTY, fault)).into_iter().collect();
-            assert_eq!(named, expected, "{misdeed:?} while {phase:?}");
+            let fault = misbehave(&mut world, &mut round, misbehaviour, phase);
+            // A party that was not blamed continues honestly; otherwise it goes offline.
+            let offline: &[Party] = if fault.is_some() { &[FAULTY] } else { &[] };
+            world.run(&mut round, offline);
+            let named: Vec<_> =
+                round.excluded().iter().map(|(party, fault)| (*party, *fault)).collect();
+            let expected: Vec<_> = fault.map(|fault| (FAULTY, fault)).into_iter().collect();
+            assert_eq!(named, expected, "{misbehaviour:?} while {phase:?}");
             world.settle(&round);
             assert_eq!(world.money(), 200);
-            let settled = world.bank(GUILTY).balance() != 50;
-            assert_eq!(settled, fault.is_none(), "{misdeed:?} while {phase:?}");
+            let settled = world.bank(FAULTY).balance() != 50;
+            assert_eq!(settled, fault.is_none(), "{misbehaviour:?} while {phase:?}");
         }
     }
 }
 
 #[test]
-fn two_tallies_with_one_count_blame_both_that_signed_them() {
-    let (mut one, mut other) = (World::new(&[9, 9, 9]), World::new(&[9, 9, 9]));
+fn conflicting_tallies_exclude_both_signers() {
+    let (mut one, mut other) = (Harness::new(&[9, 9, 9]), Harness::new(&[9, 9, 9]));
     one.owe(&Obligation::new(Party(0), Party(1), 1));
     other.owe(&Obligation::new(Party(0), Party(1), 2));
     one.owe(&Obligation::new(Party(2), Party(0), 3));
     let mut round = one.open();
-    let here = |world: &mut World, round: &Round, party| {
+    let here = |world: &mut Harness, round: &Round, party| {
         world.bank(party).answer(round, &[8; 32]).expect("fits").expect("asked")
     };
     let first = here(&mut one, &round, Party(0));
     one.post(&mut round, Party(0), first).expect("taken");
     let second = here(&mut other, &round, Party(1));
     one.post(&mut round, Party(1), second).expect("taken");
-    let named: Vec<_> = round.out().iter().map(|(party, fault)| (*party, *fault)).collect();
-    assert_eq!(named, [(Party(0), Fault::TwoTallies), (Party(1), Fault::TwoTallies)]);
+    let named: Vec<_> = round.excluded().iter().map(|(party, fault)| (*party, *fault)).collect();
+    assert_eq!(
+        named,
+        [(Party(0), Fault::ConflictingTallies), (Party(1), Fault::ConflictingTallies)]
+    );
     one.run(&mut round, &[Party(0), Party(1)]);
-    assert_eq!(round.phase(), Phase::Nothing);
+    assert_eq!(round.phase(), Phase::Empty);
 }
 
-/// A bank that has enough can't hold payments back by saying that it has not.
+/// A solvent bank cannot defer payments by claiming a shortfall.
 #[test]
-fn leaving_out_payments_takes_a_proof_of_need() {
-    let mut poor = World::new(&[5, 0, 0]);
-    let mut rich = World::new(&[500, 0, 0]);
+fn a_deferral_requires_proof_of_a_shortfall() {
+    let mut poor = Harness::new(&[5, 0, 0]);
+    let mut rich = Harness::new(&[500, 0, 0]);
     for world in [&mut poor, &mut rich] {
         world.owe(&Obligation::new(Party(0), Party(1), 4));
         world.owe(&Obligation::new(Party(0), Party(2), 3));
@@ -189,21 +204,21 @@ fn leaving_out_payments_takes_a_proof_of_need() {
     }
     let [poor_round, rich_round] = &mut rounds;
     let short = poor.bank(Party(0)).answer(poor_round, &[8; 32]).expect("fits").expect("asked");
-    let Said::Short(mut claimed) = short.said.clone() else { panic!("it can't pay 7 with 5") };
-    claimed.about = rich_round.consent(Party(0)).expect("its balance changes");
-    let said = Said::Short(claimed);
-    let refused = rich.post(rich_round, Party(0), Message { round: 1, said });
-    assert_eq!(refused, Err(Refused::Out(Party(0), Fault::WrongProof)));
+    let Body::Short(mut claimed) = short.body.clone() else { panic!("it can't pay 7 with 5") };
+    claimed.consent_digest = rich_round.consent(Party(0)).expect("its balance changes");
+    let body = Body::Short(claimed);
+    let refused = rich.post(rich_round, Party(0), Message { round: 1, body });
+    assert_eq!(refused, Err(MessageError::Excluded(Party(0), Fault::InvalidProof)));
     poor.post(poor_round, Party(0), short).expect("taken");
     poor.run(poor_round, &[]);
     poor.settle(poor_round);
     assert_eq!(poor.bank(Party(0)).balance(), 1);
 }
 
-/// Two that owe each other without end could each be short after the other.
+/// Two banks with many mutual obligations could otherwise defer in turn indefinitely.
 #[test]
-fn who_is_short_again_and_again_must_leave_out_all() {
-    let mut world = World::new(&[0, 0, 0]);
+fn repeated_deferrals_force_a_bank_to_defer_everything() {
+    let mut world = Harness::new(&[0, 0, 0]);
     let (a, b, c) = (Party(0), Party(1), Party(2));
     world.owe(&Obligation::new(a, c, 1));
     for _ in 0..40 {
@@ -212,41 +227,46 @@ fn who_is_short_again_and_again_must_leave_out_all() {
     }
     let mut round = world.open();
     world.run(&mut round, &[]);
-    assert!(round.is_last_short(a) && round.out().is_empty());
+    assert!(round.must_defer_all(a) && round.excluded().is_empty());
     let shorts = |party| {
         let is_short = |(author, message): &&(Party, Message)| {
-            *author == party && matches!(message.said, Said::Short(_))
+            *author == party && matches!(message.body, Body::Short(_))
         };
         world.posted.iter().filter(is_short).count()
     };
     assert!([a, b].map(shorts).into_iter().all(|times| times <= usize::from(SHORTS_MAX) + 1));
-    assert_eq!(round.phase(), Phase::Nothing);
+    assert_eq!(round.phase(), Phase::Empty);
 }
 
-/// M owes H as much as H owes M. It settles only what H owes, with proofs that it can make alone.
+/// Two banks owe each other the same amount. The attacker tries to settle only what the honest bank
+/// owes, using proofs it can produce alone.
 #[test]
 fn nothing_settles_for_a_bank_that_has_not_signed_it() {
-    let mut world = World::new(&[100, 100]);
+    let mut world = Harness::new(&[100, 100]);
     let (honest, thief) = (Party(0), Party(1));
     world.owe(&Obligation::new(honest, thief, 100));
     world.owe(&Obligation::new(thief, honest, 100));
     let mut round = world.open();
     world.run(&mut round, &[]);
-    let fair = round.settlement().expect("all is proven");
+    let fair = round.settlement().expect("all proofs are in");
     let mut theft = fair.clone();
     theft.chains.retain(|chain| chain.payer == honest);
     assert!(world.books.settle(1, &theft).is_err());
     let mut unsigned = fair.clone();
     unsigned.parties[0].signature = fair.parties[1].signature;
     assert_eq!(world.books.settle(1, &unsigned), Err(SettlementError::NoConsent));
-    assert_eq!(world.books.settle(2, &fair), Err(SettlementError::Other), "of another round");
+    assert_eq!(
+        world.books.settle(2, &fair),
+        Err(SettlementError::OtherRosterOrRound),
+        "wrong round"
+    );
     world.books.settle(1, &fair).expect("all agreed");
 }
 
-/// A fortune that is owed to a bank would make its balance too large for a proof.
+/// A huge receivable would push a bank's balance out of the range of a proof.
 #[test]
-fn nobody_can_owe_so_much_that_another_bank_is_out() {
-    let mut world = World::new(&[1, 1]);
+fn obligations_cannot_overflow_the_range_proof_of_the_payee() {
+    let mut world = Harness::new(&[1, 1]);
     let most = world.books.roster().unsettled_max();
     let mut owe = |amount| {
         world.bank(Party(1)).owe(Party(0), vec![Obligation::new(Party(1), Party(0), amount)])
@@ -256,7 +276,7 @@ fn nobody_can_owe_so_much_that_another_bank_is_out() {
 }
 
 #[test]
-fn who_changes_its_account_in_a_round_is_out_of_it() {
+fn changing_an_account_during_a_round_excludes_the_bank() {
     for phase in [Phase::Gathering, Phase::Settled] {
         let mut world = world();
         let mut round = world.open();
@@ -264,25 +284,25 @@ fn who_changes_its_account_in_a_round_is_out_of_it() {
             world.run(&mut round, &[]);
         }
         assert_eq!(round.phase(), phase);
-        round.changed(GUILTY, world.now_ms);
-        assert_eq!(round.out().get(&GUILTY), Some(&Fault::Changed));
-        world.run(&mut round, &[GUILTY]);
+        round.changed(FAULTY, world.now_ms);
+        assert_eq!(round.excluded().get(&FAULTY), Some(&Fault::Changed));
+        world.run(&mut round, &[FAULTY]);
         world.settle(&round);
-        assert_eq!((world.bank(GUILTY).balance(), world.money()), (50, 200));
+        assert_eq!((world.bank(FAULTY).balance(), world.money()), (50, 200));
     }
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
-    /// Any banks do anything wrong at any time, again and again.
+    /// Arbitrary banks misbehave repeatedly at arbitrary times.
     #[test]
-    fn honest_banks_are_never_named_for_a_misdeed(
+    fn honest_banks_are_never_blamed(
         given in proptest::collection::vec((0u16..5, 0u16..5, 1u64..60), 3..25),
         funds in proptest::collection::vec(0u64..80, 5),
         bad in proptest::collection::btree_set(0u16..5, 0..4),
         noise in proptest::collection::vec((any::<prop::sample::Index>(), 0u8..5), 0..30),
     ) {
-        let mut world = World::new(&funds);
+        let mut world = Harness::new(&funds);
         for (payer, payee, amount) in given.iter().filter(|(payer, payee, _)| payer != payee) {
             world.owe(&Obligation::new(Party(*payer), Party(*payee), *amount));
         }
@@ -300,15 +320,15 @@ proptest! {
             let message = match what {
                 0 => answer,
                 1 => copied,
-                2 => Some(Message { round: 1, said: Said::Covered { about, cover: no_cover() } }),
-                3 => Some(Message { round: 1, said: here(Vec::new()) }),
+                2 => Some(Message { round: 1, body: Body::Covered { consent_digest: about, cover: invalid_cover() } }),
+                3 => Some(Message { round: 1, body: here(Vec::new()) }),
                 _ => {
-                    // The honest ones go on meanwhile.
+                    // Let the honest banks make progress.
                     for party in &honest {
                         let answer = world.bank(*party).answer(&round, &[6; 32]).expect("fits");
                         if let Some(message) = answer {
                             let taken = world.post(&mut round, *party, message);
-                            let is_fine = matches!(taken, Ok(()) | Err(Refused::Outdated(_) | Refused::NotNow(_)));
+                            let is_fine = matches!(taken, Ok(()) | Err(MessageError::Outdated(_) | MessageError::Unexpected(_)));
                             prop_assert!(is_fine, "{:?}", taken);
                         }
                     }
@@ -320,7 +340,7 @@ proptest! {
             }
         }
         world.run(&mut round, &bad);
-        prop_assert!(honest.iter().all(|party| !round.out().contains_key(party)), "{:?}", round.out());
+        prop_assert!(honest.iter().all(|party| !round.excluded().contains_key(party)), "{:?}", round.excluded());
         let money = world.money();
         if round.phase() == Phase::Settled {
             world.settle(&round);

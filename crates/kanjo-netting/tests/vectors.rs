@@ -1,23 +1,24 @@
-//! Bytes that must not change: others compute them too, and old signatures hold over them.
+//! Pinned test vectors. Other implementations and existing signatures depend on these bytes.
 
-use crate::world::World;
+use crate::world::Harness;
 use kanjo_netting::{Obligation, Party};
 use kanjo_types::codec::to_bytes;
 
 #[test]
-fn a_signed_tally_has_the_same_bytes_for_ever() {
-    let mut world = World::new(&[0, 0]);
+fn the_encoding_of_a_signed_tally_is_stable() {
+    let mut world = Harness::new(&[0, 0]);
     let rent =
         Obligation { reference: "rent".to_owned(), ..Obligation::new(Party(0), Party(1), 7) };
     world.owe(&rent);
-    let chain = world.bank(Party(1)).chain((Party(0), Party(1))).expect("it is owed");
+    let chain = world.bank(Party(1)).chain((Party(0), Party(1))).expect("the chain exists");
     let signed = chain.newest().expect("signed by both");
     let roster = world.books.roster();
     let found = [
         roster.id().to_string(),
         rent.hash().to_string(),
         signed.tally.digest(roster).to_string(),
-        // The blinding, too: banks that derive another one can't open it.
+        // Pin the blinding factor too: a bank that derives a different one cannot open the
+        // commitment.
         hex(&signed.tally.total.0),
         hex(&to_bytes(&rent)),
         hex(blake3::hash(&to_bytes(&signed)).as_bytes()),

@@ -1,8 +1,8 @@
-//! Banks that exchange obligations and post on one board.
+//! Test harness: banks that exchange obligations and share one bulletin board.
 
 use kanjo_netting::hidden::PairSecret;
 use kanjo_netting::roster::Member;
-use kanjo_netting::round::{Message, Phase, Refused, Round, Times};
+use kanjo_netting::round::{Message, MessageError, Phase, Round, Timeouts};
 use kanjo_netting::settlement::{Books, Settlement};
 use kanjo_netting::terminal::Terminal;
 use kanjo_netting::{Obligation, Party, Roster};
@@ -11,7 +11,7 @@ use kanjo_types::{Hash, UserId};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-pub const TIMES: Times = Times { gathering_ms: 1_000, proving_ms: 1_000 };
+pub const TIMES: Timeouts = Timeouts { gathering_ms: 1_000, proving_ms: 1_000 };
 
 fn key(party: u16) -> SecretKey {
     let mut seed = [1; 32];
@@ -25,19 +25,19 @@ fn agreement(party: u16) -> Zeroizing<[u8; 32]> {
     Zeroizing::new(seed)
 }
 
-/// Everybody, and what all see.
-pub struct World {
+/// All banks and the public state.
+pub struct Harness {
     pub banks: Vec<Terminal>,
     pub books: Arc<Books>,
-    /// Rounds that were opened.
+    /// Number of rounds opened so far.
     pub rounds: u64,
     pub now_ms: u64,
-    /// Everything that was ever posted.
+    /// Every message posted so far.
     pub posted: Vec<(Party, Message)>,
 }
 
-impl World {
-    /// Banks with money in their netting accounts.
+impl Harness {
+    /// Creates one bank for each entry of `funds`, with that amount in its netting account.
     pub fn new(funds: &[u64]) -> Self {
         let parties = || (0..).take(funds.len());
         let member = |party| Member {
@@ -50,7 +50,7 @@ impl World {
         let bank = |party| {
             let terminal =
                 Terminal::new(Party(party), roster.clone(), key(party), agreement(party));
-            terminal.expect("its own keys")
+            terminal.expect("the keys are in the roster")
         };
         let mut banks: Vec<Terminal> = parties().map(bank).collect();
         for (bank, amount) in banks.iter_mut().zip(funds) {
@@ -64,12 +64,12 @@ impl World {
         &mut self.banks[usize::from(party.0)]
     }
 
-    /// One bank owes another, and both sign.
+    /// Adds an obligation, signed by both banks.
     pub fn owe(&mut self, obligation: &Obligation) {
         let (payer, payee) = (obligation.payer, obligation.payee);
         let offer = self.bank(payer).owe(payee, vec![obligation.clone()]).expect("allowed");
-        let answer = self.bank(payee).take_offer(&offer).expect("in order");
-        self.bank(payer).take_acceptance(&answer).expect("signed");
+        let answer = self.bank(payee).accept_offer(&offer).expect("the offer is valid");
+        self.bank(payer).record_acceptance(&answer).expect("signed");
     }
 
     pub fn open(&mut self) -> Round {
@@ -82,14 +82,15 @@ impl World {
         round: &mut Round,
         party: Party,
         message: Message,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), MessageError> {
         self.now_ms += 1;
         self.posted.push((party, message.clone()));
-        round.take(party, message, self.now_ms)
+        round.apply(party, message, self.now_ms)
     }
 
-    /// All but `away` answer until the round is over; time passes when nobody has an answer.
-    pub fn run(&mut self, round: &mut Round, away: &[Party]) {
+    /// Lets all banks except `offline` respond until the round ends. Time advances when no bank has
+    /// anything to post.
+    pub fn run(&mut self, round: &mut Round, offline: &[Party]) {
         for step in 0..10_000u32 {
             if round.phase() > Phase::Proving {
                 return;
@@ -97,29 +98,30 @@ impl World {
             let mut random = [3; 32];
             random[..4].copy_from_slice(&step.to_le_bytes());
             let mut answers = Vec::new();
-            for bank in self.banks.iter().filter(|bank| !away.contains(&bank.me())) {
-                let answer = bank.answer(round, &random).expect("nothing is lost");
+            for bank in self.banks.iter().filter(|bank| !offline.contains(&bank.me())) {
+                let answer = bank.answer(round, &random).expect("the local state matches");
                 answers.extend(answer.map(|message| (bank.me(), message)));
             }
             if answers.is_empty() {
-                self.now_ms = round.until_ms();
+                self.now_ms = round.deadline_ms();
                 round.tick(self.now_ms);
             }
             for (party, message) in answers {
-                // An earlier answer of this step may have changed what this one is about.
+                // An earlier message in this step may have made this one outdated.
                 match self.post(round, party, message) {
-                    Ok(()) | Err(Refused::Outdated(_) | Refused::NotNow(_)) => {}
-                    Err(other) => panic!("an honest answer was refused: {other}"),
+                    Ok(()) | Err(MessageError::Outdated(_) | MessageError::Unexpected(_)) => {}
+                    Err(other) => panic!("an honest message was rejected: {other}"),
                 }
             }
         }
         panic!("the round never ended");
     }
 
-    /// Everybody takes the result, after checking it from the books alone.
+    /// Verifies the settlement against the public books and applies it at every bank.
     pub fn settle(&mut self, round: &Round) -> Settlement {
-        let settlement = round.settlement().expect("all is proven");
-        let books = self.books.settle(round.number(), &settlement).expect("valid for anybody");
+        let settlement = round.settlement().expect("all proofs are in");
+        let books =
+            self.books.settle(round.number(), &settlement).expect("the settlement is valid");
         for bank in &mut self.banks {
             bank.settle(&settlement).expect("known");
         }

@@ -1,46 +1,45 @@
-//! The offline audit: recomputes everything from the genesis and compares it with what the log
-//! says.
+//! Offline audit: re-executes the ledger from the genesis and compares the results with the log.
 //!
-//! For each block: the link to its parent, the history root, the certificate, every signature, the
-//! execution of every transaction under the rules, what the ledger had to do by itself at the
-//! block's time, every record version with its links, the roots over transactions, receipts and
-//! state, the supplies and the fees. Nothing of the node's own state
-//! (checkpoints, index) is trusted or used. The first thing wrong is named.
+//! For each block it verifies the parent link, the history root, the certificate, every signature,
+//! the execution of every transaction, the system transactions due at the block's time, every
+//! record version with its links, the transaction, receipt and state roots, the supplies and the
+//! fees. The node's derived state (checkpoints, index) is not trusted. The audit reports the first
+//! error.
 
 use crate::audit_member::{MemberLogs, is_member};
-use crate::cores::in_order;
+use crate::cores::read_ahead;
 use crate::data::{self, DataError};
 use crate::restart::check_nothing_lost;
 use kanjo_ledger::block::{genesis_block, is_empty, roots_of};
 use kanjo_ledger::membership::notice_of;
 use kanjo_ledger::{
-    BlockContext, Decoded, Ledger, Unfit, Verified, decode_all, verify as verify_signatures,
-    verify_one,
+    BlockContext, DecodedTransaction, Ledger, SignatureMismatch, VerifiedTransaction, decode_all,
+    verify as verify_signatures, verify_one,
 };
 use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::StateTree;
-use kanjo_proof::trust::{SignedHeader, Trust};
+use kanjo_proof::trust::{LightClient, SignedHeader};
 use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_store::log::{BlockLog, LogOptions, LogReader, OpenError};
 use kanjo_types::block::{HEADER_VERSION, Header};
 use kanjo_types::membership::Membership;
 use kanjo_types::stored::{Block, Entry, decode_block};
-use kanjo_types::transaction::{LEDGER, Refused};
+use kanjo_types::transaction::{LEDGER, RefusalError};
 use kanjo_types::{ChainId, Genesis, Hash};
 use serde::Serialize;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Signatures are checked this many at a time.
-const SIGNATURES_AT_ONCE: usize = 2_048;
-/// Fewer are not worth a thread.
+/// Number of transactions whose signatures are verified as one batch.
+const SIGNATURE_BATCH: usize = 2_048;
+/// Minimum number of signatures that justifies another thread.
 const SIGNATURES_MIN: usize = 256;
 
-/// Where the author stands in the bytes of a transaction: behind the version and the chain id.
-const AUTHOR_AT: std::ops::Range<usize> = 33..49;
+/// Byte range of the author in an encoded transaction, after the version and the chain id.
+const AUTHOR_RANGE: std::ops::Range<usize> = 33..49;
 
-/// How far the audit is.
+/// The progress of an audit.
 #[derive(Debug, Clone, Copy)]
 pub struct Progress {
     /// Blocks checked.
@@ -49,44 +48,45 @@ pub struct Progress {
     pub blocks_total: u64,
     /// Transactions checked.
     pub transactions: u64,
-    /// What is being done.
+    /// The current phase.
     pub phase: &'static str,
 }
 
-/// The first thing that is wrong.
+/// The first error that an audit found.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// In which block.
+    /// The block's height.
     pub height: Option<u64>,
-    /// At which transaction of it.
+    /// The transaction's position in the block.
     pub position: Option<u32>,
-    /// Which record or field.
+    /// The affected record or field.
     pub record: String,
-    /// What is wrong with it.
+    /// A description of the error.
     pub problem: String,
 }
 
-/// What the audit found.
+/// The result of an audit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Report {
-    /// Blocks found right.
+    /// Number of blocks verified.
     pub blocks: u64,
-    /// Transactions found right.
+    /// Number of transactions verified.
     pub transactions: u64,
-    /// True when nothing is wrong.
+    /// Whether the audit found no error.
     pub ok: bool,
-    /// The first thing wrong.
+    /// The first error, if any.
     pub first_error: Option<Finding>,
-    /// Which ledger, as its genesis file says: compare it with the chain id you know.
+    /// The chain id according to the genesis file. Compare it with the chain id that you expect.
     pub chain: ChainId,
-    /// Hash of the last header found right: compare it with one you got earlier, or from elsewhere.
+    /// The hash of the last verified header. Compare it with one obtained earlier or from another
+    /// source.
     pub header_hash: Option<Hash>,
 }
 
-/// The audit could not be made.
+/// The audit could not run.
 #[derive(Debug, thiserror::Error)]
 pub enum AuditError {
-    /// No ledger there, or no genesis.
+    /// The directory holds no ledger or no valid genesis.
     #[error(transparent)]
     Data(#[from] DataError),
     /// The log is in use or can't be opened at all.
@@ -94,7 +94,7 @@ pub enum AuditError {
     Log(OpenError),
 }
 
-pub(crate) fn wrong(record: impl Into<String>, problem: impl Into<String>) -> Finding {
+pub(crate) fn finding_for(record: impl Into<String>, problem: impl Into<String>) -> Finding {
     Finding { height: None, position: None, record: record.into(), problem: problem.into() }
 }
 
@@ -106,23 +106,23 @@ pub(crate) fn compare<T: PartialEq + std::fmt::Debug>(
     if found == expected {
         return Ok(());
     }
-    Err(wrong(record, format!("is {found:?}, recomputed {expected:?}")))
+    Err(finding_for(record, format!("is {found:?}, recomputed {expected:?}")))
 }
 
-/// Audits the ledger in `dir`. The node must not be running on it. The log is opened as a start
-/// opens it: an unfinished write at its end is cut off; nothing else is changed.
+/// Audits the ledger in `dir`, on which no node may be running. As at startup, a torn write at the
+/// end of the log is truncated; nothing else is modified.
 ///
 /// # Errors
-/// [`AuditError`] when there is nothing that could be audited; damage is not an error but a
-/// [`Finding`].
+/// Returns [`AuditError`] if the ledger cannot be opened. Damaged data is reported as a
+/// [`Finding`], not as an error.
 pub fn verify(dir: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Report, AuditError> {
     verify_on(dir, Arc::new(RealDisk), progress)
 }
 
-/// As [`verify`], on a disk of the caller's.
+/// Runs [`verify`] on the given disk.
 ///
 /// # Errors
-/// As [`verify`].
+/// See [`verify`].
 pub fn verify_on(
     dir: &Path,
     disk: Arc<dyn Disk>,
@@ -143,25 +143,25 @@ pub fn verify_on(
     let log = match BlockLog::open(disk.clone(), &log_dir, chain.0.0, options) {
         Ok((log, _)) => log,
         Err(error @ OpenError::Corrupt { .. }) => {
-            report.fail(None, wrong("block log", error.to_string()));
+            report.fail(None, finding_for("block log", error.to_string()));
             return Ok(report);
         }
         Err(error) => return Err(AuditError::Log(error)),
     };
     let reader = log.reader();
-    let trust = match Trust::new(&genesis) {
-        Ok(trust) => trust,
+    let light_client = match LightClient::new(&genesis) {
+        Ok(light_client) => light_client,
         Err(error) => {
-            report.fail(None, wrong("genesis", error.to_string()));
+            report.fail(None, finding_for("genesis", error.to_string()));
             return Ok(report);
         }
     };
-    let mut auditor = Auditor::new(&genesis, trust);
+    let mut auditor = Auditor::new(&genesis, light_client);
     let next_height = if is_member(dir) {
         let logs = match MemberLogs::open(dir, &disk, chain, reader) {
             Ok(logs) => logs,
             Err(error @ OpenError::Corrupt { .. }) => {
-                report.fail(None, wrong("certificates", error.to_string()));
+                report.fail(None, finding_for("certificates", error.to_string()));
                 return Ok(report);
             }
             Err(error) => return Err(AuditError::Log(error)),
@@ -186,18 +186,18 @@ impl Report {
     }
 }
 
-/// What came of the signatures of a transaction.
-type Checked = Result<Verified, Box<Unfit>>;
+/// The result of verifying a transaction's signatures.
+type SignatureResult = Result<VerifiedTransaction, Box<SignatureMismatch>>;
 
-/// Checks transactions against the keys that their signers have now, on all cores.
-fn check_signatures(ledger: &Ledger, entries: &[Entry]) -> Result<Vec<Checked>, Finding> {
-    let check = |entries: &[Entry]| -> Result<Vec<Checked>, Finding> {
+/// Verifies transactions against their signers' current keys, on all cores.
+fn check_signatures(ledger: &Ledger, entries: &[Entry]) -> Result<Vec<SignatureResult>, Finding> {
+    let check = |entries: &[Entry]| -> Result<Vec<SignatureResult>, Finding> {
         let raws = entries.iter().map(|entry| entry.raw.clone()).collect();
         let mut items = Vec::with_capacity(entries.len());
         for (entry, decoded) in entries.iter().zip(decode_all(raws, ledger.chain())) {
-            let prepared = decoded
-                .and_then(Decoded::check)
-                .map_err(|error| at(entry, wrong("transaction", error.to_string())))?;
+            let prepared = decoded.and_then(DecodedTransaction::check).map_err(|error| {
+                with_position(entry, finding_for("transaction", error.to_string()))
+            })?;
             items.push((prepared, None));
         }
         ledger.look_up(&mut items);
@@ -228,29 +228,33 @@ fn check_blocks(
 ) {
     let total = reader.next_height();
     if total == 0 {
-        report.fail(None, wrong("block log", "holds no block, not even the genesis"));
+        report.fail(None, finding_for("block log", "holds no block, not even the genesis"));
     }
-    let chain = auditor.trust.chain();
+    let chain = auditor.light_client.chain();
     let read = |height| {
         let read = reader.read_block(height);
-        let found = read.map_err(|error| wrong("block", error.to_string()))?;
-        let found = found.ok_or_else(|| wrong("block", "is missing"))?;
+        let found = read.map_err(|error| finding_for("block", error.to_string()))?;
+        let found = found.ok_or_else(|| finding_for("block", "is missing"))?;
         let block = decode_block(&found.bytes, chain);
-        Ok((block.map_err(|error| wrong("block", error.to_string()))?, Hash(found.header_hash)))
+        Ok((
+            block.map_err(|error| finding_for("block", error.to_string()))?,
+            Hash(found.header_hash),
+        ))
     };
     let check = |height: u64, (block, header_hash): &(Block, Hash)| {
         let transactions = auditor.check_block(height, block)?;
         let hash = auditor.last_hash();
         compare("header hash in the log", header_hash, &hash)?;
-        let kept = reader.header_hashes(height..height + 1);
-        let kept = kept.map_err(|error| wrong("header hash beside the log", error.to_string()))?;
-        compare("header hash beside the log", &kept, &vec![hash.0])?;
+        let stored = reader.header_hashes(height..height + 1);
+        let stored = stored
+            .map_err(|error| finding_for("header hash in the log's sidecar", error.to_string()))?;
+        compare("header hash in the log's sidecar", &stored, &vec![hash.0])?;
         Ok(transactions)
     };
     check_all(total, &read, check, report, progress);
 }
 
-/// Checks all heights below `total` in order; other cores read ahead.
+/// Checks all heights below `total` in order, while other threads read ahead.
 pub(crate) fn check_all<T: Send>(
     total: u64,
     read: &(impl Fn(u64) -> Result<T, Finding> + Sync),
@@ -258,7 +262,7 @@ pub(crate) fn check_all<T: Send>(
     report: &mut Report,
     progress: &mut dyn FnMut(Progress),
 ) {
-    let checked = in_order(0..total, read, |height, read| {
+    let checked = read_ahead(0..total, read, |height, read| {
         let transactions = read.and_then(|read| check(height, &read));
         report.transactions += u64::from(transactions.map_err(|finding| (height, finding))?);
         report.blocks += 1;
@@ -271,7 +275,7 @@ pub(crate) fn check_all<T: Send>(
     }
 }
 
-/// Supplies, and whether the log ends where it should.
+/// Checks the token supplies, and that the log has not lost its tail.
 fn check_end(
     dir: &Path,
     disk: Arc<dyn Disk>,
@@ -280,7 +284,8 @@ fn check_end(
     report: &mut Report,
 ) {
     if let Err(mismatch) = auditor.ledger.audit_supply() {
-        return report.fail(next_height.checked_sub(1), wrong("supply", mismatch.to_string()));
+        return report
+            .fail(next_height.checked_sub(1), finding_for("supply", mismatch.to_string()));
     }
     let checkpoints = data::checkpoints_path(dir);
     let store = CheckpointStore::open(disk, &checkpoints, report.chain.0.0);
@@ -288,26 +293,26 @@ fn check_end(
     if let Ok(store) = store
         && let Err(lost) = check_nothing_lost(next_height, &store, None)
     {
-        report.fail(Some(next_height), wrong("block log", lost.to_string()));
+        report.fail(Some(next_height), finding_for("block log", lost.to_string()));
     }
 }
 
 pub(crate) struct Auditor {
-    trust: Trust,
+    light_client: LightClient,
     genesis_block: Option<Block>,
     ledger: Ledger,
     trees: StateTree,
     history: AppendTree,
-    /// Hashes of the headers found right, by height: evidence is checked against them.
+    /// Hashes of the verified headers, by height. Reversal proofs are checked against them.
     headers: Vec<Hash>,
     last: Option<(Hash, Header)>,
 }
 
 impl Auditor {
-    fn new(genesis: &Genesis, trust: Trust) -> Self {
+    fn new(genesis: &Genesis, light_client: LightClient) -> Self {
         let (block, ledger, trees) = genesis_block(genesis);
         Self {
-            trust,
+            light_client,
             genesis_block: Some(block),
             ledger,
             trees,
@@ -317,25 +322,25 @@ impl Auditor {
         }
     }
 
-    /// The membership whose votes count at the next height to be checked.
+    /// Returns the membership whose votes count at `height`, the next height to check.
     pub(crate) fn membership_at(&self, height: u64) -> Arc<Membership> {
         self.ledger.membership_at(height)
     }
 
-    /// Hash of the last header found right; zeros before the first.
+    /// Returns the hash of the last verified header, or zeros before the first.
     pub(crate) fn last_hash(&self) -> Hash {
         self.last.as_ref().map(|(hash, _)| *hash).unwrap_or_default()
     }
 
-    /// Checks one block; returns how many transactions it has.
+    /// Checks one block and returns its number of transactions.
     pub(crate) fn check_block(&mut self, height: u64, block: &Block) -> Result<u32, Finding> {
         let header = &block.header;
         let hash = header.hash();
         let signed =
             SignedHeader { header: header.clone(), certificate: block.certificate.clone() };
-        self.trust
+        self.light_client
             .check(&signed)
-            .map_err(|error| wrong("header or certificate", error.to_string()))?;
+            .map_err(|error| finding_for("header or certificate", error.to_string()))?;
         if let Some(expected) = self.genesis_block.take() {
             compare("genesis header", header, &expected.header)?;
             compare("genesis rows", &block.genesis_rows, &expected.genesis_rows)?;
@@ -360,32 +365,37 @@ impl Auditor {
         compare("header.parents", &header.parents, &vec![parent])?;
         compare("header.history_root", &header.history_root, &self.history.root())?;
         if header.time_ms < time_ms {
-            return Err(wrong("header.time_ms", "is before the parent's"));
+            return Err(finding_for("header.time_ms", "is before the parent's"));
         }
         let membership = self.ledger.membership_at(height);
         if membership.member(header.producer).is_none() {
-            return Err(wrong("header.producer", format!("is {}, no member", header.producer)));
+            return Err(finding_for(
+                "header.producer",
+                format!("is {}, which is not a member", header.producer),
+            ));
         }
         if header.transactions == 0 && !self.is_empty(header) {
-            let problem = "is zero; then everything else stays as it was, too";
-            return Err(wrong("header.transactions", problem));
+            let problem = "is zero, but the rest of the header is not that of an empty block";
+            return Err(finding_for("header.transactions", problem));
         }
         Ok(())
     }
 
-    /// A height at which nothing was done: a new leader's first entry, a change of voters.
+    /// Returns whether `header` is an empty height, such as a new leader's blank entry or a
+    /// reconfiguration.
     fn is_empty(&self, header: &Header) -> bool {
         self.last
             .as_ref()
             .is_some_and(|(hash, last)| is_empty(header, last, *hash, self.history.root()))
     }
 
-    /// The voters of the blocks above are those that this one made.
+    /// Passes a membership created by this block to the light client; it votes on the following
+    /// blocks.
     fn learn_membership(&mut self) -> Result<(), Finding> {
         let newest = self.ledger.membership();
-        if newest.epoch > self.trust.epoch() {
-            let learnt = self.trust.learn(Arc::clone(newest));
-            learnt.map_err(|error| wrong("membership", error.to_string()))?;
+        if newest.epoch > self.light_client.epoch() {
+            let learnt = self.light_client.add_trusted(Arc::clone(newest));
+            learnt.map_err(|error| finding_for("membership", error.to_string()))?;
         }
         Ok(())
     }
@@ -394,13 +404,13 @@ impl Auditor {
         let header = &block.header;
         let context = BlockContext { height: header.height, time_ms: header.time_ms };
         self.ledger.begin_block(context);
-        let due = self.check_due(context, &block.entries)?;
-        // Notices that the ledger takes stand alone: they have no signature of an author.
+        let due = self.check_system_transactions(context, &block.entries)?;
+        // Membership notices are checked one by one, because they have no author signature.
         let rest = block.entries.get(due..).unwrap_or_default();
-        for group in rest.chunk_by(|a, b| !is_own(a) && !is_own(b)) {
-            for chunk in group.chunks(SIGNATURES_AT_ONCE) {
+        for group in rest.chunk_by(|a, b| !is_system(a) && !is_system(b)) {
+            for chunk in group.chunks(SIGNATURE_BATCH) {
                 match chunk {
-                    [entry] if is_own(entry) => self.check_notice(context, entry)?,
+                    [entry] if is_system(entry) => self.check_notice(context, entry)?,
                     _ => self.execute_chunk(context, chunk)?,
                 }
             }
@@ -415,9 +425,9 @@ impl Auditor {
         compare("header.state_root", &header.state_root, &self.trees.root())
     }
 
-    /// Hashes of the earlier headers that the evidence in a transaction needs.
-    fn headers_for(&self, verified: &Verified) -> Vec<(u64, Hash)> {
-        let wanted = verified.wanted_headers().into_iter();
+    /// Returns the hashes of the earlier headers that a transaction's reversal proofs refer to.
+    fn headers_for(&self, verified: &VerifiedTransaction) -> Vec<(u64, Hash)> {
+        let wanted = verified.required_header_heights().into_iter();
         let known = |height: u64| {
             let hash = self.headers.get(usize::try_from(height).ok()?)?;
             Some((height, *hash))
@@ -425,39 +435,44 @@ impl Auditor {
         wanted.filter_map(known).collect()
     }
 
-    /// A block begins with what the ledger has to do by itself at its time; returns how many that
-    /// are.
-    fn check_due(&mut self, context: BlockContext, entries: &[Entry]) -> Result<usize, Finding> {
-        let due = self.ledger.run_due(context);
-        let due = due.map_err(|error| wrong("due transaction", error.to_string()))?;
+    /// Checks that the block starts with the system transactions due at its time, and returns their
+    /// number.
+    fn check_system_transactions(
+        &mut self,
+        context: BlockContext,
+        entries: &[Entry],
+    ) -> Result<usize, Finding> {
+        let due = self.ledger.run_timers(context);
+        let due = due.map_err(|error| finding_for("system transaction", error.to_string()))?;
         let mut found = entries.iter();
         for expected in &due {
             let check = |found: Option<&Entry>| {
                 let Some(found) = found else {
                     let id = expected.record.id;
-                    return Err(wrong("due transaction", format!("{id} is left out")));
+                    return Err(finding_for("system transaction", format!("{id} is missing")));
                 };
-                compare("due transaction's id", &found.record.id, &expected.record.id)?;
-                compare("due transaction", &found.raw, &expected.raw)?;
+                compare("system transaction id", &found.record.id, &expected.record.id)?;
+                compare("system transaction", &found.raw, &expected.raw)?;
                 compare_entries(found, expected)
             };
-            check(found.next()).map_err(|finding| at(expected, finding))?;
+            check(found.next()).map_err(|finding| with_position(expected, finding))?;
         }
         Ok(due.len())
     }
 
-    /// Takes a notice of members again.
+    /// Re-executes a membership notice and compares the result.
     fn check_notice(&mut self, context: BlockContext, entry: &Entry) -> Result<(), Finding> {
         let Some((notice, statements)) = notice_of(&entry.raw) else {
-            let problem = "is the ledger's own, but was not due at this place";
-            return Err(at(entry, wrong("transaction", problem)));
+            let problem = "is a system transaction that was not due at this position";
+            return Err(with_position(entry, finding_for("transaction", problem)));
         };
         let position = entry.record.position;
-        let taken = self.ledger.take_notice(context, position, notice, statements);
-        let taken = taken.map_err(|error| at(entry, wrong("notice", error.to_string())))?;
-        compare("transaction", &entry.raw, &taken.raw)
-            .and_then(|()| compare_entries(entry, &taken))
-            .map_err(|finding| at(entry, finding))
+        let recomputed = self.ledger.apply_notice(context, position, notice, statements);
+        let recomputed = recomputed
+            .map_err(|error| with_position(entry, finding_for("notice", error.to_string())))?;
+        compare("transaction", &entry.raw, &recomputed.raw)
+            .and_then(|()| compare_entries(entry, &recomputed))
+            .map_err(|finding| with_position(entry, finding))
     }
 
     fn execute_chunk(&mut self, context: BlockContext, entries: &[Entry]) -> Result<(), Finding> {
@@ -466,7 +481,7 @@ impl Auditor {
         while let Some(first) = entries.as_slice().first() {
             let next = outcomes.as_slice().iter().map_while(|outcome| outcome.as_ref().ok());
             let position = first.record.position;
-            let together = self.ledger.execute_together(context, position, next);
+            let together = self.ledger.execute_batch(context, position, next);
             if together.is_empty() {
                 entries.next();
                 let Some(outcome) = outcomes.next() else { break };
@@ -474,7 +489,7 @@ impl Auditor {
                 continue;
             }
             outcomes.nth(together.len() - 1);
-            // In this order: the first to end must not have taken one of the other.
+            // The order matters: `zip` must not consume an entry after `together` has ended.
             for (executed, entry) in together.into_iter().zip(entries.by_ref()) {
                 check_executed(entry, executed)?;
             }
@@ -486,34 +501,35 @@ impl Auditor {
         &mut self,
         context: BlockContext,
         entry: &Entry,
-        outcome: Checked,
+        outcome: SignatureResult,
     ) -> Result<(), Finding> {
-        // A user made earlier in the same chunk, or keys changed there: look again, now that it is
-        // this transaction's turn.
-        let outcome = outcome.or_else(|unfit| {
-            let prepared = unfit.prepared;
+        // The author may have been created, or its keys changed, earlier in this chunk. Verify
+        // again against the current keys.
+        let outcome = outcome.or_else(|signature_error| {
+            let prepared = signature_error.prepared;
             let keys = self.ledger.author_keys(prepared.transaction());
             verify_one(prepared, keys)
         });
-        let mut verified =
-            outcome.map_err(|error| at(entry, wrong("signature", error.to_string())))?;
+        let mut verified = outcome
+            .map_err(|error| with_position(entry, finding_for("signature", error.to_string())))?;
         verified.set_headers(self.headers_for(&verified));
         let executed = self.ledger.execute(context, entry.record.position, &verified);
         check_executed(entry, executed)
     }
 }
 
-fn check_executed(entry: &Entry, executed: Result<Entry, Refused>) -> Result<(), Finding> {
-    let executed = executed.map_err(|error| at(entry, wrong("transaction", error.to_string())))?;
-    compare_entries(entry, &executed).map_err(|finding| at(entry, finding))
+fn check_executed(entry: &Entry, executed: Result<Entry, RefusalError>) -> Result<(), Finding> {
+    let executed = executed
+        .map_err(|error| with_position(entry, finding_for("transaction", error.to_string())))?;
+    compare_entries(entry, &executed).map_err(|finding| with_position(entry, finding))
 }
 
-/// Is the ledger itself the author?
-fn is_own(entry: &Entry) -> bool {
-    entry.raw.get(AUTHOR_AT) == Some(&LEDGER.0)
+/// Returns whether the ledger itself is the author.
+fn is_system(entry: &Entry) -> bool {
+    entry.raw.get(AUTHOR_RANGE) == Some(&LEDGER.0)
 }
 
-fn at(entry: &Entry, finding: Finding) -> Finding {
+fn with_position(entry: &Entry, finding: Finding) -> Finding {
     Finding { position: Some(entry.record.position), ..finding }
 }
 

@@ -1,9 +1,9 @@
-//! The audit of a member of a cluster: beside everything that the audit of a lone node checks, the
-//! leaders' signatures under their proposals, and the answers to the challenges of Proof of
-//! Integrity (mission M11), which nobody but the holder of a log can recompute.
+//! Offline audit of a cluster member. In addition to the single-node checks, it verifies the
+//! leaders' proposal signatures and the answers to the Proof of Integrity challenges, which can
+//! only be recomputed from a Raft log.
 
-use crate::audit::{Auditor, Finding, Progress, Report, check_all, compare, wrong};
-use crate::blocks::{Blocks, ClusterLogs};
+use crate::audit::{Auditor, Finding, Progress, Report, check_all, compare, finding_for};
+use crate::blocks::{BlockReader, ClusterLogs};
 use crate::data;
 use kanjo_consensus::entry::Entry;
 use kanjo_proof::trust::SignedHeader;
@@ -17,20 +17,20 @@ use kanjo_types::{ChainId, Hash, PublicKey};
 use std::path::Path;
 use std::sync::Arc;
 
-/// True for the data directory of a member of a cluster.
+/// Returns whether `dir` is the data directory of a cluster member.
 pub(crate) fn is_member(dir: &Path) -> bool {
     data::certificates_path(dir).exists()
 }
 
-/// The logs of a member beside the engine's, held open while they are read.
+/// A member's certificate and genesis logs, held open while they are read.
 pub(crate) struct MemberLogs {
-    blocks: Blocks,
+    blocks: BlockReader,
     chain: ChainId,
     _held: [BlockLog; 2],
 }
 
 impl MemberLogs {
-    /// Opens certificates and genesis of the member in `dir`; `log` is the engine's.
+    /// Opens the certificate and genesis logs of the member in `dir`. `log` is the Raft log.
     pub(crate) fn open(
         dir: &Path,
         disk: &Arc<dyn Disk>,
@@ -45,19 +45,19 @@ impl MemberLogs {
         let genesis = open(&data::genesis_log_path(dir))?;
         let logs = ClusterLogs {
             certificates: certificates.reader(),
-            recent: Arc::default(),
+            unpersisted: Arc::default(),
             genesis: genesis.reader(),
         };
-        let blocks = Blocks::new(chain, log, Some(logs));
+        let blocks = BlockReader::new(chain, log, Some(logs));
         Ok(Self { blocks, chain, _held: [certificates, genesis] })
     }
 
-    /// The certified blocks.
-    pub(crate) fn blocks(&self) -> &Blocks {
+    /// Returns the reader of certified blocks.
+    pub(crate) fn blocks(&self) -> &BlockReader {
         &self.blocks
     }
 
-    /// Height after the last certified block.
+    /// Returns the height after the last certified block.
     pub(crate) fn next_height(&self) -> u64 {
         self.blocks.next_height()
     }
@@ -71,16 +71,17 @@ impl MemberLogs {
     ) {
         let total = self.next_height();
         if total == 0 {
-            report.fail(None, wrong("certificates", "are none, not even the genesis's"));
+            report.fail(None, finding_for("certificates", "are missing, even for the genesis"));
         }
         let check = |height, read: &_| self.check(height, read, auditor);
         check_all(total, &|height| self.read(height), check, report, progress);
     }
 
     fn read(&self, height: u64) -> Result<(Block, Entry), Finding> {
-        let block = self.blocks.read(height).map_err(|error| wrong("block", error.to_string()))?;
+        let block =
+            self.blocks.read(height).map_err(|error| finding_for("block", error.to_string()))?;
         let entry = self.blocks.entry(height);
-        Ok((block, entry.map_err(|error| wrong("entry of the log", error.to_string()))?))
+        Ok((block, entry.map_err(|error| finding_for("log entry", error.to_string()))?))
     }
 
     fn check(
@@ -98,29 +99,30 @@ impl MemberLogs {
         }
         check_answers(self.chain, &membership, parent, entry, &signed)?;
         let transactions = auditor.check_block(height, block)?;
-        let kept = self.blocks.header_hashes(height..height + 1);
-        let kept = kept.map_err(|error| wrong("header hash beside the log", error.to_string()))?;
-        compare("header hash beside the log", &kept, &vec![auditor.last_hash().0])?;
+        let stored = self.blocks.header_hashes(height..height + 1);
+        let stored = stored
+            .map_err(|error| finding_for("header hash in the log's sidecar", error.to_string()))?;
+        compare("header hash in the log's sidecar", &stored, &vec![auditor.last_hash().0])?;
         Ok(transactions)
     }
 
-    /// Every entry was signed by the sentinel of the member that proposed it, before anybody
-    /// appended it.
+    /// Checks that the entry is signed by its proposer's sentinel, which is required before anyone
+    /// appends it.
     fn check_proposal(&self, membership: &Membership, entry: &Entry) -> Result<(), Finding> {
-        let unsigned = || wrong("proposal", "is not signed");
+        let unsigned = || finding_for("proposal", "is not signed");
         let head = entry.head().ok_or_else(unsigned)?;
         let member = membership.member(head.proposer);
-        let member = member.ok_or_else(|| wrong("proposer", "is no member"))?;
+        let member = member.ok_or_else(|| finding_for("proposer", "is not a member"))?;
         let key = PublicKey::Ed25519(member.certificate.vote_key);
         if verify(&key, &head.proposal(self.chain), &head.signature) {
             return Ok(());
         }
         let name = &member.certificate.name;
-        Err(wrong("proposal", format!("is not signed by the sentinel of {name}")))
+        Err(finding_for("proposal", format!("is not signed by the sentinel of {name}")))
     }
 }
 
-/// Every vote answers the height's challenge for a program that the membership allows.
+/// Checks that every vote answers the height's challenge for a binary that the membership allows.
 fn check_answers(
     chain: ChainId,
     membership: &Membership,
@@ -141,9 +143,9 @@ fn check_answers(
         });
         if !is_allowed {
             let name = &member.certificate.name;
-            return Err(wrong(
-                "answer of integrity",
-                format!("of {name} is that of no program that was allowed"),
+            return Err(finding_for(
+                "integrity answer",
+                format!("of {name} does not match any allowed binary"),
             ));
         }
     }

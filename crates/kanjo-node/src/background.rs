@@ -1,15 +1,15 @@
-//! Behind the log: the index, and checkpoints of one partition after the other.
+//! Write-behind workers: the indexer, and the checkpointer that writes one partition at a time.
 
 use crate::cluster::witness;
 use crate::history::{self, HistoryError};
-use crate::metrics::{Stage, ThreadClock};
-use crate::priority::come_after_others;
+use crate::metrics::{CpuMeter, Stage};
+use crate::priority::lower_priority;
 use crate::shared::{Health, Shared, ToSequencer};
 use crate::subjects;
 use borsh::BorshSerialize;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use kanjo_ledger::{ACCOUNT_TABLES, AccountRows, Ledger, OtherRows, PartitionSnapshot};
-use kanjo_proof::{Floor, StateTree};
+use kanjo_proof::{BaseLevel, StateTree};
 use kanjo_store::checkpoint::{CheckpointError, CheckpointStore};
 use kanjo_store::index::IndexEntry;
 use kanjo_store::log::ReadError;
@@ -23,107 +23,116 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// What the index notes of a final block.
-pub(crate) struct ToIndex {
+/// The index entries of a final block.
+pub(crate) struct IndexJob {
     pub height: u64,
-    pub facts: Vec<IndexEntry>,
+    pub index_items: Vec<IndexEntry>,
 }
 
-/// Shared by copies that are asked for together: as many hold it as are not on the disk yet.
-pub(crate) type UnderWay = Arc<()>;
+/// A token shared by checkpoints that were requested together. Its reference count tracks those not
+/// yet on disk.
+pub(crate) type InFlightToken = Arc<()>;
 
-/// A partition as it was at `height`; released when that height is final.
-pub(crate) struct PartitionCopy {
+/// A partition's state at `height`. It is written once that height is final.
+pub(crate) struct PartitionCheckpoint {
     pub partition: u16,
     pub height: u64,
     /// Transactions in all blocks up to `height`.
     pub transactions: u64,
-    pub content: Copied,
-    /// Of the trees of [`ACCOUNT_TABLES`]: what spares a start hashing them anew. The sealer has
-    /// them.
-    pub floors: Vec<Floor>,
-    pub under_way: UnderWay,
+    pub content: CheckpointContent,
+    /// Base levels of the [`ACCOUNT_TABLES`] trees, which save recovery from rehashing those rows.
+    /// The sealer fills them in.
+    pub base_levels: Vec<BaseLevel>,
+    pub in_flight: InFlightToken,
 }
 
-impl PartitionCopy {
-    /// Notes what the trees hold when they are as high as this copy.
-    pub(crate) fn note_trees(&mut self, trees: &StateTree) {
-        let floor = |table| trees.floor(table, self.partition);
-        self.floors = ACCOUNT_TABLES.into_iter().filter_map(floor).collect();
+impl PartitionCheckpoint {
+    /// Captures the base levels from `trees`, which must be at this checkpoint's height.
+    pub(crate) fn capture_base_levels(&mut self, trees: &StateTree) {
+        let base_level = |table| trees.base_level(table, self.partition);
+        self.base_levels = ACCOUNT_TABLES.into_iter().filter_map(base_level).collect();
     }
 }
 
-/// What is copied.
-pub(crate) enum Copied {
-    /// The state of a partition, and [`Ledger::account_changes`] then.
-    State(PartitionSnapshot, u64),
-    /// What may have changed since the whole checkpoint of this height.
-    Newer(OtherRows, u64),
-    /// All that a witness knows.
-    Members(Arc<Membership>),
+/// The content of a partition checkpoint.
+pub(crate) enum CheckpointContent {
+    /// The whole partition, and [`Ledger::account_changes`] at that time.
+    Full(PartitionSnapshot, u64),
+    /// The rows that may have changed since the full checkpoint at the given height.
+    Incremental(OtherRows, u64),
+    /// A witness's entire state.
+    Witness(Arc<Membership>),
 }
 
-/// Whole checkpoints whose users and wallets may be as they were, by partition: what
-/// [`Ledger::account_changes`] was, and the height.
+/// The full checkpoints that incremental ones can build on: for each partition,
+/// [`Ledger::account_changes`] at the time, and the height.
 #[derive(Default)]
-pub(crate) struct Bases(Mutex<BTreeMap<u16, (u64, u64)>>);
+pub(crate) struct CheckpointBases(Mutex<BTreeMap<u16, (u64, u64)>>);
 
-impl Bases {
-    /// After a checkpoint was written, or found to hold what the ledger holds.
-    pub(crate) fn note(&self, partition: u16, changes: u64, height: u64) {
+impl CheckpointBases {
+    /// Records a full checkpoint that was just written or loaded.
+    pub(crate) fn record(&self, partition: u16, changes: u64, height: u64) {
         self.0.lock().insert(partition, (changes, height));
     }
 
-    /// The whole checkpoint of a partition can't be built on.
+    /// Marks a partition's full checkpoint as unusable as a base.
     fn forget(&self, partition: u16) {
         self.0.lock().remove(&partition);
     }
 
-    /// Copies a partition: all of it, unless its users and wallets are in a checkpoint.
-    fn copy(&self, ledger: &Ledger, partition: u16, height: u64) -> Copied {
+    /// Captures a partition: incrementally if its users and wallets are unchanged since the base,
+    /// otherwise in full.
+    fn capture(&self, ledger: &Ledger, partition: u16, height: u64) -> CheckpointContent {
         let changes = ledger.account_changes(partition);
         match self.0.lock().get(&partition) {
-            Some((then, whole)) if *then == changes && *whole < height => {
-                Copied::Newer(ledger.other_rows(partition), *whole)
+            Some((base_changes, base_height))
+                if *base_changes == changes && *base_height < height =>
+            {
+                CheckpointContent::Incremental(ledger.other_rows(partition), *base_height)
             }
-            _ => Copied::State(ledger.snapshot(partition), changes),
+            _ => CheckpointContent::Full(ledger.snapshot(partition), changes),
         }
     }
 }
 
-/// Copies a partition for a checkpoint. A ledger of one node has whole ones: it may have dropped
-/// old blocks, and then a damaged checkpoint must not take two others with it.
-pub(crate) fn copy(shared: &Shared, ledger: &Ledger, partition: u16, height: u64) -> Copied {
+/// Captures a partition for a checkpoint. A single-node ledger uses only full checkpoints: it may
+/// have pruned old blocks, so one damaged checkpoint must not invalidate two others.
+pub(crate) fn capture(
+    shared: &Shared,
+    ledger: &Ledger,
+    partition: u16,
+    height: u64,
+) -> CheckpointContent {
     match &shared.cluster {
-        Some(_) => shared.bases.copy(ledger, partition, height),
-        None => Copied::State(ledger.snapshot(partition), 0),
+        Some(_) => shared.bases.capture(ledger, partition, height),
+        None => CheckpointContent::Full(ledger.snapshot(partition), 0),
     }
 }
 
-/// Facts of a block for the index.
+/// Returns the index entries of a block.
 pub(crate) fn index_entries(entries: &[Entry], genesis_rows: &[Row]) -> Vec<IndexEntry> {
-    let mut facts = Vec::with_capacity(entries.len());
-    add_facts(entries, &mut facts);
-    add_facts_of_rows(genesis_rows, 0, &mut facts);
-    facts
+    let mut index_items = Vec::with_capacity(entries.len());
+    add_index_entries(entries, &mut index_items);
+    add_row_index_entries(genesis_rows, 0, &mut index_items);
+    index_items
 }
 
-/// Appends those of some entries.
-pub(crate) fn add_facts(entries: &[Entry], facts: &mut Vec<IndexEntry>) {
+/// Appends the index entries of `entries`.
+pub(crate) fn add_index_entries(entries: &[Entry], index_items: &mut Vec<IndexEntry>) {
     for Entry { record, rows, .. } in entries {
-        facts.push(IndexEntry::Transaction { id: record.id.0.0, position: record.position });
-        add_facts_of_rows(rows, record.position, facts);
+        index_items.push(IndexEntry::Transaction { id: record.id.0.0, position: record.position });
+        add_row_index_entries(rows, record.position, index_items);
     }
 }
 
-fn add_facts_of_rows(rows: &[Row], position: u32, facts: &mut Vec<IndexEntry>) {
+fn add_row_index_entries(rows: &[Row], position: u32, index_items: &mut Vec<IndexEntry>) {
     for (number, row) in (0u32..).zip(rows) {
-        subjects::facts(&row.record, position, number, facts);
+        subjects::index_items(&row.record, position, number, index_items);
     }
 }
 
-/// Waits for the next block that is handed over. With it comes the height below which none will be:
-/// what is missing there is to be read from the log.
+/// Waits up to `pause` for the next block on `blocks`. Also returns a height below which no block
+/// will arrive on the channel; the caller reads missing ones from the log.
 pub(crate) fn next_block<T>(
     shared: &Shared,
     blocks: &Receiver<T>,
@@ -135,136 +144,136 @@ pub(crate) fn next_block<T>(
     let received = blocks.recv_timeout(pause);
     let ready = match &received {
         Ok(block) => height(block),
-        // What became final just now is on its way, and takes far longer from the log.
+        // A block that just became final is about to arrive, which is much cheaper than reading it
+        // from the log.
         Err(RecvTimeoutError::Timeout) => before,
         Err(RecvTimeoutError::Disconnected) => final_height(),
     };
     (received, ready)
 }
 
-/// How long the indexer waits for a block before it looks at the log by itself.
-const INDEX_PAUSE: Duration = Duration::from_millis(100);
+/// Time that the indexer waits for a block before it checks the log.
+const INDEX_POLL: Duration = Duration::from_millis(100);
 
-/// After a failed write, as on a full disk, the index is tried again after so long.
+/// Delay before retrying a failed index write, for example on a full disk.
 const INDEX_RETRY: Duration = Duration::from_secs(1);
-/// Failures while the disk has room. An index that stays behind would say of transactions that they
-/// don't exist; after a restart it is made good from the log.
+/// Number of failures, other than on a full disk, after which the node stops. A lagging index would
+/// report existing transactions as unknown; a restart repairs it from the log.
 const INDEX_FAILURES_MAX: u32 = 30;
 
-/// Of the time, the index takes one part in so many while this node is far behind the cluster: the
-/// sooner it votes again, the better. It never rests for good, or it would for as long as a cluster
-/// without a quorum can't make blocks final.
-const INDEX_SHARE_BEHIND: u32 = 100;
+/// During catch-up the indexer runs for 1/N of the time, so that the node votes again sooner. It
+/// never pauses completely, because a cluster without a quorum could then stall it indefinitely.
+const INDEX_SHARE_CATCH_UP: u32 = 100;
 
-/// Gives way to catching up, if there is much of it, after work that began at `since`.
-fn give_way(shared: &Shared, since: Instant) {
-    let until = Instant::now() + since.elapsed() * (INDEX_SHARE_BEHIND - 1);
-    while Instant::now() < until && shared.is_far_behind() && !shared.stopping() {
+/// Sleeps during catch-up, in proportion to the work done since `since`.
+fn throttle_during_catch_up(shared: &Shared, since: Instant) {
+    let until = Instant::now() + since.elapsed() * (INDEX_SHARE_CATCH_UP - 1);
+    while Instant::now() < until && shared.is_catching_up() && !shared.stopping() {
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
-/// Indexes final blocks as they come. What the index lacks at the start, and what the writer had no
-/// room to hand over, is read from the log: payments never wait for the index.
-pub(crate) fn run_indexer(shared: &Shared, blocks: &Receiver<ToIndex>) {
-    come_after_others();
+/// Indexes final blocks as they arrive. Blocks missing at startup, or dropped because the queue was
+/// full, are read from the log, so payments never wait for the index.
+pub(crate) fn run_indexer(shared: &Shared, blocks: &Receiver<IndexJob>) {
+    lower_priority();
     let cpu = shared.metrics.thread(Stage::Background);
     let mut failures = 0;
     while let Err(reason) = index_all(shared, blocks, &cpu) {
-        tracing::error!(%reason, "the index waits; look-ups by id may miss newer transactions");
+        tracing::error!(%reason, "indexing is stalled; lookups by id may miss recent transactions");
         if shared.stopping() {
             return;
         }
         failures = if shared.health() == Health::StorageFull { 0 } else { failures + 1 };
         if failures > INDEX_FAILURES_MAX {
-            return shared.fail(format!("the index: {reason}"));
+            return shared.fail(format!("indexing failed: {reason}"));
         }
         std::thread::sleep(INDEX_RETRY);
     }
 }
 
-/// What the index takes of a block in the log.
-fn facts_at(shared: &Shared, height: u64) -> Result<Vec<IndexEntry>, HistoryError> {
+/// Reads the block at `height` from the log and returns its index entries.
+fn index_entries_at(shared: &Shared, height: u64) -> Result<Vec<IndexEntry>, HistoryError> {
     if shared.is_witness() {
-        // It is asked for blocks only, by their heights: its index notes how far it is.
+        // A witness serves blocks by height only, so its index records just the progress.
         return Ok(Vec::new());
     }
     let block = history::read_block(shared, height)?;
     Ok(index_entries(&block.entries, &block.genesis_rows))
 }
 
-fn index_all(shared: &Shared, blocks: &Receiver<ToIndex>, cpu: &ThreadClock) -> Result<(), String> {
+fn index_all(shared: &Shared, blocks: &Receiver<IndexJob>, cpu: &CpuMeter) -> Result<(), String> {
     let mut next = shared.index.next_height().unwrap_or(0);
     loop {
-        let (received, ready) = next_block(shared, blocks, INDEX_PAUSE, |block| block.height);
-        let over = matches!(received, Err(RecvTimeoutError::Disconnected));
+        let (received, ready) = next_block(shared, blocks, INDEX_POLL, |block| block.height);
+        let is_closed = matches!(received, Err(RecvTimeoutError::Disconnected));
         while next < ready && !shared.stopping() {
             let since = Instant::now();
-            let facts = match facts_at(shared, next) {
-                Ok(facts) => facts,
-                // There is nothing left that could be looked up.
+            let index_items = match index_entries_at(shared, next) {
+                Ok(index_items) => index_items,
+                // The block was pruned, so there is nothing to look up.
                 Err(HistoryError::Read(ReadError::Dropped { .. })) => Vec::new(),
-                Err(error @ HistoryError::Read(ReadError::Away { .. })) => {
-                    tracing::error!(%error, "the index waits for the archive");
+                Err(error @ HistoryError::Read(ReadError::ArchiveUnavailable { .. })) => {
+                    tracing::error!(%error, "indexing is stalled until the archive is available");
                     std::thread::sleep(INDEX_RETRY);
                     continue;
                 }
                 Err(error) => return Err(error.to_string()),
             };
-            shared.index.record(next, &facts).map_err(|error| error.to_string())?;
+            shared.index.record(next, &index_items).map_err(|error| error.to_string())?;
             next += 1;
             cpu.lap();
-            give_way(shared, since);
+            throttle_during_catch_up(shared, since);
         }
         if let Ok(block) = received
             && block.height == next
         {
             let since = Instant::now();
-            shared.index.record(next, &block.facts).map_err(|error| error.to_string())?;
+            shared.index.record(next, &block.index_items).map_err(|error| error.to_string())?;
             next += 1;
-            give_way(shared, since);
+            throttle_during_catch_up(shared, since);
         }
         cpu.lap();
-        if over && shared.is_rewinding() {
-            // It stays open, with what it has gathered.
+        if is_closed && shared.is_rolling_back() {
+            // The index stays open across a rollback and keeps its buffered entries.
             return Ok(());
         }
-        if over {
+        if is_closed {
             return shared.index.flush().map_err(|error| error.to_string());
         }
     }
 }
 
-/// Of the time, checkpoints may take one part in so many: with ten million accounts it took a
-/// seventh of a node's work to copy all of them each minute.
+/// Checkpointing may take 1/N of the time. With ten million accounts, checkpointing all of them
+/// every minute took a seventh of a node's work.
 const CHECKPOINTS_SHARE: u32 = 10;
-/// But they come at least once in so many times the configured time, however slow the disk is: a
-/// restart reads the log from the oldest on.
-const CHECKPOINTS_RARER_MAX: u32 = 10;
-/// While this node is far behind the cluster they come only once in so many times the configured
-/// time: the sooner it votes again, the better.
-const CHECKPOINTS_RARER_BEHIND: u32 = 100;
+/// Maximum factor by which the configured interval is stretched, however slow the disk is: recovery
+/// reads the log from the oldest checkpoint on.
+const INTERVAL_FACTOR_MAX: u32 = 10;
+/// Factor by which the interval is stretched during catch-up, so that the node votes again sooner.
+const INTERVAL_FACTOR_CATCH_UP: u32 = 100;
 
-/// Asks for one partition after the other, so that each is copied about once in the configured
-/// time, or less often when copying takes long.
-pub(crate) fn run_checkpoint_clock(shared: &Shared, sequencer: &Sender<ToSequencer>) {
+/// Requests checkpoints round-robin, so that each partition gets one about once per configured
+/// interval, or less often when they are slow to write.
+pub(crate) fn run_checkpoint_scheduler(shared: &Shared, sequencer: &Sender<ToSequencer>) {
     let interval = Duration::from_secs(shared.config.checkpoint_interval_s.max(1));
     let pause = interval / u32::try_from(PARTITIONS).unwrap_or(64);
-    let mut copied_at = [0u64; PARTITIONS];
+    let mut checkpointed_at = [0u64; PARTITIONS];
     loop {
-        for (partition, copied_at) in (0u16..).zip(&mut copied_at) {
-            let asked_at = Instant::now();
-            // A member that catches up takes its blocks from here, and the cluster waits for it.
-            let is_needed = shared.cluster.as_ref().is_some_and(|it| it.somebody_returns());
-            let least = if is_needed { pause * CHECKPOINTS_RARER_MAX } else { pause };
+        for (partition, checkpointed_at) in (0u16..).zip(&mut checkpointed_at) {
+            let requested_at = Instant::now();
+            // A recovering replica reads its blocks from this node, and the cluster is waiting for
+            // it.
+            let is_needed = shared.cluster.as_ref().is_some_and(|it| it.has_recovering_peer());
+            let min_wait = if is_needed { pause * INTERVAL_FACTOR_MAX } else { pause };
             let is_early = || {
                 let last = Duration::from_micros(shared.checkpoint_us.load(Ordering::Relaxed));
                 let wait = last.saturating_mul(CHECKPOINTS_SHARE);
-                let wait = match shared.is_far_behind() {
-                    true => pause * CHECKPOINTS_RARER_BEHIND,
-                    false => wait.clamp(least, pause * CHECKPOINTS_RARER_MAX),
+                let wait = match shared.is_catching_up() {
+                    true => pause * INTERVAL_FACTOR_CATCH_UP,
+                    false => wait.clamp(min_wait, pause * INTERVAL_FACTOR_MAX),
                 };
-                asked_at.elapsed() < wait
+                requested_at.elapsed() < wait
             };
             while is_early() {
                 if shared.stopping() {
@@ -273,17 +282,20 @@ pub(crate) fn run_checkpoint_clock(shared: &Shared, sequencer: &Sender<ToSequenc
                 std::thread::sleep(pause.min(Duration::from_millis(20)));
             }
             let height = shared.tip().height;
-            if height > *copied_at {
-                if sequencer.send(ToSequencer::Snapshot(partition, UnderWay::default())).is_err() {
+            if height > *checkpointed_at {
+                if sequencer
+                    .send(ToSequencer::Checkpoint(partition, InFlightToken::default()))
+                    .is_err()
+                {
                     return;
                 }
-                *copied_at = height;
+                *checkpointed_at = height;
             }
         }
     }
 }
 
-/// Writes a checkpoint as it is encoded: its bytes are never in memory all at once.
+/// Streams a checkpoint to disk while encoding it, so that its bytes are never all in memory.
 fn write(
     store: &CheckpointStore,
     partition: u16,
@@ -298,43 +310,50 @@ fn write(
     })
 }
 
-/// The height up to which every partition is in its newest checkpoint; 0 while one has none.
-fn held_up_to(store: &CheckpointStore) -> u64 {
-    // The newest comes last.
+/// Returns the height up to which checkpoints cover every partition; 0 if a partition has none.
+fn checkpointed_height(store: &CheckpointStore) -> u64 {
+    // The newest checkpoint of a partition is listed last and overwrites the others.
     let newest: BTreeMap<u16, u64> = store.list().into_iter().collect();
     if newest.len() < PARTITIONS { 0 } else { newest.into_values().min().unwrap_or(0) }
 }
 
-/// Writes copies as they come, until the writer is gone.
+/// Writes checkpoints as they arrive, until the channel is closed.
 pub(crate) fn run_checkpointer(
     shared: &Shared,
     store: &CheckpointStore,
-    copies: &Receiver<PartitionCopy>,
+    checkpoints: &Receiver<PartitionCheckpoint>,
 ) {
     let cpu = shared.metrics.thread(Stage::Background);
-    let note = || shared.metrics.checkpointed.store(held_up_to(store), Ordering::Relaxed);
+    let note = || shared.metrics.checkpointed.store(checkpointed_height(store), Ordering::Relaxed);
     note();
-    while let Ok(copy) = copies.recv() {
+    while let Ok(capture) = checkpoints.recv() {
         let start = Instant::now();
-        let PartitionCopy { partition, height, transactions, content, floors, under_way } = copy;
-        // Users and wallets are left out of one that builds on another.
+        let PartitionCheckpoint {
+            partition,
+            height,
+            transactions,
+            content,
+            base_levels,
+            in_flight,
+        } = capture;
+        // An incremental checkpoint omits users and wallets.
         let write_rows = |base, accounts: Option<&AccountRows>, others: &OtherRows| {
             write(store, partition, height, base, |out| {
                 transactions.serialize(out)?;
                 accounts.map_or(Ok(()), |accounts| accounts.write(out))?;
                 others.write(out)?;
-                floors.serialize(out)
+                base_levels.serialize(out)
             })
         };
         let written = match content {
-            Copied::State(PartitionSnapshot { accounts, others }, changes) => {
+            CheckpointContent::Full(PartitionSnapshot { accounts, others }, changes) => {
                 write_rows(None, Some(&accounts), &others)
-                    .map(|()| shared.bases.note(partition, changes, height))
+                    .map(|()| shared.bases.record(partition, changes, height))
             }
-            Copied::Newer(others, base) => write_rows(Some(base), None, &others),
-            Copied::Members(membership) => {
+            CheckpointContent::Incremental(others, base) => write_rows(Some(base), None, &others),
+            CheckpointContent::Witness(membership) => {
                 let membership = (*membership).clone();
-                let memory = witness::Memory { transactions, membership };
+                let memory = witness::WitnessCheckpoint { transactions, membership };
                 write(store, partition, height, None, |out| memory.serialize(out))
             }
         };
@@ -342,10 +361,10 @@ pub(crate) fn run_checkpointer(
             if error.source.kind() == io::ErrorKind::NotFound {
                 shared.bases.forget(partition);
             }
-            // The log has everything; a restart takes longer.
+            // Not fatal: the log has everything, and recovery only takes longer.
             tracing::warn!(%error, partition, "checkpoint not written");
         }
-        drop(under_way);
+        drop(in_flight);
         let took = u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
         shared.checkpoint_us.store(took, Ordering::Relaxed);
         note();

@@ -1,9 +1,9 @@
-//! Reading blocks back, whichever way they are kept.
+//! Block reader over both storage layouts.
 //!
-//! A ledger of one node keeps header, certificate and content together in its block log. In a
-//! cluster the log is the engine's: an entry was written before anybody voted, and may be no block
-//! at all, or a block that turned out void. What stands at a height is then in the certificates,
-//! and the block of the genesis has a log of its own.
+//! A single-node ledger stores header, certificate and body together in its block log. In a cluster
+//! the log is the Raft log: an entry is written before anyone votes, and may hold no block or a
+//! void one. The certificate log then determines the header at each height, and the genesis block
+//! has a log of its own.
 
 use crate::history::HistoryError;
 use kanjo_consensus::entry::{Content, Entry};
@@ -18,38 +18,38 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Reads final blocks. Cheap to clone.
+/// A reader of final blocks. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Blocks {
+pub(crate) struct BlockReader {
     chain: ChainId,
     log: LogReader,
     cluster: Option<ClusterLogs>,
 }
 
-/// What a member of a cluster keeps beside the engine's log.
+/// The logs that a cluster member keeps in addition to the Raft log.
 #[derive(Clone)]
 pub(crate) struct ClusterLogs {
     /// A [`SignedHeader`] for each final height.
     pub certificates: LogReader,
-    /// Those that are not on disk yet.
-    pub recent: Recent,
+    /// Certificates that are not on disk yet.
+    pub unpersisted: UnpersistedCertificates,
     /// Block 0.
     pub genesis: LogReader,
 }
 
-/// Certificates on their way to the disk, by height.
-pub(crate) type Recent = Arc<RwLock<BTreeMap<u64, SignedHeader>>>;
+/// Certificates waiting to be written to disk, by height.
+pub(crate) type UnpersistedCertificates = Arc<RwLock<BTreeMap<u64, SignedHeader>>>;
 
-/// How long a reader waits for an entry that the others have committed before this node's own disk
-/// had it.
+/// Time that a reader waits for an entry that the cluster committed before it reached the local
+/// disk.
 const ENTRY_WAIT: Duration = Duration::from_secs(2);
 
-impl Blocks {
+impl BlockReader {
     pub(crate) fn new(chain: ChainId, log: LogReader, cluster: Option<ClusterLogs>) -> Self {
         Self { chain, log, cluster }
     }
 
-    /// A block with its certificate.
+    /// Reads a block with its certificate.
     pub(crate) fn read(&self, height: u64) -> Result<Block, HistoryError> {
         let Some(cluster) = &self.cluster else {
             return self.decode(height, &bytes(&self.log, height)?);
@@ -67,13 +67,13 @@ impl Blocks {
             if block.header == header {
                 return Ok(Block { certificate, ..block });
             }
-            return Err(HistoryError::Differs(height));
+            return Err(HistoryError::NotCertified(height));
         }
         Ok(Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new() })
     }
 
-    /// Header and certificate of a block, without the rest.
-    pub(crate) fn signed(&self, height: u64) -> Result<SignedHeader, HistoryError> {
+    /// Reads only the header and certificate of a block.
+    pub(crate) fn signed_header(&self, height: u64) -> Result<SignedHeader, HistoryError> {
         if let Some(cluster) = &self.cluster {
             return read_signed(cluster, height);
         }
@@ -83,46 +83,48 @@ impl Blocks {
         Ok(SignedHeader { header, certificate })
     }
 
-    /// Hashes of the headers of these heights.
+    /// Returns the header hashes of the heights in `range`.
     pub(crate) fn header_hashes(&self, range: Range<u64>) -> Result<Vec<HeaderHash>, ReadError> {
         let Some(cluster) = &self.cluster else { return self.log.header_hashes(range) };
-        // First what is not on disk yet: what leaves it in between is on disk then.
-        let recent: Vec<HeaderHash> = {
-            let recent = cluster.recent.read();
-            recent.range(range.clone()).map(|(_, signed)| signed.header.hash().0).collect()
+        // Read the in-memory certificates first: any that are evicted meanwhile are on disk by
+        // then.
+        let unpersisted: Vec<HeaderHash> = {
+            let unpersisted = cluster.unpersisted.read();
+            unpersisted.range(range.clone()).map(|(_, signed)| signed.header.hash().0).collect()
         };
-        let on_disk = range.end.saturating_sub(recent.len() as u64).max(range.start);
+        let on_disk = range.end.saturating_sub(unpersisted.len() as u64).max(range.start);
         let mut hashes = cluster.certificates.header_hashes(range.start..on_disk)?;
-        hashes.extend(recent);
+        hashes.extend(unpersisted);
         Ok(hashes)
     }
 
-    /// Height after the last final block that can be read.
+    /// Returns the height after the last readable final block.
     pub(crate) fn next_height(&self) -> u64 {
         let Some(cluster) = &self.cluster else { return self.log.next_height() };
-        let recent = cluster.recent.read().last_key_value().map(|(height, _)| height + 1);
-        recent.unwrap_or_else(|| cluster.certificates.next_height())
+        let unpersisted = cluster.unpersisted.read().last_key_value().map(|(height, _)| height + 1);
+        unpersisted.unwrap_or_else(|| cluster.certificates.next_height())
     }
 
-    /// Heights that the engine's log holds and that are not final here yet.
-    pub(crate) fn not_final(&self) -> u64 {
+    /// Returns the number of heights in the Raft log that are not final locally.
+    pub(crate) fn unfinalized_count(&self) -> u64 {
         self.log.next_height().saturating_sub(self.next_height())
     }
 
-    /// The lowest height whose block is in the data directory itself.
-    pub(crate) fn first_height_here(&self) -> u64 {
-        self.log.first_height_here()
+    /// Returns the lowest height whose block is in the data directory rather than archived or
+    /// pruned.
+    pub(crate) fn first_local_height(&self) -> u64 {
+        self.log.first_local_height()
     }
 
-    /// Is this a member's way of keeping blocks?
-    pub(crate) fn is_of_member(&self) -> bool {
+    /// Returns whether the blocks are stored in the cluster layout.
+    pub(crate) fn is_clustered(&self) -> bool {
         self.cluster.is_some()
     }
 
-    /// What the engine's log holds at a height.
+    /// Reads the Raft log entry at `height`.
     pub(crate) fn entry(&self, height: u64) -> Result<Entry, HistoryError> {
-        let give_up_at = Instant::now() + ENTRY_WAIT;
-        while self.log.next_height() <= height && Instant::now() < give_up_at {
+        let deadline = Instant::now() + ENTRY_WAIT;
+        while self.log.next_height() <= height && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(1));
         }
         let bytes = bytes(&self.log, height)?;
@@ -140,7 +142,7 @@ fn bytes(log: &LogReader, height: u64) -> Result<Vec<u8>, HistoryError> {
 }
 
 fn read_signed(cluster: &ClusterLogs, height: u64) -> Result<SignedHeader, HistoryError> {
-    if let Some(signed) = cluster.recent.read().get(&height) {
+    if let Some(signed) = cluster.unpersisted.read().get(&height) {
         return Ok(signed.clone());
     }
     let bytes = bytes(&cluster.certificates, height)?;

@@ -1,14 +1,14 @@
-//! Time, behind a trait, so that tests and the simulator can own it.
+//! The wall clock, behind a trait so that tests and the simulator can control time.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A source of wall-clock time.
 pub trait Clock: Send + Sync {
-    /// Milliseconds since 1970-01-01 UTC.
+    /// Returns the milliseconds since 1970-01-01 UTC.
     fn now_ms(&self) -> u64;
 }
 
-/// The system's clock.
+/// The operating system's clock.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SystemClock;
 

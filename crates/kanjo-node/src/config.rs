@@ -1,43 +1,46 @@
-//! Settings of a node.
+//! Node configuration.
 
-use crate::archive::Archiving;
+use crate::archive::RetentionPolicy;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-/// Settings of a node. [`Config::new`] gives the defaults.
+/// The configuration of a node. [`Config::new`] returns the defaults.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// Data directory, made by [`crate::data::create`].
+    /// The data directory, created by [`crate::data::create`].
     pub data: PathBuf,
-    /// Where the HTTP API listens; loopback unless told otherwise.
+    /// The address of the HTTP API; loopback by default.
     pub listen: SocketAddr,
-    /// A block is cut at the latest this long after its first transaction, in milliseconds.
+    /// Time after its first transaction at which a block is closed, in milliseconds.
     pub block_interval_ms: u64,
-    /// A block is cut at this many transactions.
+    /// Number of transactions at which a block is closed.
     pub block_transactions_max: usize,
-    /// A block is cut at this many bytes, about: transactions and what they change beside the
-    /// balances.
+    /// Approximate size in bytes at which a block is closed. It counts the transactions and the
+    /// rows they change other than balances.
     pub block_bytes_max: usize,
-    /// Every partition is checkpointed about once in this many seconds while the ledger changes.
+    /// Approximate interval between checkpoints of each partition while the ledger changes, in
+    /// seconds.
     pub checkpoint_interval_s: u64,
-    /// Threads that check signatures; 0 for one per core. Half as many hash the state trees of a
-    /// large block.
+    /// Number of signature verification threads; 0 for one per core. Half as many hash the state
+    /// trees of a large block.
     pub verify_threads: usize,
     /// A member that comes back checks every signature it missed, also those that more than half of
     /// the executors have checked.
     pub check_all_signatures: bool,
-    /// Size of a segment of the block log.
+    /// Size of a block log segment, in bytes.
     pub segment_bytes: u64,
-    /// Keeps all rows a second time, for SQL ([`kanjo_view`]).
-    pub view: bool,
-    /// Most transactions between admission and finality; more are refused as `overloaded`.
+    /// Whether to keep a second copy of all rows in the MVCC store, for SQL.
+    pub mvcc: bool,
+    /// Maximum number of transactions between admission and finality; more are refused as
+    /// `overloaded`.
     pub in_flight_max: usize,
-    /// Old blocks leave the data directory while the node runs; all stay when there is none.
-    pub archiving: Option<Archiving>,
+    /// The retention policy applied while the node runs. If `None`, all blocks stay in the data
+    /// directory.
+    pub archiving: Option<RetentionPolicy>,
 }
 
 impl Config {
-    /// Defaults for the node in directory `data`.
+    /// Returns the default configuration for the data directory `data`.
     #[must_use]
     pub fn new(data: impl Into<PathBuf>) -> Self {
         Self {
@@ -50,7 +53,7 @@ impl Config {
             verify_threads: 0,
             check_all_signatures: false,
             segment_bytes: 64 << 20,
-            view: false,
+            mvcc: false,
             in_flight_max: 262_144,
             archiving: None,
         }

@@ -1,114 +1,121 @@
-//! What is left of a block's entries when it is sealed.
+//! Block summary: the data extracted from a block's entries when it is sealed.
 //!
-//! Entries are several times as large as their encoding, and out of the processor's caches by the
-//! time a block is final. So all that later stages want is taken in one pass, and entries are kept
-//! only for the view and for streams.
+//! Entries are several times larger than their encoding and have left the CPU cache by the time the
+//! block is final. Everything that later stages need is therefore extracted in one pass, and the
+//! entries are kept only for the MVCC store and for streams.
 
-use crate::background::add_facts;
+use crate::background::add_index_entries;
 use crate::entries::Entries;
 use bytes::Bytes;
-use kanjo_ledger::block::{Roots, roots_beside};
+use kanjo_ledger::block::{Roots, roots_with_visitor};
 use kanjo_store::index::IndexEntry;
 use kanjo_types::ChainId;
 use kanjo_types::block::{Certificate, Header};
 use kanjo_types::stored::{
-    Comparison, Entry, append_entry, append_head, append_tail, decode_block,
+    BlockComparison, Entry, append_entry, append_head, append_tail, decode_block,
 };
 use std::sync::{Arc, OnceLock};
 
-/// Room for the head of a block, which is known last. A longer one costs a copy of the block.
-const HEAD_ROOM: usize = 1_024;
+/// Bytes reserved for the block's head, which is computed last. A longer head costs a copy of the
+/// block.
+const HEAD_RESERVE: usize = 1_024;
 
-/// What stages behind the sealer take from the entries of a block.
+/// The data that the stages after the sealer need from a block's entries.
 #[derive(Default)]
-pub(crate) struct Notes {
-    /// For the index.
-    pub facts: Vec<IndexEntry>,
+pub(crate) struct SealedSummary {
+    /// The block's index entries.
+    pub index_items: Vec<IndexEntry>,
     /// Of a block that this member of a cluster made: R of each transaction's last signature.
     pub rs: Vec<[u8; 32]>,
 }
 
-/// The one pass; `read` gets all entries in order.
-fn pass(entries: &[Entry], with_rs: bool, mut read: impl FnMut(&[Entry])) -> (Roots, Notes) {
+/// Computes the roots and the summary in one pass, calling `read` on all entries in order.
+fn summarize(
+    entries: &[Entry],
+    with_rs: bool,
+    mut read: impl FnMut(&[Entry]),
+) -> (Roots, SealedSummary) {
     let rs = Vec::with_capacity(if with_rs { entries.len() } else { 0 });
-    let mut notes = Notes { facts: Vec::with_capacity(entries.len()), rs };
-    let roots = roots_beside(entries, |some| {
-        read(some);
-        add_facts(some, &mut notes.facts);
+    let mut summary = SealedSummary { index_items: Vec::with_capacity(entries.len()), rs };
+    let roots = roots_with_visitor(entries, |chunk| {
+        read(chunk);
+        add_index_entries(chunk, &mut summary.index_items);
         if with_rs {
-            let signatures = some.iter().filter_map(|entry| entry.raw.last_chunk::<64>());
-            notes.rs.extend(signatures.filter_map(|signature| signature.first_chunk::<32>()));
+            let signatures = chunk.iter().filter_map(|entry| entry.raw.last_chunk::<64>());
+            summary.rs.extend(signatures.filter_map(|signature| signature.first_chunk::<32>()));
         }
     });
-    (roots, notes)
+    (roots, summary)
 }
 
-/// The encoding of a block but for its head.
-pub(crate) struct Body(Vec<u8>);
+/// An encoded block without its head.
+pub(crate) struct EncodedBody(Vec<u8>);
 
-impl Body {
-    /// Encodes the entries of a block that is made here.
-    pub(crate) fn of(entries: &[Entry], with_rs: bool) -> (Self, Roots, Notes) {
-        let mut bytes = Vec::with_capacity(HEAD_ROOM + 448 * entries.len());
-        bytes.resize(HEAD_ROOM, 0);
-        let (roots, notes) = pass(entries, with_rs, |some| {
-            some.iter().for_each(|entry| append_entry(entry, &mut bytes));
+impl EncodedBody {
+    /// Encodes the entries of a locally produced block.
+    pub(crate) fn encode(entries: &[Entry], with_rs: bool) -> (Self, Roots, SealedSummary) {
+        let mut bytes = Vec::with_capacity(HEAD_RESERVE + 448 * entries.len());
+        bytes.resize(HEAD_RESERVE, 0);
+        let (roots, summary) = summarize(entries, with_rs, |chunk| {
+            chunk.iter().for_each(|entry| append_entry(entry, &mut bytes));
         });
         append_tail(&[], &mut bytes);
-        (Self(bytes), roots, notes)
+        (Self(bytes), roots, summary)
     }
 
-    /// The whole block.
-    pub(crate) fn behind(mut self, header: &Header, certificate: &Certificate) -> Bytes {
-        let mut head = Vec::with_capacity(HEAD_ROOM);
+    /// Prepends the head and returns the complete encoded block.
+    pub(crate) fn with_head(mut self, header: &Header, certificate: &Certificate) -> Bytes {
+        let mut head = Vec::with_capacity(HEAD_RESERVE);
         append_head(header, certificate, &mut head);
-        let start = HEAD_ROOM.saturating_sub(head.len());
-        self.0.splice(start..HEAD_ROOM, head);
+        let start = HEAD_RESERVE.saturating_sub(head.len());
+        self.0.splice(start..HEAD_RESERVE, head);
         Bytes::from(self.0).slice(start..)
     }
 }
 
-/// Are `bytes` the encoding of this header, without votes, and of these entries?
+/// Checks whether `bytes` encode this header, without votes, and these entries. Also returns the
+/// roots and the summary.
 pub(crate) fn compare(
     header: &Header,
     entries: &[Entry],
     bytes: &[u8],
     with_rs: bool,
-) -> (bool, Roots, Notes) {
-    let mut comparison = Comparison::begin(header, &Certificate::no_votes(), bytes);
-    let (roots, notes) = pass(entries, with_rs, |some| comparison.go_on(some));
-    (comparison.is_same(), roots, notes)
+) -> (bool, Roots, SealedSummary) {
+    let mut comparison = BlockComparison::begin(header, &Certificate::no_votes(), bytes);
+    let (roots, summary) = summarize(entries, with_rs, |chunk| comparison.compare_entries(chunk));
+    (comparison.finish(), roots, summary)
 }
 
-/// The entries of a sealed block, for whoever wants them when it is final.
-pub(crate) struct Content {
+/// The entries of a sealed block, for consumers that need them once it is final.
+pub(crate) struct BlockContent {
     entries: OnceLock<Arc<Entries>>,
-    /// The encoding, when entries were not kept.
+    /// The encoded block, if the entries were not kept.
     bytes: Bytes,
 }
 
-impl Content {
-    /// When somebody wants them.
-    pub(crate) fn kept(entries: Entries) -> Self {
+impl BlockContent {
+    /// Keeps the decoded entries, for a block that already has consumers.
+    pub(crate) fn from_entries(entries: Entries) -> Self {
         Self { entries: Arc::new(entries).into(), bytes: Bytes::new() }
     }
 
-    /// When nobody wants them yet: a stream may begin before the block is final.
-    pub(crate) fn encoded(bytes: Bytes) -> Self {
+    /// Keeps only the encoding. There is no consumer yet, but a stream may start before the block
+    /// is final.
+    pub(crate) fn from_bytes(bytes: Bytes) -> Self {
         Self { entries: OnceLock::new(), bytes }
     }
 
-    /// The entries, if nothing has to be decoded for them.
-    pub(crate) fn at_hand(&self) -> Option<&Arc<Entries>> {
+    /// Returns the entries if they are available without decoding.
+    pub(crate) fn decoded(&self) -> Option<&Arc<Entries>> {
         self.entries.get()
     }
 
-    /// Decodes them if need be, once for all who ask. The block must be final: then its bytes are
-    /// those that this node makes of them.
+    /// Returns the entries, decoding them on first use. The block must be final, which guarantees
+    /// that its bytes are this node's own encoding of them.
     pub(crate) fn entries(&self, chain: ChainId) -> &Arc<Entries> {
         self.entries.get_or_init(|| match decode_block(&self.bytes, chain) {
             Ok(block) => Arc::new(block.entries.into()),
-            Err(error) => unreachable!("a block is read as it was written: {error}"),
+            Err(error) => unreachable!("a final block always decodes: {error}"),
         })
     }
 }
@@ -126,7 +133,7 @@ mod tests {
         T::deserialize(&mut &[0; 1_024][..]).expect("a value")
     }
 
-    /// With fees in so many tokens, which make the head longer.
+    /// Returns a block with fees in `fees` tokens, which make its head longer.
     fn block(transactions: u32, fees: usize) -> Block {
         let salted = |salt: u32| {
             let mut transaction: SignedTransaction = zeros();
@@ -143,20 +150,20 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_a_block_is_lost_with_its_entries() {
-        for block in [block(1, 0), block(300, 0), block(2, HEAD_ROOM)] {
-            let (body, _, notes) = Body::of(&block.entries, true);
-            assert_eq!(notes.facts, index_entries(&block.entries, &[]));
-            assert_eq!(notes.rs.len(), block.entries.len());
-            let bytes = body.behind(&block.header, &block.certificate);
+    fn summary_and_encoding_preserve_the_whole_block() {
+        for block in [block(1, 0), block(300, 0), block(2, HEAD_RESERVE)] {
+            let (body, _, summary) = EncodedBody::encode(&block.entries, true);
+            assert_eq!(summary.index_items, index_entries(&block.entries, &[]));
+            assert_eq!(summary.rs.len(), block.entries.len());
+            let bytes = body.with_head(&block.header, &block.certificate);
             assert_eq!(bytes, encode_block(&block));
-            assert_eq!(compare(&block.header, &block.entries, &bytes, true).2.rs, notes.rs);
-            assert_eq!(Content::encoded(bytes).entries(zeros()).as_slice(), block.entries);
+            assert_eq!(compare(&block.header, &block.entries, &bytes, true).2.rs, summary.rs);
+            assert_eq!(BlockContent::from_bytes(bytes).entries(zeros()).as_slice(), block.entries);
         }
     }
 
     #[test]
-    fn another_byte_is_seen_in_every_part_of_a_block() {
+    fn a_changed_byte_is_detected_anywhere_in_a_block() {
         let block = block(300, 0);
         let is_same = |bytes: &[u8]| compare(&block.header, &block.entries, bytes, false).0;
         let bytes = encode_block(&block);

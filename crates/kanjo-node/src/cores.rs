@@ -1,31 +1,31 @@
-//! Work that is shared among all cores, and taken by one.
+//! Parallel map and read-ahead, each with a single consumer.
 
 use crossbeam_channel::bounded;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{available_parallelism, scope};
 
-/// Heights that a core reads one after the other: blocks that were written together are read
+/// Number of consecutive heights that one thread reads, so that blocks written together are read
 /// together.
-const RUN: usize = 4;
-/// Threads that read ahead at most. One thread takes what they read, and more of them would only
-/// hold more blocks in memory.
+const RUN_LENGTH: usize = 4;
+/// Maximum number of read-ahead threads. With a single consumer, more would only hold more blocks
+/// in memory.
 const READERS_MAX: usize = 4;
 
 fn cores() -> usize {
     available_parallelism().map_or(1, std::num::NonZero::get)
 }
 
-/// Does `work` for all items on all cores, and takes what comes of it on this thread, in any order,
-/// until something fails.
-pub(crate) fn in_any_order<T: Copy + Sync + Send, O: Send, E>(
+/// Applies `work` to all items on all cores and passes the results to `consume` on this thread, in
+/// any order. Stops at the first error.
+pub(crate) fn map_unordered<T: Copy + Sync + Send, O: Send, E>(
     items: &[T],
     work: &(impl Fn(T) -> O + Sync),
-    mut take: impl FnMut(T, O) -> Result<(), E>,
+    mut consume: impl FnMut(T, O) -> Result<(), E>,
 ) -> Result<(), E> {
     let next = AtomicUsize::new(0);
     scope(|scope| {
-        // Few results wait: each may be a large part of the ledger.
+        // Keep the queue short, because each result may be a large part of the ledger.
         let (sender, done) = bounded(1);
         for _ in 0..cores() {
             let (sender, next) = (sender.clone(), &next);
@@ -38,25 +38,30 @@ pub(crate) fn in_any_order<T: Copy + Sync + Send, O: Send, E>(
             });
         }
         drop(sender);
-        done.into_iter().try_for_each(|(item, outcome)| take(item, outcome))
+        done.into_iter().try_for_each(|(item, outcome)| consume(item, outcome))
     })
 }
 
-/// Reads `heights` on other cores ahead of this thread, which takes them in order until something
-/// fails.
-pub(crate) fn in_order<O: Send, E>(
+/// Reads `heights` ahead on other threads and passes the results to `consume` on this thread, in
+/// order. Stops at the first error.
+pub(crate) fn read_ahead<O: Send, E>(
     heights: Range<u64>,
     read: &(impl Fn(u64) -> O + Sync),
-    mut take: impl FnMut(u64, O) -> Result<(), E>,
+    mut consume: impl FnMut(u64, O) -> Result<(), E>,
 ) -> Result<(), E> {
-    let runs = || heights.clone().step_by(RUN).map(|from| from..heights.end.min(from + RUN as u64));
+    let runs = || {
+        heights
+            .clone()
+            .step_by(RUN_LENGTH)
+            .map(|from| from..heights.end.min(from + RUN_LENGTH as u64))
+    };
     let readers = cores().min(READERS_MAX);
     scope(|scope| {
         let queue = |reader: usize| {
-            let (sender, queue) = bounded(RUN);
+            let (sender, queue) = bounded(RUN_LENGTH);
             let own = runs().skip(reader).step_by(readers);
             scope.spawn(move || {
-                // Nobody takes more after a failure.
+                // The receiver is dropped after an error.
                 let _ = own.flatten().try_for_each(|height| sender.send(read(height)));
             });
             queue
@@ -64,9 +69,10 @@ pub(crate) fn in_order<O: Send, E>(
         let queues: Vec<_> = (0..readers).map(queue).collect();
         for (run, queue) in runs().zip(queues.iter().cycle()) {
             for height in run {
-                // A queue ends early only when its thread panicked, and then the scope does.
+                // A queue closes early only if its thread panicked, and the scope propagates that
+                // panic.
                 let Ok(outcome) = queue.recv() else { return Ok(()) };
-                take(height, outcome)?;
+                consume(height, outcome)?;
             }
         }
         Ok(())
@@ -75,13 +81,13 @@ pub(crate) fn in_order<O: Send, E>(
 
 #[cfg(test)]
 mod tests {
-    use super::{RUN, in_order};
+    use super::{RUN_LENGTH, read_ahead};
 
     #[test]
-    fn heights_that_are_read_on_all_cores_come_in_order_and_once() {
-        for (from, to) in [(0, 0), (3, 4), (0, RUN as u64), (5, 1_003)] {
+    fn read_ahead_delivers_each_height_once_and_in_order() {
+        for (from, to) in [(0, 0), (3, 4), (0, RUN_LENGTH as u64), (5, 1_003)] {
             let mut taken = Vec::new();
-            let done = in_order(from..to, &|height| height * 2, |height, read| {
+            let done = read_ahead(from..to, &|height| height * 2, |height, read| {
                 taken.push((height, read));
                 Ok::<(), ()>(())
             });
@@ -91,9 +97,9 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_taken_after_a_failure_and_nobody_waits_for_ever() {
+    fn read_ahead_stops_at_the_first_error_without_deadlock() {
         let mut taken = 0;
-        let done = in_order(0..1_000_000, &|height| height, |height, _| {
+        let done = read_ahead(0..1_000_000, &|height| height, |height, _| {
             taken += 1;
             if height == 17 { Err("full") } else { Ok(()) }
         });

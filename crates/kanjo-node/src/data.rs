@@ -1,14 +1,14 @@
-//! A node's data directory.
+//! The layout and creation of a node's data directory.
 //!
 //! ```text
 //! DIR/genesis.json   the genesis (public)
 //! DIR/vote.key       the node's vote key, 64 hexadecimal digits, mode 0600
-//! DIR/log/           the block log: the only truth
-//! DIR/checkpoints/   state by partition, for a fast restart
-//! DIR/index/         look-ups, rebuilt from the log when damaged
+//! DIR/log/           the block log: the source of truth
+//! DIR/checkpoints/   state by partition, for fast recovery
+//! DIR/index/         secondary index, rebuilt from the log when damaged
 //! ```
 
-use kanjo_link::keys::LinkKey;
+use kanjo_link::keys::TransportKey;
 use kanjo_types::Genesis;
 use kanjo_types::genesis::GenesisError;
 use kanjo_types::signature::{KeyKind, SecretKey};
@@ -17,44 +17,47 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-/// Largest genesis file that is read.
+/// Maximum size of a genesis file.
 const GENESIS_BYTES_MAX: u64 = 64 << 20;
 
-/// The data directory can't be made or used.
+/// The data directory cannot be created or used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataError {
-    /// It already holds a ledger.
+    /// The directory already holds a ledger.
     #[error("{0} already holds a ledger; choose another directory or start the node with it")]
-    AlreadyThere(PathBuf),
-    /// It holds no ledger.
-    #[error("{0} holds no ledger (no genesis.json); make one with 'kanjo init'")]
+    AlreadyExists(PathBuf),
+    /// The directory holds no ledger.
+    #[error("{0} holds no ledger (no genesis.json); create one with 'kanjo init'")]
     NoLedger(PathBuf),
     /// A file could not be read or written.
     #[error("{path}: {source}")]
     Io {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
-    /// The genesis file is not JSON of a genesis.
+    /// The genesis file cannot be parsed.
     #[error("{path} is not a genesis: {reason}")]
     NotAGenesis {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// The genesis breaks a rule.
+    /// The genesis is invalid.
     #[error("{path}: {source}")]
     Genesis {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Which rule.
+        /// The violated rule.
         source: GenesisError,
     },
-    /// The vote key is not one of the genesis's voters'.
-    #[error("the vote key in {0} belongs to no voter of the genesis; use the key made with it")]
+    /// The vote key does not belong to a voter of the genesis.
+    #[error(
+        "the vote key in {0} belongs to no voter of the genesis; use the key that was created \
+        with the genesis"
+    )]
     NotAVoter(PathBuf),
     /// The vote key file is damaged.
     #[error("{0} is not a vote key: expected 64 hexadecimal digits")]
@@ -77,22 +80,22 @@ pub(crate) fn log_path(dir: &Path) -> PathBuf {
     dir.join("log")
 }
 
-/// Certificates of a member of a cluster.
+/// Returns the path of a cluster member's certificate log.
 pub(crate) fn certificates_path(dir: &Path) -> PathBuf {
     dir.join("certificates")
 }
 
-/// Block 0 of a member of a cluster.
+/// Returns the path of the log that holds a cluster member's block 0.
 pub(crate) fn genesis_log_path(dir: &Path) -> PathBuf {
     dir.join("genesis-log")
 }
 
-/// What the engine of a member keeps beside its log.
-pub(crate) fn engine_path(dir: &Path) -> PathBuf {
+/// Returns the path of a cluster member's Raft metadata.
+pub(crate) fn raft_path(dir: &Path) -> PathBuf {
     dir.join("engine")
 }
 
-/// The key of a member's links to others.
+/// Returns the path of a cluster member's transport key.
 pub(crate) fn link_key_path(dir: &Path) -> PathBuf {
     dir.join("link.key")
 }
@@ -105,15 +108,15 @@ pub(crate) fn index_path(dir: &Path) -> PathBuf {
     dir.join("index")
 }
 
-/// Makes the data directory of a new ledger.
+/// Creates the data directory of a new single-node ledger.
 ///
 /// # Errors
-/// [`DataError`]; an existing ledger is never touched.
+/// Returns [`DataError`]; an existing ledger is never modified.
 pub fn create(dir: &Path, genesis: &Genesis, vote_secret: [u8; 32]) -> Result<(), DataError> {
     let path = genesis_path(dir);
     genesis.check().map_err(|source| DataError::Genesis { path: path.clone(), source })?;
     if path.exists() || log_path(dir).exists() {
-        return Err(DataError::AlreadyThere(dir.to_owned()));
+        return Err(DataError::AlreadyExists(dir.to_owned()));
     }
     let key = vote_key(vote_secret);
     if voter_position(genesis, &key).is_none() {
@@ -125,22 +128,22 @@ pub fn create(dir: &Path, genesis: &Genesis, vote_secret: [u8; 32]) -> Result<()
         reason: error.to_string(),
     })?;
     write_durably(&vote_key_path(dir), hex::encode(vote_secret).as_bytes(), 0o600)?;
-    // The genesis comes last: a directory without it is no ledger.
+    // Write the genesis last: without it, the directory does not count as a ledger.
     write_durably(&path, json.as_bytes(), 0o644)?;
     let handle = fs::File::open(dir).map_err(io_error(dir))?;
     handle.sync_all().map_err(io_error(dir))
 }
 
-/// Makes the data directory of a member: the genesis and the key of its links. Its vote key is with
-/// its sentinel.
+/// Creates the data directory of a cluster member, with the genesis and its transport key. The vote
+/// key stays with its sentinel.
 ///
 /// # Errors
-/// [`DataError`]; an existing ledger is never touched.
-pub fn create_member(dir: &Path, genesis: &Genesis, link: &LinkKey) -> Result<(), DataError> {
+/// Returns [`DataError`]; an existing ledger is never modified.
+pub fn create_member(dir: &Path, genesis: &Genesis, link: &TransportKey) -> Result<(), DataError> {
     let path = genesis_path(dir);
     genesis.check().map_err(|source| DataError::Genesis { path: path.clone(), source })?;
     if path.exists() || log_path(dir).exists() {
-        return Err(DataError::AlreadyThere(dir.to_owned()));
+        return Err(DataError::AlreadyExists(dir.to_owned()));
     }
     fs::create_dir_all(dir).map_err(io_error(dir))?;
     let json = serde_json::to_string_pretty(genesis).map_err(|error| DataError::NotAGenesis {
@@ -164,10 +167,10 @@ fn write_durably(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DataError> 
     file.sync_all().map_err(io_error(path))
 }
 
-/// Reads and checks the genesis of the ledger in `dir`.
+/// Reads and validates the genesis of the ledger in `dir`.
 ///
 /// # Errors
-/// [`DataError`] when there is none, or it is damaged.
+/// Returns [`DataError`] if the genesis is missing or invalid.
 pub fn load_genesis(dir: &Path) -> Result<Genesis, DataError> {
     let path = genesis_path(dir);
     if !path.exists() {
@@ -176,19 +179,21 @@ pub fn load_genesis(dir: &Path) -> Result<Genesis, DataError> {
     read_genesis(&path)
 }
 
-/// Reads and checks a genesis file.
+/// Reads and validates a genesis file.
 ///
 /// # Errors
-/// [`DataError`] when it can't be read, is no genesis, or breaks a rule.
+/// Returns [`DataError`] if the file cannot be read or parsed, or the genesis is invalid.
 pub fn read_genesis(path: &Path) -> Result<Genesis, DataError> {
-    let not = |reason: String| DataError::NotAGenesis { path: path.to_owned(), reason };
+    let invalid = |reason: String| DataError::NotAGenesis { path: path.to_owned(), reason };
     let length = fs::metadata(path).map_err(io_error(path))?.len();
     if length > GENESIS_BYTES_MAX {
-        return Err(not(format!("{length} bytes; at most {GENESIS_BYTES_MAX} are read")));
+        return Err(invalid(format!(
+            "the file has {length} bytes; the limit is {GENESIS_BYTES_MAX}"
+        )));
     }
     let bytes = fs::read(path).map_err(io_error(path))?;
     let genesis: Genesis =
-        serde_json::from_slice(&bytes).map_err(|error| not(error.to_string()))?;
+        serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
     genesis.check().map_err(|source| DataError::Genesis { path: path.to_owned(), source })?;
     Ok(genesis)
 }
@@ -206,17 +211,17 @@ fn voter_position(genesis: &Genesis, key: &SecretKey) -> Option<u16> {
     u16::try_from(position).ok()
 }
 
-/// Bytes free where `dir` is; nothing when that can't be found out.
+/// Returns the free bytes on the file system of `dir`, or `None` if they cannot be determined.
 pub fn disk_free(dir: &Path) -> Option<u64> {
-    let about = rustix::fs::statvfs(dir).ok()?;
-    Some(about.f_bavail.saturating_mul(about.f_frsize))
+    let stats = rustix::fs::statvfs(dir).ok()?;
+    Some(stats.f_bavail.saturating_mul(stats.f_frsize))
 }
 
 /// The node's vote key and its position among the voters.
 pub(crate) struct Voter {
     pub key: SecretKey,
     pub position: u16,
-    /// Hash of its certificate.
+    /// The hash of the node's certificate.
     pub certificate: kanjo_types::Hash,
 }
 

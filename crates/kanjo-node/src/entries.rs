@@ -1,46 +1,48 @@
-//! The entries of a block, in memory that the next block takes again.
+//! Buffer pool for the entry vectors of blocks.
 //!
-//! Those of a full block are seven megabytes. The allocator puts such lists somewhere else each
-//! time, and memory that comes from the system costs more than the execution that fills it.
+//! The entries of a full block take 7 MB. The allocator places each such vector at a new address,
+//! and getting fresh memory from the kernel costs more than the execution that fills it.
 
 use kanjo_types::stored::Entry;
 use parking_lot::Mutex;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-/// Lists that are kept, 49 MB at most; when all are in use, a block has one of its own.
-const LISTS: usize = 6;
-/// Entries that a kept list has room for: those of a block that is full by default, and of the jobs
-/// that fill it.
-const ROOM: usize = 10_240;
-/// Smaller lists are left to the allocator.
-const LARGE: usize = 768;
+/// Number of pooled vectors, 49 MB in total at most. When all are in use, a block allocates its
+/// own.
+const POOL_SIZE: usize = 6;
+/// Capacity of a pooled vector: a full block at the default size, plus the jobs that overshoot it.
+const POOLED_CAPACITY: usize = 10_240;
+/// Minimum length for which the pool is used.
+const POOLED_LEN_MIN: usize = 768;
 
-/// Empty lists, the one that was used last on top. None takes memory before it is needed.
+/// A LIFO pool of empty vectors, each allocated on first use.
 #[derive(Clone)]
-pub(crate) struct Spare(Arc<Mutex<Vec<Vec<Entry>>>>);
+pub(crate) struct EntryPool(Arc<Mutex<Vec<Vec<Entry>>>>);
 
-impl Default for Spare {
+impl Default for EntryPool {
     fn default() -> Self {
-        Self(Arc::new(Mutex::new(vec![Vec::new(); LISTS])))
+        Self(Arc::new(Mutex::new(vec![Vec::new(); POOL_SIZE])))
     }
 }
 
-/// A list of entries; one that was spare is so again when it is dropped.
+/// A vector of entries. A pooled one returns to its pool when dropped.
 #[derive(Default)]
 pub(crate) struct Entries {
     list: Vec<Entry>,
-    home: Option<Spare>,
+    pool: Option<EntryPool>,
 }
 
 impl Entries {
-    /// Makes room for so many more: entries are large, and a list that grows moves them.
-    pub(crate) fn make_room(&mut self, more: usize, spare: &Spare) {
-        let is_worth = self.home.is_none() && (LARGE..=ROOM).contains(&(self.len() + more));
-        if let Some(mut list) = is_worth.then(|| spare.0.lock().pop()).flatten() {
-            list.reserve_exact(ROOM);
+    /// Reserves capacity for `more` entries, from the pool if worthwhile. Entries are large, so
+    /// moving them on growth is expensive.
+    pub(crate) fn reserve_pooled(&mut self, more: usize, entry_pool: &EntryPool) {
+        let use_pool = self.pool.is_none()
+            && (POOLED_LEN_MIN..=POOLED_CAPACITY).contains(&(self.len() + more));
+        if let Some(mut list) = use_pool.then(|| entry_pool.0.lock().pop()).flatten() {
+            list.reserve_exact(POOLED_CAPACITY);
             list.append(&mut self.list);
-            (self.list, self.home) = (list, Some(spare.clone()));
+            (self.list, self.pool) = (list, Some(entry_pool.clone()));
         }
         self.list.reserve(more);
     }
@@ -48,17 +50,17 @@ impl Entries {
 
 impl From<Vec<Entry>> for Entries {
     fn from(list: Vec<Entry>) -> Self {
-        Self { list, home: None }
+        Self { list, pool: None }
     }
 }
 
 impl Drop for Entries {
     fn drop(&mut self) {
-        let Some(home) = &self.home else { return };
+        let Some(pool) = &self.pool else { return };
         let mut list = std::mem::take(&mut self.list);
         list.clear();
-        list.shrink_to(ROOM);
-        home.0.lock().push(list);
+        list.shrink_to(POOLED_CAPACITY);
+        pool.0.lock().push(list);
     }
 }
 
@@ -94,20 +96,20 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn lists_come_back_empty_and_no_more_or_larger_than_they_were() {
-        let (spare, raw) = (Spare::default(), Bytes::from(vec![1]));
+    fn vectors_return_empty_and_the_pool_does_not_grow() {
+        let (entry_pool, raw) = (EntryPool::default(), Bytes::from(vec![1]));
         let block = |_| {
             let mut entries = Entries::default();
             entries.push(entry(raw.clone()));
-            entries.make_room(LARGE, &spare);
-            entries.make_room(2 * ROOM, &spare);
+            entries.reserve_pooled(POOLED_LEN_MIN, &entry_pool);
+            entries.reserve_pooled(2 * POOLED_CAPACITY, &entry_pool);
             assert_eq!(*entries, [entry(raw.clone())]);
             entries
         };
         for _ in 0..2 {
-            drop((0..LISTS + 2).map(block).collect::<Vec<_>>());
-            assert!(raw.is_unique(), "nothing of a block stays");
-            assert!(spare.0.lock().iter().map(Vec::capacity).eq([ROOM; LISTS]));
+            drop((0..POOL_SIZE + 2).map(block).collect::<Vec<_>>());
+            assert!(raw.is_unique(), "no entry is retained");
+            assert!(entry_pool.0.lock().iter().map(Vec::capacity).eq([POOLED_CAPACITY; POOL_SIZE]));
         }
     }
 }

@@ -1,39 +1,39 @@
-//! Evidence for reversals: made from the log for those who order one, and the header hashes that a
-//! transaction with evidence is executed with.
+//! Reversal proofs: builds them from the log for clients, and supplies the header hashes that they
+//! are verified against during execution.
 
-use crate::history::{HistoryError, Walk, read_block, rows_at};
+use crate::history::{BlockCursor, HistoryError, read_block, rows_at};
 use crate::shared::{Health, Shared};
-use kanjo_ledger::Verified;
+use kanjo_ledger::VerifiedTransaction;
 use kanjo_ledger::block::{receipt_hash, rows_root};
 use kanjo_ledger::evidence::needs_before;
 use kanjo_proof::merkle;
-use kanjo_types::money::Evidence;
+use kanjo_types::money::ReversalEvidence;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::{Block, Entry, Location, Row};
-use kanjo_types::transaction::Refused;
+use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Hash, Record};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// How long the sequencer waits for the blocks before the one under way to be on disk.
+/// Time that the sequencer waits for earlier blocks to become final.
 const HEADERS_WAIT: Duration = Duration::from_secs(2);
 const HEADERS_POLL: Duration = Duration::from_millis(1);
-/// Most blocks that are read for the evidence of one transaction.
-const EVIDENCE_BLOCKS_MAX: usize = 8_192;
+/// Maximum number of blocks read for one reversal proof.
+const PROOF_BLOCKS_MAX: usize = 8_192;
 
-/// Gives a transaction the hashes of all headers below block `below` that its evidence needs. The
-/// newest may still be on their way to the disk: then it waits, so that every node and every audit
-/// sets the same.
+/// Attaches to a transaction the hashes of the headers below height `below` that its reversal
+/// proofs refer to. Waits for those that are not final yet, so that every replica and every audit
+/// uses the same hashes.
 ///
 /// # Errors
-/// A temporary refusal when the blocks don't come: nothing is recorded that others would see
-/// otherwise.
+/// Returns a temporary refusal if the blocks do not become final in time, so that nothing is
+/// recorded that others would execute differently.
 pub(crate) fn set_headers(
     shared: &Shared,
-    verified: &mut Verified,
+    verified: &mut VerifiedTransaction,
     below: u64,
-) -> Result<(), Refused> {
-    let mut wanted = verified.wanted_headers();
+) -> Result<(), RefusalError> {
+    let mut wanted = verified.required_header_heights();
     wanted.retain(|height| *height < below);
     if let Some(last) = wanted.last() {
         wait_final(shared, *last)?;
@@ -41,8 +41,8 @@ pub(crate) fn set_headers(
     let mut headers = Vec::with_capacity(wanted.len());
     for height in wanted {
         let hashes = shared.log.header_hashes(height..height + 1).map_err(|error| {
-            tracing::error!(%error, height, "a header hash can't be read");
-            Refused::new(Refusal::Stopping, "node")
+            tracing::error!(%error, height, "cannot read a header hash");
+            RefusalError::new(Refusal::Stopping, "node")
         })?;
         headers.extend(hashes.into_iter().map(|hash| (height, Hash(hash))));
     }
@@ -50,10 +50,15 @@ pub(crate) fn set_headers(
     Ok(())
 }
 
-/// The hashes of the headers below block `below` that the evidence of a committed transaction
-/// needs: all that are there. They are committed, so they are known here, final or not.
-pub(crate) fn headers_below(shared: &Shared, verified: &Verified, below: u64) -> Vec<(u64, Hash)> {
-    let wanted = verified.wanted_headers().into_iter().filter(|height| *height < below);
+/// Returns the hashes of the headers below height `below` that a committed transaction's reversal
+/// proofs refer to. Those headers are committed, so they are known locally even if they are not
+/// final.
+pub(crate) fn headers_below(
+    shared: &Shared,
+    verified: &VerifiedTransaction,
+    below: u64,
+) -> Vec<(u64, Hash)> {
+    let wanted = verified.required_header_heights().into_iter().filter(|height| *height < below);
     let hash_of = |height: u64| {
         if let Some(hash) = shared.pending_headers.read().get(&height) {
             return Some((height, *hash));
@@ -64,51 +69,54 @@ pub(crate) fn headers_below(shared: &Shared, verified: &Verified, below: u64) ->
     wanted.filter_map(hash_of).collect()
 }
 
-fn wait_final(shared: &Shared, height: u64) -> Result<(), Refused> {
-    let give_up_at = Instant::now() + HEADERS_WAIT;
+fn wait_final(shared: &Shared, height: u64) -> Result<(), RefusalError> {
+    let deadline = Instant::now() + HEADERS_WAIT;
     while shared.tip().height < height {
         let refusal = match shared.health() {
             Health::StorageFull => Some(Refusal::StorageFull),
-            Health::Stopped(_) | Health::Rewinding { .. } => Some(Refusal::Stopping),
+            Health::Stopped(_) | Health::RollingBack { .. } => Some(Refusal::Stopping),
             Health::Running | Health::Stopping => {
-                (Instant::now() >= give_up_at).then_some(Refusal::Overloaded)
+                (Instant::now() >= deadline).then_some(Refusal::Overloaded)
             }
         };
         if let Some(refusal) = refusal {
-            return Err(Refused::new(refusal, "node"));
+            return Err(RefusalError::new(refusal, "node"));
         }
         std::thread::sleep(HEADERS_POLL);
     }
     Ok(())
 }
 
-/// Why there is no evidence of a transaction.
-pub(crate) enum NoEvidence {
-    /// The log can't be read.
+/// The reason why a reversal proof cannot be built.
+pub(crate) enum ReversalProofError {
+    /// The log cannot be read.
     History(HistoryError),
-    /// It changed wallet states that were made in too many blocks.
-    TooMuch,
+    /// The previous versions of the changed wallet states are spread over too many blocks.
+    TooManyBlocks,
 }
 
-impl From<HistoryError> for NoEvidence {
+impl From<HistoryError> for ReversalProofError {
     fn from(error: HistoryError) -> Self {
         Self::History(error)
     }
 }
 
-/// What the transaction at `at` did, for a reversal.
-pub(crate) fn evidence(shared: &Shared, at: Location) -> Result<Evidence, NoEvidence> {
+/// Builds the proof of what the transaction at `at` did, as needed to reverse it.
+pub(crate) fn reversal_proof(
+    shared: &Shared,
+    at: Location,
+) -> Result<ReversalEvidence, ReversalProofError> {
     let block = read_block(shared, at.height)?;
     let missing = || HistoryError::NoSuchVersion { height: at.height };
     let entry = block.entries.get(at.position as usize).ok_or_else(missing)?;
     let path = receipt_path(&block, at).ok_or_else(missing)?;
-    Ok(Evidence {
+    Ok(ReversalEvidence {
         header: block.header.clone(),
         record: entry.record.clone(),
         receipt: entry.receipt(rows_root(&entry.rows)),
         path,
         rows: entry.rows.iter().map(|row| row.record.clone()).collect(),
-        before: before(shared, entry)?,
+        before: previous_versions(shared, entry)?,
     })
 }
 
@@ -117,23 +125,23 @@ fn receipt_path(block: &Block, at: Location) -> Option<Vec<Hash>> {
     merkle::inclusion(&hashes, at.position as usize)
 }
 
-/// The versions before the wallet states and claims that a transaction made, in their order; block
-/// by block, so that each is read once.
-fn before(shared: &Shared, entry: &Entry) -> Result<Vec<Record>, NoEvidence> {
-    let has_one = |row: &&Row| needs_before(&row.record);
+/// Returns the previous versions of the wallet states and claims that a transaction wrote, in row
+/// order. They are read in block order, so that each block is read once.
+fn previous_versions(shared: &Shared, entry: &Entry) -> Result<Vec<Record>, ReversalProofError> {
+    let has_previous = |row: &&Row| needs_before(&row.record);
     let mut wanted: Vec<(Location, usize, &Row)> = Vec::new();
-    for (number, row) in entry.rows.iter().filter(has_one).enumerate() {
+    for (number, row) in entry.rows.iter().filter(has_previous).enumerate() {
         wanted.push((row.previous_at, number, row));
     }
     wanted.sort_unstable_by_key(|(at, number, _)| (*at, *number));
     let blocks: BTreeSet<u64> = wanted.iter().map(|(at, _, _)| at.height).collect();
-    if blocks.len() > EVIDENCE_BLOCKS_MAX {
-        return Err(NoEvidence::TooMuch);
+    if blocks.len() > PROOF_BLOCKS_MAX {
+        return Err(ReversalProofError::TooManyBlocks);
     }
-    let mut walk = Walk::new(shared);
+    let mut cursor = BlockCursor::new(shared);
     let mut found = BTreeMap::new();
     for (at, number, row) in wanted {
-        let rows = rows_at(walk.block(at.height)?, at.position);
+        let rows = rows_at(cursor.block(at.height)?, at.position);
         let previous = rows.iter().find(|previous| previous.hash == row.record.previous());
         let previous = previous.ok_or(HistoryError::NoSuchVersion { height: at.height })?;
         found.insert(number, previous.record.clone());

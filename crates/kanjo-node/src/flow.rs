@@ -1,15 +1,15 @@
-//! Room for blocks that were made here and are not final yet.
+//! Backpressure: limits the locally produced blocks that are not final yet.
 
 use parking_lot::{Condvar, Mutex};
 
-/// Most blocks on their way: more would only be smaller ones.
+/// Maximum number of blocks in flight. A higher limit would only make the blocks smaller.
 const BLOCKS_MAX: usize = 8;
-/// Most bytes on their way.
+/// Maximum total size of the blocks in flight.
 const BYTES_MAX: usize = 64 << 20;
 
-/// Counts blocks on their way; makers wait for room.
+/// A limit on the number and size of in-flight blocks.
 #[derive(Default)]
-pub(crate) struct Flow {
+pub(crate) struct InFlightLimiter {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -21,9 +21,10 @@ struct State {
     is_closed: bool,
 }
 
-impl Flow {
-    /// Waits for room; false when the node stops.
-    pub(crate) fn enter(&self, bytes: usize) -> bool {
+impl InFlightLimiter {
+    /// Blocks until a block of `bytes` fits within the limits. Returns `false` if the node is
+    /// stopping.
+    pub(crate) fn acquire(&self, bytes: usize) -> bool {
         let mut state = self.state.lock();
         while !state.is_closed
             && (state.blocks >= BLOCKS_MAX
@@ -36,15 +37,15 @@ impl Flow {
         !state.is_closed
     }
 
-    /// A block is final.
-    pub(crate) fn leave(&self, bytes: usize) {
+    /// Releases the capacity of a block that has become final.
+    pub(crate) fn release(&self, bytes: usize) {
         let mut state = self.state.lock();
         state.blocks = state.blocks.saturating_sub(1);
         state.bytes = state.bytes.saturating_sub(bytes);
         self.changed.notify_all();
     }
 
-    /// Lets everybody go.
+    /// Wakes all waiters and makes `acquire` return `false` from now on.
     pub(crate) fn close(&self) {
         self.state.lock().is_closed = true;
         self.changed.notify_all();

@@ -1,4 +1,5 @@
-//! Reading back: blocks from the log, record versions from blocks, a row's past by its own links.
+//! History reads: blocks from the log, record versions from blocks, and a row's earlier versions by
+//! following its back-pointers.
 
 use crate::shared::Shared;
 use kanjo_api::RecordView;
@@ -9,7 +10,7 @@ use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Block, Location, Row};
 use kanjo_types::{Hash, Table, TransactionId};
 
-/// A block can't be read back.
+/// A block cannot be read from the log.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HistoryError {
     #[error("block {0} is not in the log")]
@@ -19,10 +20,10 @@ pub(crate) enum HistoryError {
     #[error("block {height} in the log: {source}")]
     Decode { height: u64, source: DecodeError },
     #[error("block {0} in the log is not the one that was certified")]
-    Differs(u64),
-    #[error("entry {height} of the log: {why}")]
+    NotCertified(u64),
+    #[error("log entry {height}: {why}")]
     Entry { height: u64, why: String },
-    #[error("block {height} does not hold the version of a row that is said to come from it")]
+    #[error("block {height} does not hold the row version that is referenced there")]
     NoSuchVersion { height: u64 },
 }
 
@@ -30,12 +31,12 @@ pub(crate) fn read_block(shared: &Shared, height: u64) -> Result<Block, HistoryE
     shared.log.read(height)
 }
 
-/// Header and certificate of a block, without decoding the rest.
+/// Reads a block's header and certificate without decoding its body.
 pub(crate) fn read_header(shared: &Shared, height: u64) -> Result<SignedHeader, HistoryError> {
-    shared.log.signed(height)
+    shared.log.signed_header(height)
 }
 
-/// The rows made by the transaction at `position` of a block; all rows of the genesis for block 0.
+/// Returns the rows written by the transaction at `position`; for block 0, all genesis rows.
 pub(crate) fn rows_at(block: &Block, position: u32) -> &[Row] {
     if block.header.height == 0 {
         return &block.genesis_rows;
@@ -43,14 +44,13 @@ pub(crate) fn rows_at(block: &Block, position: u32) -> &[Row] {
     block.entries.get(position as usize).map_or(&[], |entry| &entry.rows)
 }
 
-/// Blocks read one after the other; the last one is kept, since versions made close together share
-/// it.
-pub(crate) struct Walk<'a> {
+/// A block reader that caches the last block, because nearby versions often share one.
+pub(crate) struct BlockCursor<'a> {
     shared: &'a Shared,
     block: Option<Block>,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> BlockCursor<'a> {
     pub(crate) fn new(shared: &'a Shared) -> Self {
         Self { shared, block: None }
     }
@@ -64,22 +64,22 @@ impl<'a> Walk<'a> {
     }
 }
 
-/// The version of the row `key` of `table` that was made at `at`, and where the one before it was
-/// made.
+/// Returns the version of row `key` in `table` that was written at `at`, and the location of the
+/// previous version.
 pub(crate) fn version_at(
-    walk: &mut Walk<'_>,
+    cursor: &mut BlockCursor<'_>,
     table: Table,
     key: RowKey,
     at: Location,
 ) -> Result<(RecordView, Location), HistoryError> {
-    let block = walk.block(at.height)?;
+    let block = cursor.block(at.height)?;
     let rows = rows_at(block, at.position).iter();
-    let row = rows.clone().find(|row| row.record.place() == Some((table, key)));
+    let row = rows.clone().find(|row| row.record.table_and_key() == Some((table, key)));
     let row = row.ok_or(HistoryError::NoSuchVersion { height: at.height })?;
     Ok((view(block, row, at), row.previous_at))
 }
 
-/// A row's version as the API shows it.
+/// Converts a row version to its API form.
 pub(crate) fn view(block: &Block, row: &Row, at: Location) -> RecordView {
     let entry = block.entries.get(at.position as usize);
     RecordView {
@@ -92,39 +92,40 @@ pub(crate) fn view(block: &Block, row: &Row, at: Location) -> RecordView {
     }
 }
 
-/// Where a walk along a row's versions begins, and how far it may go.
+/// The start and the limits of a scan over a row's versions.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Walking {
-    /// Where the first version to look at was made.
+pub(crate) struct VersionScan {
+    /// The location of the first version to visit.
     pub at: Location,
-    /// Versions at or above this one are passed over.
+    /// Versions at or above this number are skipped.
     pub before: Option<u64>,
-    /// Most versions to return.
+    /// Maximum number of versions to return.
     pub limit: usize,
-    /// Most blocks to read.
+    /// Maximum number of blocks to read.
     pub blocks_max: usize,
 }
 
-/// Versions of a row, newest first; and where the walk stopped, unless at the first version.
+/// Returns a row's versions, newest first, and the location at which to resume unless the first
+/// version was reached.
 pub(crate) fn versions(
     shared: &Shared,
     table: Table,
     key: RowKey,
-    walking: Walking,
+    scan: VersionScan,
 ) -> Result<(Vec<RecordView>, Option<Location>), HistoryError> {
     let mut found = Vec::new();
     let mut expected: Option<Hash> = None;
-    let mut walk = Walk::new(shared);
-    let mut at = walking.at;
+    let mut cursor = BlockCursor::new(shared);
+    let mut at = scan.at;
     let mut blocks = 1;
     loop {
-        let (view, previous_at) = version_at(&mut walk, table, key, at)?;
+        let (view, previous_at) = version_at(&mut cursor, table, key, at)?;
         if expected.is_some_and(|expected| expected != view.hash) {
             return Err(HistoryError::NoSuchVersion { height: at.height });
         }
         let version = view.record.version();
         expected = Some(view.record.previous());
-        if walking.before.is_none_or(|before| version < before) {
+        if scan.before.is_none_or(|before| version < before) {
             found.push(view);
         }
         if version <= 1 {
@@ -132,7 +133,7 @@ pub(crate) fn versions(
         }
         blocks += usize::from(previous_at.height != at.height);
         at = previous_at;
-        if found.len() >= walking.limit || blocks > walking.blocks_max {
+        if found.len() >= scan.limit || blocks > scan.blocks_max {
             return Ok((found, Some(at)));
         }
     }

@@ -1,93 +1,94 @@
-//! Transactions whose signatures or keys take long to check: sixteen wrong signatures of P-256 take
-//! as long as four hundred payments, and anybody may send them.
+//! Slow lane: a separate queue for transactions whose signatures or keys are expensive to check.
+//! Sixteen invalid P-256 signatures cost as much as four hundred payments, and anyone can send
+//! them.
 //!
 //! ```text
-//!  worker ── "comes later" ─────────────────────▶ sequencer: goes on with the next ticket
-//!     └── job ─▶ this queue ─▶ threads of its own ─▶ takes them in order, when they are there
+//!  worker ── placeholder ───────────────────────▶ sequencer: continues with the next ticket
+//!     └── job ─▶ this queue ─▶ slow-lane threads ─▶ takes these jobs in order once they are ready
 //! ```
-//! These threads share the processor with all others, so payments go on beside them. What may wait
-//! here is bounded, and does not count for how much the node takes at one time.
+//! These threads share the CPU with all others, so payments keep flowing. The queue is bounded and
+//! does not count towards the node's in-flight limit.
 //!
 //! # Invariants
-//! - The transactions of a request keep their order: what comes behind late ones in the same
-//!   request waits for them.
+//! - The transactions of a request keep their order: those that follow a slow job in the same
+//!   request wait for it.
 
-use crate::intake::{Checked, Item, Job, check};
+use crate::intake::{CheckedJob, Item, Job, check};
 use crate::metrics::Stage;
 use crate::shared::{Health, Shared, ToSequencer};
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use kanjo_types::outcome::Refusal;
-use kanjo_types::transaction::Refused;
+use kanjo_types::transaction::RefusalError;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Transactions, and bytes of them, that may wait here.
+/// Maximum number and total size of the queued transactions.
 const TRANSACTIONS_MAX: usize = 16_384;
 const BYTES_MAX: usize = 64 << 20;
 
 #[derive(Default)]
-struct Waiting {
+struct Backlog {
     transactions: AtomicUsize,
     bytes: AtomicUsize,
 }
 
-/// Where workers put jobs that would hold up others.
+/// The sending end of the slow lane, used by admission workers.
 #[derive(Clone)]
-pub(crate) struct Late {
+pub(crate) struct SlowLane {
     jobs: Sender<Job>,
-    waiting: Arc<Waiting>,
+    backlog: Arc<Backlog>,
 }
 
-/// Those jobs.
+/// The receiving end of the slow lane.
 #[derive(Clone)]
-pub(crate) struct LateJobs {
+pub(crate) struct SlowLaneWorker {
     jobs: Receiver<Job>,
-    waiting: Arc<Waiting>,
+    backlog: Arc<Backlog>,
 }
 
-/// A queue of late jobs.
-pub(crate) fn queue() -> (Late, LateJobs) {
-    // Bounded by what `take` lets in.
+/// Creates a slow lane.
+pub(crate) fn queue() -> (SlowLane, SlowLaneWorker) {
+    // `defer` enforces the bounds.
     let (sender, jobs) = unbounded();
-    let waiting = Arc::<Waiting>::default();
-    (Late { jobs: sender, waiting: waiting.clone() }, LateJobs { jobs, waiting })
+    let backlog = Arc::<Backlog>::default();
+    (SlowLane { jobs: sender, backlog: backlog.clone() }, SlowLaneWorker { jobs, backlog })
 }
 
 fn size(job: &Job) -> (usize, usize) {
     (job.raws.len(), job.raws.iter().map(bytes::Bytes::len).sum())
 }
 
-/// Every transaction of the job is refused.
-fn refused(job: Job, refusal: Refusal) -> Checked {
+/// Refuses every transaction of the job.
+fn refused(job: Job, refusal: Refusal) -> CheckedJob {
     let Job { ticket, submission, first, raws } = job;
-    let refuse = |_| Item::Refused(Refused::new(refusal, "node"));
-    Checked { ticket, submission, first, items: Some(raws.iter().map(refuse).collect()) }
+    let refuse = |_| Item::Refused(RefusalError::new(refusal, "node"));
+    CheckedJob { ticket, submission, first, items: Some(raws.iter().map(refuse).collect()) }
 }
 
-impl Late {
-    /// Takes a job, or refuses it when too many wait; gives back what the sequencer gets at the
-    /// job's turn.
-    pub(crate) fn take(&self, shared: &Shared, job: Job) -> Checked {
+impl SlowLane {
+    /// Queues a job, or refuses it if the lane is full. Returns the placeholder or the refusals
+    /// that the sequencer gets under the job's ticket.
+    pub(crate) fn defer(&self, shared: &Shared, job: Job) -> CheckedJob {
         let (transactions, bytes) = size(&job);
-        let waiting = &self.waiting;
-        let before = waiting.transactions.fetch_add(transactions, Ordering::AcqRel);
-        let bytes_before = waiting.bytes.fetch_add(bytes, Ordering::AcqRel);
+        let backlog = &self.backlog;
+        let before = backlog.transactions.fetch_add(transactions, Ordering::AcqRel);
+        let bytes_before = backlog.bytes.fetch_add(bytes, Ordering::AcqRel);
         if before + transactions > TRANSACTIONS_MAX || bytes_before + bytes > BYTES_MAX {
-            waiting.transactions.fetch_sub(transactions, Ordering::AcqRel);
-            waiting.bytes.fetch_sub(bytes, Ordering::AcqRel);
+            backlog.transactions.fetch_sub(transactions, Ordering::AcqRel);
+            backlog.bytes.fetch_sub(bytes, Ordering::AcqRel);
             return refused(job, Refusal::Overloaded);
         }
         shared.in_flight.fetch_sub(transactions, Ordering::AcqRel);
         let (ticket, first) = (job.ticket, job.first);
         let submission = job.submission.clone();
-        // The threads that take it end after those that put it there.
+        // Cannot fail: the receiving threads outlive the sending ones.
         let _ = self.jobs.send(job);
-        Checked { ticket, submission, first, items: None }
+        CheckedJob { ticket, submission, first, items: None }
     }
 }
 
-impl LateJobs {
-    /// Works until no worker can put anything here any more, and the queue is empty.
+impl SlowLaneWorker {
+    /// Processes jobs until all senders are gone and the queue is empty.
     pub(crate) fn work(&self, shared: &Shared, sequencer: &Sender<ToSequencer>) {
         let clock = shared.metrics.thread(Stage::Signature);
         while let Ok(job) = self.jobs.recv() {
@@ -98,12 +99,12 @@ impl LateJobs {
             } else {
                 vec![refused(job, Refusal::Stopping)]
             };
-            self.waiting.transactions.fetch_sub(transactions, Ordering::AcqRel);
-            self.waiting.bytes.fetch_sub(bytes, Ordering::AcqRel);
-            // From here on they count as all others do.
+            self.backlog.transactions.fetch_sub(transactions, Ordering::AcqRel);
+            self.backlog.bytes.fetch_sub(bytes, Ordering::AcqRel);
+            // From here on they count towards the in-flight limit again.
             shared.in_flight.fetch_add(transactions, Ordering::AcqRel);
             for checked in checked {
-                if sequencer.send(ToSequencer::Late(checked)).is_err() {
+                if sequencer.send(ToSequencer::SlowLane(checked)).is_err() {
                     return;
                 }
             }

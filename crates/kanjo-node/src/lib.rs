@@ -1,23 +1,23 @@
-//! One Kanjo node: from a request to a final block, and back to readers.
+//! A Kanjo node: the pipeline from a request to a final block, and the read path.
 //!
 //! ```text
-//!  HTTP ──▶ intake ──────▶ sequencer ─────▶ sealer ───────────▶ writer ──────▶ answers, streams
-//!           decode,        order, replay,   roots, state tree,  one append,    └▶ indexer
+//!  HTTP ──▶ admission ───▶ sequencer ─────▶ sealer ───────────▶ writer ──────▶ replies, streams
+//!           decode,        order, dedup,    roots, state tree,  one append,    └▶ indexer
 //!           signatures     execute, link    header, vote,       one fsync      └▶ checkpoints
 //!           (all cores)    (one thread)     encode (one)        (one)
 //! ```
-//! Stages are threads joined by bounded channels; blocks overlap: while one is written, the next is
-//! sealed and the one after it executed. When a later stage is slow, earlier ones make larger
-//! blocks.
+//! Stages are threads joined by bounded channels. Blocks are pipelined: while one is written, the
+//! next is sealed and the one after it is executed. When a later stage is slow, backpressure makes
+//! the earlier ones build larger blocks.
 //!
 //! # Invariants
-//! - Nothing is answered, shown or streamed before its block is certified and on disk. Readers see
-//!   the tables as they are and wait until the newest version they saw is final.
-//! - A payer's funds are taken when its payment is executed, ahead of finality: they can't be spent
-//!   twice while the first block is in flight, and blocks become final in order.
-//! - After any failed write the node takes nothing more and says so; a restart finds out what is on
-//!   disk.
-//! - All of this process's disk writes for the ledger go through `kanjo-store`.
+//! - Nothing is acknowledged, returned or streamed before its block is certified and on disk.
+//!   Readers read the current tables and then wait until the newest version they saw is final.
+//! - A payer's funds are debited at execution, ahead of finality, so they cannot be spent twice
+//!   while the block is in flight. Blocks become final in order.
+//! - After a failed write the node accepts no more transactions and reports why; crash recovery
+//!   determines what is on disk.
+//! - All ledger writes of this process go through `kanjo-store`.
 #![forbid(unsafe_code)]
 
 pub mod archive;
@@ -59,7 +59,10 @@ mod writer;
 
 pub use cluster::{MemberOptions, start_member};
 pub use config::Config;
-pub use kanjo_consensus::engine::EngineConfig;
-pub use node::{Bearings, Ended, RunningNode, StartError, StateLeft, StopError, start, start_with};
-pub use planner::{NotPlanned, Planning, SqlPlanner};
-pub use spill::wait_until_room_is_given_back;
+pub use kanjo_consensus::engine::RaftConfig;
+pub use node::{
+    MembershipHandle, RetainedState, RunningNode, StartError, StopError, StopReason, start,
+    start_with,
+};
+pub use planner::{PlanFuture, PlanningError, SqlPlanner};
+pub use spill::wait_for_cleanup;

@@ -1,5 +1,5 @@
-//! The program that runs: what Proof of Integrity measures on a ledger of one node, in the process
-//! itself. In a cluster the sentinel measures, from outside.
+//! The hash of the running binary, for Proof of Integrity on a single-node ledger. In a cluster the
+//! sentinel measures the binary from outside the process instead.
 
 use kanjo_types::Hash;
 use sha2::{Digest, Sha256};
@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::Read;
 use std::sync::OnceLock;
 
-/// SHA-256 of this process's program file; zeros when it can't be read.
+/// Returns the SHA-256 of this process's binary, or zeros if it cannot be read.
 pub(crate) fn measurement() -> Hash {
     static MEASURED: OnceLock<Hash> = OnceLock::new();
     *MEASURED.get_or_init(|| measure().unwrap_or_default())

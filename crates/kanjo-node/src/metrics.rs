@@ -1,4 +1,4 @@
-//! Counters, and the processor time of each stage.
+//! Prometheus metrics: counters, and CPU time by pipeline stage.
 
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
@@ -9,16 +9,16 @@ use rustix::time::{ClockId, clock_gettime};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A stage of the pipeline. What is not in one of these is network.
+/// A pipeline stage. CPU time outside all stages is reported as `network`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// Decoding and signatures.
+    /// Decoding and signature verification.
     Signature,
-    /// Order, replay, rules, links.
+    /// Ordering, deduplication, execution and hash links.
     Execution,
-    /// Roots, state trees, header, encoding.
+    /// Roots, state trees, header and encoding.
     Tree,
-    /// Append and sync.
+    /// Append and fsync.
     Log,
     /// Votes and certificates.
     Certificate,
@@ -47,12 +47,12 @@ pub(crate) struct Metrics {
     pub requests: AtomicU64,
     /// Transactions whose signatures others have checked.
     pub taken: AtomicU64,
-    /// Up to here checkpoints hold every partition.
+    /// The height up to which checkpoints cover every partition.
     pub checkpointed: AtomicU64,
 }
 
-/// Reads the processor time of its thread and adds it to a stage.
-pub(crate) struct ThreadClock {
+/// A meter that adds one thread's CPU time to a stage.
+pub(crate) struct CpuMeter {
     total: Arc<AtomicU64>,
     last: std::cell::Cell<u64>,
 }
@@ -63,8 +63,8 @@ fn cpu_ns(clock: ClockId) -> u64 {
     seconds * 1_000_000_000 + u64::try_from(time.tv_nsec).unwrap_or(0)
 }
 
-impl ThreadClock {
-    /// Adds what the thread used since the last call.
+impl CpuMeter {
+    /// Adds the CPU time that the thread has used since the last call.
     pub(crate) fn lap(&self) {
         let now = cpu_ns(ClockId::ThreadCPUTime);
         let before = self.last.replace(now);
@@ -77,8 +77,8 @@ struct StageLabel {
     stage: &'static str,
 }
 
-/// What the node knows beside its counters, at the time of a scrape.
-pub(crate) struct Readings {
+/// Gauge values sampled at the time of a scrape.
+pub(crate) struct Gauges {
     pub height: u64,
     pub in_flight: u64,
     pub index_lag: u64,
@@ -86,16 +86,16 @@ pub(crate) struct Readings {
 }
 
 impl Metrics {
-    /// The clock of the calling thread for `stage`.
-    pub(crate) fn thread(&self, stage: Stage) -> ThreadClock {
+    /// Returns a meter that attributes the calling thread's CPU time to `stage`.
+    pub(crate) fn thread(&self, stage: Stage) -> CpuMeter {
         let mut totals = self.stage_cpu_ns.iter().zip(STAGES);
         let total = totals.find(|(_, (other, _))| *other == stage);
         let last = std::cell::Cell::new(cpu_ns(ClockId::ThreadCPUTime));
-        ThreadClock { total: total.map(|(total, _)| total.clone()).unwrap_or_default(), last }
+        CpuMeter { total: total.map(|(total, _)| total.clone()).unwrap_or_default(), last }
     }
 
-    /// The text that Prometheus scrapes.
-    pub(crate) fn render(&self, readings: &Readings) -> String {
+    /// Renders the metrics in the Prometheus text format.
+    pub(crate) fn render(&self, gauges: &Gauges) -> String {
         let mut registry = Registry::with_prefix("kanjo");
         let count = |registry: &mut Registry, name: &str, help: &str, value: u64| {
             let counter = Counter::<u64>::default();
@@ -109,10 +109,15 @@ impl Metrics {
             "Transactions in final blocks",
             load(&self.transactions),
         );
-        count(&mut registry, "blocks", "Final blocks since the start", load(&self.blocks));
+        count(&mut registry, "blocks", "Final blocks since startup", load(&self.blocks));
         count(&mut registry, "refused", "Transactions refused", load(&self.refused));
         count(&mut registry, "log_bytes", "Bytes appended to the block log", load(&self.log_bytes));
-        count(&mut registry, "log_groups", "Appends, each with one sync", load(&self.groups));
+        count(
+            &mut registry,
+            "log_groups",
+            "Group commits: appends to the block log, each with one fsync",
+            load(&self.groups),
+        );
         count(&mut registry, "requests", "HTTP requests", load(&self.requests));
         count(
             &mut registry,
@@ -126,20 +131,21 @@ impl Metrics {
             gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
             registry.register(name, help, gauge);
         };
-        set(&mut registry, "height", "Newest final block", readings.height);
-        set(&mut registry, "in_flight", "Transactions not final yet", readings.in_flight);
+        set(&mut registry, "height", "Newest final block", gauges.height);
+        set(&mut registry, "in_flight", "Transactions not final yet", gauges.in_flight);
         set(
             &mut registry,
             "checkpointed_height",
-            "Checkpoints hold all state up to here: a start after a crash reads the log from the next block on",
+            "Height up to which checkpoints cover all state; crash recovery replays the \
+                log from the next block",
             load(&self.checkpointed),
         );
-        set(&mut registry, "index_lag_blocks", "Final blocks not indexed yet", readings.index_lag);
+        set(&mut registry, "index_lag_blocks", "Final blocks not indexed yet", gauges.index_lag);
         set(
             &mut registry,
             "running",
-            "1 while transactions are taken",
-            u64::from(readings.running),
+            "1 while the node accepts transactions",
+            u64::from(gauges.running),
         );
         let mut process = Registry::with_prefix("process");
         set(&mut process, "resident_memory_bytes", "Resident memory", resident_bytes());
@@ -163,10 +169,10 @@ impl Metrics {
         let all = cpu_ns(ClockId::ProcessCPUTime);
         let rest = seconds(all.saturating_sub(known));
         family.get_or_create(&StageLabel { stage: "network" }).inc_by(rest);
-        registry.register("stage_cpu_seconds", "Processor time by stage", family);
+        registry.register("stage_cpu_seconds", "CPU time by pipeline stage", family);
         let total = Counter::<f64, AtomicU64>::default();
         total.inc_by(seconds(all));
-        registry.register("cpu_seconds", "Processor time of the process", total);
+        registry.register("cpu_seconds", "CPU time of the process", total);
     }
 }
 

@@ -1,25 +1,26 @@
-//! Starting and stopping a node: its threads and their order.
+//! Node lifecycle: starts and stops the node's threads in the right order.
 
 use crate::archive::run_archiver;
 use crate::background::{
-    PartitionCopy, ToIndex, UnderWay, run_checkpoint_clock, run_checkpointer, run_indexer,
+    InFlightToken, IndexJob, PartitionCheckpoint, run_checkpoint_scheduler, run_checkpointer,
+    run_indexer,
 };
 use crate::clock::{Clock, SystemClock};
 use crate::cluster::{ClusterState, MemberThreads};
 use crate::config::Config;
 use crate::http;
-use crate::intake::Intake;
+use crate::intake::Admission;
 use crate::measure::measurement;
 use crate::metrics::{Metrics, Stage};
 use crate::planner::SqlPlanner;
-use crate::release::{Behind, Release};
+use crate::release::{Publisher, WriteBehind};
 pub use crate::restart::OpenLedgerError;
-use crate::restart::{self, Opened, OpenedAs};
-use crate::sealer::{Next, Sealer, Sealing};
+use crate::restart::{self, RecoveredLedger, WriteLogs};
+use crate::sealer::{CertifyMode, NextStage, Sealer};
 use crate::sequencer::{Batch, Sequencer};
 use crate::shared::{Health, Shared, Tip, ToSequencer};
-use crate::tables::WaitingTables;
-use crate::view::{self, Log, ToView};
+use crate::tables::TableQueryQueue;
+use crate::view::{self, MvccUpdate, NodeLogSource};
 use crate::writer::Writer;
 use crossbeam_channel::{Receiver, Sender, bounded};
 use kanjo_ledger::Ledger;
@@ -32,7 +33,7 @@ use kanjo_store::log::Preparer;
 use kanjo_types::membership::Membership;
 use kanjo_types::record::PARTITIONS;
 use kanjo_types::{ChainId, Hash};
-use kanjo_view::{LogSource, View};
+use kanjo_view::{LogSource, MvccStore};
 use parking_lot::{Mutex, RwLock};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -42,18 +43,21 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::{broadcast, watch};
 
-/// The node did not start.
+/// The node could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The ledger could not be opened.
     #[error(transparent)]
     Open(#[from] OpenLedgerError),
     /// The address could not be bound.
-    #[error("can't listen on {address}: {source}; is another node running there? choose --listen")]
+    #[error(
+        "can't listen on {address}: {source}; is another node running there? Use --listen to \
+        choose another address"
+    )]
     Listen {
-        /// Which address.
+        /// The address.
         address: SocketAddr,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// A thread could not be started.
@@ -64,18 +68,18 @@ pub enum StartError {
         "the sentinel's vote key {0} belongs to no member of this ledger; have the node admitted first"
     )]
     NoMember(String),
-    /// Something that only a member of a cluster needs.
+    /// A cluster-specific component could not start.
     #[error("{0}")]
     Member(String),
 }
 
-/// The node did not stop cleanly. What was acknowledged is safe all the same.
+/// The node did not stop cleanly. Acknowledged transactions are still safe.
 #[derive(Debug, thiserror::Error)]
 pub enum StopError {
-    /// It had stopped by itself before.
-    #[error("the node had stopped by itself: {0}")]
+    /// The node had already failed.
+    #[error("the node had already failed: {0}")]
     Failed(String),
-    /// A thread ended by a panic.
+    /// A thread panicked.
     #[error("a thread of the node panicked: {0}")]
     Panicked(&'static str),
 }
@@ -84,9 +88,10 @@ pub enum StopError {
 pub struct RunningNode {
     shared: Arc<Shared>,
     address: SocketAddr,
-    /// Where the HTTP API listens, for a node that [rewinds](Ended::Rewind).
+    /// A duplicate of the HTTP listener, which keeps the address bound across a
+    /// [rollback](StopReason::Rollback).
     listener: Option<TcpListener>,
-    intake: Arc<Intake>,
+    admission: Arc<Admission>,
     sequencer: Sender<ToSequencer>,
     http: Option<http::Server>,
     workers: Vec<(&'static str, JoinHandle<()>)>,
@@ -95,20 +100,21 @@ pub struct RunningNode {
     member: Option<MemberThreads>,
 }
 
-/// Tells a member where it stands. A node that was away while members came that it does not know,
-/// or that was removed, can't hear that over its links: those know each other by the membership.
+/// A handle for giving a member membership updates out of band. A node that was offline while
+/// unknown members joined, or that was removed, cannot learn of it from its peers, because
+/// connections are authenticated against the membership.
 #[derive(Clone)]
-pub struct Bearings(Weak<ClusterState>);
+pub struct MembershipHandle(Weak<ClusterState>);
 
-impl Bearings {
-    /// Does the node hear a leader? Nothing once it has ended.
+impl MembershipHandle {
+    /// Returns whether the node has a live leader, or `None` once the node has stopped.
     #[must_use]
-    pub fn hears_leader(&self) -> Option<bool> {
-        Some(self.0.upgrade()?.heard_leader().is_some())
+    pub fn has_live_leader(&self) -> Option<bool> {
+        Some(self.0.upgrade()?.live_leader().is_some())
     }
 
-    /// Who belongs to the cluster now; the caller has checked the proof of it. Links and what
-    /// proposals are taken follow it at once; which votes count comes from the ledger alone.
+    /// Installs the current membership, whose proof the caller has verified. It applies at once to
+    /// connections and accepted proposals; the ledger alone decides which votes count.
     pub fn learn(&self, membership: Arc<Membership>) {
         if let Some(cluster) = self.0.upgrade() {
             cluster.learn(membership);
@@ -116,67 +122,68 @@ impl Bearings {
     }
 }
 
-/// Why a node stopped by itself.
+/// The reason why a node stopped on its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Ended {
-    /// Something is broken; a person must look.
+pub enum StopReason {
+    /// A failure that needs an operator's attention.
     Failed(String),
-    /// The ledger in memory was not the one that the cluster committed: stop it, and start it again
-    /// with [what it leaves](RunningNode::stop_to_rewind) and this block marked as void, if there
-    /// is one.
-    Rewind {
-        /// What was found.
+    /// The in-memory ledger diverged from the committed log. Stop the node and restart it with its
+    /// [retained state](RunningNode::stop_for_rollback), marking the given block, if any, as void.
+    Rollback {
+        /// A description of the divergence.
         reason: String,
-        /// Height and header hash of a block that this node executed otherwise.
+        /// Height and header hash of a block whose local execution gave a different result.
         void: Option<(u64, Hash)>,
     },
 }
 
-impl std::fmt::Display for Ended {
+impl std::fmt::Display for StopReason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Failed(reason) => f.write_str(reason),
-            Self::Rewind { reason, .. } => {
-                write!(f, "the ledger is to go back to the last final block: {reason}")
+            Self::Rollback { reason, .. } => {
+                write!(f, "the ledger must roll back to the last final block: {reason}")
             }
         }
     }
 }
 
-/// The state that a member had in memory when it began to rewind. What the cluster did not commit
-/// is still to be taken back.
-pub struct StateLeft {
+/// The in-memory state that a member retains across a rollback. Blocks that are not final still
+/// have to be undone.
+pub struct RetainedState {
     pub(crate) ledger: Ledger,
     pub(crate) trees: StateTree,
     pub(crate) tip: Tip,
     pub(crate) index: Arc<Index>,
-    /// Whoever connects meanwhile waits; taken by the next start.
+    /// The HTTP listener, which the next start reuses. Clients that connect meanwhile wait in its
+    /// backlog.
     pub(crate) listener: Option<TcpListener>,
 }
 
-/// Blocks that may wait between two stages.
+/// Number of blocks queued between two stages.
 const STAGE_QUEUE: usize = 2;
-/// Blocks whose facts may wait for the index. Those of a block full of new accounts take some
-/// megabytes.
+/// Number of blocks queued for the indexer. The index entries of a block full of new accounts take
+/// a few megabytes.
 const INDEX_QUEUE: usize = 64;
-/// Blocks that may wait for the view.
-const VIEW_QUEUE: usize = 32;
-/// Partition copies that may wait to be written.
-const COPY_QUEUE: usize = 2;
-/// Partition copies in memory while a node stops, and how long it waits for one of them to be on
-/// the disk. They come after finality, which a member may never hear of.
-const COPIES_AT_ONCE: usize = 4;
-const COPY_WAIT: Duration = Duration::from_secs(5);
-/// Checked jobs that may wait for the sequencer.
+/// Number of blocks queued for the MVCC store.
+const MVCC_QUEUE: usize = 32;
+/// Number of partition checkpoints queued for writing.
+const CHECKPOINT_QUEUE: usize = 2;
+/// Number of partition checkpoints held in memory during shutdown, and how long to wait for one to
+/// reach the disk. The wait is bounded because they are written only after finality, which a member
+/// may never observe.
+const SHUTDOWN_CHECKPOINTS_MAX: usize = 4;
+const SHUTDOWN_CHECKPOINT_WAIT: Duration = Duration::from_secs(5);
+/// Number of messages queued for the sequencer.
 const SEQUENCER_QUEUE: usize = 1_024;
-/// Final blocks that a slow stream may lag behind.
+/// Number of final blocks by which a slow stream may lag.
 const STREAM_QUEUE: usize = 64;
 
-/// Ends the threads of a start that failed half-way; those that wait on a channel end when it is
-/// dropped.
-struct StopThreads(Option<Arc<Shared>>);
+/// A guard that stops the threads of a startup that failed halfway. Threads blocked on a channel
+/// end when it is dropped.
+struct StartupGuard(Option<Arc<Shared>>);
 
-impl Drop for StopThreads {
+impl Drop for StartupGuard {
     fn drop(&mut self) {
         if let Some(shared) = &self.0 {
             shared.stop.store(true, Ordering::Release);
@@ -195,7 +202,7 @@ pub(crate) fn spawn(
     let guarded = move || {
         let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));
         if outcome.is_err() {
-            // An invariant is broken: nothing may be made from this state.
+            // An invariant is broken, so nothing more may be built on this state.
             shared.fail(format!("the {name} thread panicked"));
         }
     };
@@ -208,18 +215,18 @@ pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, StartError> {
     TcpListener::bind(address).map_err(|source| StartError::Listen { address, source })
 }
 
-/// Starts the node in `config.data`, a ledger of one node.
+/// Starts the single-node ledger in `config.data`.
 ///
 /// # Errors
-/// [`StartError`]; nothing is left running.
+/// Returns [`StartError`]; nothing is left running.
 pub fn start(config: Config) -> Result<RunningNode, StartError> {
     start_with(config, Arc::new(RealDisk), Arc::new(SystemClock))
 }
 
-/// As [`start`], with a disk and a clock of the caller's: for tests of failures.
+/// Runs [`start`] with the given disk and clock, for fault-injection tests.
 ///
 /// # Errors
-/// As [`start`].
+/// See [`start`].
 pub fn start_with(
     config: Config,
     disk: Arc<dyn Disk>,
@@ -227,55 +234,62 @@ pub fn start_with(
 ) -> Result<RunningNode, StartError> {
     let listener = bind(config.listen)?;
     let mut opened = restart::open(&config, disk)?;
-    let Some(OpenedAs::Alone { log, voter }) = opened.kind.take() else {
-        return Err(StartError::Member("opened as a member of a cluster".to_owned()));
+    let Some(WriteLogs::SingleNode { log, voter }) = opened.kind.take() else {
+        return Err(StartError::Member(
+            "the data directory was opened as a cluster member".to_owned(),
+        ));
     };
-    let sealing = Sealing::Alone { voter, measurement: measurement() };
-    let mut assembly = Assembly::new(config, clock, opened, None, sealing)?;
+    let sealing = CertifyMode::SingleNode { voter, measurement: measurement() };
+    let mut builder = NodeBuilder::new(config, clock, opened, None, sealing)?;
     let (to_writer, sealed) = bounded(STAGE_QUEUE);
-    assembly.seal_into(Next::Writer(to_writer))?;
-    assembly.prepare_segments_of(log.preparer())?;
-    assembly.archive_old_segments_of(log.preparer());
-    let (index, copies) = assembly.behind()?;
-    let shared = assembly.shared.clone();
-    let release = Release { shared: shared.clone(), behind: Behind::Log { index, copies } };
-    let writer = Writer { shared: shared.clone(), log, sealed, release };
-    assembly.stages.push(spawn("writer", &shared, move || writer.run())?);
-    assembly.finish(listener, None)
+    builder.start_sealer(NextStage::Writer(to_writer))?;
+    builder.prepare_segments_of(log.preparer())?;
+    builder.archive_old_segments_of(log.preparer());
+    let (index, checkpoint_queue) = builder.start_write_behind()?;
+    let shared = builder.shared.clone();
+    let publisher = Publisher {
+        shared: shared.clone(),
+        write_behind: WriteBehind::Direct { index, checkpoints: checkpoint_queue },
+    };
+    let writer = Writer { shared: shared.clone(), log, sealed, publisher };
+    builder.stages.push(spawn("writer", &shared, move || writer.run())?);
+    builder.finish(listener, None)
 }
 
-/// A node under construction: what every node has, alone or in a cluster.
-pub(crate) struct Assembly {
+/// A builder for the parts that single nodes and cluster members have in common.
+pub(crate) struct NodeBuilder {
     pub shared: Arc<Shared>,
-    intake: Arc<Intake>,
+    admission: Arc<Admission>,
     sequencer: Sender<ToSequencer>,
-    /// What the sealer will be made of.
-    unsealed: Option<(Receiver<Batch>, StateTree, Sealing, SignedHeader, u64)>,
+    /// The sealer's inputs, until it is started.
+    sealer_inputs: Option<(Receiver<Batch>, StateTree, CertifyMode, SignedHeader, u64)>,
     checkpoints: Option<CheckpointStore>,
     /// The log whose old segments are archived.
     archived: Option<Preparer>,
     workers: Vec<Thread>,
     pub stages: Vec<Thread>,
     background: Vec<Thread>,
-    cleanup: StopThreads,
+    cleanup: StartupGuard,
 }
 
-impl Assembly {
-    /// Intake and sequencer run already.
+impl NodeBuilder {
+    /// Creates the builder and starts admission and the sequencer.
     pub(crate) fn new(
         config: Config,
         clock: Arc<dyn Clock>,
-        opened: Opened,
+        opened: RecoveredLedger,
         cluster: Option<Arc<ClusterState>>,
-        sealing: Sealing,
+        sealing: CertifyMode,
     ) -> Result<Self, StartError> {
-        let Opened { genesis, mut ledger, trees, history, blocks, index, checkpoints, .. } = opened;
+        let RecoveredLedger {
+            genesis, mut ledger, trees, history, blocks, index, checkpoints, ..
+        } = opened;
         if cluster.as_ref().is_some_and(|cluster| !cluster.is_witness) {
-            ledger.remember_changes(opened.tip.height);
+            ledger.enable_undo(opened.tip.height);
         }
-        let is_alone = cluster.is_none();
+        let is_single_node = cluster.is_none();
         let epoch = ledger.membership().epoch;
-        let (view, to_be_shown) = viewed(&config, &ledger, opened.tip.height);
+        let (view, mvcc_queue) = load_mvcc_store(&config, &ledger, opened.tip.height);
         let shared = Arc::new(Shared {
             chain: genesis.chain_id(),
             config,
@@ -294,38 +308,39 @@ impl Assembly {
             bases: opened.bases,
             stop: AtomicBool::new(false),
             pending_headers: RwLock::default(),
-            left_trees: Mutex::default(),
+            retained_trees: Mutex::default(),
             planner: RwLock::default(),
-            memberships: crate::memberships::Made::default(),
-            view,
+            memberships: crate::memberships::MembershipProofCache::default(),
+            mvcc: view,
             cluster,
         });
-        let cleanup = StopThreads(Some(shared.clone()));
+        let cleanup = StartupGuard(Some(shared.clone()));
         let (to_sequencer, messages) = bounded(SEQUENCER_QUEUE);
         let (to_sealer, batches) = bounded(STAGE_QUEUE);
-        let (intake, jobs, late) = Intake::new(shared.clone());
+        let (admission, jobs, slow_lane) = Admission::new(shared.clone());
         let mut workers = Vec::new();
         for _ in 0..shared.config.verify_threads() {
             let (jobs, shared_, sequencer) = (jobs.clone(), shared.clone(), to_sequencer.clone());
             workers.push(spawn("signature", &shared, move || jobs.work(&shared_, &sequencer))?);
-            let (late, shared_, sequencer) = (late.clone(), shared.clone(), to_sequencer.clone());
-            workers.push(spawn("late", &shared, move || late.work(&shared_, &sequencer))?);
+            let (slow_lane, shared_, sequencer) =
+                (slow_lane.clone(), shared.clone(), to_sequencer.clone());
+            workers.push(spawn("late", &shared, move || slow_lane.work(&shared_, &sequencer))?);
         }
-        let background = match &shared.view {
+        let background = match &shared.mvcc {
             Some((view, _)) => {
                 let (view, shared_) = (Arc::clone(view), shared.clone());
-                let work = move || view::run_feeder(&shared_, &view, &to_be_shown);
+                let work = move || view::run_feeder(&shared_, &view, &mvcc_queue);
                 vec![spawn("view", &shared, work)?]
             }
             None => Vec::new(),
         };
-        let sequencer = Sequencer::new(shared.clone(), messages, to_sealer, is_alone);
+        let sequencer = Sequencer::new(shared.clone(), messages, to_sealer, is_single_node);
         let stages = vec![spawn("sequencer", &shared, move || sequencer.run())?];
         Ok(Self {
             shared,
-            intake: Arc::new(intake),
+            admission: Arc::new(admission),
             sequencer: to_sequencer,
-            unsealed: Some((batches, trees, sealing, opened.last, epoch)),
+            sealer_inputs: Some((batches, trees, sealing, opened.last, epoch)),
             checkpoints: Some(checkpoints),
             archived: None,
             workers,
@@ -335,37 +350,47 @@ impl Assembly {
         })
     }
 
-    /// Where messages for the sequencer go.
+    /// Returns a sender to the sequencer.
     pub(crate) fn sequencer(&self) -> Sender<ToSequencer> {
         self.sequencer.clone()
     }
 
     /// Starts the sealer.
-    pub(crate) fn seal_into(&mut self, next: Next) -> Result<(), StartError> {
-        let Some((batches, trees, sealing, last, epoch)) = self.unsealed.take() else {
+    pub(crate) fn start_sealer(&mut self, next: NextStage) -> Result<(), StartError> {
+        let Some((batches, trees, sealing, last, epoch)) = self.sealer_inputs.take() else {
             return Ok(());
         };
-        let (shared, waiting) = (self.shared.clone(), WaitingTables::default());
+        let (shared, waiting) = (self.shared.clone(), TableQueryQueue::default());
         let cores = shared.config.verify_threads();
-        let sealer = Sealer { shared, batches, next, trees, cores, sealing, epoch, last, waiting };
+        let sealer = Sealer {
+            shared,
+            batches,
+            next,
+            trees,
+            cores,
+            certify_mode: sealing,
+            epoch,
+            last,
+            table_queries: waiting,
+        };
         self.stages.push(spawn("sealer", &self.shared, move || sealer.run())?);
         Ok(())
     }
 
-    /// Starts index and checkpoints; returns where they are told what to write.
-    pub(crate) fn behind(
+    /// Starts the indexer and the checkpointer, and returns their queues.
+    pub(crate) fn start_write_behind(
         &mut self,
-    ) -> Result<(Sender<ToIndex>, Sender<PartitionCopy>), StartError> {
-        let (to_index, to_be_indexed) = bounded(INDEX_QUEUE);
-        let (to_checkpointer, copies) = bounded(COPY_QUEUE);
-        let (for_index, for_copies, for_clock) =
+    ) -> Result<(Sender<IndexJob>, Sender<PartitionCheckpoint>), StartError> {
+        let (to_index, index_queue) = bounded(INDEX_QUEUE);
+        let (to_checkpointer, checkpoint_queue) = bounded(CHECKPOINT_QUEUE);
+        let (for_index, for_checkpointer, for_clock) =
             (self.shared.clone(), self.shared.clone(), self.shared.clone());
         let sequencer = self.sequencer.clone();
-        let index = move || run_indexer(&for_index, &to_be_indexed);
+        let index = move || run_indexer(&for_index, &index_queue);
         self.background.push(spawn("index", &self.shared, index)?);
         if let Some(store) = self.checkpoints.take().map(Arc::new) {
             let for_archive = store.clone();
-            let work = move || run_checkpointer(&for_copies, &store, &copies);
+            let work = move || run_checkpointer(&for_checkpointer, &store, &checkpoint_queue);
             self.background.push(spawn("checkpoints", &self.shared, work)?);
             if let (Some(log), Some(archiving)) =
                 (self.archived.take(), self.shared.config.archiving.clone())
@@ -376,18 +401,19 @@ impl Assembly {
             }
         }
         if !self.shared.is_witness() {
-            let clock = move || run_checkpoint_clock(&for_clock, &sequencer);
+            let clock = move || run_checkpoint_scheduler(&for_clock, &sequencer);
             self.background.push(spawn("clock", &self.shared, clock)?);
         }
         Ok((to_index, to_checkpointer))
     }
 
-    /// Old segments of this log are archived, where the settings say so. Before [`Self::behind`].
+    /// Selects the log whose old segments are archived, if archiving is configured. Call it before
+    /// [`Self::start_write_behind`].
     pub(crate) fn archive_old_segments_of(&mut self, log: Preparer) {
         self.archived = Some(log);
     }
 
-    /// Keeps the next segment of a log ready.
+    /// Starts a thread that preallocates the next segment of a log.
     pub(crate) fn prepare_segments_of(&mut self, preparer: Preparer) -> Result<(), StartError> {
         let shared = self.shared.clone();
         let work = move || prepare_segments(&shared, &preparer);
@@ -395,7 +421,7 @@ impl Assembly {
         Ok(())
     }
 
-    /// Serves HTTP: the node runs.
+    /// Starts the HTTP server and returns the running node.
     pub(crate) fn finish(
         mut self,
         listener: TcpListener,
@@ -404,17 +430,17 @@ impl Assembly {
         let address = listener
             .local_addr()
             .map_err(|source| StartError::Listen { address: self.shared.config.listen, source })?;
-        let kept = member.is_some().then(|| listener.try_clone()).transpose();
-        let kept = kept.map_err(StartError::Thread)?;
-        let (shared, intake) = (self.shared.clone(), self.intake.clone());
-        let http = http::serve(listener, shared, intake, self.sequencer.clone())
+        let retained_listener = member.is_some().then(|| listener.try_clone()).transpose();
+        let retained_listener = retained_listener.map_err(StartError::Thread)?;
+        let (shared, admission) = (self.shared.clone(), self.admission.clone());
+        let http = http::serve(listener, shared, admission, self.sequencer.clone())
             .map_err(StartError::Thread)?;
         self.cleanup.0 = None;
         Ok(RunningNode {
             shared: self.shared,
             address,
-            listener: kept,
-            intake: self.intake,
+            listener: retained_listener,
+            admission: self.admission,
             sequencer: self.sequencer,
             http: Some(http),
             workers: self.workers,
@@ -425,32 +451,32 @@ impl Assembly {
     }
 }
 
-/// The view of a ledger as it was opened, and the channel that feeds it; it is never used without
-/// SQL.
-#[allow(clippy::type_complexity)] // Named once.
-fn viewed(
+/// Loads the MVCC store from the opened ledger and creates the channel that feeds it. Without SQL
+/// there is no store and the channel is unused.
+#[allow(clippy::type_complexity)] // The type appears only here.
+fn load_mvcc_store(
     config: &Config,
     ledger: &Ledger,
     height: u64,
-) -> (Option<(Arc<View>, Sender<ToView>)>, Receiver<ToView>) {
-    let (to_view, to_be_shown) = bounded(VIEW_QUEUE);
-    if !config.view {
-        return (None, to_be_shown);
+) -> (Option<(Arc<MvccStore>, Sender<MvccUpdate>)>, Receiver<MvccUpdate>) {
+    let (to_mvcc, mvcc_queue) = bounded(MVCC_QUEUE);
+    if !config.mvcc {
+        return (None, mvcc_queue);
     }
-    let view = Arc::new(View::new(kanjo_view::Limits::default()));
+    let view = Arc::new(MvccStore::new(kanjo_view::Limits::default()));
     view::load(&view, ledger, height);
-    (Some((view, to_view)), to_be_shown)
+    (Some((view, to_mvcc)), mvcc_queue)
 }
 
-/// Keeps the next segment of the log ready, so that appends don't wait for it.
+/// Preallocates the next log segment, so that appends do not wait for it.
 fn prepare_segments(shared: &Shared, preparer: &kanjo_store::log::Preparer) {
     let cpu = shared.metrics.thread(Stage::Background);
     while !shared.stopping() {
-        preparer.hurry(shared.is_far_behind());
+        preparer.set_catching_up(shared.is_catching_up());
         if !preparer.is_ready()
             && let Err(error) = preparer.prepare_next()
         {
-            tracing::warn!(%error, "no room for the next segment of the log");
+            tracing::warn!(%error, "cannot preallocate the next log segment");
             std::thread::sleep(Duration::from_millis(500));
         }
         cpu.lap();
@@ -469,69 +495,71 @@ pub(crate) fn join(threads: Vec<Thread>) -> Result<(), StopError> {
 }
 
 impl RunningNode {
-    /// From now on SQL is planned there for those who sign themselves.
-    pub fn plan_with(&self, planner: Arc<dyn SqlPlanner>) {
+    /// Installs the planner that serves SQL planning requests from clients that hold their own
+    /// keys.
+    pub fn set_planner(&self, planner: Arc<dyn SqlPlanner>) {
         *self.shared.planner.write() = Some(planner);
     }
 
-    /// Where the HTTP API listens.
+    /// Returns the address of the HTTP API.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Which ledger it serves.
+    /// Returns the ledger's chain id.
     #[must_use]
     pub fn chain(&self) -> ChainId {
         self.shared.chain
     }
 
-    /// Height of the newest final block.
+    /// Returns the height of the newest final block.
     #[must_use]
     pub fn height(&self) -> u64 {
         self.shared.tip().height
     }
 
-    /// Waits until the node has stopped by itself, for example after a disk error; returns why.
+    /// Blocks until the node stops on its own, for example after a disk error, and returns the
+    /// reason.
     #[must_use]
-    pub fn wait_stopped(&self) -> Ended {
+    pub fn wait_stopped(&self) -> StopReason {
         loop {
-            if let Some(ended) = self.ended() {
-                return ended;
+            if let Some(stop_reason) = self.stop_reason() {
+                return stop_reason;
             }
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
-    /// The rows that SQL reads, when the node was started [with them](Config::view).
+    /// Returns the MVCC store that SQL reads, if it is [enabled](Config::mvcc).
     #[must_use]
-    pub fn view(&self) -> Option<Arc<View>> {
-        self.shared.view.as_ref().map(|(view, _)| Arc::clone(view))
+    pub fn mvcc_store(&self) -> Option<Arc<MvccStore>> {
+        self.shared.mvcc.as_ref().map(|(view, _)| Arc::clone(view))
     }
 
-    /// The log of final blocks, for SQL.
+    /// Returns the log of final blocks, for SQL.
     #[must_use]
     pub fn log(&self) -> Arc<dyn LogSource> {
-        Arc::new(Log(Arc::downgrade(&self.shared)))
+        Arc::new(NodeLogSource(Arc::downgrade(&self.shared)))
     }
 
-    /// Why the node has stopped by itself, if it has.
+    /// Returns the reason why the node has stopped on its own, if it has.
     #[must_use]
-    pub fn ended(&self) -> Option<Ended> {
+    pub fn stop_reason(&self) -> Option<StopReason> {
         match self.shared.health() {
-            Health::Stopped(reason) => Some(Ended::Failed(reason)),
-            Health::Rewinding { reason, void } => Some(Ended::Rewind { reason, void }),
+            Health::Stopped(reason) => Some(StopReason::Failed(reason)),
+            Health::RollingBack { reason, void } => Some(StopReason::Rollback { reason, void }),
             Health::Running | Health::StorageFull | Health::Stopping => None,
         }
     }
 
-    /// True once the node has stopped by itself.
+    /// Returns whether the node has stopped on its own.
     #[must_use]
     pub fn has_stopped(&self) -> bool {
-        self.ended().is_some()
+        self.stop_reason().is_some()
     }
 
-    /// In a cluster: does this node lead?
+    /// Returns whether this node is an executor that leads its cluster.
     #[must_use]
     pub fn leads(&self) -> bool {
         let leads = |cluster: &Arc<ClusterState>| {
@@ -540,69 +568,78 @@ impl RunningNode {
         self.shared.cluster.as_ref().is_some_and(leads)
     }
 
-    /// In a cluster: the newest membership that this node has executed.
+    /// Returns the newest membership known to this node, or `None` on a single-node ledger.
     #[must_use]
     pub fn membership(&self) -> Option<Arc<Membership>> {
         self.shared.cluster.as_ref().map(|cluster| cluster.membership())
     }
 
-    /// In a cluster: for whoever tells this node of memberships that it could not hear of itself.
+    /// Returns a handle for out-of-band membership updates, or `None` on a single-node ledger.
     #[must_use]
-    pub fn bearings(&self) -> Option<Bearings> {
-        self.shared.cluster.as_ref().map(|cluster| Bearings(Arc::downgrade(cluster)))
+    pub fn membership_handle(&self) -> Option<MembershipHandle> {
+        self.shared.cluster.as_ref().map(|cluster| MembershipHandle(Arc::downgrade(cluster)))
     }
 
-    /// In a cluster: leaves the quorum, so that a stop that follows is a planned one. The others go
-    /// on with a smaller quorum; this node comes back by itself when it is started again.
+    /// Leaves the quorum before a planned shutdown. The other members continue with a smaller
+    /// quorum, and this node rejoins automatically when it is restarted. Does nothing on a
+    /// single-node ledger.
     ///
     /// # Errors
-    /// Why the others did not take it; stopping is safe all the same.
+    /// Returns the reason if the cluster did not accept it; stopping is still safe.
     pub fn leave(&self) -> Result<(), String> {
         self.member.as_ref().map_or(Ok(()), MemberThreads::leave)
     }
 
-    /// As [`RunningNode::stop`], for a member that is to [rewind](Ended::Rewind): gives what it had
-    /// in memory, for its next start. Nothing when something went wrong on the way.
+    /// Stops a member that must [roll back](StopReason::Rollback), like [`RunningNode::stop`], and
+    /// returns its in-memory state for the next start. Returns `None` if the state could not be
+    /// retained.
     ///
     /// # Errors
-    /// As for [`RunningNode::stop`].
-    pub fn stop_to_rewind(mut self) -> Result<Option<StateLeft>, StopError> {
+    /// See [`RunningNode::stop`].
+    pub fn stop_for_rollback(mut self) -> Result<Option<RetainedState>, StopError> {
         let shared = self.shared.clone();
-        let listener = self.listener.take().filter(|_| shared.is_rewinding());
+        let listener = self.listener.take().filter(|_| shared.is_rolling_back());
         self.stop()?;
-        let trees = shared.left_trees.lock().take();
+        let trees = shared.retained_trees.lock().take();
         Ok(trees.map(|trees| {
-            let nothing = Ledger::new(&shared.genesis);
-            let ledger = std::mem::replace(&mut *shared.ledger.write(), nothing);
-            StateLeft { ledger, trees, tip: shared.tip(), index: shared.index.clone(), listener }
+            let empty = Ledger::new(&shared.genesis);
+            let ledger = std::mem::replace(&mut *shared.ledger.write(), empty);
+            RetainedState {
+                ledger,
+                trees,
+                tip: shared.tip(),
+                index: shared.index.clone(),
+                listener,
+            }
         }))
     }
 
-    /// Copies all partitions, a few at a time: together they are as large as the state.
-    fn copy_state(&self) {
-        let (under_way, mut waits) = (UnderWay::default(), true);
+    /// Checkpoints all partitions, a few at a time, because together they are as large as the
+    /// state.
+    fn checkpoint_all(&self) {
+        let (in_flight, mut waits) = (InFlightToken::default(), true);
         for partition in (0u16..).take(PARTITIONS) {
-            let copy = ToSequencer::Snapshot(partition, under_way.clone());
+            let copy = ToSequencer::Checkpoint(partition, in_flight.clone());
             if self.sequencer.send(copy).is_err() {
                 return;
             }
-            let give_up_at = Instant::now() + COPY_WAIT;
-            while waits && Arc::strong_count(&under_way) > COPIES_AT_ONCE {
+            let deadline = Instant::now() + SHUTDOWN_CHECKPOINT_WAIT;
+            while waits && Arc::strong_count(&in_flight) > SHUTDOWN_CHECKPOINTS_MAX {
                 std::thread::sleep(Duration::from_millis(1));
-                waits = Instant::now() < give_up_at;
+                waits = Instant::now() < deadline;
             }
         }
     }
 
-    /// Stops: takes no more requests, makes final what is under way, copies the state for a fast
-    /// restart.
+    /// Shuts down gracefully: stops accepting requests, finalizes the in-flight blocks, and
+    /// checkpoints the state for a fast restart.
     ///
     /// # Errors
-    /// [`StopError`] when it had failed before or a thread panicked.
+    /// Returns [`StopError`] if the node had already failed or a thread panicked.
     pub fn stop(mut self) -> Result<(), StopError> {
-        // Once the server has ended, whoever connects is told that nobody listens.
+        // Drop the duplicate, so that connections are refused once the server has ended.
         drop(self.listener.take());
-        // A failure that came before stays visible.
+        // Keep an earlier failure visible.
         let was_running = self.shared.health.send_if_modified(|health| {
             let running = matches!(health, Health::Running | Health::StorageFull);
             if running {
@@ -610,15 +647,15 @@ impl RunningNode {
             }
             running
         });
-        self.intake.close();
+        self.admission.close();
         if let Some(member) = &self.member
             && !was_running
         {
-            member.give_up();
+            member.abort();
         }
         let workers = join(std::mem::take(&mut self.workers));
         if was_running && !self.shared.is_witness() {
-            self.copy_state();
+            self.checkpoint_all();
         }
         // The sequencer may be gone already when the node has failed.
         let _ = self.sequencer.send(ToSequencer::Stop);
@@ -628,13 +665,14 @@ impl RunningNode {
         let stages = join(std::mem::take(&mut self.stages));
         self.shared.stop.store(true, Ordering::Release);
         match self.http.take() {
-            Some(http) if self.shared.is_rewinding() => http.stop_soon(),
+            Some(http) if self.shared.is_rolling_back() => http.stop_for_restart(),
             Some(http) => http.stop(),
             None => {}
         }
         let background = join(std::mem::take(&mut self.background));
         match self.shared.health() {
-            // It may have failed on the way, for example because the disk was still full.
+            // The node may have failed during shutdown, for example because the disk was still
+            // full.
             Health::Stopped(reason) => Err(StopError::Failed(reason)),
             _ => workers.and(stages).and(background),
         }

@@ -1,30 +1,30 @@
-//! Where SQL is planned for those who sign themselves. The node knows no SQL: whoever serves it
-//! beside the node puts a planner here.
+//! The SQL planner interface, for clients that hold their own keys. The node has no SQL engine; the
+//! component that serves SQL installs a planner.
 
 use kanjo_api::sql::{SqlPlan, SqlPlanRequest};
 use parking_lot::RwLock;
 use std::pin::Pin;
 use std::sync::Arc;
 
-/// Why statements were not planned.
+/// The reason why statements could not be planned.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NotPlanned {
-    /// SQLSTATE.
+pub struct PlanningError {
+    /// The SQLSTATE code.
     pub code: String,
-    /// What is wrong.
+    /// The error message.
     pub message: String,
-    /// Is it about the node, not about the statements?
+    /// Whether the cause is the node's condition rather than the statements.
     pub is_busy: bool,
 }
 
-/// A plan on its way.
-pub type Planning = Pin<Box<dyn Future<Output = Result<SqlPlan, NotPlanned>> + Send>>;
+/// A future that resolves to a plan.
+pub type PlanFuture = Pin<Box<dyn Future<Output = Result<SqlPlan, PlanningError>> + Send>>;
 
-/// Plans SQL.
+/// A planner that turns SQL into transactions.
 pub trait SqlPlanner: Send + Sync {
     /// Plans statements into one unsigned transaction.
-    fn plan(&self, request: SqlPlanRequest) -> Planning;
+    fn plan(&self, request: SqlPlanRequest) -> PlanFuture;
 }
 
-/// The planner, if there is one.
+/// The installed planner, if any.
 pub(crate) type PlannerSlot = RwLock<Option<Arc<dyn SqlPlanner>>>;

@@ -1,24 +1,24 @@
-//! Priorities of threads: payments never wait for what is written behind them, nor those of other
-//! nodes on this machine for a start or for catching up.
+//! Thread priorities. Write-behind work, recovery and catch-up run at a lower priority, so that
+//! they do not delay payments on this node or on others on the same machine.
 
-/// Steps below others. The scheduler gives such a thread a third of what it gives others when all
-/// want the processor, which is enough to keep up.
+/// The nice increment. Under CPU contention such a thread gets a third of a normal thread's share,
+/// which is enough to keep up.
 #[cfg(target_os = "linux")]
-const STEPS: i32 = 5;
+const NICE_INCREMENT: i32 = 5;
 
-/// From here on the calling thread, and those that it starts, come after others. On Linux alone:
-/// elsewhere it would be the whole process.
-pub(crate) fn come_after_others() {
+/// Lowers the priority of the calling thread and of the threads it spawns, with nice(2). Does
+/// nothing except on Linux, because elsewhere it would affect the whole process.
+pub(crate) fn lower_priority() {
     #[cfg(target_os = "linux")]
-    if let Err(error) = rustix::process::nice(STEPS) {
-        tracing::debug!(%error, "this thread keeps its priority");
+    if let Err(error) = rustix::process::nice(NICE_INCREMENT) {
+        tracing::debug!(%error, "cannot lower this thread's priority");
     }
 }
 
-/// Does `work` on a thread that [comes after others](come_after_others), and waits for it.
-pub(crate) fn behind_others<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+/// Runs `work` on a thread with a [lower priority](lower_priority) and waits for it.
+pub(crate) fn run_at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     let work = || {
-        come_after_others();
+        lower_priority();
         work()
     };
     let done = std::thread::scope(|scope| scope.spawn(work).join());

@@ -1,11 +1,11 @@
-//! Proofs of the present state: a question travels through the pipeline like a transaction, so that
-//! rows, trees and header are of one height, and is answered when that height is final.
+//! Proofs of the current state. A query passes through the pipeline like a transaction, so that
+//! rows, trees and header all have the same height, and is answered once that height is final.
 
 use crate::rows;
-use crate::sealer::Sealed;
+use crate::sealer::SealedBatch;
 use crate::tables::PendingTables;
 use kanjo_ledger::Ledger;
-use kanjo_ledger::table::{Leaves, Row, Slot, Table};
+use kanjo_ledger::table::{LeafGroup, Row, Slot, Table};
 use kanjo_proof::path::StatePath;
 use kanjo_proof::state::{Leaf, StateTree};
 use kanjo_proof::trust::SignedHeader;
@@ -14,10 +14,10 @@ use kanjo_types::stored::Location;
 use kanjo_types::{Record, TokenId, TransactionId, UserId, WalletId};
 use tokio::sync::oneshot;
 
-/// Most wallet states in one proof.
+/// Maximum number of wallet states or range rows in one proof.
 pub(crate) const STATES_MAX: usize = 4_096;
 
-/// Rows of a table between two keys of one partition, both included.
+/// An inclusive key range within one partition of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct KeyRange {
     pub table: record::Table,
@@ -25,9 +25,9 @@ pub(crate) struct KeyRange {
     pub to: RowKey,
 }
 
-/// What is to be proven.
+/// The subject of a proof.
 #[derive(Debug, Clone)]
-pub(crate) enum Wanted {
+pub(crate) enum ProofTarget {
     User(UserId),
     Token(TokenId),
     State(WalletId, TokenId),
@@ -35,14 +35,14 @@ pub(crate) enum Wanted {
     Wallet(WalletId),
     /// A row of any table.
     Row(record::Table, RowKey),
-    /// The reversal of a transaction in a token, and the act that ordered it.
+    /// The reversal of a transaction in a token, and the action that ordered it.
     Reversal(TransactionId, TokenId),
     /// All rows of several ranges.
     Ranges(Vec<KeyRange>),
 }
 
-impl Wanted {
-    /// Key of the row asked for.
+impl ProofTarget {
+    /// Returns the key of the requested row.
     pub(crate) fn key(&self) -> RowKey {
         match self {
             Self::User(id) => RowKey::user(*id),
@@ -56,115 +56,115 @@ impl Wanted {
     }
 }
 
-/// A leaf on the way to a proof.
+/// A leaf with its Merkle path; the record itself is read from the log later.
 #[derive(Debug, Clone)]
-pub(crate) struct ProvenAt {
+pub(crate) struct LeafWithPath {
     pub leaf: Leaf,
     pub path: StatePath,
-    /// Where its row's version was made; nothing for the bound.
-    pub made_at: Option<Location>,
+    /// The location of the row's version; `None` for a partition's bound leaf.
+    pub location: Option<Location>,
 }
 
 /// All rows of a range, and the leaf below them.
-pub(crate) struct ProvenList {
-    pub of: KeyRange,
-    pub low: ProvenAt,
-    pub rows: Vec<ProvenAt>,
+pub(crate) struct RangeLeaves {
+    pub range: KeyRange,
+    pub low: LeafWithPath,
+    pub rows: Vec<LeafWithPath>,
 }
 
-/// The leaf at or below the wanted key, and for a wallet its states.
+/// The leaf at or below the requested key and, depending on the target, related leaves.
 pub(crate) struct ProofAnswer {
     pub at: SignedHeader,
     pub table: record::Table,
     pub key: RowKey,
-    pub floor: ProvenAt,
+    pub floor: LeafWithPath,
     /// The leaf below a wallet's states.
-    pub low: Option<ProvenAt>,
-    pub states: Vec<ProvenAt>,
-    /// The act that ordered a reversal.
-    pub act: Option<ProvenAt>,
-    /// Ranges of rows; one row more than [`STATES_MAX`] when there are too many.
-    pub lists: Vec<ProvenList>,
+    pub low: Option<LeafWithPath>,
+    pub states: Vec<LeafWithPath>,
+    /// The action that ordered a reversal.
+    pub action: Option<LeafWithPath>,
+    /// The requested ranges. They hold one row more than [`STATES_MAX`] if there are too many.
+    pub lists: Vec<RangeLeaves>,
 }
 
 pub(crate) struct ProofQuery {
-    pub wanted: Wanted,
+    pub target: ProofTarget,
     pub reply: oneshot::Sender<ProofAnswer>,
 }
 
-struct Found {
+struct ResolvedLeaf {
     slot: Slot,
     leaf: Leaf,
-    beside: Leaves,
-    made_at: Option<Location>,
+    siblings: LeafGroup,
+    location: Option<Location>,
 }
 
-/// A question whose rows are fixed.
+/// A query whose leaves the sequencer has looked up.
 pub(crate) struct ResolvedQuery {
     table: record::Table,
     key: RowKey,
-    floor: Option<Found>,
-    low: Option<Found>,
-    states: Vec<Found>,
-    act: Option<Found>,
-    lists: Vec<(KeyRange, Found, Vec<Found>)>,
+    floor: Option<ResolvedLeaf>,
+    low: Option<ResolvedLeaf>,
+    states: Vec<ResolvedLeaf>,
+    action: Option<ResolvedLeaf>,
+    lists: Vec<(KeyRange, ResolvedLeaf, Vec<ResolvedLeaf>)>,
     reply: oneshot::Sender<ProofAnswer>,
 }
 
-fn found<R: Row>(table: &Table<R>, slot: Slot) -> Option<Found> {
-    let made_at = table.at(slot).map(|row| row.made_at());
-    Some(Found { slot, leaf: table.leaf(slot)?, beside: table.beside(slot), made_at })
+fn resolved<R: Row>(table: &Table<R>, slot: Slot) -> Option<ResolvedLeaf> {
+    let location = table.at(slot).map(|row| row.location());
+    Some(ResolvedLeaf { slot, leaf: table.leaf(slot)?, siblings: table.leaf_group(slot), location })
 }
 
-fn floor<R: Row>(table: &Table<R>, key: &R::Key) -> Option<Found> {
-    found(table, table.floor(R::row_key(key).partition(), key))
+fn floor<R: Row>(table: &Table<R>, key: &R::Key) -> Option<ResolvedLeaf> {
+    resolved(table, table.floor(R::row_key(key).partition(), key))
 }
 
-/// The leaf at or below a key. What stands in a key behind the id of a row only makes it greater
-/// than the row's, so the id alone finds the leaf.
-fn floor_of(ledger: &Ledger, table: record::Table, key: RowKey) -> Option<Found> {
+/// Returns the leaf at or below `key`. Bytes after the id can only make the key greater than the
+/// row's, so the id alone determines the leaf.
+fn floor_of(ledger: &Ledger, table: record::Table, key: RowKey) -> Option<ResolvedLeaf> {
     use record::Table as T;
-    let (id, token) = rows::parts(key);
+    let (id, token) = rows::split_key(key);
     match table {
         T::Users => floor(ledger.users(), &UserId(id)),
         T::Wallets => floor(ledger.wallets(), &WalletId(id)),
         T::Tokens => floor(ledger.tokens(), &rows::token_of(key)),
         T::WalletStates => floor(ledger.states(), &(WalletId(id), token)),
-        _ => floor(ledger.standing(table), &key),
+        _ => floor(ledger.auxiliary(table), &key),
     }
 }
 
-fn next<R: Row>(table: &Table<R>, slot: Slot) -> Option<Found> {
-    found(table, table.following(slot)?)
+fn next<R: Row>(table: &Table<R>, slot: Slot) -> Option<ResolvedLeaf> {
+    resolved(table, table.successor(slot)?)
 }
 
-/// The leaf behind a slot.
-fn next_of(ledger: &Ledger, table: record::Table, slot: Slot) -> Option<Found> {
+/// Returns the leaf that follows `slot` in key order.
+fn next_of(ledger: &Ledger, table: record::Table, slot: Slot) -> Option<ResolvedLeaf> {
     use record::Table as T;
     match table {
         T::Users => next(ledger.users(), slot),
         T::Wallets => next(ledger.wallets(), slot),
         T::Tokens => next(ledger.tokens(), slot),
         T::WalletStates => next(ledger.states(), slot),
-        _ => next(ledger.standing(table), slot),
+        _ => next(ledger.auxiliary(table), slot),
     }
 }
 
-/// The leaf that every partition begins with.
-fn bound_of(ledger: &Ledger, table: record::Table, partition: u16) -> Option<Found> {
+/// Returns the bound leaf with which every partition starts.
+fn bound_of(ledger: &Ledger, table: record::Table, partition: u16) -> Option<ResolvedLeaf> {
     use record::Table as T;
     let slot = Slot { partition, slot: 0 };
     match table {
-        T::Users => found(ledger.users(), slot),
-        T::Wallets => found(ledger.wallets(), slot),
-        T::Tokens => found(ledger.tokens(), slot),
-        T::WalletStates => found(ledger.states(), slot),
-        _ => found(ledger.standing(table), slot),
+        T::Users => resolved(ledger.users(), slot),
+        T::Wallets => resolved(ledger.wallets(), slot),
+        T::Tokens => resolved(ledger.tokens(), slot),
+        T::WalletStates => resolved(ledger.states(), slot),
+        _ => resolved(ledger.auxiliary(table), slot),
     }
 }
 
-/// The key below a key.
-pub(crate) fn below(key: RowKey) -> RowKey {
+/// Returns the next lower key.
+pub(crate) fn previous_key(key: RowKey) -> RowKey {
     let mut bytes = key.0.0;
     for byte in bytes.iter_mut().rev() {
         let (less, borrowed) = byte.overflowing_sub(1);
@@ -176,10 +176,14 @@ pub(crate) fn below(key: RowKey) -> RowKey {
     RowKey(kanjo_types::Hash(bytes))
 }
 
-/// The rows of a range, at most `left` of them, and the leaf below them.
-fn list(ledger: &Ledger, of: KeyRange, left: &mut usize) -> Option<(KeyRange, Found, Vec<Found>)> {
+/// Returns the leaf below a range and at most `left` of the range's rows.
+fn resolve_range(
+    ledger: &Ledger,
+    of: KeyRange,
+    left: &mut usize,
+) -> Option<(KeyRange, ResolvedLeaf, Vec<ResolvedLeaf>)> {
     let KeyRange { table, from, to } = of;
-    let before = below(from);
+    let before = previous_key(from);
     let low = match before.partition() == from.partition() {
         true => floor_of(ledger, table, before)?,
         false => bound_of(ledger, table, from.partition())?,
@@ -202,70 +206,77 @@ impl ProofQuery {
         use record::Table as T;
         let mut low = None;
         let mut states = Vec::new();
-        let mut act = None;
+        let mut action = None;
         let mut lists = Vec::new();
-        let (table, key, floor) = match self.wanted {
-            Wanted::User(id) => (T::Users, RowKey::user(id), floor(ledger.users(), &id)),
-            Wanted::Token(id) => (T::Tokens, RowKey::token(id), floor(ledger.tokens(), &id)),
-            Wanted::State(wallet, token) => {
+        let (table, key, floor) = match self.target {
+            ProofTarget::User(id) => (T::Users, RowKey::user(id), floor(ledger.users(), &id)),
+            ProofTarget::Token(id) => (T::Tokens, RowKey::token(id), floor(ledger.tokens(), &id)),
+            ProofTarget::State(wallet, token) => {
                 let key = RowKey::wallet_state(wallet, token);
                 (T::WalletStates, key, floor(ledger.states(), &(wallet, token)))
             }
-            Wanted::Wallet(id) => {
+            ProofTarget::Wallet(id) => {
                 let table = ledger.states();
                 low = floor(table, &(id, TokenId(0)));
                 let mut slot = low.as_ref().map(|low| low.slot);
-                while let Some(next) = slot.and_then(|slot| table.following(slot))
+                while let Some(next) = slot.and_then(|slot| table.successor(slot))
                     && table.at(next).is_some_and(|row| row.wallet == id)
                     && states.len() < STATES_MAX
                 {
-                    states.extend(found(table, next));
+                    states.extend(resolved(table, next));
                     slot = Some(next);
                 }
                 (T::Wallets, RowKey::wallet(id), floor(ledger.wallets(), &id))
             }
-            Wanted::Row(table, key) => (table, key, floor_of(ledger, table, key)),
-            Wanted::Reversal(original, token) => {
+            ProofTarget::Row(table, key) => (table, key, floor_of(ledger, table, key)),
+            ProofTarget::Reversal(original, token) => {
                 let key = RowKey::reversal(original, token);
-                if let Some(row) = ledger.standing(T::Reversals).get(&key)
+                if let Some(row) = ledger.auxiliary(T::Reversals).get(&key)
                     && let Record::Reversal(reversal) = &row.record
                 {
-                    act = floor_of(ledger, T::Acts, RowKey::item(reversal.act.0));
+                    action = floor_of(ledger, T::Acts, RowKey::item(reversal.act.0));
                 }
                 (T::Reversals, key, floor_of(ledger, T::Reversals, key))
             }
-            Wanted::Ranges(ranges) => {
+            ProofTarget::Ranges(ranges) => {
                 let mut left = STATES_MAX + 1;
-                lists.extend(ranges.iter().filter_map(|range| list(ledger, *range, &mut left)));
+                lists.extend(
+                    ranges.iter().filter_map(|range| resolve_range(ledger, *range, &mut left)),
+                );
                 (T::Users, RowKey::MIN, bound_of(ledger, T::Users, 0))
             }
         };
-        ResolvedQuery { table, key, floor, low, states, act, lists, reply: self.reply }
+        ResolvedQuery { table, key, floor, low, states, action, lists, reply: self.reply }
     }
 }
 
 impl ResolvedQuery {
-    /// Adds the paths. Nothing when the question can't be answered (then the asker sees a closed
-    /// channel).
+    /// Adds the Merkle paths. Returns `None` if the query cannot be answered, which closes the
+    /// requester's channel.
     pub(crate) fn prove(self, trees: &StateTree, at: &SignedHeader) -> Option<PendingProof> {
-        let prove = |table, found: Found| {
-            let path = trees.path(table, found.slot.partition, found.slot.slot, &found.beside)?;
-            Some(ProvenAt { leaf: found.leaf, path, made_at: found.made_at })
+        let prove = |table, resolved: ResolvedLeaf| {
+            let path = trees.path(
+                table,
+                resolved.slot.partition,
+                resolved.slot.slot,
+                &resolved.siblings,
+            )?;
+            Some(LeafWithPath { leaf: resolved.leaf, path, location: resolved.location })
         };
-        let state = |found| prove(record::Table::WalletStates, found);
+        let state = |resolved| prove(record::Table::WalletStates, resolved);
         let low = match self.low {
             Some(low) => Some(state(low)?),
             None => None,
         };
-        let act = match self.act {
-            Some(act) => Some(prove(record::Table::Acts, act)?),
+        let action = match self.action {
+            Some(action) => Some(prove(record::Table::Acts, action)?),
             None => None,
         };
         let mut lists = Vec::with_capacity(self.lists.len());
         for (of, low, rows) in self.lists {
             let rows = rows.into_iter().map(|row| prove(of.table, row));
             let rows = rows.collect::<Option<Vec<_>>>()?;
-            lists.push(ProvenList { of, low: prove(of.table, low)?, rows });
+            lists.push(RangeLeaves { range: of, low: prove(of.table, low)?, rows });
         }
         let answer = ProofAnswer {
             at: at.clone(),
@@ -274,21 +285,21 @@ impl ResolvedQuery {
             floor: prove(self.table, self.floor?)?,
             low,
             states: self.states.into_iter().map(state).collect::<Option<Vec<_>>>()?,
-            act,
+            action,
             lists,
         };
         Some(PendingProof { answer, reply: self.reply })
     }
 }
 
-/// A proof that waits for its header to be final.
+/// A proof that is waiting for its header to become final.
 pub(crate) struct PendingProof {
     answer: ProofAnswer,
     reply: oneshot::Sender<ProofAnswer>,
 }
 
 impl PendingProof {
-    /// Sets the certificate that came after the paths were taken.
+    /// Attaches the certificate, which arrives after the paths were computed.
     pub(crate) fn certify(&mut self, signed: &SignedHeader) {
         if self.answer.at.header.height == signed.header.height {
             self.answer.at.certificate = signed.certificate.clone();
@@ -296,13 +307,13 @@ impl PendingProof {
     }
 
     pub(crate) fn send(self) {
-        // The asker may be gone.
+        // The requester may have gone.
         let _ = self.reply.send(self.answer);
     }
 }
 
-/// Everything of a sealed batch that is sent when it is final.
-pub(crate) fn release(sealed: &mut Sealed) {
+/// Sends the proofs and table roots of a batch that has become final.
+pub(crate) fn send_pending(sealed: &mut SealedBatch) {
     std::mem::take(&mut sealed.proofs).into_iter().for_each(PendingProof::send);
     std::mem::take(&mut sealed.tables).into_iter().for_each(PendingTables::send);
 }

@@ -1,13 +1,14 @@
-//! What happens when a block is final: answers, the tip, streams, the index, copies of partitions.
+//! Post-commit publishing: once a block is final, sends the replies, advances the tip, and feeds
+//! streams, the MVCC store, the index and checkpoints.
 
-use crate::background::{PartitionCopy, ToIndex};
+use crate::background::{IndexJob, PartitionCheckpoint};
 use crate::cluster::witness;
-use crate::content::Notes;
+use crate::content::SealedSummary;
 use crate::entries::Entries;
 use crate::proofs;
-use crate::sealer::{Sealed, SealedBlock};
+use crate::sealer::{SealedBatch, SealedBlock};
 use crate::shared::{FinalBlock, Health, Shared, Tip};
-use crate::view::ToView;
+use crate::view::MvccUpdate;
 use crossbeam_channel::Sender;
 use kanjo_api::{BlockSummary, SubmitOutcome};
 use kanjo_proof::trust::SignedHeader;
@@ -15,47 +16,52 @@ use kanjo_types::membership::Membership;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Lets out what waited for finality.
-pub(crate) struct Release {
+/// Publishes everything that was waiting for finality.
+pub(crate) struct Publisher {
     pub shared: Arc<Shared>,
-    pub behind: Behind,
+    pub write_behind: WriteBehind,
 }
 
-/// Where index and checkpoints get what they write behind finality.
-pub(crate) enum Behind {
-    /// At once: the log has certificates in it.
-    Log { index: Sender<ToIndex>, copies: Sender<PartitionCopy> },
-    /// When the certificates are on disk: neither may know a height that a restart does not.
-    Certificates(Sender<Kept>),
+/// The route by which write-behind work reaches the indexer and the checkpointer.
+pub(crate) enum WriteBehind {
+    /// Directly, because the block log already holds the certificates.
+    Direct { index: Sender<IndexJob>, checkpoints: Sender<PartitionCheckpoint> },
+    /// Through the certificate writer: neither may contain a height whose certificate a crash could
+    /// lose.
+    AfterCertificates(Sender<PersistJob>),
 }
 
-/// What is to be kept of a final height.
+/// The write-behind work of a final height.
 #[derive(Default)]
-pub(crate) struct Kept {
+pub(crate) struct PersistJob {
     pub signed: Option<SignedHeader>,
-    /// Height, and what was noted of its entries.
-    pub index: Option<(u64, Notes)>,
-    pub copies: Vec<PartitionCopy>,
+    /// The height and the summary of its entries.
+    pub index: Option<(u64, SealedSummary)>,
+    pub checkpoints: Vec<PartitionCheckpoint>,
 }
 
-impl Release {
-    /// A batch whose block, and all before it, is final.
-    pub(crate) fn release(&self, mut sealed: Sealed, signed: Option<SignedHeader>) {
-        let index = sealed.block.take().map(|block| self.publish(block));
-        proofs::release(&mut sealed);
-        let settled: usize = sealed.replies.iter().map(|reply| reply.outcomes.len()).sum();
+impl Publisher {
+    /// Publishes a batch whose block, and every earlier one, is final.
+    pub(crate) fn publish_batch(&self, mut sealed: SealedBatch, signed: Option<SignedHeader>) {
+        let index = sealed.block.take().map(|block| self.publish_block(block));
+        proofs::send_pending(&mut sealed);
+        let completed: usize = sealed.replies.iter().map(|reply| reply.outcomes.len()).sum();
         let refused = sealed.replies.iter().flat_map(|reply| &reply.outcomes);
         let refused =
             refused.filter(|(_, outcome)| matches!(outcome, SubmitOutcome::Refused { .. })).count();
         self.shared.metrics.refused.fetch_add(refused as u64, Ordering::Relaxed);
-        self.shared.in_flight.fetch_sub(settled, Ordering::AcqRel);
+        self.shared.in_flight.fetch_sub(completed, Ordering::AcqRel);
         sealed.replies.into_iter().for_each(crate::shared::Reply::send);
-        self.keep(Kept { signed, index, copies: sealed.copies });
+        self.persist(PersistJob { signed, index, checkpoints: sealed.checkpoints });
     }
 
-    /// A final height for which nothing waits: that of the genesis, and all of a witness's.
-    /// `remembered` is what a witness is to write down.
-    pub(crate) fn height_only(&self, signed: &SignedHeader, remembered: Option<Arc<Membership>>) {
+    /// Advances the tip to a final height that has no batch: the genesis, or any height on a
+    /// witness. `witness_membership` is the membership that a witness must checkpoint.
+    pub(crate) fn advance_tip(
+        &self,
+        signed: &SignedHeader,
+        witness_membership: Option<Arc<Membership>>,
+    ) {
         let header = &signed.header;
         self.shared.tip.send_modify(|tip| {
             *tip = Tip {
@@ -66,35 +72,39 @@ impl Release {
             };
         });
         let is_empty = header.transactions == 0 && header.height > 0;
-        let index = is_empty.then(|| (header.height, Notes::default()));
+        let index = is_empty.then(|| (header.height, SealedSummary::default()));
         if is_empty {
-            self.show(header.height, &Arc::default());
+            self.feed_mvcc(header.height, &Arc::default());
         }
         let transactions = self.shared.tip().transactions;
-        let copy = remembered.map(|known| witness::copy(header.height, transactions, known));
-        let copies = copy.into_iter().collect();
-        self.keep(Kept { signed: Some(signed.clone()), index, copies });
+        let checkpoint = witness_membership
+            .map(|membership| witness::new_checkpoint(header.height, transactions, membership));
+        let checkpoints = checkpoint.into_iter().collect();
+        self.persist(PersistJob { signed: Some(signed.clone()), index, checkpoints });
     }
 
-    /// Tells the view. Without room its feeder reads the block from the log.
-    fn show(&self, height: u64, entries: &Arc<Entries>) {
-        if let Some((_, blocks)) = &self.shared.view {
-            let _ = blocks.try_send(ToView { height, entries: Arc::clone(entries) });
+    /// Sends a block to the MVCC store. If the queue is full, the feeder reads it from the log
+    /// instead.
+    fn feed_mvcc(&self, height: u64, entries: &Arc<Entries>) {
+        if let Some((_, blocks)) = &self.shared.mvcc {
+            let _ = blocks.try_send(MvccUpdate { height, entries: Arc::clone(entries) });
         }
     }
 
-    fn keep(&self, kept: Kept) {
-        match &self.behind {
-            Behind::Log { index, copies } => pass_on(&self.shared, kept, index, copies),
-            Behind::Certificates(kept_) => {
-                // Gone only when the node stops.
-                let _ = kept_.send(kept);
+    fn persist(&self, job: PersistJob) {
+        match &self.write_behind {
+            WriteBehind::Direct { index, checkpoints } => {
+                dispatch_write_behind(&self.shared, job, index, checkpoints)
+            }
+            WriteBehind::AfterCertificates(certificate_writer) => {
+                // The receiver is gone only when the node is stopping.
+                let _ = certificate_writer.send(job);
             }
         }
     }
 
-    fn publish(&self, block: SealedBlock) -> (u64, Notes) {
-        let SealedBlock { header, hash, content, notes, .. } = block;
+    fn publish_block(&self, block: SealedBlock) -> (u64, SealedSummary) {
+        let SealedBlock { header, hash, content, summary: notes, .. } = block;
         let metrics = &self.shared.metrics;
         metrics.blocks.fetch_add(1, Ordering::Relaxed);
         metrics.transactions.fetch_add(u64::from(header.transactions), Ordering::Relaxed);
@@ -106,8 +116,8 @@ impl Release {
                 transactions: tip.transactions + u64::from(header.transactions),
             };
         });
-        if let Some(entries) = content.at_hand() {
-            self.show(header.height, entries);
+        if let Some(entries) = content.decoded() {
+            self.feed_mvcc(header.height, entries);
         }
         if self.shared.blocks.receiver_count() > 0 {
             let summary = BlockSummary {
@@ -125,26 +135,27 @@ impl Release {
     }
 }
 
-/// Hands over to index and checkpoints.
-pub(crate) fn pass_on(
+/// Passes a job to the indexer and the checkpointer.
+pub(crate) fn dispatch_write_behind(
     shared: &Shared,
-    kept: Kept,
-    index: &Sender<ToIndex>,
-    copies: &Sender<PartitionCopy>,
+    job: PersistJob,
+    index: &Sender<IndexJob>,
+    checkpoints: &Sender<PartitionCheckpoint>,
 ) {
-    // Without room the indexer reads the block from the log: finality never waits for it.
-    if let Some((height, Notes { facts, .. })) = kept.index {
-        // Facts are a tenth as large as what they are taken from, so many blocks may wait.
-        let _ = index.try_send(ToIndex { height, facts });
+    // If the queue is full, the indexer reads the block from the log, so finality never waits for
+    // it.
+    if let Some((height, SealedSummary { index_items: facts, .. })) = job.index {
+        // Index entries are a tenth of the size of their block, so many blocks can be queued.
+        let _ = index.try_send(IndexJob { height, index_items: facts });
     }
-    for copy in kept.copies {
-        // The log has everything: a copy that finds no room is left out, and finality never waits
-        // for the disk of the checkpoints, except at the end, when each copy makes the next start
-        // faster.
+    for checkpoint in job.checkpoints {
+        // The log has everything, so a checkpoint is dropped rather than delaying finality when the
+        // queue is full. At shutdown it is worth waiting, because each checkpoint speeds up the
+        // next start.
         if shared.health() == Health::Stopping {
-            let _ = copies.send(copy);
+            let _ = checkpoints.send(checkpoint);
         } else {
-            let _ = copies.try_send(copy);
+            let _ = checkpoints.try_send(checkpoint);
         }
     }
 }

@@ -1,36 +1,38 @@
-//! Opening a data directory: checkpoints, the rest of the log, trees, and the check against the
-//! last header.
+//! Crash recovery: loads the checkpoints, redoes the rest of the log, rebuilds the state trees and
+//! verifies them against the last header.
 
-use crate::background::Bases;
-use crate::blocks::{Blocks, ClusterLogs, Recent};
-use crate::cluster::witness::{self, Known};
+use crate::background::CheckpointBases;
+use crate::blocks::{BlockReader, ClusterLogs, UnpersistedCertificates};
+use crate::cluster::witness::{self, WitnessState};
 use crate::config::Config;
-use crate::cores::{in_any_order, in_order};
+use crate::cores::{map_unordered, read_ahead};
 use crate::data::{self, DataError, Voter};
 use crate::history::HistoryError;
 use crate::measure::measurement;
-use crate::node::StateLeft;
-use crate::priority::behind_others;
+use crate::node::RetainedState;
+use crate::priority::run_at_low_priority;
 use crate::sealer::certify;
 use crate::shared::Tip;
 use crate::spill::SpillFile;
 use borsh::BorshDeserialize;
 use kanjo_ledger::block::genesis_block;
 use kanjo_ledger::spill::Spill;
-use kanjo_ledger::spill::saved::{Reading, Saved};
-use kanjo_ledger::{Ledger, OtherRows, ReadyPartition, SavedAccounts};
+use kanjo_ledger::spill::saved::{RowFile, RowReader};
+use kanjo_ledger::{CheckpointAccounts, Ledger, OtherRows, PreparedPartition};
 use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::StateTree;
 use kanjo_proof::trust::SignedHeader;
-use kanjo_proof::{BuiltTree, Floor};
+use kanjo_proof::{BaseLevel, BuiltTree};
 use kanjo_store::BlockRef;
-use kanjo_store::checkpoint::{Checkpoint, CheckpointError, CheckpointStore, Part, Payload, Place};
+use kanjo_store::checkpoint::{
+    Checkpoint, CheckpointError, CheckpointStore, Payload, PayloadKind, PayloadLocation,
+};
 use kanjo_store::disk::{Disk, DiskFile};
 use kanjo_store::index::{Index, IndexError};
 use kanjo_store::log::{AppendError, BlockLog, LogOptions, OpenError, ReadError};
 use kanjo_types::membership::Membership;
 use kanjo_types::record::{PARTITIONS, Record, Table};
-use kanjo_types::signature::learn_keys;
+use kanjo_types::signature::cache_keys;
 use kanjo_types::stored::{Block, encode_block};
 use kanjo_types::{Access, Certificate, ChainId, Genesis, Hash};
 use std::collections::BTreeMap;
@@ -41,10 +43,10 @@ use std::sync::Arc;
 /// The ledger in a directory can't be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenLedgerError {
-    /// The directory, the genesis or the vote key.
+    /// The directory, the genesis or the vote key is unusable.
     #[error(transparent)]
     Data(#[from] DataError),
-    /// The block log.
+    /// The block log could not be opened.
     #[error("block log: {0}")]
     Log(#[from] OpenError),
     /// The first block could not be written.
@@ -59,53 +61,54 @@ pub enum OpenLedgerError {
     /// Checkpoints could not be listed or read.
     #[error("checkpoints: {0}")]
     Checkpoint(#[from] CheckpointError),
-    /// The index could not be opened or made anew.
+    /// The index could not be opened or rebuilt.
     #[error("index: {0}")]
     Index(#[from] IndexError),
-    /// The state made from the log is not the one the last header commits to.
+    /// The state recovered from the log does not match the last header.
     #[error(
-        "after block {height} the state root is {found}, the block says {expected}; the data is damaged: \
-         run 'kanjo verify', then restore this directory from a backup"
+        "the state root after block {height} is {found}, but its header has {expected}; \
+            the data is damaged: run 'kanjo verify', then restore this directory from a \
+            backup"
     )]
     StateMismatch {
         /// Height of the last block.
         height: u64,
-        /// Root made from the log.
+        /// The root of the recovered state.
         found: Hash,
-        /// Root in the header.
+        /// The root in the header.
         expected: Hash,
     },
-    /// The header hashes in the log's tables are not those that the last header commits to.
+    /// The header hashes in the log's sidecars do not match the last header.
     #[error(
-        "the header hashes kept beside the log give history root {found}, block {height} says {expected}; \
-         remove the .idx files of the log, they are made anew from it"
+        "the header hashes in the log's sidecars give history root {found}, but block \
+            {height} has {expected}; remove the .idx files of the log so that they are \
+            rebuilt"
     )]
     HistoryMismatch {
         /// Height of the last block.
         height: u64,
-        /// Root over the kept hashes.
+        /// The root over the stored hashes.
         found: Hash,
-        /// Root in the header.
+        /// The root in the header.
         expected: Hash,
     },
-    /// The log ends below what was final before.
+    /// The log ends below a height that was already final.
     #[error(
-        "the block log ends at height {log_end:?}, but {evidence} was written at height {height}, after that \
-         block was final: acknowledged blocks are missing from the end of the log. Restore the log from \
-         another copy. Only if the loss is to be accepted, remove 'checkpoints' and 'index' first"
+        "the block log ends at height {log_end:?}, but {evidence} was written at height \
+            {height}, after that block was final: acknowledged blocks are missing from the end \
+            of the log. Restore the log from another copy. To accept the loss instead, remove \
+            'checkpoints' and 'index' first"
     )]
     LostBlocks {
-        /// Newest height in the log; none when it is empty.
+        /// The newest height in the log; `None` if it is empty.
         log_end: Option<u64>,
-        /// What tells.
+        /// The data that shows the loss: a checkpoint, a certificate or the index.
         evidence: &'static str,
-        /// The height it knows.
+        /// The height of that data.
         height: u64,
     },
-    /// More voters than this node alone can stand for.
-    #[error(
-        "the genesis names {0} voters; a single node certifies blocks alone only with one voter"
-    )]
+    /// The genesis has several voters, so the ledger cannot run as a single node.
+    #[error("the genesis names {0} voters; a single node can only run a ledger with one voter")]
     NeedsCluster(usize),
 }
 
@@ -115,30 +118,30 @@ impl From<HistoryError> for OpenLedgerError {
     }
 }
 
-/// An open ledger.
-pub(crate) struct Opened {
+/// A recovered ledger.
+pub(crate) struct RecoveredLedger {
     pub genesis: Genesis,
     pub ledger: Ledger,
     pub trees: StateTree,
     pub history: AppendTree,
-    pub blocks: Blocks,
+    pub blocks: BlockReader,
     pub index: Arc<Index>,
     pub checkpoints: CheckpointStore,
-    pub bases: Bases,
+    pub bases: CheckpointBases,
     pub tip: Tip,
-    /// Whose votes count above the tip.
+    /// The membership whose votes count above the tip.
     pub membership: Arc<Membership>,
-    /// The newest final header; without votes when not even the genesis is certified yet.
+    /// The newest final header. It has no votes if not even the genesis is certified yet.
     pub last: SignedHeader,
-    /// Taken by whoever starts the node.
-    pub kind: Option<OpenedAs>,
+    /// Taken by the code that starts the node.
+    pub kind: Option<WriteLogs>,
 }
 
-/// What is written to.
-pub(crate) enum OpenedAs {
-    /// A ledger of one node.
-    Alone { log: BlockLog, voter: Voter },
-    /// A member of a cluster: the engine opens its log itself, from the same directory.
+/// The logs that the node writes to.
+pub(crate) enum WriteLogs {
+    /// A single-node ledger.
+    SingleNode { log: BlockLog, voter: Voter },
+    /// A cluster member, whose `log` is handed to Raft.
     Member { log: BlockLog, certificates: BlockLog },
 }
 
@@ -157,15 +160,18 @@ fn open_log(
         tracing::warn!(
             bytes = report.truncated_bytes,
             path = %path.display(),
-            "a write that never finished was cut from the end of the log; nothing acknowledged was in it"
+            "truncated a torn write at the end of the log; it contained nothing that was \
+                acknowledged"
         );
     }
     Ok(log)
 }
 
-/// Opens the ledger in `config.data` that this node keeps alone, writing block 0 on the first
-/// start.
-pub(crate) fn open(config: &Config, disk: Arc<dyn Disk>) -> Result<Opened, OpenLedgerError> {
+/// Opens the single-node ledger in `config.data`. Writes block 0 on the first start.
+pub(crate) fn open(
+    config: &Config,
+    disk: Arc<dyn Disk>,
+) -> Result<RecoveredLedger, OpenLedgerError> {
     let dir = &config.data;
     let genesis = data::load_genesis(dir)?;
     if genesis.voters.len() != 1 {
@@ -174,7 +180,7 @@ pub(crate) fn open(config: &Config, disk: Arc<dyn Disk>) -> Result<Opened, OpenL
     let voter = data::load_voter(dir, &genesis)?;
     let chain = genesis.chain_id();
     let mut log = open_log(config, &disk, chain, &data::log_path(dir))?;
-    let spill = SpillFile::within(Arc::clone(&disk), dir, "rows.tmp");
+    let spill = SpillFile::in_dir(Arc::clone(&disk), dir, "rows.tmp");
     let checkpoints = CheckpointStore::open(disk, &data::checkpoints_path(dir), chain.0.0)?;
     let index = open_index(&data::index_path(dir))?;
     check_nothing_lost(log.next_height(), &checkpoints, index.indexed_height())?;
@@ -183,33 +189,33 @@ pub(crate) fn open(config: &Config, disk: Arc<dyn Disk>) -> Result<Opened, OpenL
         block.certificate = certify(&voter, &measurement(), 0, &block.header);
         append_block(&mut log, &block)?;
     }
-    let blocks = Blocks::new(chain, log.reader(), None);
-    let kind = OpenedAs::Alone { log, voter };
+    let blocks = BlockReader::new(chain, log.reader(), None);
+    let kind = WriteLogs::SingleNode { log, voter };
     restored(genesis, blocks, index, checkpoints, kind, &spill)
 }
 
-/// Opens the ledger of a member of a cluster: state up to the last certified height. What the
-/// engine's log holds above is executed when the engine says that it is committed. A witness gets
-/// no state but that of the genesis.
+/// Opens a cluster member's ledger and recovers the state up to the last certified height. Later
+/// entries in the Raft log are executed once Raft reports them as committed. A witness gets only
+/// the genesis state.
 pub(crate) fn open_member(
     config: &Config,
     disk: Arc<dyn Disk>,
-    recent: Recent,
+    unpersisted: UnpersistedCertificates,
     is_witness: impl FnOnce(&Genesis) -> bool,
-    left: &mut Option<StateLeft>,
-) -> Result<Opened, OpenLedgerError> {
-    let left = left.take();
+    retained: &mut Option<RetainedState>,
+) -> Result<RecoveredLedger, OpenLedgerError> {
+    let retained = retained.take();
     let dir = &config.data;
     let genesis = data::load_genesis(dir)?;
     let chain = genesis.chain_id();
     let log = open_log(config, &disk, chain, &data::log_path(dir))?;
     let certificates = open_log(config, &disk, chain, &data::certificates_path(dir))?;
     let mut genesis_log = open_log(config, &disk, chain, &data::genesis_log_path(dir))?;
-    let spill = SpillFile::within(Arc::clone(&disk), dir, "rows.tmp");
+    let spill = SpillFile::in_dir(Arc::clone(&disk), dir, "rows.tmp");
     let checkpoints = CheckpointStore::open(disk, &data::checkpoints_path(dir), chain.0.0)?;
-    let index = match &left {
-        // It knows final blocks only, and none of those is taken back.
-        Some(left) => Arc::clone(&left.index),
+    let index = match &retained {
+        // The index holds only final blocks, which a rollback never undoes.
+        Some(retained) => Arc::clone(&retained.index),
         None => open_index(&data::index_path(dir))?,
     };
     check_nothing_lost(certificates.next_height(), &checkpoints, index.indexed_height())?;
@@ -223,25 +229,29 @@ pub(crate) fn open_member(
     if genesis_log.next_height() == 0 {
         append_block(&mut genesis_log, &genesis_block(&genesis).0)?;
     }
-    let logs =
-        ClusterLogs { certificates: certificates.reader(), recent, genesis: genesis_log.reader() };
-    let blocks = Blocks::new(chain, log.reader(), Some(logs));
-    let kind = OpenedAs::Member { log, certificates };
+    let logs = ClusterLogs {
+        certificates: certificates.reader(),
+        unpersisted,
+        genesis: genesis_log.reader(),
+    };
+    let blocks = BlockReader::new(chain, log.reader(), Some(logs));
+    let kind = WriteLogs::Member { log, certificates };
     if !is_witness(&genesis) {
-        return match left.and_then(|left| taken_back(left, &blocks)) {
+        return match retained.and_then(|retained| roll_back_retained(retained, &blocks)) {
             Some(restored) => opened(genesis, restored, blocks, index, checkpoints, kind),
             None => restored(genesis, blocks, index, checkpoints, kind, &spill),
         };
     }
     let (block, ledger, trees) = genesis_block(&genesis);
-    let known = witness::restore(&genesis, &blocks, &checkpoints)?.unwrap_or_else(|| Known {
-        membership: ledger.membership().clone(),
-        transactions: 0,
-        last: SignedHeader { header: block.header, certificate: Certificate::no_votes() },
-    });
-    let Known { membership, transactions, last } = known;
-    let bases = Bases::default();
-    let restored = Restored { ledger, trees, membership, transactions, last, bases };
+    let known =
+        witness::restore(&genesis, &blocks, &checkpoints)?.unwrap_or_else(|| WitnessState {
+            membership: ledger.membership().clone(),
+            transactions: 0,
+            last: SignedHeader { header: block.header, certificate: Certificate::no_votes() },
+        });
+    let WitnessState { membership, transactions, last } = known;
+    let bases = CheckpointBases::default();
+    let restored = RecoveredState { ledger, trees, membership, transactions, last, bases };
     opened(genesis, restored, blocks, index, checkpoints, kind)
 }
 
@@ -254,31 +264,34 @@ fn append_block(log: &mut BlockLog, block: &Block) -> Result<(), OpenLedgerError
 
 fn restored(
     genesis: Genesis,
-    blocks: Blocks,
+    blocks: BlockReader,
     index: Arc<Index>,
     checkpoints: CheckpointStore,
-    kind: OpenedAs,
+    kind: WriteLogs,
     spill: &Arc<dyn Spill>,
-) -> Result<Opened, OpenLedgerError> {
-    let restored = behind_others(|| match restore(&genesis, &blocks, Some(&checkpoints), spill) {
-        Err(OpenLedgerError::StateMismatch { .. }) => {
-            tracing::warn!("checkpoints don't fit the log; restoring from the log alone");
-            restore(&genesis, &blocks, None, spill)
-        }
-        restored => restored,
-    })?;
+) -> Result<RecoveredLedger, OpenLedgerError> {
+    let restored =
+        run_at_low_priority(|| match restore(&genesis, &blocks, Some(&checkpoints), spill) {
+            Err(OpenLedgerError::StateMismatch { .. }) => {
+                tracing::warn!(
+                    "the checkpoints do not match the log; recovering from the log alone"
+                );
+                restore(&genesis, &blocks, None, spill)
+            }
+            restored => restored,
+        })?;
     opened(genesis, restored, blocks, index, checkpoints, kind)
 }
 
 fn opened(
     genesis: Genesis,
-    restored: Restored,
-    blocks: Blocks,
+    restored: RecoveredState,
+    blocks: BlockReader,
     index: Arc<Index>,
     checkpoints: CheckpointStore,
-    kind: OpenedAs,
-) -> Result<Opened, OpenLedgerError> {
-    let Restored { ledger, trees, membership, transactions, last, bases } = restored;
+    kind: WriteLogs,
+) -> Result<RecoveredLedger, OpenLedgerError> {
+    let RecoveredState { ledger, trees, membership, transactions, last, bases } = restored;
     let history = restore_history(&blocks, &last)?;
     let tip = Tip {
         height: last.header.height,
@@ -287,7 +300,7 @@ fn opened(
         transactions,
     };
     let kind = Some(kind);
-    Ok(Opened {
+    Ok(RecoveredLedger {
         genesis,
         ledger,
         trees,
@@ -303,34 +316,36 @@ fn opened(
     })
 }
 
-/// The state that this node had in memory, without what the cluster did not commit. `None` when
-/// that can't be taken back, or does not give what the last certified header says: then the disk is
-/// read.
-fn taken_back(left: StateLeft, blocks: &Blocks) -> Option<Restored> {
-    let StateLeft { mut ledger, mut trees, tip, .. } = left;
+/// Undoes the blocks that are not final in the retained state. Returns `None` if that is impossible
+/// or the result does not match the last certified header; the state must then be read from disk.
+fn roll_back_retained(retained: RetainedState, blocks: &BlockReader) -> Option<RecoveredState> {
+    let RetainedState { mut ledger, mut trees, tip, .. } = retained;
     let height = blocks.next_height().checked_sub(1)?;
     if tip.height != height {
         tracing::info!(in_memory = tip.height, on_disk = height, "reading the ledger from disk");
         return None;
     }
     let Block { header, certificate, .. } = blocks.read(height).ok()?;
-    let taken = ledger.take_back(height)?;
-    trees.take_back(&taken.ends, &taken.leaves);
+    let undone = ledger.rollback(height)?;
+    trees.rollback(&undone.ends, &undone.leaves);
     let (found, expected) = (trees.root(), header.state_root);
     if found != expected {
-        tracing::error!(height, %found, %expected, "blocks were not taken back as they should be");
+        tracing::error!(height, %found, %expected, "the in-memory rollback gave the wrong state root");
         return None;
     }
-    tracing::info!(height, leaves = taken.leaves.len(), "blocks were taken back in memory");
+    tracing::info!(height, leaves = undone.leaves.len(), "rolled back blocks in memory");
     let (membership, transactions) = (ledger.membership().clone(), tip.transactions);
     let last = SignedHeader { header, certificate };
-    let bases = Bases::default();
-    Some(Restored { ledger, trees, membership, transactions, last, bases })
+    let bases = CheckpointBases::default();
+    Some(RecoveredState { ledger, trees, membership, transactions, last, bases })
 }
 
-/// The tree over all header hashes, as the log's tables give them; the last header tells whether
-/// they are right.
-fn restore_history(blocks: &Blocks, last: &SignedHeader) -> Result<AppendTree, OpenLedgerError> {
+/// Rebuilds the history tree from the header hashes in the log's sidecars and verifies it against
+/// the last header.
+fn restore_history(
+    blocks: &BlockReader,
+    last: &SignedHeader,
+) -> Result<AppendTree, OpenLedgerError> {
     let mut history = AppendTree::new();
     for hash in blocks.header_hashes(0..last.header.height)? {
         history.push(Hash(hash));
@@ -345,18 +360,18 @@ fn restore_history(blocks: &Blocks, last: &SignedHeader) -> Result<AppendTree, O
 }
 
 fn open_index(path: &Path) -> Result<Arc<Index>, OpenLedgerError> {
-    // The index has a thread that merges its runs, with the priority of the one that opens it.
-    let opened = behind_others(|| {
+    // The index's compaction thread inherits the priority of the thread that opens it.
+    let opened = run_at_low_priority(|| {
         Index::open(path).or_else(|error| {
-            tracing::warn!(%error, "the index is damaged; making it anew");
+            tracing::warn!(%error, "the index is damaged; rebuilding it");
             Index::rebuild(path)
         })
     });
     Ok(Arc::new(opened?))
 }
 
-/// Checkpoints and index are written behind finality, so neither can know a block that the log does
-/// not hold, unless the log has lost its end.
+/// Checks that the log has not lost its tail. Checkpoints and the index are written after finality,
+/// so neither can otherwise cover a block that the log lacks.
 pub(crate) fn check_nothing_lost(
     next_height: u64,
     checkpoints: &CheckpointStore,
@@ -372,84 +387,84 @@ pub(crate) fn check_nothing_lost(
     Ok(())
 }
 
-/// State and what belongs to it at the end of the log.
-struct Restored {
+/// The recovered state at the end of the log.
+struct RecoveredState {
     ledger: Ledger,
     trees: StateTree,
     membership: Arc<Membership>,
     transactions: u64,
     last: SignedHeader,
-    bases: Bases,
+    bases: CheckpointBases,
 }
 
-/// A checkpoint as it was read.
-struct Found {
+/// A loaded partition checkpoint.
+struct LoadedCheckpoint {
     height: u64,
-    /// Height of the whole one that holds users and wallets.
-    whole: u64,
+    /// The height of the full checkpoint that holds the users and wallets.
+    base_height: u64,
     transactions: u64,
-    ready: ReadyPartition,
-    /// Trees of tables whose rows leave memory when it is loaded.
+    ready: PreparedPartition,
+    /// The trees of the tables whose rows do not stay in memory after loading.
     trees: Vec<(Table, BuiltTree)>,
 }
 
-/// Of a checkpoint, or of the one that it builds on: transactions up to its height, rows, and what
-/// spares hashing the trees of users and wallets.
-type Parts = (u64, SavedAccounts, Option<OtherRows>, Vec<Floor>);
+/// The decoded content of a checkpoint or of its base: the transaction count up to its height, the
+/// rows, and the base levels that save rehashing users and wallets.
+type CheckpointParts = (u64, CheckpointAccounts, Option<OtherRows>, Vec<BaseLevel>);
 
-/// What follows the rows of a checkpoint; nothing in those of earlier builds.
-fn floors(payload: &mut Reading<'_>) -> io::Result<Vec<Floor>> {
-    if payload.ahead(1)?.is_empty() {
+/// Reads the base levels that follow a checkpoint's rows. Checkpoints of earlier builds have none.
+fn base_levels(payload: &mut RowReader<'_>) -> io::Result<Vec<BaseLevel>> {
+    if payload.peek(1)?.is_empty() {
         return Ok(Vec::new());
     }
-    let floors = BorshDeserialize::deserialize_reader(payload)?;
-    // The store can't tell: more is read from it than is taken.
-    let is_all = payload.ahead(1)?.is_empty();
-    is_all.then_some(floors).ok_or_else(|| io::Error::other("bytes are left over"))
+    let base_levels = BorshDeserialize::deserialize_reader(payload)?;
+    // The store cannot detect trailing bytes, because this reader buffers more than it consumes.
+    let is_at_end = payload.peek(1)?.is_empty();
+    is_at_end.then_some(base_levels).ok_or_else(|| io::Error::other("unexpected trailing bytes"))
 }
 
-/// Rows that stay in a checkpoint.
-struct InCheckpoint(Arc<dyn DiskFile>);
+/// Rows that are read lazily from a checkpoint file.
+struct CheckpointFile(Arc<dyn DiskFile>);
 
-impl Saved for InCheckpoint {
+impl RowFile for CheckpointFile {
     fn read(&self, at: u64, bytes: &mut [u8]) -> io::Result<()> {
         self.0.read_exact_at(bytes, at)
     }
 }
 
-/// What stands first in a whole checkpoint.
+/// Reads the transaction count and the accounts at the start of a full checkpoint.
 fn accounts(
-    payload: &mut Reading<'_>,
+    payload: &mut RowReader<'_>,
     file: Arc<dyn DiskFile>,
-) -> io::Result<(u64, SavedAccounts)> {
+) -> io::Result<(u64, CheckpointAccounts)> {
     let transactions = u64::deserialize_reader(payload)?;
-    let file: Arc<dyn Saved> = Arc::new(InCheckpoint(file));
-    Ok((transactions, SavedAccounts::read(payload, &file)?))
+    let file: Arc<dyn RowFile> = Arc::new(CheckpointFile(file));
+    Ok((transactions, CheckpointAccounts::read(payload, &file)?))
 }
 
-/// The newest good checkpoint of a partition that is not above the end of the log.
+/// Loads the newest valid checkpoint of a partition that is not above `tip_height`.
 fn read_checkpoint(
     store: &CheckpointStore,
     partition: u16,
     tip_height: u64,
-) -> Result<Option<Found>, CheckpointError> {
-    let take = |payload: &mut Payload<'_>, part: Part<Parts>| match part {
-        Part::Whole(Place { file, at }) => {
-            let mut payload = Reading::new(payload, at);
+) -> Result<Option<LoadedCheckpoint>, CheckpointError> {
+    let take = |payload: &mut Payload<'_>, part: PayloadKind<CheckpointParts>| match part {
+        PayloadKind::Full(PayloadLocation { file, offset: at }) => {
+            let mut payload = RowReader::new(payload, at);
             let (transactions, accounts) = accounts(&mut payload, file)?;
             let others = OtherRows::read(&mut payload)?;
-            Ok((transactions, accounts, Some(others), floors(&mut payload)?))
+            Ok((transactions, accounts, Some(others), base_levels(&mut payload)?))
         }
-        Part::Base(Place { file, at }) => {
-            let (transactions, accounts) = accounts(&mut Reading::new(payload, at), file)?;
+        PayloadKind::Base(PayloadLocation { file, offset: at }) => {
+            let (transactions, accounts) = accounts(&mut RowReader::new(payload, at), file)?;
             Ok((transactions, accounts, None, Vec::new()))
         }
-        Part::Newer((_, accounts, ..)) => {
-            // Nothing stays in this file, so places in it don't matter.
-            let mut payload = Reading::new(payload, 0);
+        PayloadKind::Incremental((_, accounts, ..)) => {
+            // Nothing is read lazily from this file, so its offsets do not matter.
+            let mut payload = RowReader::new(payload, 0);
             let transactions = u64::deserialize_reader(&mut payload)?;
             let others = OtherRows::read(&mut payload)?;
-            Ok((transactions, accounts, Some(others), floors(&mut payload)?))
+            Ok((transactions, accounts, Some(others), base_levels(&mut payload)?))
         }
     };
     let loaded = store.read_at_most(partition, tip_height, take)?;
@@ -457,24 +472,30 @@ fn read_checkpoint(
         tracing::warn!(path = %rejected.path.display(), reason = %rejected.reason, "bad checkpoint");
     }
     Ok(loaded.checkpoint.and_then(|Checkpoint { height, base, payload, .. }| {
-        let (transactions, accounts, others, floors) = payload;
-        let ready = ReadyPartition::new(accounts, others?);
-        let trees = ready.trees(partition, floors);
-        Some(Found { height, whole: base.unwrap_or(height), transactions, ready, trees })
+        let (transactions, accounts, others, base_levels) = payload;
+        let ready = PreparedPartition::new(accounts, others?);
+        let trees = ready.trees(partition, base_levels);
+        Some(LoadedCheckpoint {
+            height,
+            base_height: base.unwrap_or(height),
+            transactions,
+            ready,
+            trees,
+        })
     }))
 }
 
-/// The state trees of all rows; some were built before.
+/// Builds the state trees of all rows, reusing those in `built`.
 fn build_trees(ledger: &Ledger, built: BTreeMap<(Table, u16), BuiltTree>) -> StateTree {
     let mut trees = StateTree::new();
     let partitions = || (0u16..).take(PARTITIONS);
-    let places = Table::ALL.into_iter().flat_map(|table| partitions().map(move |p| (table, p)));
-    let places: Vec<(Table, u16)> = places.filter(|place| !built.contains_key(place)).collect();
+    let missing = Table::ALL.into_iter().flat_map(|table| partitions().map(move |p| (table, p)));
+    let missing: Vec<(Table, u16)> = missing.filter(|place| !built.contains_key(place)).collect();
     built.into_values().for_each(|built| trees.put(built));
     let build = |(table, partition): (Table, u16)| {
         BuiltTree::new(table, partition, ledger.leaves(table, partition))
     };
-    let built = in_any_order(&places, &build, |_, built| {
+    let built = map_unordered(&missing, &build, |_, built| {
         built.into_iter().for_each(|built| trees.put(built));
         Ok::<(), std::convert::Infallible>(())
     });
@@ -483,53 +504,55 @@ fn build_trees(ledger: &Ledger, built: BTreeMap<(Table, u16), BuiltTree>) -> Sta
     }
 }
 
-/// A block, whose new users' keys are looked at before their rows are made: see
+/// Reads a block and decompresses its new users' keys before their rows are created; see
 /// [`Hint`](kanjo_types::signature::Hint).
-fn read_learning(blocks: &Blocks, height: u64) -> Result<Block, HistoryError> {
+fn read_and_cache_keys(blocks: &BlockReader, height: u64) -> Result<Block, HistoryError> {
     let block = blocks.read(height)?;
     let rows = block.entries.iter().flat_map(|entry| &entry.rows).chain(&block.genesis_rows);
     let access = rows.filter_map(|row| match &row.record {
         Record::User(user) => Some(&user.access),
         _ => None,
     });
-    learn_keys(access.flat_map(Access::keys));
+    cache_keys(access.flat_map(Access::keys));
     Ok(block)
 }
 
-/// Partitions from their checkpoints, then the log from the lowest of them on.
+/// Loads each partition from its checkpoint, then redoes the log from the lowest checkpoint on.
 fn restore(
     genesis: &Genesis,
-    blocks: &Blocks,
+    blocks: &BlockReader,
     checkpoints: Option<&CheckpointStore>,
     spill: &Arc<dyn Spill>,
-) -> Result<Restored, OpenLedgerError> {
+) -> Result<RecoveredState, OpenLedgerError> {
     if blocks.next_height() == 0 {
-        // A member whose first votes are still to come.
+        // A member whose genesis is not certified yet.
         let (block, mut ledger, trees) = genesis_block(genesis);
         ledger.spill_to(spill);
         let membership = ledger.membership().clone();
         let last = SignedHeader { header: block.header, certificate: Certificate::no_votes() };
-        let (transactions, bases) = (0, Bases::default());
-        return Ok(Restored { ledger, trees, membership, transactions, last, bases });
+        let (transactions, bases) = (0, CheckpointBases::default());
+        return Ok(RecoveredState { ledger, trees, membership, transactions, last, bases });
     }
     let mut ledger = Ledger::new(genesis);
     ledger.spill_to(spill);
     let tip_height = blocks.next_height().saturating_sub(1);
-    // The first height that a partition still needs.
+    // The first height that each partition still needs.
     let mut needs_from = [0u64; PARTITIONS];
     let (mut counted_to, mut transactions) = (None, 0u64);
-    let (mut built, bases) = (BTreeMap::new(), Bases::default());
+    let (mut built, bases) = (BTreeMap::new(), CheckpointBases::default());
     let read = |partition| {
         checkpoints.map_or(Ok(None), |store| read_checkpoint(store, partition, tip_height))
     };
     let partitions: Vec<u16> = (0u16..).take(PARTITIONS).collect();
-    in_any_order(&partitions, &read, |partition, found| {
-        let Some(Found { height, whole, transactions: counted, ready, trees }) = found? else {
+    map_unordered(&partitions, &read, |partition, found| {
+        let Some(LoadedCheckpoint { height, base_height, transactions: counted, ready, trees }) =
+            found?
+        else {
             return Ok(());
         };
         ledger.load(partition, ready);
-        // What the log changes below is counted.
-        bases.note(partition, ledger.account_changes(partition), whole);
+        // Record the base before the redo, so that the log's changes count against it.
+        bases.record(partition, ledger.account_changes(partition), base_height);
         built.extend(trees.into_iter().map(|(table, tree)| ((table, partition), tree)));
         if let Some(needs_from) = needs_from.get_mut(usize::from(partition)) {
             *needs_from = height + 1;
@@ -540,20 +563,24 @@ fn restore(
         Ok::<(), CheckpointError>(())
     })?;
     let start = needs_from.iter().copied().min().unwrap_or(0).min(tip_height);
-    tracing::info!(from = start, to = tip_height, "putting the log's rows in place");
+    tracing::info!(from = start, to = tip_height, "redoing the log");
     let mut last = None;
-    in_order(start..tip_height + 1, &|height| read_learning(blocks, height), |height, block| {
-        let block = block?;
-        let changed = ledger.redo(&block, |partition| {
-            needs_from.get(usize::from(partition)).is_none_or(|from| *from <= height)
-        });
-        changed.iter().for_each(|place| drop(built.remove(place)));
-        if counted_to.is_none_or(|counted| height > counted) {
-            transactions += u64::from(block.header.transactions);
-        }
-        last = Some(SignedHeader { header: block.header, certificate: block.certificate });
-        Ok::<(), OpenLedgerError>(())
-    })?;
+    read_ahead(
+        start..tip_height + 1,
+        &|height| read_and_cache_keys(blocks, height),
+        |height, block| {
+            let block = block?;
+            let changed = ledger.redo(&block, |partition| {
+                needs_from.get(usize::from(partition)).is_none_or(|from| *from <= height)
+            });
+            changed.iter().for_each(|place| drop(built.remove(place)));
+            if counted_to.is_none_or(|counted| height > counted) {
+                transactions += u64::from(block.header.transactions);
+            }
+            last = Some(SignedHeader { header: block.header, certificate: block.certificate });
+            Ok::<(), OpenLedgerError>(())
+        },
+    )?;
     let last = last.ok_or_else(|| OpenLedgerError::History("the log holds no block".to_owned()))?;
     let trees = build_trees(&ledger, built);
     let found = trees.root();
@@ -562,5 +589,5 @@ fn restore(
         return Err(OpenLedgerError::StateMismatch { height: tip_height, found, expected });
     }
     let membership = ledger.membership().clone();
-    Ok(Restored { ledger, trees, membership, transactions, last, bases })
+    Ok(RecoveredState { ledger, trees, membership, transactions, last, bases })
 }

@@ -1,4 +1,4 @@
-//! Rows of any table by table and key.
+//! Row lookup by table and key, for any table.
 
 use kanjo_ledger::Ledger;
 use kanjo_ledger::table::Row as _;
@@ -9,45 +9,45 @@ use serde::Deserialize;
 use serde::de::IntoDeserializer as _;
 use serde::de::value::{Error, StrDeserializer};
 
-/// The id at the start of a key, and the token number behind it.
-pub(crate) fn parts(key: RowKey) -> ([u8; 16], TokenId) {
+/// Splits a key into the leading id and the token number that follows it.
+pub(crate) fn split_key(key: RowKey) -> ([u8; 16], TokenId) {
     let (id, rest) =
         key.0.0.split_first_chunk::<16>().map_or(([0; 16], &[][..]), |(id, rest)| (*id, rest));
     let token = rest.first_chunk::<4>().copied().unwrap_or_default();
     (id, TokenId(u32::from_be_bytes(token)))
 }
 
-/// The token number at the start of a key.
+/// Returns the token number at the start of a key.
 pub(crate) fn token_of(key: RowKey) -> TokenId {
     let number = key.0.0.first_chunk::<4>().copied().unwrap_or_default();
     TokenId(u32::from_be_bytes(number))
 }
 
-/// Where the newest version of a row was made.
-pub(crate) fn made_at(ledger: &Ledger, table: Table, key: RowKey) -> Option<Location> {
-    let (id, token) = parts(key);
+/// Returns the location of a row's newest version.
+pub(crate) fn newest_location(ledger: &Ledger, table: Table, key: RowKey) -> Option<Location> {
+    let (id, token) = split_key(key);
     let (found, at) = match table {
         Table::Users => {
-            ledger.users().get(&UserId(id)).map(|row| (RowKey::user(row.id), row.made_at()))
+            ledger.users().get(&UserId(id)).map(|row| (RowKey::user(row.id), row.location()))
         }
         Table::Wallets => {
-            ledger.wallets().get(&WalletId(id)).map(|row| (RowKey::wallet(row.id), row.made_at()))
+            ledger.wallets().get(&WalletId(id)).map(|row| (RowKey::wallet(row.id), row.location()))
         }
         Table::Tokens => ledger
             .tokens()
             .get(&token_of(key))
-            .map(|row| (RowKey::token(row.record.id), row.made_at())),
+            .map(|row| (RowKey::token(row.record.id), row.location())),
         Table::WalletStates => ledger
             .states()
             .get(&(WalletId(id), token))
-            .map(|row| (RowKey::wallet_state(row.wallet, row.token), row.made_at())),
-        _ => ledger.standing(table).get(&key).map(|row| (row.key, row.made_at())),
+            .map(|row| (RowKey::wallet_state(row.wallet, row.token), row.location())),
+        _ => ledger.auxiliary(table).get(&key).map(|row| (row.key, row.location())),
     }?;
-    // Something may stand behind the id.
+    // The key may have extra bytes after the id.
     (found == key).then_some(at)
 }
 
-/// The name of a table, as in paths and records.
+/// Returns a table's name as used in URL paths and records.
 pub(crate) fn table_name(table: Table) -> String {
     match serde_json::to_value(table) {
         Ok(serde_json::Value::String(name)) => name,
@@ -55,13 +55,13 @@ pub(crate) fn table_name(table: Table) -> String {
     }
 }
 
-/// The table with this name.
+/// Returns the table with this name.
 pub(crate) fn table_named(name: &str) -> Option<Table> {
     let name: StrDeserializer<'_, Error> = name.into_deserializer();
     Table::deserialize(name).ok()
 }
 
-/// A key in text: 64 hexadecimal digits.
+/// Parses a key from 64 hexadecimal digits.
 pub(crate) fn key_of_hex(text: &str) -> Option<RowKey> {
     text.parse::<Hash>().ok().map(RowKey)
 }
@@ -82,9 +82,9 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_taken_apart() {
+    fn keys_split_into_id_and_token() {
         let (wallet, token) = (WalletId([9; 16]), TokenId(0x0102_0304));
-        assert_eq!(parts(RowKey::wallet_state(wallet, token)), (wallet.0, token));
+        assert_eq!(split_key(RowKey::wallet_state(wallet, token)), (wallet.0, token));
         assert_eq!(token_of(RowKey::token(token)), token);
     }
 }

@@ -1,21 +1,21 @@
-//! The sealer: roots over a block's transactions, receipts and state, the header, the bytes. On a
-//! ledger of one node also the vote. For a block that another node made it compares instead: header
-//! and bytes must be the same.
+//! The sealer: computes a block's transaction, receipt and state roots, builds its header and
+//! encodes it. On a single-node ledger it also signs the vote. For a block from another leader, it
+//! checks that header and encoding are identical instead.
 
-use crate::background::PartitionCopy;
+use crate::background::PartitionCheckpoint;
 use crate::cluster::finality::Event;
-use crate::content::{self, Body, Content, Notes};
+use crate::content::{self, BlockContent, EncodedBody, SealedSummary};
 use crate::data::Voter;
-use crate::flow::Flow;
+use crate::flow::InFlightLimiter;
 use crate::metrics::Stage;
 use crate::proofs::PendingProof;
-use crate::sequencer::{Batch, BatchBlock, Origin};
+use crate::sequencer::{Batch, Origin, UnsealedBlock};
 use crate::shared::{Reply, Shared};
-use crate::tables::{PendingTables, WaitingTables};
+use crate::tables::{PendingTables, TableQueryQueue};
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender};
 use kanjo_ledger::block::Roots;
-use kanjo_ledger::recompute::Difference;
+use kanjo_ledger::recompute::BlockMismatch;
 use kanjo_ledger::{BlockContext, BlockEffects};
 use kanjo_proof::state::{LeafUpdate, StateTree};
 use kanjo_proof::trust::SignedHeader;
@@ -28,57 +28,57 @@ use kanjo_types::stored::Entry;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// Leaves for which another thread is worth its start: about a millisecond of hashing.
-const SHARE_LEAVES_MIN: usize = 4_096;
+/// Minimum number of leaves that justifies another thread: about a millisecond of hashing.
+const LEAVES_PER_THREAD_MIN: usize = 4_096;
 
-/// A block ready to be written or voted for, with everything that waits for it.
-pub(crate) struct Sealed {
+/// A batch whose block is ready to be written or voted for, with everything that waits for it.
+pub(crate) struct SealedBatch {
     pub block: Option<SealedBlock>,
     pub replies: Vec<Reply>,
     pub proofs: Vec<PendingProof>,
     pub tables: Vec<PendingTables>,
-    pub copies: Vec<PartitionCopy>,
-    pub marks: Vec<oneshot::Sender<()>>,
+    pub checkpoints: Vec<PartitionCheckpoint>,
+    pub barriers: Vec<oneshot::Sender<()>>,
 }
 
 pub(crate) struct SealedBlock {
     pub header: Header,
     pub hash: Hash,
-    /// Of a block made here: its encoding.
+    /// The encoded block, if it was produced locally.
     pub bytes: Bytes,
-    pub content: Content,
-    pub notes: Notes,
-    /// Made here, and in a cluster still to be proposed.
-    pub is_made: bool,
+    pub content: BlockContent,
+    pub summary: SealedSummary,
+    /// Whether the block was produced locally; in a cluster it still has to be proposed.
+    pub is_local: bool,
     /// The membership after the block.
     pub membership: Arc<Membership>,
-    /// What this node computed otherwise than the block's leader.
-    pub difference: Option<Difference>,
+    /// How the local result differs from the proposer's, if it does.
+    pub difference: Option<BlockMismatch>,
 }
 
-/// Who certifies.
-pub(crate) enum Sealing {
-    /// This node alone: the certificate is in the block.
-    Alone {
+/// The way in which blocks are certified.
+pub(crate) enum CertifyMode {
+    /// By this node alone; the certificate is stored in the block.
+    SingleNode {
         voter: Voter,
-        /// SHA-256 of the program that runs.
+        /// SHA-256 of the running binary.
         measurement: Hash,
     },
-    /// The cluster; blocks made here wait for room.
-    Cluster { me: u16, flow: Arc<Flow> },
+    /// By the cluster; local blocks are subject to the in-flight limit.
+    Cluster { me: u16, limiter: Arc<InFlightLimiter> },
 }
 
-/// Who gets sealed batches.
-pub(crate) enum Next {
-    /// On a ledger of one node.
-    Writer(Sender<Sealed>),
-    /// In a cluster.
+/// The stage that receives sealed batches.
+pub(crate) enum NextStage {
+    /// The writer, on a single-node ledger.
+    Writer(Sender<SealedBatch>),
+    /// The finality thread, in a cluster.
     Finality(Sender<Event>),
 }
 
-impl Next {
-    /// False when nobody is there any more.
-    fn send(&self, sealed: Sealed) -> bool {
+impl NextStage {
+    /// Sends a batch. Returns `false` if the receiver has stopped.
+    fn send(&self, sealed: SealedBatch) -> bool {
         match self {
             Self::Writer(writer) => writer.send(sealed).is_ok(),
             Self::Finality(events) => events.send(Event::Sealed(Box::new(sealed))).is_ok(),
@@ -89,19 +89,19 @@ impl Next {
 pub(crate) struct Sealer {
     pub shared: Arc<Shared>,
     pub batches: Receiver<Batch>,
-    pub next: Next,
+    pub next: NextStage,
     pub trees: StateTree,
-    /// As many as check signatures.
+    /// The number of signature verification threads.
     pub cores: usize,
-    pub sealing: Sealing,
-    /// The membership that decides on the next height.
+    pub certify_mode: CertifyMode,
+    /// The epoch of the membership that votes on the next height.
     pub epoch: u64,
     pub last: SignedHeader,
-    pub waiting: WaitingTables,
+    pub table_queries: TableQueryQueue,
 }
 
-/// The vote of `voter` over a header, as the only voter: nobody proposed the block to it. The
-/// answer is made in the process, for the program that it runs.
+/// Returns the certificate of a ledger's only voter for `header`. There is no proposal signature,
+/// and the integrity answer is computed in-process for the running binary.
 pub(crate) fn certify(
     voter: &Voter,
     measurement: &Hash,
@@ -117,12 +117,12 @@ pub(crate) fn certify(
 }
 
 impl Sealer {
-    /// Works until nothing comes any more, or nobody takes what is sealed. What a member has to
-    /// take back, it takes back from these trees.
+    /// Runs until the input or output channel is closed. During a rollback it then hands over the
+    /// state trees, so that they can be rolled back in memory.
     pub(crate) fn run(mut self) {
         self.work();
-        if self.shared.is_rewinding() {
-            *self.shared.left_trees.lock() = Some(self.trees);
+        if self.shared.is_rolling_back() {
+            *self.shared.retained_trees.lock() = Some(self.trees);
         }
     }
 
@@ -132,13 +132,16 @@ impl Sealer {
             let block = batch.block.map(|block| self.seal(block));
             let proofs = batch.proofs.into_iter();
             let proofs = proofs.filter_map(|query| query.prove(&self.trees, &self.last)).collect();
-            let tables = self.waiting.look(batch.tables, &self.last.header, &self.trees);
-            let Batch { replies, mut copies, marks, .. } = batch;
-            copies.iter_mut().for_each(|copy| copy.note_trees(&self.trees));
-            let sealed = Sealed { block, replies, proofs, tables, copies, marks };
-            if let (Sealing::Cluster { flow, .. }, Some(block)) = (&self.sealing, &sealed.block)
-                && block.is_made
-                && !flow.enter(block.bytes.len())
+            let tables = self.table_queries.poll(batch.tables, &self.last.header, &self.trees);
+            let Batch { replies, mut checkpoints, barriers, .. } = batch;
+            checkpoints
+                .iter_mut()
+                .for_each(|checkpoint| checkpoint.capture_base_levels(&self.trees));
+            let sealed = SealedBatch { block, replies, proofs, tables, checkpoints, barriers };
+            if let (CertifyMode::Cluster { limiter, .. }, Some(block)) =
+                (&self.certify_mode, &sealed.block)
+                && block.is_local
+                && !limiter.acquire(block.bytes.len())
             {
                 return;
             }
@@ -149,37 +152,39 @@ impl Sealer {
         }
     }
 
-    fn seal(&mut self, block: BatchBlock) -> SealedBlock {
-        let BatchBlock { context, entries, effects, origin, membership } = block;
-        let (header, certificate, bytes, notes, difference) = match &origin {
-            Origin::Made => {
-                let (body, roots, notes) = Body::of(&entries, self.shared.cluster.is_some());
+    fn seal(&mut self, block: UnsealedBlock) -> SealedBlock {
+        let UnsealedBlock { context, entries, effects, origin, membership } = block;
+        let (header, certificate, bytes, summary, difference) = match &origin {
+            Origin::Local => {
+                let (body, roots, summary) =
+                    EncodedBody::encode(&entries, self.shared.cluster.is_some());
                 let header = self.header(context, &entries, roots, effects, self.me());
                 let certificate = self.certificate(&header);
-                let bytes = body.behind(&header, &certificate);
-                (header, certificate, bytes, notes, None)
+                let bytes = body.with_head(&header, &certificate);
+                (header, certificate, bytes, summary, None)
             }
-            Origin::Empty(placed) => (
-                placed.header.clone(),
+            Origin::Empty(assigned) => (
+                assigned.header.clone(),
                 Certificate::no_votes(),
                 Bytes::new(),
-                Notes::default(),
+                SealedSummary::default(),
                 None,
             ),
-            Origin::Replayed(placed, bytes) => {
-                let is_own = placed.header.producer == self.me();
-                let (is_same, roots, notes) =
-                    content::compare(&placed.header, &entries, bytes, is_own);
-                let header = self.header(context, &entries, roots, effects, placed.header.producer);
-                let difference = difference(&placed.header, &header, is_same);
-                (header, Certificate::no_votes(), Bytes::new(), notes, difference)
+            Origin::Remote(assigned, bytes) => {
+                let is_own = assigned.header.producer == self.me();
+                let (is_same, roots, summary) =
+                    content::compare(&assigned.header, &entries, bytes, is_own);
+                let header =
+                    self.header(context, &entries, roots, effects, assigned.header.producer);
+                let difference = difference(&assigned.header, &header, is_same);
+                (header, Certificate::no_votes(), Bytes::new(), summary, difference)
             }
         };
-        let are_wanted = self.shared.view.is_some() || self.shared.blocks.receiver_count() > 0;
+        let has_consumers = self.shared.mvcc.is_some() || self.shared.blocks.receiver_count() > 0;
         let content = match &origin {
-            Origin::Made if !are_wanted => Content::encoded(bytes.clone()),
-            Origin::Replayed(_, bytes) if !are_wanted => Content::encoded(bytes.clone()),
-            _ => Content::kept(entries),
+            Origin::Local if !has_consumers => BlockContent::from_bytes(bytes.clone()),
+            Origin::Remote(_, bytes) if !has_consumers => BlockContent::from_bytes(bytes.clone()),
+            _ => BlockContent::from_entries(entries),
         };
         let hash = header.hash();
         {
@@ -194,37 +199,38 @@ impl Sealer {
             hash,
             bytes,
             content,
-            notes,
-            is_made: matches!(origin, Origin::Made),
+            summary,
+            is_local: matches!(origin, Origin::Local),
             membership,
             difference,
         }
     }
 
     fn me(&self) -> u16 {
-        match &self.sealing {
-            Sealing::Alone { voter, .. } => voter.position,
-            Sealing::Cluster { me, .. } => *me,
+        match &self.certify_mode {
+            CertifyMode::SingleNode { voter, .. } => voter.position,
+            CertifyMode::Cluster { me, .. } => *me,
         }
     }
 
     fn certificate(&self, header: &Header) -> Certificate {
-        let Sealing::Alone { voter, measurement } = &self.sealing else {
+        let CertifyMode::SingleNode { voter, measurement } = &self.certify_mode else {
             return Certificate::no_votes();
         };
         certify(voter, measurement, self.epoch, header)
     }
 
-    /// The partitions of a large block are shared among half of the cores: signatures and execution
-    /// of the next blocks need the others.
+    /// Updates the state trees. A large block's partitions are spread over half of the cores; the
+    /// others are left to verify and execute the next blocks.
     fn update_trees(&mut self, leaves: &[LeafUpdate]) {
         let metrics = &self.shared.metrics;
-        let threads = (leaves.len() / SHARE_LEAVES_MIN).min(self.cores / 2);
-        self.trees.update_in_shares(leaves, threads, |shares| {
+        let threads = (leaves.len() / LEAVES_PER_THREAD_MIN).min(self.cores / 2);
+        self.trees.update_parallel(leaves, threads, |shares| {
             let [own, others @ ..] = shares else { return };
             std::thread::scope(|scope| {
                 for share in others {
-                    // When no thread is to be had, the share is done here afterwards.
+                    // If the thread cannot be spawned, its share is processed on this thread
+                    // afterwards.
                     let _ = std::thread::Builder::new().spawn_scoped(scope, || {
                         let cpu = metrics.thread(Stage::Tree);
                         share.update();
@@ -236,7 +242,7 @@ impl Sealer {
         });
     }
 
-    /// The header that follows from what was executed.
+    /// Updates the state trees and builds the header of an executed block.
     fn header(
         &mut self,
         context: BlockContext,
@@ -264,8 +270,9 @@ impl Sealer {
     }
 }
 
-/// The first part of a header that differs, or the bytes, unless they are the same.
-fn difference(found: &Header, computed: &Header, is_same: bool) -> Option<Difference> {
+/// Returns the first difference between the proposed and the computed block, or `None` if they are
+/// identical.
+fn difference(found: &Header, computed: &Header, is_same: bool) -> Option<BlockMismatch> {
     if found == computed && is_same {
         return None;
     }
@@ -276,8 +283,8 @@ fn difference(found: &Header, computed: &Header, is_same: bool) -> Option<Differ
         ("the header", found.hash(), computed.hash()),
     ];
     let differs = parts.into_iter().find(|(_, found, computed)| found != computed);
-    // The same header over other bytes: what the leader wrote beside it is not what it signed.
+    // Same header but different bytes: the leader's block body is not what it signed.
     let (what, found, computed) =
         differs.unwrap_or(("the encoding", found.hash(), computed.hash()));
-    Some(Difference::Result { what, found, computed })
+    Some(BlockMismatch::Result { what, found, computed })
 }

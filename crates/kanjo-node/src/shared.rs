@@ -1,17 +1,17 @@
-//! What the stages and the readers share.
+//! State and message types shared by the pipeline stages and the readers.
 
-use crate::background::{Bases, UnderWay};
-use crate::blocks::Blocks;
+use crate::background::{CheckpointBases, InFlightToken};
+use crate::blocks::BlockReader;
 use crate::clock::Clock;
 use crate::cluster::{ClusterState, status};
 use crate::config::Config;
-use crate::content::Content;
+use crate::content::BlockContent;
 use crate::metrics::Metrics;
 use crate::planner::PlannerSlot;
 use crate::proofs::ProofQuery;
-use crate::sequencer::Replay;
+use crate::sequencer::CommittedBlock;
 use crate::tables::TableQuery;
-use crate::view::ToView;
+use crate::view::MvccUpdate;
 use bytes::{Bytes, BytesMut};
 use crossbeam_channel::Sender;
 use kanjo_api::{BlockSummary, SubmitOutcome};
@@ -19,10 +19,10 @@ use kanjo_ledger::Ledger;
 use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::StateTree;
 use kanjo_store::index::Index;
-use kanjo_types::membership::{Notice, Statement};
+use kanjo_types::membership::{Notice, NoticeSignature};
 use kanjo_types::stored::Entry;
 use kanjo_types::{ChainId, Genesis, Hash, TransactionId};
-use kanjo_view::View;
+use kanjo_view::MvccStore;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,18 +39,19 @@ pub(crate) struct Tip {
     pub transactions: u64,
 }
 
-/// How the node is.
+/// The node's health.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Health {
     Running,
     StorageFull,
     Stopping,
-    /// After a disk error, with its text.
+    /// The node has failed, for example after a disk error, for the given reason.
     Stopped(String),
-    /// The ledger in memory is not the cluster's; it goes back to the last final block.
-    Rewinding {
+    /// The in-memory ledger has diverged from the cluster and is rolled back to the last final
+    /// block.
+    RollingBack {
         reason: String,
-        /// Height and header hash of a block that was executed otherwise here.
+        /// Height and header hash of a block whose local execution gave a different result.
         void: Option<(u64, Hash)>,
     },
 }
@@ -62,18 +63,19 @@ impl Health {
             Self::StorageFull => "storage_full",
             Self::Stopping => "stopping",
             Self::Stopped(_) => "stopped",
-            Self::Rewinding { .. } => "rewinding",
+            Self::RollingBack { .. } => "rewinding",
         }
     }
 }
 
-/// More heights than are on their way to finality at any time, however far the members are apart.
-const FAR_BEHIND: u64 = 128;
+/// Lag, in heights, above which a member is in catch-up. It exceeds the number of heights in flight
+/// at any network latency.
+const CATCH_UP_LAG: u64 = 128;
 
 /// A final block for the streams.
 pub(crate) struct FinalBlock {
     pub summary: BlockSummary,
-    pub content: Content,
+    pub content: BlockContent,
 }
 
 pub(crate) struct Shared {
@@ -84,29 +86,29 @@ pub(crate) struct Shared {
     pub ledger: RwLock<Ledger>,
     pub tip: watch::Sender<Tip>,
     pub health: watch::Sender<Health>,
-    /// Hashes of all headers, sealed ones that are not final yet included.
+    /// The tree over all header hashes, including sealed headers that are not final yet.
     pub history: RwLock<AppendTree>,
-    pub log: Blocks,
+    pub log: BlockReader,
     pub index: Arc<Index>,
     pub blocks: broadcast::Sender<Arc<FinalBlock>>,
     pub metrics: Metrics,
     pub in_flight: AtomicUsize,
-    /// Microseconds that the last checkpoint of a partition took to write.
+    /// The time taken to write the last partition checkpoint, in microseconds.
     pub checkpoint_us: AtomicU64,
-    /// What checkpoints can build on.
-    pub bases: Bases,
+    /// The bases for incremental checkpoints.
+    pub bases: CheckpointBases,
     pub stop: AtomicBool,
-    /// Hashes of headers that are committed and not final yet; empty on a ledger of one node.
+    /// Hashes of headers that are committed but not final; empty on a single-node ledger.
     pub pending_headers: RwLock<BTreeMap<u64, Hash>>,
-    /// The state trees of a member that rewinds, from its sealer.
-    pub left_trees: Mutex<Option<StateTree>>,
-    /// Proofs of memberships that were asked for before.
-    pub memberships: crate::memberships::Made,
-    /// The rows for SQL, and where final blocks go for it; none without SQL.
-    pub view: Option<(Arc<View>, Sender<ToView>)>,
-    /// What only members of a cluster have.
+    /// The state trees that the sealer hands over for a rollback.
+    pub retained_trees: Mutex<Option<StateTree>>,
+    /// Cached membership proofs.
+    pub memberships: crate::memberships::MembershipProofCache,
+    /// The MVCC store and the queue that feeds it; `None` without SQL.
+    pub mvcc: Option<(Arc<MvccStore>, Sender<MvccUpdate>)>,
+    /// The cluster state; `None` on a single-node ledger.
     pub cluster: Option<Arc<ClusterState>>,
-    /// Plans SQL, where it is served beside this node.
+    /// The SQL planner, if SQL is served alongside this node.
     pub planner: PlannerSlot,
 }
 
@@ -115,7 +117,7 @@ impl Shared {
         *self.tip.borrow()
     }
 
-    /// The ledger's time: the clock's, and never before the newest final block's.
+    /// Returns the ledger's time: the clock, but never earlier than the newest final block.
     pub(crate) fn time_ms(&self) -> u64 {
         self.clock.now_ms().max(self.tip().time_ms)
     }
@@ -124,35 +126,37 @@ impl Shared {
         self.health.borrow().clone()
     }
 
-    /// Does this node hold the log alone, and no state?
+    /// Returns whether this node is a witness, which holds the log but no state.
     pub(crate) fn is_witness(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.is_witness)
     }
 
-    /// Has this member so much to catch up with that all else may wait? Its own log can't tell
-    /// alone: when blocks come no faster than they are executed, few of them wait there.
-    pub(crate) fn is_far_behind(&self) -> bool {
-        let committed = self.cluster.as_ref().map_or(0, |it| it.height_to_reach());
-        self.log.not_final().max(committed.saturating_sub(self.log.next_height())) > FAR_BEHIND
+    /// Returns whether this member is in catch-up, which takes priority over all other work. The
+    /// local log alone cannot tell: replication is throttled to the speed of execution, so few
+    /// entries wait there.
+    pub(crate) fn is_catching_up(&self) -> bool {
+        let committed = self.cluster.as_ref().map_or(0, |it| it.catch_up_target());
+        self.log.unfinalized_count().max(committed.saturating_sub(self.log.next_height()))
+            > CATCH_UP_LAG
     }
 
     pub(crate) fn stopping(&self) -> bool {
         self.stop.load(Ordering::Acquire)
     }
 
-    pub(crate) fn is_rewinding(&self) -> bool {
-        matches!(*self.health.borrow(), Health::Rewinding { .. })
+    pub(crate) fn is_rolling_back(&self) -> bool {
+        matches!(*self.health.borrow(), Health::RollingBack { .. })
     }
 
-    /// Certificates below this height are on disk.
-    pub(crate) fn kept_certificates(&self, next_height: u64) {
+    /// Records that the certificates below `next_height` are on disk.
+    pub(crate) fn set_certificates_persisted(&self, next_height: u64) {
         if let Some(cluster) = &self.cluster {
-            cluster.kept_to.store(next_height, Ordering::Release);
+            cluster.persisted_to.store(next_height, Ordering::Release);
         }
     }
 
-    /// Marks the disk as full; true when it was not marked before.
-    pub(crate) fn storage_is_full(&self) -> bool {
+    /// Marks the disk as full. Returns `true` if it was not marked before.
+    pub(crate) fn mark_storage_full(&self) -> bool {
         self.health.send_if_modified(|health| {
             let was_running = *health == Health::Running;
             if was_running {
@@ -162,8 +166,8 @@ impl Shared {
         })
     }
 
-    /// The disk has room again; true when it was marked as full.
-    pub(crate) fn storage_has_room(&self) -> bool {
+    /// Clears the disk-full mark. Returns `true` if it was set.
+    pub(crate) fn clear_storage_full(&self) -> bool {
         self.health.send_if_modified(|health| {
             let was_full = *health == Health::StorageFull;
             if was_full {
@@ -174,19 +178,20 @@ impl Shared {
     }
 
     pub(crate) fn fail(&self, reason: String) {
-        tracing::error!(%reason, "the node stops taking transactions");
+        tracing::error!(%reason, "the node has stopped accepting transactions");
         self.health.send_replace(Health::Stopped(reason));
         self.stop.store(true, Ordering::Release);
     }
 
-    /// Stops because the ledger in memory is not the one that the cluster committed; the process
-    /// opens it anew. `void` is a block that this node executed otherwise.
-    pub(crate) fn rewind(&self, reason: &str, void: Option<(u64, Hash)>) {
-        tracing::warn!(%reason, ?void, "going back to the last final block");
+    /// Stops the node for a rollback, because the in-memory ledger has diverged from the committed
+    /// log; the process then restarts it. `void` is a block whose local execution gave a different
+    /// result.
+    pub(crate) fn request_rollback(&self, reason: &str, void: Option<(u64, Hash)>) {
+        tracing::warn!(%reason, ?void, "rolling back to the last final block");
         let health = |health: &mut Health| {
-            let is_first = !matches!(health, Health::Stopped(_) | Health::Rewinding { .. });
+            let is_first = !matches!(health, Health::Stopped(_) | Health::RollingBack { .. });
             if is_first {
-                *health = Health::Rewinding { reason: reason.to_owned(), void };
+                *health = Health::RollingBack { reason: reason.to_owned(), void };
             }
             is_first
         };
@@ -203,27 +208,28 @@ impl Shared {
     }
 }
 
-/// One submit request under way: an outcome for each of its transactions.
+/// An in-flight submit request, which collects an outcome for each of its transactions.
 pub(crate) struct Submission {
-    /// Of all its frames. Transactions are parts of the request, and each keeps all of it.
+    /// The total size of all frames. Transactions are slices of the request body, so each keeps all
+    /// of it alive.
     bytes: usize,
     outcomes: Mutex<Vec<Option<SubmitOutcome>>>,
     remaining: AtomicUsize,
     done: Mutex<Option<oneshot::Sender<Vec<SubmitOutcome>>>>,
-    /// A part of it comes later, so all behind that part waits for it.
-    pub is_late: AtomicBool,
-    /// The request's share of the room for bodies, given back when its last transaction is settled,
-    /// also when the client has gone.
-    _room: Option<OwnedSemaphorePermit>,
+    /// Whether one of its jobs went to the slow lane, so that all its later jobs must wait.
+    pub is_deferred: AtomicBool,
+    /// The request's share of the body budget. It is released when the last transaction has an
+    /// outcome, even if the client has disconnected.
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
-/// Recorded transactions keep a request in memory that is at most so many times as large as they.
-const KEPT_TIMES_MAX: usize = 4;
+/// Maximum ratio of a request's size to that of the recorded transactions that keep it in memory.
+const RETAINED_RATIO_MAX: usize = 4;
 
 impl Submission {
     pub(crate) fn new(
         raws: &[Bytes],
-        room: Option<OwnedSemaphorePermit>,
+        permit: Option<OwnedSemaphorePermit>,
     ) -> (Arc<Self>, oneshot::Receiver<Vec<SubmitOutcome>>) {
         let (sender, receiver) = oneshot::channel();
         let count = raws.len();
@@ -232,18 +238,18 @@ impl Submission {
             outcomes: Mutex::new(vec![None; count]),
             remaining: AtomicUsize::new(count),
             done: Mutex::new(Some(sender)),
-            is_late: AtomicBool::new(false),
-            _room: room,
+            is_deferred: AtomicBool::new(false),
+            _permit: permit,
         };
         (Arc::new(submission), receiver)
     }
 
-    /// Gives what was recorded of a job a buffer of its own, unless it is a good part of the
-    /// request. Entries stay longer than the request's room is taken: one payment among megabytes
-    /// of refused ones must not keep those in memory.
+    /// Copies a job's recorded transactions into their own buffer, unless they are a large part of
+    /// the request. Entries outlive the request's permit, and one payment must not keep megabytes
+    /// of refused ones in memory.
     pub(crate) fn detach(&self, entries: &mut [Entry]) {
         let recorded: usize = entries.iter().map(|entry| entry.raw.len()).sum();
-        if recorded * KEPT_TIMES_MAX >= self.bytes {
+        if recorded * RETAINED_RATIO_MAX >= self.bytes {
             return;
         }
         let mut own = BytesMut::with_capacity(recorded);
@@ -253,29 +259,29 @@ impl Submission {
         }
     }
 
-    /// Sets outcomes; the last one answers the request.
-    pub(crate) fn settle(&self, outcomes: impl IntoIterator<Item = (usize, SubmitOutcome)>) {
-        let mut settled = 0usize;
+    /// Sets outcomes, and responds to the request once all are set.
+    pub(crate) fn complete(&self, outcomes: impl IntoIterator<Item = (usize, SubmitOutcome)>) {
+        let mut completed = 0usize;
         {
-            let mut places = self.outcomes.lock();
+            let mut slots = self.outcomes.lock();
             for (position, outcome) in outcomes {
-                if let Some(place @ None) = places.get_mut(position) {
-                    *place = Some(outcome);
-                    settled += 1;
+                if let Some(slot @ None) = slots.get_mut(position) {
+                    *slot = Some(outcome);
+                    completed += 1;
                 }
             }
         }
-        if settled > 0 && self.remaining.fetch_sub(settled, Ordering::AcqRel) == settled {
+        if completed > 0 && self.remaining.fetch_sub(completed, Ordering::AcqRel) == completed {
             let all = std::mem::take(&mut *self.outcomes.lock());
             if let Some(done) = self.done.lock().take() {
-                // The client may be gone; its transactions are recorded all the same.
+                // The client may have disconnected; its transactions are still recorded.
                 let _ = done.send(all.into_iter().flatten().collect());
             }
         }
     }
 }
 
-/// Outcomes of one submission that wait for a block to be final.
+/// Outcomes of one submission that are waiting for a block to become final.
 pub(crate) struct Reply {
     pub submission: Arc<Submission>,
     pub outcomes: Vec<(usize, SubmitOutcome)>,
@@ -283,38 +289,38 @@ pub(crate) struct Reply {
 
 impl Reply {
     pub(crate) fn send(self) {
-        self.submission.settle(self.outcomes);
+        self.submission.complete(self.outcomes);
     }
 }
 
 /// A message to the sequencer.
 pub(crate) enum ToSequencer {
-    Checked(crate::intake::Checked),
-    /// What was to come later.
-    Late(crate::intake::Checked),
-    /// What members say; only a leader takes it.
-    Notice(Notice, Vec<Statement>),
+    Checked(crate::intake::CheckedJob),
+    /// A job that has come through the slow lane.
+    SlowLane(crate::intake::CheckedJob),
+    /// A membership notice; only a leader records it.
+    Notice(Notice, Vec<NoticeSignature>),
     /// A height that the cluster has committed.
-    Committed(Box<Replay>),
-    /// Tell when nothing made before this is on its way any more.
-    Mark(oneshot::Sender<()>),
-    /// Finish the block under construction and make no more until told.
+    Committed(Box<CommittedBlock>),
+    /// Notify the sender once all blocks produced so far are committed.
+    Barrier(oneshot::Sender<()>),
+    /// Close the open block and produce no more until resumed.
     Pause,
-    /// Go on after a pause.
+    /// Resume after a pause.
     Resume,
-    /// This node leads, and has executed what was committed before.
+    /// This node leads and has executed everything committed before its term.
     Lead,
-    /// This node leads no more.
+    /// This node no longer leads.
     Follow,
     Proof(ProofQuery),
-    /// Roots of all tables at a height.
+    /// A query for the roots of all tables at a height.
     Tables(TableQuery),
-    /// Copy a partition at the next block boundary.
-    Snapshot(u16, UnderWay),
+    /// Checkpoint a partition at the next block boundary.
+    Checkpoint(u16, InFlightToken),
     Stop,
 }
 
-/// Outcome of a recorded transaction.
+/// Returns the outcome of a recorded transaction.
 pub(crate) fn recorded(entry: &Entry) -> SubmitOutcome {
     SubmitOutcome::Recorded {
         id: TransactionId(entry.record.id.0),

@@ -1,9 +1,10 @@
-//! What the rows beside the balances concern, for the index: users, wallets, tokens.
+//! Secondary index keys: the users, wallets and tokens under which rows of the auxiliary tables are
+//! indexed.
 
 use kanjo_store::index::{IndexEntry, Subject};
-use kanjo_types::money::{Act, FreezeTarget, Scope};
+use kanjo_types::money::{AdminAction, FreezeTarget, Scope};
 use kanjo_types::record::Table;
-use kanjo_types::standing::ActRecord;
+use kanjo_types::standing::ActionRecord;
 use kanjo_types::{Record, TokenId, UserId, WalletId};
 
 const USER: u8 = 0;
@@ -44,20 +45,20 @@ fn target(target: FreezeTarget) -> Option<Subject> {
     }
 }
 
-fn of_act(record: &ActRecord) -> Vec<Subject> {
+fn action_subjects(record: &ActionRecord) -> Vec<Subject> {
     let mut subjects = vec![scope(record.act.scope()), user(record.maker)];
     match &record.act {
-        Act::Freeze { target: on, .. } | Act::Unfreeze { target: on, .. } => {
+        AdminAction::Freeze { target: on, .. } | AdminAction::Unfreeze { target: on, .. } => {
             subjects.extend(target(*on));
         }
-        Act::SetTerms { wallet: on, .. } => subjects.push(wallet(*on)),
+        AdminAction::SetTerms { wallet: on, .. } => subjects.push(wallet(*on)),
         _ => {}
     }
     subjects
 }
 
-/// What a version of a row concerns; nothing for the tables that have look-ups of their own.
-fn of_record(record: &Record) -> Vec<Subject> {
+/// Returns the subjects of a row version; none for tables that have their own lookups.
+fn record_subjects(record: &Record) -> Vec<Subject> {
     match record {
         Record::Pending(pending) => {
             let sides = [wallet(pending.from), wallet(pending.to), token(pending.token)];
@@ -71,7 +72,7 @@ fn of_record(record: &Record) -> Vec<Subject> {
             let holders = authority.holders.iter().copied().map(user);
             std::iter::once(scope(authority.scope)).chain(holders).collect()
         }
-        Record::Act(act) => of_act(act),
+        Record::Act(act) => action_subjects(act),
         Record::Terms(terms) => vec![wallet(terms.wallet), token(terms.token)],
         Record::Freeze(freeze) => {
             std::iter::once(token(freeze.token)).chain(target(freeze.target)).collect()
@@ -90,7 +91,7 @@ fn of_record(record: &Record) -> Vec<Subject> {
             let wallets = [Some(limit.from), limit.to].into_iter().flatten().map(wallet);
             std::iter::once(token(limit.token)).chain(wallets).collect()
         }
-        // Found by their epochs, names and keys.
+        // These are looked up by epoch, name or key.
         Record::Membership(_)
         | Record::Relation(_)
         | Record::Row(_)
@@ -102,25 +103,31 @@ fn of_record(record: &Record) -> Vec<Subject> {
     }
 }
 
-/// Facts of a version of a row for the index: number `row` of the transaction at `position`.
-pub(crate) fn facts(record: &Record, position: u32, row: u32, facts: &mut Vec<IndexEntry>) {
+/// Appends the index entries of a row version, which is row number `row` of the transaction at
+/// `position`.
+pub(crate) fn index_items(
+    record: &Record,
+    position: u32,
+    row: u32,
+    index_items: &mut Vec<IndexEntry>,
+) {
     if let Record::Wallet(wallet) = record {
-        facts.push(IndexEntry::WalletOfUser { user: wallet.owner.0, wallet: wallet.id.0 });
+        index_items.push(IndexEntry::WalletOfUser { user: wallet.owner.0, wallet: wallet.id.0 });
         return;
     }
     if matches!(record, Record::WalletState(_)) {
         return;
     }
-    let Some((table, key)) = record.place() else { return };
-    // Holders and custodians may change; everything else is fixed by the first version.
+    let Some((table, key)) = record.table_and_key() else { return };
+    // Holders and custodians can change; all other subjects are fixed by the first version.
     let may_repeat = matches!(table, Table::Authorities | Table::Attributes);
     if record.version() > 1 && !may_repeat {
         return;
     }
-    let mut subjects = of_record(record);
+    let mut subjects = record_subjects(record);
     subjects.sort_unstable();
     subjects.dedup();
-    let fact = |subject| IndexEntry::RowOfSubject {
+    let index_entry = |subject| IndexEntry::RowOfSubject {
         subject,
         table: table as u8,
         key: key.0.0,
@@ -128,5 +135,5 @@ pub(crate) fn facts(record: &Record, position: u32, row: u32, facts: &mut Vec<In
         row,
         may_repeat,
     };
-    facts.extend(subjects.into_iter().map(fact));
+    index_items.extend(subjects.into_iter().map(index_entry));
 }

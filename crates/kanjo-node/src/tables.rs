@@ -1,44 +1,45 @@
-//! Roots of all tables at exactly one height, to compare nodes with each other (mission C4).
+//! The roots of all tables at one exact height, for comparing replicas.
 //!
-//! The question travels through the pipeline like a proof. Trees hold the present only: so the
-//! sealer keeps a question until its height comes, and says so when it has passed.
+//! A query passes through the pipeline like a proof query. The trees hold only the current state,
+//! so the sealer keeps a query until its height is reached, and reports it if the height has
+//! passed.
 
-use kanjo_api::cluster::{TableRoot, TableRoots, TablesAnswer};
+use kanjo_api::cluster::{TableRoot, TableRoots, TablesResponse};
 use kanjo_proof::state::StateTree;
 use kanjo_types::Header;
 use kanjo_types::record::{PARTITIONS, Table};
 use tokio::sync::oneshot;
 
-/// Most questions that wait for their height.
+/// Maximum number of queries waiting for their height.
 const WAITING_MAX: usize = 64;
 
-/// Asks for the roots at a height.
+/// A query for the roots at a height.
 pub(crate) struct TableQuery {
     pub height: u64,
-    pub reply: oneshot::Sender<TablesAnswer>,
+    pub reply: oneshot::Sender<TablesResponse>,
 }
 
-/// Questions that wait in the sealer.
+/// The queries waiting in the sealer.
 #[derive(Default)]
-pub(crate) struct WaitingTables(Vec<TableQuery>);
+pub(crate) struct TableQueryQueue(Vec<TableQuery>);
 
-/// Roots that wait for their header to be final.
+/// Roots that are waiting for their header to become final.
 pub(crate) struct PendingTables {
     roots: TableRoots,
-    reply: oneshot::Sender<TablesAnswer>,
+    reply: oneshot::Sender<TablesResponse>,
 }
 
 impl PendingTables {
     pub(crate) fn send(self) {
-        // The asker may be gone.
-        let _ = self.reply.send(TablesAnswer::Roots(self.roots));
+        // The requester may have gone.
+        let _ = self.reply.send(TablesResponse::Roots(self.roots));
     }
 }
 
-impl WaitingTables {
-    /// Takes new questions, and answers those whose time has come: `header` is the newest that was
-    /// sealed, and the trees are as after it.
-    pub(crate) fn look(
+impl TableQueryQueue {
+    /// Adds new queries and answers those whose height has been reached. `header` is the newest
+    /// sealed header, and `trees` is the state after it.
+    pub(crate) fn poll(
         &mut self,
         new: Vec<TableQuery>,
         header: &Header,
@@ -46,26 +47,26 @@ impl WaitingTables {
     ) -> Vec<PendingTables> {
         self.0.extend(new);
         self.0.retain(|query| !query.reply.is_closed());
-        // Dropped, an asker is told to come again.
+        // A dropped query closes its channel, and the client gets a retryable error.
         self.0.truncate(WAITING_MAX);
-        let mut due = Vec::new();
+        let mut ready = Vec::new();
         for query in std::mem::take(&mut self.0) {
             if query.height > header.height {
                 self.0.push(query);
             } else if query.height == header.height {
-                due.push(PendingTables { roots: roots(header, trees), reply: query.reply });
+                ready.push(PendingTables { roots: roots(header, trees), reply: query.reply });
             } else {
-                let _ = query.reply.send(TablesAnswer::Passed { height: header.height });
+                let _ = query.reply.send(TablesResponse::Passed { height: header.height });
             }
         }
-        due
+        ready
     }
 }
 
 fn roots(header: &Header, trees: &StateTree) -> TableRoots {
     let tables = Table::ALL.into_iter().map(|table| {
         let numbers = || (0u16..).take(PARTITIONS);
-        // Each partition has a leaf that is no row.
+        // Each partition has a bound leaf that is not a row.
         let rows = numbers().map(|number| trees.leaves(table, number).saturating_sub(1)).sum();
         TableRoot {
             table,
@@ -110,30 +111,30 @@ mod tests {
         Header { height, ..first }
     }
 
-    fn ask(height: u64) -> (TableQuery, oneshot::Receiver<TablesAnswer>) {
+    fn new_query(height: u64) -> (TableQuery, oneshot::Receiver<TablesResponse>) {
         let (reply, answer) = oneshot::channel();
         (TableQuery { height, reply }, answer)
     }
 
     #[test]
-    fn a_question_waits_for_its_height_and_no_other() {
-        let (trees, mut waiting) = (StateTree::new(), WaitingTables::default());
-        let (now, mut now_answer) = ask(7);
-        let (later, mut later_answer) = ask(9);
-        let (past, mut past_answer) = ask(6);
-        for due in waiting.look(vec![now, later, past], &header(7), &trees) {
-            due.send();
+    fn a_query_is_answered_at_exactly_its_height() {
+        let (trees, mut waiting) = (StateTree::new(), TableQueryQueue::default());
+        let (now, mut now_answer) = new_query(7);
+        let (later, mut later_answer) = new_query(9);
+        let (past, mut past_answer) = new_query(6);
+        for ready in waiting.poll(vec![now, later, past], &header(7), &trees) {
+            ready.send();
         }
         let roots = |answer| match answer {
-            Ok(TablesAnswer::Roots(roots)) => roots,
+            Ok(TablesResponse::Roots(roots)) => roots,
             other => panic!("no roots: {other:?}"),
         };
         assert_eq!(roots(now_answer.try_recv()).height, 7);
-        assert_eq!(past_answer.try_recv(), Ok(TablesAnswer::Passed { height: 7 }));
-        assert!(waiting.look(Vec::new(), &header(8), &trees).is_empty());
+        assert_eq!(past_answer.try_recv(), Ok(TablesResponse::Passed { height: 7 }));
+        assert!(waiting.poll(Vec::new(), &header(8), &trees).is_empty());
         assert!(later_answer.try_recv().is_err());
-        for due in waiting.look(Vec::new(), &header(9), &trees) {
-            due.send();
+        for ready in waiting.poll(Vec::new(), &header(9), &trees) {
+            ready.send();
         }
         assert_eq!(roots(later_answer.try_recv()).tables.len(), Table::ALL.len());
     }
@@ -163,12 +164,12 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_no_more_takes_no_room() {
-        let (trees, mut waiting) = (StateTree::new(), WaitingTables::default());
-        let gone: Vec<TableQuery> = (0..100).map(|_| ask(50).0).collect();
-        waiting.look(gone, &header(1), &trees);
-        let (late, answer) = ask(50);
-        waiting.look(vec![late], &header(2), &trees);
+    fn abandoned_queries_are_dropped() {
+        let (trees, mut waiting) = (StateTree::new(), TableQueryQueue::default());
+        let gone: Vec<TableQuery> = (0..100).map(|_| new_query(50).0).collect();
+        waiting.poll(gone, &header(1), &trees);
+        let (late, answer) = new_query(50);
+        waiting.poll(vec![late], &header(2), &trees);
         assert_eq!(waiting.0.len(), 1);
         drop(answer);
     }

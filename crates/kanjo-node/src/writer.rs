@@ -1,9 +1,9 @@
-//! The writer: appends sealed blocks in groups, one sync each, then lets everything out that
-//! waited.
+//! The writer: group commit on a single-node ledger. It appends sealed blocks with one fsync per
+//! group, then publishes them.
 
 use crate::metrics::Stage;
-use crate::release::Release;
-use crate::sealer::Sealed;
+use crate::release::Publisher;
+use crate::sealer::SealedBatch;
 use crate::shared::{Health, Shared};
 use crossbeam_channel::Receiver;
 use kanjo_store::BlockRef;
@@ -12,20 +12,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// A group is closed at this many bytes.
+/// Size at which a group is closed.
 const GROUP_BYTES_MAX: usize = 16 << 20;
-/// How often a full disk is tried again.
-const FULL_RETRY: Duration = Duration::from_millis(200);
+/// Retry interval while the disk is full.
+const DISK_FULL_RETRY: Duration = Duration::from_millis(200);
 
 pub(crate) struct Writer {
     pub shared: Arc<Shared>,
     pub log: BlockLog,
-    pub sealed: Receiver<Sealed>,
-    pub release: Release,
+    pub sealed: Receiver<SealedBatch>,
+    pub publisher: Publisher,
 }
 
 impl Writer {
-    /// Runs until the sealer is gone, or a write fails. Returns the log for a clean close.
+    /// Runs until the sealer has stopped or a write fails.
     pub(crate) fn run(mut self) {
         let cpu = self.shared.metrics.thread(Stage::Log);
         let mut next = None;
@@ -39,17 +39,17 @@ impl Writer {
                 group.push(sealed);
             }
             if let Err(error) = self.append(&group) {
-                // Those who wait get no answer: whether their payments are on disk shows after a
-                // restart.
+                // Waiting clients get no outcome: only recovery can tell whether their payments
+                // reached the disk.
                 self.shared.fail(error.to_string());
                 return;
             }
-            group.into_iter().for_each(|sealed| self.release.release(sealed, None));
+            group.into_iter().for_each(|sealed| self.publisher.publish_batch(sealed, None));
             cpu.lap();
         }
     }
 
-    fn append(&mut self, group: &[Sealed]) -> Result<(), AppendError> {
+    fn append(&mut self, group: &[SealedBatch]) -> Result<(), AppendError> {
         let blocks: Vec<BlockRef<'_>> = group
             .iter()
             .filter_map(|sealed| sealed.block.as_ref())
@@ -65,14 +65,13 @@ impl Writer {
         loop {
             match self.log.append(&blocks) {
                 Ok(_) => break,
-                // Nothing was written; who waits goes on waiting, until there is room or the node
-                // stops.
-                Err(AppendError::DiskFull { .. }) if self.wait_for_room() => {}
+                // Nothing was written. Clients keep waiting until space is freed or the node stops.
+                Err(AppendError::DiskFull { .. }) if self.wait_for_space() => {}
                 Err(error) => return Err(error),
             }
         }
-        if self.shared.storage_has_room() {
-            tracing::info!("the disk has room again");
+        if self.shared.clear_storage_full() {
+            tracing::info!("disk space is available again");
         }
         let bytes: usize = blocks.iter().map(|block| block.bytes.len()).sum();
         self.shared.metrics.log_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -80,16 +79,16 @@ impl Writer {
         Ok(())
     }
 
-    /// Marks the disk as full and waits a little; false when the node is stopping.
-    fn wait_for_room(&self) -> bool {
-        if self.shared.storage_is_full() {
-            tracing::error!("the disk is full; payments wait until there is room");
+    /// Marks the disk as full and sleeps briefly. Returns `false` if the node is stopping.
+    fn wait_for_space(&self) -> bool {
+        if self.shared.mark_storage_full() {
+            tracing::error!("the disk is full; payments wait until space is freed");
         }
-        std::thread::sleep(FULL_RETRY);
+        std::thread::sleep(DISK_FULL_RETRY);
         self.shared.health() == Health::StorageFull
     }
 }
 
-fn size(group: &[Sealed]) -> usize {
+fn size(group: &[SealedBatch]) -> usize {
     group.iter().filter_map(|sealed| sealed.block.as_ref()).map(|block| block.bytes.len()).sum()
 }

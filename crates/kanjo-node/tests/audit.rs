@@ -1,12 +1,13 @@
-//! Forged logs: every frame has a right checksum, and the worst forgers hold the vote key and sign
-//! what they made. The audit names the first record that is wrong all the same.
+//! Tests of the audit against forged logs. Every frame has a valid checksum, and the strongest
+//! forger holds the vote key and signs its forgery. The audit must still identify the first wrong
+//! record.
 #![allow(missing_docs)]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 use crate::common;
 
-use common::forgery::{AT, Forger, Forgery, finding, sign};
-use common::{FIRST_BALANCE, VSM, World, client, is_done, key, submit_all, transfer};
+use common::forgery::{FORGED_HEIGHT, Forger, Forgery, finding, sign};
+use common::{GENESIS_BALANCE, TestLedger, VSM, client, key, submit_all, succeeded, transfer};
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_store::faults::FaultyDisk;
 use kanjo_types::block::vote_digest;
@@ -15,41 +16,42 @@ use kanjo_types::transaction::SignedTransaction;
 use kanjo_types::{Amount, Operation, Record, ResultCode, codec};
 use std::sync::Arc;
 
-/// Blocks: genesis, payments, a payment that fails, payments with an issue, more payments.
-fn past() -> Forgery {
-    let (world, disk) = (World::new(5), FaultyDisk::new(0));
-    let node = world.start_on(&disk);
+/// Returns a log of six blocks: the genesis, then payments, including failed ones and an issue.
+fn recorded_history() -> Forgery {
+    let (ledger, disk) = (TestLedger::new(5), FaultyDisk::new(0));
+    let node = ledger.start_on(&disk);
     let client = client(&node);
-    let issue = Operation::Issue { token: VSM, to: world.wallets[0], amount: Amount(500) };
+    let issue = Operation::Issue { token: VSM, to: ledger.wallets[0], amount: Amount(500) };
     let groups = [
-        (0..4).map(|n| world.pay(n, n + 1, 10)).collect(),
-        vec![world.pay(0, 1, FIRST_BALANCE * 9), world.pay(1, 2, 3)],
+        (0..4).map(|n| ledger.pay(n, n + 1, 10)).collect(),
+        vec![ledger.pay(0, 1, GENESIS_BALANCE * 9), ledger.pay(1, 2, 3)],
         vec![
-            world.pay(0, 1, 11),
-            world.pay(1, 2, 12),
-            world.pay(2, 3, 13),
-            world.sign(0, vec![issue]),
-            world.sign(3, vec![world.transfer(3, 0, 5), world.transfer(3, 1, 6)]),
-            world.pay(4, 0, FIRST_BALANCE * 9),
+            ledger.pay(0, 1, 11),
+            ledger.pay(1, 2, 12),
+            ledger.pay(2, 3, 13),
+            ledger.sign(0, vec![issue]),
+            ledger.sign(3, vec![ledger.transfer(3, 0, 5), ledger.transfer(3, 1, 6)]),
+            ledger.pay(4, 0, GENESIS_BALANCE * 9),
         ],
-        vec![world.pay(0, 4, 1)],
-        vec![world.pay(1, 4, 1), world.pay(2, 4, 1)],
+        vec![ledger.pay(0, 4, 1)],
+        vec![ledger.pay(1, 4, 1), ledger.pay(2, 4, 1)],
     ];
     for group in groups {
         submit_all(&client, &group);
     }
     node.stop().expect("a clean stop");
-    let forgery = Forgery::of(world, disk);
+    let forgery = Forgery::of(ledger, disk);
     assert_eq!(forgery.blocks.len(), 6, "one block for each group");
     forgery
 }
 
-/// The error of each forger: (position, words that say which record).
-fn expect(forge: impl Fn(&mut Forgery), expected: [(Forger, Option<u32>, &[&str]); 3]) {
+/// Audits the forgery by each kind of forger, and checks the finding's position and that it
+/// contains one of the given words.
+fn assert_findings(forge: impl Fn(&mut Forgery), expected: [(Forger, Option<u32>, &[&str]); 3]) {
     for (forger, position, words) in expected {
-        let mut forgery = past();
+        let mut forgery = recorded_history();
         forge(&mut forgery);
-        let finding = finding(&forgery.audit_as(forger), AT);
+        let finding = finding(&forgery.audit_as(forger), FORGED_HEIGHT);
         assert_eq!(finding.position, position, "{forger:?}: {finding:?}");
         let text = format!("{}: {}", finding.record, finding.problem);
         assert!(words.iter().any(|word| text.contains(word)), "{forger:?}: {text}");
@@ -59,24 +61,24 @@ fn expect(forge: impl Fn(&mut Forgery), expected: [(Forger, Option<u32>, &[&str]
 const VOTE: &[&str] = &["header or certificate"];
 
 #[test]
-fn the_ledger_as_it_was_is_found_right() {
+fn an_unmodified_ledger_passes() {
     for forger in [Forger::Content, Forger::Voter] {
-        let report = past().audit_as(forger);
+        let report = recorded_history().audit_as(forger);
         assert_eq!((report.ok, report.blocks, report.first_error), (true, 6, None));
         assert_eq!(report.transactions, 15);
     }
 }
 
 #[test]
-fn a_changed_balance_is_named() {
+fn a_changed_balance_is_detected() {
     let forge = |forgery: &mut Forgery| {
-        let row = &mut forgery.blocks[AT].entries[1].rows[1];
+        let row = &mut forgery.blocks[FORGED_HEIGHT].entries[1].rows[1];
         let Record::WalletState(state) = &mut row.record else { panic!("a wallet state") };
         state.balance.0 += 1_000;
         row.hash = row.record.hash();
     };
     let row: &[&str] = &["row 1"];
-    expect(
+    assert_findings(
         forge,
         [
             (Forger::Content, Some(1), row),
@@ -88,16 +90,16 @@ fn a_changed_balance_is_named() {
 
 #[test]
 fn a_node_does_not_start_on_a_changed_balance() {
-    let mut forgery = past();
+    let mut forgery = recorded_history();
     let last = forgery.blocks.last_mut().expect("a block");
     let Record::WalletState(state) = &mut last.entries[1].rows[1].record else { panic!("a state") };
     state.balance.0 += 1_000;
     forgery.write();
-    let Forgery { world, disk, .. } = forgery;
-    let checkpoints = world.data().join("checkpoints");
+    let Forgery { ledger, disk, .. } = forgery;
+    let checkpoints = ledger.data().join("checkpoints");
     let files = disk.files().into_iter().filter(|path| path.starts_with(&checkpoints));
     files.for_each(|path| disk.remove(&path).expect("removed"));
-    let error = world.try_start_on(&disk).map(|_| ()).expect_err("refused");
+    let error = ledger.try_start_on(&disk).map(|_| ()).expect_err("refused");
     assert!(error.to_string().contains("state root"), "{error}");
 }
 
@@ -106,7 +108,7 @@ fn change_transaction(
     position: usize,
     change: impl Fn(&mut SignedTransaction),
 ) {
-    let entry = &mut forgery.blocks[AT].entries[position];
+    let entry = &mut forgery.blocks[FORGED_HEIGHT].entries[position];
     let (mut signed, _) = decode_signed(&entry.raw).expect("a transaction");
     change(&mut signed);
     entry.raw = codec::to_bytes(&signed).into();
@@ -123,9 +125,9 @@ fn pay_more(signed: &mut SignedTransaction) {
 }
 
 #[test]
-fn a_changed_amount_is_named() {
+fn a_changed_amount_is_detected() {
     let words: &[&str] = &["signature"];
-    expect(
+    assert_findings(
         |forgery| change_transaction(forgery, 2, pay_more),
         [
             (Forger::Content, Some(2), words),
@@ -136,10 +138,10 @@ fn a_changed_amount_is_named() {
 }
 
 #[test]
-fn a_changed_signature_is_named() {
+fn a_changed_signature_is_detected() {
     let words: &[&str] = &["signature"];
     let flip = |signed: &mut SignedTransaction| signed.signatures[0].signature[7] ^= 1;
-    expect(
+    assert_findings(
         |forgery| change_transaction(forgery, 0, flip),
         [
             (Forger::Content, Some(0), words),
@@ -150,16 +152,16 @@ fn a_changed_signature_is_named() {
 }
 
 #[test]
-fn a_payment_made_up_by_someone_else_is_named() {
+fn a_payment_signed_with_another_key_is_detected() {
     let words: &[&str] = &["signature"];
     let steal = |forgery: &mut Forgery| {
         // The thief signs a payment out of a wallet of user 1 with its own key, in user 1's name.
-        let (from, to) = (forgery.world.wallets[1], forgery.world.wallets[4]);
-        let draft = forgery.world.draft(1).operation(transfer(from, to, 400));
+        let (from, to) = (forgery.ledger.wallets[1], forgery.ledger.wallets[4]);
+        let draft = forgery.ledger.draft(1).operation(transfer(from, to, 400));
         let stolen = draft.sign(&key(4)).expect("signed");
         change_transaction(forgery, 1, |signed| *signed = stolen.clone());
     };
-    expect(
+    assert_findings(
         steal,
         [
             (Forger::Content, Some(1), words),
@@ -170,17 +172,17 @@ fn a_payment_made_up_by_someone_else_is_named() {
 }
 
 #[test]
-fn a_dropped_transaction_is_named() {
-    // Those behind it move up; the first of them was made for another position and another past.
+fn a_dropped_transaction_is_detected() {
+    // The later transactions move up, and the first of them now has the wrong position and links.
     let drop = |forgery: &mut Forgery| {
-        let entries = &mut forgery.blocks[AT].entries;
+        let entries = &mut forgery.blocks[FORGED_HEIGHT].entries;
         entries.remove(1);
     };
     let words: &[&str] = &["transaction record", "row", "transactions_root", "spent", "block"];
     for forger in [Forger::Content, Forger::Header, Forger::Voter] {
-        let mut forgery = past();
+        let mut forgery = recorded_history();
         drop(&mut forgery);
-        let finding = finding(&forgery.audit_as(forger), AT);
+        let finding = finding(&forgery.audit_as(forger), FORGED_HEIGHT);
         let text = format!("{}: {}", finding.record, finding.problem);
         let named = words.iter().any(|word| text.contains(word));
         assert!(named || (forger == Forger::Header && text.contains(VOTE[0])), "{text}");
@@ -191,35 +193,36 @@ fn a_dropped_transaction_is_named() {
 }
 
 #[test]
-fn a_dropped_last_transaction_is_named() {
-    let mut forgery = past();
-    forgery.blocks[AT].entries.pop();
-    let finding = finding(&forgery.audit_as(Forger::Content), AT);
+fn a_dropped_last_transaction_is_detected() {
+    let mut forgery = recorded_history();
+    forgery.blocks[FORGED_HEIGHT].entries.pop();
+    let finding = finding(&forgery.audit_as(Forger::Content), FORGED_HEIGHT);
     assert!(finding.record.contains("header") || finding.record.contains("block"), "{finding:?}");
 }
 
 #[test]
-fn a_past_rewritten_by_all_voters_has_other_headers() {
-    // A failed payment dropped by who holds every vote key, and everything signed again,
-    // contradicts nothing inside the log; it does contradict every header and proof handed out
-    // before.
-    let mut forgery = past();
-    let dropped = forgery.blocks[AT].entries.pop().expect("an entry");
+fn history_rewritten_by_all_voters_has_different_headers() {
+    // If the holder of every vote key drops a failed payment and signs everything again, the log is
+    // self-consistent. It only contradicts the headers and proofs that were handed out earlier.
+    let mut forgery = recorded_history();
+    let dropped = forgery.blocks[FORGED_HEIGHT].entries.pop().expect("an entry");
     assert_ne!(dropped.result, ResultCode::Ok);
     let handed_out = Forgery::header_hashes(&forgery.blocks);
     forgery.seal(Forger::Voter);
     let rewritten = Forgery::header_hashes(&forgery.blocks);
-    assert_eq!(handed_out[..AT], rewritten[..AT]);
-    assert!(handed_out[AT..].iter().zip(&rewritten[AT..]).all(|(a, b)| a != b));
+    assert_eq!(handed_out[..FORGED_HEIGHT], rewritten[..FORGED_HEIGHT]);
+    assert!(
+        handed_out[FORGED_HEIGHT..].iter().zip(&rewritten[FORGED_HEIGHT..]).all(|(a, b)| a != b)
+    );
     let report = forgery.audit();
-    assert!(report.ok, "only an earlier header or receipt tells: {:?}", report.first_error);
+    assert!(report.ok, "only an earlier header or receipt reveals it: {:?}", report.first_error);
 }
 
 #[test]
-fn swapped_transactions_are_named() {
+fn swapped_transactions_are_detected() {
     let words: &[&str] = &["transaction record", "row"];
-    expect(
-        |forgery| forgery.blocks[AT].entries.swap(0, 2),
+    assert_findings(
+        |forgery| forgery.blocks[FORGED_HEIGHT].entries.swap(0, 2),
         [
             (Forger::Content, Some(0), words),
             (Forger::Header, None, VOTE),
@@ -229,14 +232,14 @@ fn swapped_transactions_are_named() {
 }
 
 #[test]
-fn a_changed_result_is_named() {
+fn a_changed_result_is_detected() {
     let words: &[&str] = &["receipt.result"];
     let deny = |forgery: &mut Forgery| {
-        let entry = &mut forgery.blocks[AT].entries[5];
+        let entry = &mut forgery.blocks[FORGED_HEIGHT].entries[5];
         assert_eq!(entry.result, ResultCode::InsufficientFunds);
         entry.result = ResultCode::UnknownTargetWallet;
     };
-    expect(
+    assert_findings(
         deny,
         [
             (Forger::Content, Some(5), words),
@@ -247,7 +250,7 @@ fn a_changed_result_is_named() {
 }
 
 #[test]
-fn every_changed_header_field_is_named() {
+fn every_changed_header_field_is_detected() {
     type Change = fn(&mut kanjo_types::Header);
     let changes: [(&str, Change); 11] = [
         ("version", |header| header.version = 9),
@@ -267,17 +270,17 @@ fn every_changed_header_field_is_named() {
     ];
     for (field, change) in changes {
         for signed in [false, true] {
-            let mut forgery = past();
-            change(&mut forgery.blocks[AT].header);
+            let mut forgery = recorded_history();
+            change(&mut forgery.blocks[FORGED_HEIGHT].header);
             if signed {
-                sign(&mut forgery.blocks[AT]);
+                sign(&mut forgery.blocks[FORGED_HEIGHT]);
             }
-            let finding = finding(&forgery.audit(), AT);
+            let finding = finding(&forgery.audit(), FORGED_HEIGHT);
             let text = format!("{}: {}", finding.record, finding.problem);
             let named = text.contains("header") || text.contains("transaction record");
             assert!(named, "{field}: {text}");
-            // A changed time changes every record of the block; chain and version are looked at
-            // first.
+            // A changed time changes every record of the block; the chain id and the version are
+            // checked earlier.
             if signed && !["chain", "version", "time_ms"].contains(&field) {
                 assert!(text.contains(field), "{field}: {text}");
             }
@@ -286,40 +289,40 @@ fn every_changed_header_field_is_named() {
 }
 
 #[test]
-fn a_wrong_number_of_transactions_and_an_unknown_producer_are_named() {
-    let mut forgery = past();
-    forgery.blocks[AT].header.transactions += 1;
-    sign(&mut forgery.blocks[AT]);
-    finding(&forgery.audit(), AT);
-    let mut forgery = past();
-    forgery.blocks[AT].header.producer = 7;
-    sign(&mut forgery.blocks[AT]);
+fn a_wrong_transaction_count_and_an_unknown_producer_are_detected() {
+    let mut forgery = recorded_history();
+    forgery.blocks[FORGED_HEIGHT].header.transactions += 1;
+    sign(&mut forgery.blocks[FORGED_HEIGHT]);
+    finding(&forgery.audit(), FORGED_HEIGHT);
+    let mut forgery = recorded_history();
+    forgery.blocks[FORGED_HEIGHT].header.producer = 7;
+    sign(&mut forgery.blocks[FORGED_HEIGHT]);
     let report = forgery.audit();
     assert!(!report.ok, "there is no voter 7");
-    // Either here, or at the next block, whose parent it no longer is.
-    let finding = finding(&report, AT);
+    // The error could show here or at the next block, whose parent link no longer matches.
+    let finding = finding(&report, FORGED_HEIGHT);
     assert!(finding.record.contains("producer"), "{finding:?}");
 }
 
 #[test]
-fn a_dropped_block_is_named() {
+fn a_dropped_block_is_detected() {
     for forger in [Forger::Content, Forger::Header] {
-        let mut forgery = past();
-        forgery.blocks.remove(AT);
-        finding(&forgery.audit_as(forger), AT);
+        let mut forgery = recorded_history();
+        forgery.blocks.remove(FORGED_HEIGHT);
+        finding(&forgery.audit_as(forger), FORGED_HEIGHT);
     }
     // With the vote key and new heights, the records themselves contradict it.
-    let mut forgery = past();
-    forgery.blocks.remove(AT);
+    let mut forgery = recorded_history();
+    forgery.blocks.remove(FORGED_HEIGHT);
     for (height, block) in forgery.blocks.iter_mut().enumerate() {
         block.header.height = height as u64;
     }
-    let finding = finding(&forgery.audit_as(Forger::Voter), AT);
+    let finding = finding(&forgery.audit_as(Forger::Voter), FORGED_HEIGHT);
     assert_eq!(finding.position, Some(0), "{finding:?}");
 }
 
 #[test]
-fn a_forged_certificate_is_named() {
+fn a_forged_certificate_is_detected() {
     type Change = fn(&mut Block);
     let changes: [Change; 6] = [
         |block| block.certificate.votes[0].signature[0] ^= 1,
@@ -338,23 +341,23 @@ fn a_forged_certificate_is_named() {
         },
     ];
     for change in changes {
-        let mut forgery = past();
-        change(&mut forgery.blocks[AT]);
-        let finding = finding(&forgery.audit(), AT);
+        let mut forgery = recorded_history();
+        change(&mut forgery.blocks[FORGED_HEIGHT]);
+        let finding = finding(&forgery.audit(), FORGED_HEIGHT);
         assert!(finding.record.contains("certificate"), "{finding:?}");
     }
 }
 
 #[test]
-fn inflated_supply_is_named() {
+fn inflated_supply_is_detected() {
     // In the header only.
-    let mut forgery = past();
-    forgery.blocks[AT].header.supply[0].issued.0 += 1_000_000;
-    let finding_ = finding(&forgery.audit_as(Forger::Voter), AT);
+    let mut forgery = recorded_history();
+    forgery.blocks[FORGED_HEIGHT].header.supply[0].issued.0 += 1_000_000;
+    let finding_ = finding(&forgery.audit_as(Forger::Voter), FORGED_HEIGHT);
     assert_eq!(finding_.record, "header.supply");
     // In the token's record and in a balance, consistently, by an issue that was never signed.
-    let mut forgery = past();
-    let entry = &mut forgery.blocks[AT].entries[3];
+    let mut forgery = recorded_history();
+    let entry = &mut forgery.blocks[FORGED_HEIGHT].entries[3];
     for row in &mut entry.rows {
         match &mut row.record {
             Record::Token(token) => token.issued.0 += 1_000_000,
@@ -363,12 +366,12 @@ fn inflated_supply_is_named() {
         }
         row.hash = row.record.hash();
     }
-    forgery.blocks[AT].header.supply[0].issued.0 += 1_000_000;
-    let finding_ = finding(&forgery.audit_as(Forger::Voter), AT);
+    forgery.blocks[FORGED_HEIGHT].header.supply[0].issued.0 += 1_000_000;
+    let finding_ = finding(&forgery.audit_as(Forger::Voter), FORGED_HEIGHT);
     assert_eq!(finding_.position, Some(3));
     assert!(finding_.record.contains("row"), "{finding_:?}");
     // In the genesis block.
-    let mut forgery = past();
+    let mut forgery = recorded_history();
     let row = forgery.blocks[0].genesis_rows.iter_mut().rev();
     let row = row.into_iter().find(|row| matches!(row.record, Record::WalletState(_)));
     let row = row.expect("a first balance");
@@ -380,9 +383,9 @@ fn inflated_supply_is_named() {
 }
 
 #[test]
-fn an_appended_block_that_nobody_voted_for_is_named() {
-    let mut forgery = past();
-    let mut block = forgery.blocks[AT].clone();
+fn an_appended_block_without_votes_is_detected() {
+    let mut forgery = recorded_history();
+    let mut block = forgery.blocks[FORGED_HEIGHT].clone();
     let last = forgery.blocks.last().expect("a block").header.clone();
     block.header.height = last.height + 1;
     block.header.parents = vec![last.hash()];
@@ -393,17 +396,17 @@ fn an_appended_block_that_nobody_voted_for_is_named() {
 }
 
 #[test]
-fn rows_that_follow_from_nothing_are_named() {
+fn extra_rows_are_detected() {
     let words: &[&str] = &["number of rows", "block"];
     let add = |forgery: &mut Forgery| {
-        let row = forgery.blocks[AT].entries[3].rows[0].clone();
+        let row = forgery.blocks[FORGED_HEIGHT].entries[3].rows[0].clone();
         assert!(matches!(row.record, Record::Token(_)));
-        forgery.blocks[AT].entries[4].rows.insert(0, row);
+        forgery.blocks[FORGED_HEIGHT].entries[4].rows.insert(0, row);
     };
     for forger in [Forger::Content, Forger::Voter] {
-        let mut forgery = past();
+        let mut forgery = recorded_history();
         add(&mut forgery);
-        let finding = finding(&forgery.audit_as(forger), AT);
+        let finding = finding(&forgery.audit_as(forger), FORGED_HEIGHT);
         let text = format!("{}: {}", finding.record, finding.problem);
         assert!(words.iter().any(|word| text.contains(word)), "{text}");
     }
@@ -411,18 +414,18 @@ fn rows_that_follow_from_nothing_are_named() {
 
 #[test]
 fn keys_that_change_within_a_block_do_not_confuse_the_audit() {
-    let world = World::new(3);
-    let mut config = world.config();
-    // Long enough for three requests, one after the other, to meet in one block.
+    let ledger = TestLedger::new(3);
+    let mut config = ledger.config();
+    // Long enough for three consecutive requests to end up in one block.
     config.block_interval_ms = 300;
     let node = kanjo_node::start(config).expect("the node starts");
     let client = client(&node);
     let access = |seed| common::access(seed);
-    let rotate = |to: u64| Operation::RotateKeys { user: world.users[1], access: access(to) };
+    let rotate = |to: u64| Operation::RotateKeys { user: ledger.users[1], access: access(to) };
     let signed = |seed: u64, operations: Vec<Operation>| {
-        world.draft(1).operations(operations).sign(&key(seed)).expect("signed")
+        ledger.draft(1).operations(operations).sign(&key(seed)).expect("signed")
     };
-    let pay = || vec![world.transfer(1, 2, 1)];
+    let pay = || vec![ledger.transfer(1, 2, 1)];
     let requests = [
         vec![signed(1, pay()), signed(1, vec![rotate(100)]), signed(1, pay())],
         vec![signed(100, pay()), signed(100, vec![rotate(101)])],
@@ -437,26 +440,27 @@ fn keys_that_change_within_a_block_do_not_confuse_the_audit() {
         };
         let sending: Vec<_> = requests.into_iter().map(send).collect();
         let outcomes = sending.into_iter().map(|thread| thread.join().expect("sent"));
-        outcomes.map(|outcomes| outcomes.iter().map(is_done).collect()).collect()
+        outcomes.map(|outcomes| outcomes.iter().map(succeeded).collect()).collect()
     });
     assert_eq!(done, [vec![true, true, false], vec![true, true], vec![true, false]]);
     node.stop().expect("a clean stop");
-    world.assert_audit_clean(Arc::new(RealDisk));
+    ledger.assert_audit_clean(Arc::new(RealDisk));
 }
 
 #[test]
-fn a_block_whose_trees_were_hashed_on_several_threads_has_the_roots_that_one_thread_finds() {
-    // Two balances each, all of them changed or beside a changed one: leaves for two threads.
+fn parallel_tree_hashing_gives_the_same_roots_as_one_thread() {
+    // Two balances per account, each changed or next to a changed one: enough leaves for two
+    // threads.
     const ACCOUNTS: usize = 4_500;
-    let world = World::new(ACCOUNTS as u64);
-    let mut config = world.config();
+    let ledger = TestLedger::new(ACCOUNTS as u64);
+    let mut config = ledger.config();
     (config.block_interval_ms, config.block_transactions_max) = (60_000, ACCOUNTS);
     (config.verify_threads, config.checkpoint_interval_s) = (4, 86_400);
     let node = kanjo_node::start(config).expect("it starts");
-    let payments: Vec<_> = (0..ACCOUNTS).map(|n| world.pay(n, (n + 1) % ACCOUNTS, 1)).collect();
+    let payments: Vec<_> = (0..ACCOUNTS).map(|n| ledger.pay(n, (n + 1) % ACCOUNTS, 1)).collect();
     let client = client(&node);
-    assert!(submit_all(&client, &payments).iter().all(is_done));
+    assert!(submit_all(&client, &payments).iter().all(succeeded));
     assert_eq!(client.status().expect("a status").height, 1, "all are in one block");
     node.stop().expect("a clean stop");
-    world.assert_audit_clean(Arc::new(RealDisk));
+    ledger.assert_audit_clean(Arc::new(RealDisk));
 }

@@ -1,4 +1,5 @@
-//! Clusters of real members in this process, on loopback: pay, kill, come back, compare.
+//! Tests of in-process clusters on loopback: replication, failover, catch-up, leaving and
+//! rejoining.
 #![allow(missing_docs)]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
@@ -23,7 +24,7 @@ fn three_nodes_pay_and_agree() {
 }
 
 #[test]
-fn when_the_leader_goes_the_others_go_on_and_it_catches_up() {
+fn the_cluster_fails_over_and_the_old_leader_catches_up() {
     let mut cluster = Cluster::new(3, 0, 4);
     cluster.start_all();
     let leader = cluster.wait_leader();
@@ -38,10 +39,10 @@ fn when_the_leader_goes_the_others_go_on_and_it_catches_up() {
     cluster.stop_all();
 }
 
-/// After a rewind the process opens the ledger anew: the old one must be gone, or it takes twice
-/// the memory.
+/// After a rollback the process reopens the ledger. The old one must be freed, or memory use
+/// doubles.
 #[test]
-fn a_stopped_member_holds_on_to_nothing() {
+fn a_stopped_member_frees_its_ledger() {
     let mut cluster = Cluster::new(3, 0, 4);
     cluster.start_all();
     let leader = cluster.wait_leader();
@@ -56,7 +57,7 @@ fn a_stopped_member_holds_on_to_nothing() {
 }
 
 #[test]
-fn after_all_stopped_nothing_is_lost() {
+fn a_full_cluster_restart_loses_nothing() {
     let mut cluster = Cluster::new(3, 0, 4);
     cluster.start_all();
     let leader = cluster.wait_leader();
@@ -66,7 +67,7 @@ fn after_all_stopped_nothing_is_lost() {
     cluster.start_all();
     let leader = cluster.wait_leader();
     let after = cluster.balances(leader);
-    // The payment by which the leader was found.
+    // Allow for the probe payment of `wait_leader`.
     assert_eq!(after.iter().sum::<u128>(), before.iter().sum::<u128>());
     assert!(before.iter().zip(&after).all(|(before, after)| before.abs_diff(*after) <= 1));
     cluster.assert_agree(Duration::from_secs(20));
@@ -74,7 +75,7 @@ fn after_all_stopped_nothing_is_lost() {
 }
 
 #[test]
-fn planned_stops_keep_serving_down_to_one_and_all_come_back() {
+fn planned_stops_keep_serving_down_to_one_node_and_all_rejoin() {
     let mut cluster = Cluster::new(3, 0, 4);
     cluster.start_all();
     let first = cluster.wait_leader();
@@ -95,7 +96,7 @@ fn planned_stops_keep_serving_down_to_one_and_all_come_back() {
 }
 
 #[test]
-fn three_nodes_and_a_witness_survive_two_deaths_one_after_the_other() {
+fn three_nodes_and_a_witness_survive_two_consecutive_failures() {
     let mut cluster = Cluster::new(3, 1, 4);
     cluster.start_all();
     let first = cluster.wait_leader();
@@ -123,16 +124,23 @@ fn a_witness_that_restarts_knows_the_members_and_holds_no_balances() {
     let leaving = 1 - leader;
     cluster.leave_and_stop(leaving);
     cluster.wait_voters(2);
-    // Without the vote of the witness, in the new membership, nothing is final.
+    // In the new membership, nothing becomes final without the witness's vote.
     cluster.stop(2);
     cluster.start(2);
     let leader = cluster.wait_leader();
     cluster.pay_rounds(leader, 10);
     cluster.stop(2);
-    let kept = cluster.members[2].dir.join("checkpoints");
-    let kept: Vec<_> = std::fs::read_dir(kept).unwrap().map(|file| file.unwrap().path()).collect();
-    assert!((1..=2).contains(&kept.len()), "the memberships alone: {kept:?}");
-    assert!(kept.iter().all(|file| file.metadata().unwrap().len() < 4_096), "{kept:?}");
+    let checkpoints = cluster.members[2].dir.join("checkpoints");
+    let checkpoints: Vec<_> =
+        std::fs::read_dir(checkpoints).unwrap().map(|file| file.unwrap().path()).collect();
+    assert!(
+        (1..=2).contains(&checkpoints.len()),
+        "only the membership is checkpointed: {checkpoints:?}"
+    );
+    assert!(
+        checkpoints.iter().all(|file| file.metadata().unwrap().len() < 4_096),
+        "{checkpoints:?}"
+    );
     cluster.start(2);
     cluster.start(leaving);
     cluster.wait_voters(3);
@@ -140,9 +148,10 @@ fn a_witness_that_restarts_knows_the_members_and_holds_no_balances() {
     cluster.stop_all();
 }
 
-/// A witness makes no blocks: were it offered leadership, it would give it back at once, and so on.
+/// A witness produces no blocks. If it were offered leadership, it would transfer it straight back,
+/// in a loop.
 #[test]
-fn a_leader_that_leaves_a_cluster_with_a_witness_hands_over_once() {
+fn a_leaving_leader_transfers_leadership_once_despite_a_witness() {
     let mut cluster = Cluster::new(3, 1, 4);
     cluster.start_all();
     let leader = cluster.wait_leader();
@@ -152,7 +161,7 @@ fn a_leader_that_leaves_a_cluster_with_a_witness_hands_over_once() {
     cluster.leave_and_stop(leader);
     let next = cluster.wait_leader();
     let elections = term(&cluster, next) - before;
-    // One, and one more where a busy machine was late.
+    // Normally one election; allow more on a busy machine.
     assert!((1..=3).contains(&elections), "{elections} elections for one leader that left");
     cluster.pay_rounds(next, 5);
     cluster.assert_agree(Duration::from_secs(20));
@@ -160,9 +169,9 @@ fn a_leader_that_leaves_a_cluster_with_a_witness_hands_over_once() {
 }
 
 #[test]
-fn a_leader_whose_leave_is_refused_makes_blocks_when_it_leads_again() {
+fn a_leader_whose_leave_is_refused_produces_blocks_when_it_leads_again() {
     let mut cluster = Cluster::new(3, 0, 4);
-    // The third stays a voter, so that nobody else can be spared.
+    // The stopped third member stays a voter, so neither of the others may leave.
     cluster.options.eject_after = Duration::from_secs(3_600);
     cluster.start_all();
     let first = cluster.wait_leader();
@@ -173,7 +182,8 @@ fn a_leader_whose_leave_is_refused_makes_blocks_when_it_leads_again() {
         cluster.members[n].node.as_ref().expect("it runs").leave().expect_err("it is needed")
     };
     leave(&cluster, first);
-    // It handed over before it was refused. The second hands back in the same way.
+    // It transferred leadership before its leave was refused. The second transfers it back in the
+    // same way.
     assert_eq!(cluster.wait_leader(), second);
     leave(&cluster, second);
     assert_eq!(cluster.wait_leader(), first);

@@ -1,4 +1,5 @@
-//! Clients may speak to any member: what does not lead passes on, and knows what it answered.
+//! Tests of request forwarding: any member accepts submissions and gives read-your-writes
+//! consistency.
 #![allow(missing_docs)]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
@@ -14,7 +15,7 @@ fn balance_of(cluster: &Cluster, at: usize, wallet: usize) -> u128 {
 }
 
 #[test]
-fn every_member_takes_payments_and_knows_them_at_once() {
+fn every_member_accepts_payments_and_shows_them_at_once() {
     let mut cluster = Cluster::new(3, 0, 4);
     cluster.start_all();
     cluster.wait_leader();
@@ -22,9 +23,13 @@ fn every_member_takes_payments_and_knows_them_at_once() {
         let at = round % 3;
         let before = balance_of(&cluster, at, 1);
         assert_eq!(cluster.pay(at, 0, 1, 1), ResultCode::Ok);
-        // On the same node, without a wait and by another client.
-        assert_eq!(balance_of(&cluster, at, 1), before + 1, "node {at} shows its own answer");
-        // On another node, by a client that knows the block.
+        // Visible on the same node immediately, even to another client.
+        assert_eq!(
+            balance_of(&cluster, at, 1),
+            before + 1,
+            "node {at} shows the payment it acknowledged"
+        );
+        // Through another node, which must then have reached the payment's block.
         let other = (at + 1) % 3;
         let height = cluster.tip(at).0;
         let client = cluster.client(other);
@@ -38,7 +43,7 @@ fn every_member_takes_payments_and_knows_them_at_once() {
 }
 
 #[test]
-fn payments_to_a_follower_outlive_the_leader() {
+fn payments_sent_to_a_follower_survive_failover() {
     let mut cluster = Cluster::new(3, 0, 4);
     cluster.start_all();
     let leader = cluster.wait_leader();
@@ -54,7 +59,7 @@ fn payments_to_a_follower_outlive_the_leader() {
     std::thread::sleep(Duration::from_millis(30));
     cluster.stop(leader);
     while !paying.is_finished() {
-        cluster.tend();
+        cluster.supervise();
         std::thread::sleep(Duration::from_millis(20));
     }
     let outcomes = paying.join().expect("no panic");
@@ -62,6 +67,6 @@ fn payments_to_a_follower_outlive_the_leader() {
         matches!(outcome, SubmitOutcome::Recorded { result: ResultCode::Ok, .. })
     }));
     let next = cluster.wait_leader();
-    assert_eq!(balance_of(&cluster, next, 3), before + 40, "each once");
+    assert_eq!(balance_of(&cluster, next, 3), before + 40, "each payment is applied exactly once");
     cluster.stop_all();
 }

@@ -1,6 +1,7 @@
-//! A node from outside: over HTTP, with failing disks and clocks, alone and in clusters.
+//! Integration tests of the node over HTTP: with faulty disks and clocks, as a single node and in
+//! clusters.
 //!
-//! One program: each file by itself would compile the same code again.
+//! They form one test binary, so that shared code is compiled and linked only once.
 #![allow(missing_docs, dead_code, reason = "tests")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 

@@ -1,19 +1,18 @@
-//! How fast the trees are on this machine.
+//! Benchmark of the Merkle trees.
 //!
 //! ```text
 //! cargo run --release -p kanjo-proof --example tree_speed -- [rows] [batch]
 //! ```
-//! Times are of the processor (Linux; elsewhere of the clock), so that a busy machine distorts them
-//! less.
+//! Reports CPU time on Linux, which is less sensitive to other load, and wall-clock time elsewhere.
 #![allow(clippy::unwrap_used, clippy::float_arithmetic, missing_docs)]
 
-use kanjo_proof::state::{beside, leaves_together};
+use kanjo_proof::state::{leaf_group, leaf_group_size};
 use kanjo_proof::{Leaf, LeafUpdate, StateTree, merkle};
 use kanjo_types::record::{PARTITIONS, RowKey};
 use kanjo_types::{Hash, Table};
 use std::time::{Duration, Instant};
 
-/// A splitmix64 step: enough disorder for rows to be all over memory.
+/// Advances a splitmix64 generator, which is random enough to scatter accesses across memory.
 fn next(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut z = *state;
@@ -37,24 +36,24 @@ fn load(per_partition: u64) -> StateTree {
     tree
 }
 
-/// Seconds of processor time that this thread has used.
-fn used(begun: Instant) -> f64 {
+/// Returns the CPU time that this thread has used, in seconds.
+fn cpu_seconds(start: Instant) -> f64 {
     let file = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     let nanoseconds = file.split(' ').next().and_then(|text| text.parse::<u64>().ok());
-    nanoseconds.map_or(begun.elapsed().as_secs_f64(), |nanoseconds| nanoseconds as f64 / 1e9)
+    nanoseconds.map_or(start.elapsed().as_secs_f64(), |nanoseconds| nanoseconds as f64 / 1e9)
 }
 
-/// How long an update takes by the clock.
+/// Applies the updates and returns the wall-clock time taken.
 fn update(tree: &mut StateTree, updates: &[LeafUpdate], threads: usize) -> Duration {
-    let begun = Instant::now();
-    tree.update_in_shares(updates, threads, |shares| {
-        let [own, others @ ..] = shares else { return };
+    let start = Instant::now();
+    tree.update_parallel(updates, threads, |tasks| {
+        let [own, others @ ..] = tasks else { return };
         std::thread::scope(|scope| {
             others.iter_mut().for_each(|share| drop(scope.spawn(|| share.update())));
             own.update();
         });
     });
-    begun.elapsed()
+    start.elapsed()
 }
 
 fn main() {
@@ -64,80 +63,81 @@ fn main() {
     let batch = arguments.next().unwrap_or(10_000);
     let per_partition = rows / PARTITIONS as u64;
 
-    let begun = used(clock);
+    let start = cpu_seconds(clock);
     let mut tree = load(per_partition);
     println!(
         "load      {rows} rows in {:.3} s, {} MB",
-        (used(clock) - begun),
+        (cpu_seconds(clock) - start),
         tree.memory_bytes() / 1_000_000
     );
 
-    let together = u64::from(leaves_together(Table::WalletStates));
+    let group_size = u64::from(leaf_group_size(Table::WalletStates));
     let mut seed = 1;
     let (mut leaves, mut seconds) = (0usize, 0.0);
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let (mut shared, mut waits) = (tree.clone(), [Vec::new(), Vec::new()]);
+    let (mut shared, mut durations) = (tree.clone(), [Vec::new(), Vec::new()]);
     for _ in 0..50 {
         let mut updates: Vec<LeafUpdate> = (0..batch)
             .flat_map(|_| {
                 let random = next(&mut seed);
                 let partition = (random % PARTITIONS as u64) as u16;
-                // Those that come together with the changed one are given, too.
-                let first = (random >> 16) % (per_partition / together) * together;
+                // An update must supply the whole leaf group.
+                let first = (random >> 16) % (per_partition / group_size) * group_size;
                 let update = move |slot| LeafUpdate {
                     table: Table::WalletStates,
                     partition,
                     slot: slot as u32,
                     leaf: leaf(random ^ slot),
                 };
-                (first..first + together).map(update)
+                (first..first + group_size).map(update)
             })
             .collect();
         updates.sort_by_key(|update| (update.partition, update.slot));
         updates.dedup_by_key(|update| (update.partition, update.slot));
         updates.sort_by_key(|update| update.leaf.row);
-        let begun = used(clock);
-        waits[0].push(update(&mut tree, &updates, 1));
-        seconds += used(clock) - begun;
-        waits[1].push(update(&mut shared, &updates, cores));
-        leaves += updates.len() / together as usize;
+        let start = cpu_seconds(clock);
+        durations[0].push(update(&mut tree, &updates, 1));
+        seconds += cpu_seconds(clock) - start;
+        durations[1].push(update(&mut shared, &updates, cores));
+        leaves += updates.len() / group_size as usize;
     }
     println!(
-        "update    {:.3} µs a changed leaf in batches of {batch}",
+        "update    {:.3} µs per changed leaf in batches of {batch}",
         seconds * 1e6 / leaves as f64
     );
     assert_eq!(tree.root(), shared.root());
-    for (threads, mut waits) in [1, cores].into_iter().zip(waits) {
-        waits.sort();
+    for (threads, mut durations) in [1, cores].into_iter().zip(durations) {
+        durations.sort();
         let [low, median, high] =
-            [1, 5, 9].map(|tenth| waits.get(waits.len() * tenth / 10).unwrap());
+            [1, 5, 9].map(|tenth| durations.get(durations.len() * tenth / 10).unwrap());
         println!(
-            "          {median:.1?} ({low:.1?} – {high:.1?}) a batch by the clock, threads: {threads}"
+            "          {median:.1?} ({low:.1?} – {high:.1?}) wall-clock per batch, \
+                threads: {threads}"
         );
     }
 
     let leaves: Vec<Leaf> =
         std::iter::once(Leaf::bound(RowKey::MAX)).chain((0..per_partition).map(leaf)).collect();
     let tree = load(per_partition);
-    let begun = used(clock);
+    let start = cpu_seconds(clock);
     let mut siblings = 0;
     for _ in 0..100_000 {
         let random = next(&mut seed);
         let slot = ((random >> 16) % per_partition) as u32;
-        let beside = beside(Table::WalletStates, slot, &leaves);
-        let path = tree.path(Table::WalletStates, (random % 64) as u16, slot, beside);
+        let group = leaf_group(Table::WalletStates, slot, &leaves);
+        let path = tree.path(Table::WalletStates, (random % 64) as u16, slot, group);
         siblings += path.unwrap().siblings.len();
     }
-    let each = (used(clock) - begun) * 1e6 / 1e5;
+    let each = (cpu_seconds(clock) - start) * 1e6 / 1e5;
     println!("path      {each:.3} µs each ({} levels)", siblings / 100_000);
 
     let hashes: Vec<Hash> = (0..10_000).map(|number| leaf(number).row).collect();
-    let begun = used(clock);
+    let start = cpu_seconds(clock);
     let mut sum = 0u64;
     for _ in 0..100 {
         sum += u64::from(merkle::root(&hashes).0[0]);
     }
-    let each = (used(clock) - begun) * 1e6 / 1e6;
-    println!("rfc 6962  {each:.3} µs a leaf of 10,000 (check {sum})");
+    let each = (cpu_seconds(clock) - start) * 1e6 / 1e6;
+    println!("rfc 6962  {each:.3} µs per leaf in a tree of 10,000 (checksum {sum})");
     println!("root      {}", tree.root());
 }

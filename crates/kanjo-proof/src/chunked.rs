@@ -1,113 +1,116 @@
-//! A list that grows without moving what it holds.
+//! Chunked vector: a list that grows without moving its items.
 //!
-//! A `Vec` of a million rows doubles by copying them all, which holds up the block under way, and
-//! keeps up to twice the memory. Here a full piece stays where it is, and the next is put beside
-//! it.
+//! A `Vec` of a million rows grows by copying all of them, which stalls the current block, and can
+//! hold twice the memory that it needs. This list leaves full chunks in place and allocates a new
+//! one.
 
 use borsh::io::{self, Read, Write};
 use borsh::{BorshDeserialize, BorshSerialize};
 
-/// Items of a full piece.
-pub const PIECE: usize = 1 << 12;
+/// Number of items in a full chunk.
+pub const CHUNK_LEN: usize = 1 << 12;
 
-/// Items in order, in pieces of 4,096. Only the last piece has room.
+/// A list stored in chunks of 4,096 items. All chunks except the last are full.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chunked<T> {
-    pieces: Vec<Vec<T>>,
+    chunks: Vec<Vec<T>>,
 }
 
 impl<T> Default for Chunked<T> {
     fn default() -> Self {
-        Self { pieces: Vec::new() }
+        Self { chunks: Vec::new() }
     }
 }
 
 impl<T> Chunked<T> {
-    /// From pieces, of which all but the last must be full.
+    /// Builds a list from chunks.
     ///
     /// # Panics
-    /// When they are not.
-    pub fn of_pieces(pieces: impl Iterator<Item = Vec<T>>) -> Self {
-        let pieces: Vec<Vec<T>> = pieces.collect();
-        if let Some((last, full)) = pieces.split_last() {
-            let are_full = full.iter().all(|piece| piece.len() == PIECE);
-            assert!(are_full && (1..=PIECE).contains(&last.len()), "only the last piece has room");
+    /// Panics if a chunk other than the last is not full, or if the last is empty or too long.
+    pub fn from_chunks(chunks: impl Iterator<Item = Vec<T>>) -> Self {
+        let chunks: Vec<Vec<T>> = chunks.collect();
+        if let Some((last, full)) = chunks.split_last() {
+            let are_full = full.iter().all(|chunk| chunk.len() == CHUNK_LEN);
+            assert!(
+                are_full && (1..=CHUNK_LEN).contains(&last.len()),
+                "only the last chunk may be partly filled"
+            );
         }
-        Self { pieces }
+        Self { chunks }
     }
 
-    /// The pieces themselves.
+    /// Consumes the list and returns its chunks.
     #[must_use]
-    pub fn into_pieces(self) -> Vec<Vec<T>> {
-        self.pieces
+    pub fn into_chunks(self) -> Vec<Vec<T>> {
+        self.chunks
     }
 
-    /// How many items there are.
+    /// Returns the number of items.
     #[must_use]
     pub fn len(&self) -> usize {
-        let last = self.pieces.last().map_or(0, Vec::len);
-        self.pieces.len().saturating_sub(1) * PIECE + last
+        let last = self.chunks.last().map_or(0, Vec::len);
+        self.chunks.len().saturating_sub(1) * CHUNK_LEN + last
     }
 
-    /// True without items.
+    /// Returns `true` if the list has no items.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.pieces.is_empty()
+        self.chunks.is_empty()
     }
 
-    /// The item at a position, from 0.
+    /// Returns the item at a zero-based index.
     #[must_use]
-    pub fn get(&self, at: usize) -> Option<&T> {
-        self.pieces.get(at / PIECE)?.get(at % PIECE)
+    pub fn get(&self, index: usize) -> Option<&T> {
+        self.chunks.get(index / CHUNK_LEN)?.get(index % CHUNK_LEN)
     }
 
-    /// As [`Chunked::get`], to change it.
-    pub fn get_mut(&mut self, at: usize) -> Option<&mut T> {
-        self.pieces.get_mut(at / PIECE)?.get_mut(at % PIECE)
+    /// Returns a mutable reference to the item at a zero-based index.
+    pub fn get_mut(&mut self, index: usize) -> Option<&mut T> {
+        self.chunks.get_mut(index / CHUNK_LEN)?.get_mut(index % CHUNK_LEN)
     }
 
     /// Appends an item.
     pub fn push(&mut self, item: T) {
-        match self.pieces.last_mut() {
-            Some(last) if last.len() < PIECE => last.push(item),
-            // Most lists are short, so the first piece grows with what is in it.
-            None => self.pieces.push(vec![item]),
+        match self.chunks.last_mut() {
+            Some(last) if last.len() < CHUNK_LEN => last.push(item),
+            // Most lists are short, so the first chunk is not preallocated.
+            None => self.chunks.push(vec![item]),
             Some(_) => {
-                let mut piece = Vec::with_capacity(PIECE);
-                piece.push(item);
-                self.pieces.push(piece);
+                let mut chunk = Vec::with_capacity(CHUNK_LEN);
+                chunk.push(item);
+                self.chunks.push(chunk);
             }
         }
     }
 
-    /// Takes the last item away.
+    /// Removes and returns the last item.
     pub fn pop(&mut self) -> Option<T> {
-        let last = self.pieces.last_mut()?;
+        let last = self.chunks.last_mut()?;
         let item = last.pop();
         if last.is_empty() {
-            self.pieces.pop();
+            self.chunks.pop();
         }
         item
     }
 
-    /// All items.
+    /// Iterates over all items.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
-        self.pieces.iter().flatten()
+        self.chunks.iter().flatten()
     }
 
-    /// The items, each piece as a slice; all but the last have 4,096.
-    pub fn pieces(&self) -> impl Iterator<Item = &[T]> {
-        self.pieces.iter().map(Vec::as_slice)
+    /// Iterates over the chunks. All except the last have 4,096 items.
+    pub fn chunks(&self) -> impl Iterator<Item = &[T]> {
+        self.chunks.iter().map(Vec::as_slice)
     }
 
-    /// Bytes of memory held by the items.
+    /// Returns the number of bytes allocated for items.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
-        self.pieces.iter().map(|piece| piece.capacity() * size_of::<T>()).sum()
+        self.chunks.iter().map(|chunk| chunk.capacity() * size_of::<T>()).sum()
     }
 }
 
-/// As a `Vec`.
+/// Uses the same encoding as `Vec`.
 impl<T: BorshSerialize> BorshSerialize for Chunked<T> {
     fn serialize<W: Write>(&self, writer: &mut W) -> io::Result<()> {
         let count = u32::try_from(self.len()).map_err(|_| io::ErrorKind::InvalidData)?;
@@ -142,7 +145,7 @@ impl<'a, T> IntoIterator for &'a Chunked<T> {
     type IntoIter = std::iter::Flatten<std::slice::Iter<'a, Vec<T>>>;
 
     fn into_iter(self) -> Self::IntoIter {
-        self.pieces.iter().flatten()
+        self.chunks.iter().flatten()
     }
 }
 
@@ -151,33 +154,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_encoded_as_a_list_that_does_not_know_pieces() {
-        for count in [0, 1, PIECE, PIECE + 1] {
+    fn encoding_matches_vec() {
+        for count in [0, 1, CHUNK_LEN, CHUNK_LEN + 1] {
             let plain: Vec<u16> = (0..count).map(|item| item as u16).collect();
             let list: Chunked<u16> = plain.iter().copied().collect();
             let bytes = borsh::to_vec(&list).unwrap();
             assert_eq!(bytes, borsh::to_vec(&plain).unwrap());
             assert_eq!(borsh::from_slice::<Chunked<u16>>(&bytes).unwrap(), list);
-            assert_eq!(Chunked::of_pieces(list.clone().into_pieces().into_iter()), list);
+            assert_eq!(Chunked::from_chunks(list.clone().into_chunks().into_iter()), list);
         }
     }
 
     #[test]
-    fn items_are_where_they_were_put_around_the_ends_of_pieces() {
+    fn push_get_and_pop_work_across_chunk_boundaries() {
         let mut list = Chunked::default();
         assert_eq!((list.is_empty(), list.len(), list.get(0)), (true, 0, None));
-        for count in 1..=3 * PIECE + 1 {
+        for count in 1..=3 * CHUNK_LEN + 1 {
             list.push(count);
             assert_eq!(list.len(), count);
             assert_eq!((list.get(count - 1), list.get(count)), (Some(&count), None));
         }
-        assert!(list.iter().copied().eq(1..=3 * PIECE + 1));
-        assert_eq!(list.pieces().map(<[_]>::len).collect::<Vec<_>>(), [PIECE, PIECE, PIECE, 1]);
-        if let Some(item) = list.get_mut(PIECE) {
+        assert!(list.iter().copied().eq(1..=3 * CHUNK_LEN + 1));
+        assert_eq!(
+            list.chunks().map(<[_]>::len).collect::<Vec<_>>(),
+            [CHUNK_LEN, CHUNK_LEN, CHUNK_LEN, 1]
+        );
+        if let Some(item) = list.get_mut(CHUNK_LEN) {
             *item = 0;
         }
-        assert_eq!(list.get(PIECE), Some(&0));
-        for count in (0..=3 * PIECE).rev() {
+        assert_eq!(list.get(CHUNK_LEN), Some(&0));
+        for count in (0..=3 * CHUNK_LEN).rev() {
             assert!(list.pop().is_some());
             assert_eq!((list.len(), list.get(count)), (count, None));
         }

@@ -1,4 +1,4 @@
-//! Why a proof is refused.
+//! Proof verification errors.
 
 use crate::merkle::MerkleError;
 use crate::path::StatePathError;
@@ -8,70 +8,71 @@ use kanjo_types::membership::CertificateError;
 use kanjo_types::record::RowKey;
 use kanjo_types::{ActId, ChainId, Hash, Table, TransactionId};
 
-/// The first thing found wrong with a proof.
+/// The first failure found while verifying a proof.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProofError {
-    /// The genesis given for checking is no genesis of a ledger.
-    #[error("the genesis itself is not valid: {0}")]
+    /// The genesis to verify against is invalid.
+    #[error("the genesis is invalid: {0}")]
     Genesis(#[from] GenesisError),
-    /// The bytes are no proof.
-    #[error("the proof can't be read: {0}")]
+    /// The bytes do not decode as a proof.
+    #[error("cannot decode the proof: {0}")]
     Decode(#[from] DecodeError),
-    /// Another version of headers.
-    #[error("header version {0}; this software knows version 1")]
+    /// The header version is not supported.
+    #[error("unsupported header version {0}; this software supports version 1")]
     HeaderVersion(u8),
-    /// Of another ledger.
-    #[error("the proof is of ledger {found}; this genesis is ledger {expected}")]
+    /// The proof belongs to a different ledger.
+    #[error("the proof is for ledger {found}, but the genesis is for ledger {expected}")]
     WrongChain {
-        /// Ledger of the genesis.
+        /// Chain id of the genesis.
         expected: ChainId,
-        /// Ledger that the proof names.
+        /// Chain id in the proof.
         found: ChainId,
     },
-    /// A membership that is not known yet.
+    /// The certificate's epoch is not known yet.
     #[error(
-        "the certificate is of epoch {found}; known are the voters of epochs 0 to {known} \
-         (a proof brings the memberships since the genesis)"
+        "the certificate is from epoch {found}, but only epochs 0 to {known} are known \
+            (the proof must include all memberships since the genesis)"
     )]
     Epoch {
         /// Epoch of the certificate.
         found: u64,
-        /// Newest epoch known.
+        /// Latest known epoch.
         known: u64,
     },
-    /// Voters that decide on other heights.
-    #[error("the voters of epoch {epoch} do not decide on height {height}")]
-    OtherEpoch {
+    /// The header's height is outside the certificate's epoch.
+    #[error("the voters of epoch {epoch} cannot certify height {height}")]
+    WrongEpoch {
         /// Epoch of the certificate.
         epoch: u64,
         /// Height of the header.
         height: u64,
     },
-    /// A membership out of its turn.
-    #[error("a proof of the membership of epoch {found}; the next one is epoch {expected}")]
+    /// A membership proof is out of sequence.
+    #[error("got a membership proof for epoch {found}; expected epoch {expected}")]
     NotNextEpoch {
-        /// The epoch after those known.
+        /// The epoch that follows the latest known one.
         expected: u64,
-        /// Epoch proven.
+        /// Epoch of the proven membership.
         found: u64,
     },
-    /// Too few votes, votes of others, wrong signatures, or nobody who executed the block.
+    /// The certificate has too few votes, votes from non-voters, bad signatures, or no executor's
+    /// vote.
     #[error("the certificate does not count: {0}")]
     Certificate(#[from] CertificateError),
-    /// A record where another kind of record belongs.
-    #[error("the proof shows a record of {found}; {expected} is needed here")]
+    /// A record has the wrong kind.
+    #[error("the proof contains a record from {found}; expected {expected}")]
     WrongRecord {
-        /// What kind is needed.
+        /// The required kind.
         expected: &'static str,
-        /// What kind is given.
+        /// The kind in the proof.
         found: &'static str,
     },
-    /// The path is of another place than the row.
+    /// The path is for a different table or partition than the row.
     #[error(
-        "the path is of {found:?} partition {found_partition}; \
-         the row belongs to {expected:?} partition {expected_partition}"
+        "the path is for {found:?} partition {found_partition}, but the row belongs to \
+            {expected:?} partition {expected_partition}"
     )]
-    WrongPlace {
+    WrongPartition {
         /// Table of the row.
         expected: Table,
         /// Partition of the row.
@@ -81,176 +82,185 @@ pub enum ProofError {
         /// Partition of the path.
         found_partition: u16,
     },
-    /// The path fits no state.
-    #[error("the path of key {} fits no state: {error}", .key.0)]
+    /// The state path is malformed.
+    #[error("the path for key {} is malformed: {error}", .key.0)]
     StatePath {
         /// Key of the leaf.
         key: RowKey,
-        /// Why.
+        /// The cause.
         error: StatePathError,
     },
-    /// The path leads to another state.
-    #[error("key {} leads to state root {computed}; the header says {expected}", .key.0)]
-    OtherStateRoot {
+    /// The path leads to a different state root.
+    #[error("the path for key {} leads to state root {computed}, but the header has {expected}", .key.0)]
+    StateRootMismatch {
         /// Key of the leaf.
         key: RowKey,
         /// State root of the header.
         expected: Hash,
-        /// What the path gives.
+        /// State root computed from the path.
         computed: Hash,
     },
     /// The low leaf does not enclose the key.
     #[error(
-        "key {} is not strictly between {} and {}, so it is not shown to be absent",
+        "key {} is not strictly between {} and {}, so its absence is not proven",
         .key.0, .low.0, .next.0
     )]
     NotBetween {
-        /// Key said to be absent.
+        /// The key claimed to be absent.
         key: RowKey,
         /// Key of the low leaf.
         low: RowKey,
-        /// Its next key.
+        /// Next key of the low leaf.
         next: RowKey,
     },
-    /// A range whose ends are reversed, in two partitions, or at the very bottom.
+    /// The range is reversed, spans two partitions, or starts at the minimum key.
     #[error(
-        "{} to {} is no range; it ascends from above zero and stays in one partition",
+        "invalid range from {} to {}: it must be ascending, start above zero and stay in \
+            one partition",
         .from.0, .to.0
     )]
-    NoRange {
-        /// First key asked for.
+    InvalidRange {
+        /// First key of the range.
         from: RowKey,
-        /// Last key asked for.
+        /// Last key of the range.
         to: RowKey,
     },
-    /// The keys are not those of the values that the range is said to be of.
-    #[error("the values said to be asked for are not what the range from {} to {} is of",
+    /// The range's keys do not match the primary key values that it claims to cover.
+    #[error("the requested primary key values do not match the range from {} to {}",
         .from.0, .to.0)]
-    OtherKeys {
+    KeyMismatch {
         /// First key.
         from: RowKey,
         /// Last key.
         to: RowKey,
     },
     /// The low leaf is inside the range.
-    #[error("the low leaf has key {}; it must be below the range, {}", .low.0, .from.0)]
+    #[error("the low leaf has key {}, which is not below the start of the range, {}", .low.0, .from.0)]
     LowNotBelow {
         /// Key of the low leaf.
         low: RowKey,
-        /// First key asked for.
+        /// First key of the range.
         from: RowKey,
     },
-    /// A row is missing, or one too many.
-    #[error("the next key is {}; the proof goes on with {}", .expected.0, .found.0)]
+    /// A row is missing from the range, or an extra row is present.
+    #[error("expected {} as the next key, but the proof continues with {}", .expected.0, .found.0)]
     BrokenList {
-        /// What the leaf before points to.
+        /// The key that the previous leaf points to.
         expected: RowKey,
-        /// Key of the row given.
+        /// Key of the row in the proof.
         found: RowKey,
     },
-    /// A row outside the range.
+    /// A row is outside the range.
     #[error("key {} is outside the range from {} to {}", .key.0, .from.0, .to.0)]
     OutsideRange {
         /// Key of the row.
         key: RowKey,
-        /// First key asked for.
+        /// First key of the range.
         from: RowKey,
-        /// Last key asked for.
+        /// Last key of the range.
         to: RowKey,
     },
     /// The list stops before the end of the range.
     #[error("the list stops before key {}, which is in the range up to {}", .next.0, .to.0)]
-    RangeCutShort {
+    TruncatedRange {
         /// Key that the last leaf points to.
         next: RowKey,
-        /// Last key asked for.
+        /// Last key of the range.
         to: RowKey,
     },
-    /// A path in one of the trees of a header.
+    /// A Merkle path in one of the header's trees is invalid.
     #[error("in the {tree} tree: {error}")]
     Tree {
         /// `transactions`, `receipts`, `rows` or `history`.
         tree: &'static str,
-        /// Why.
+        /// The cause.
         error: MerkleError,
     },
-    /// The receipt is of another transaction than the record.
-    #[error("the receipt is of transaction {receipt}; the record came from {record}")]
-    ReceiptOfAnother {
+    /// The receipt and the record belong to different transactions.
+    #[error("the receipt is for transaction {receipt}, but the record was created by {record}")]
+    ReceiptMismatch {
         /// Transaction of the receipt.
         receipt: Hash,
-        /// Transaction that the record says it came from.
+        /// The transaction that created the record.
         record: Hash,
     },
-    /// A part names another transaction id.
-    #[error("the {part} is of transaction {found}; the signed transaction is {expected}")]
+    /// A part of the proof has a different transaction id.
+    #[error("the {part} is for transaction {found}, but the signed transaction is {expected}")]
     WrongTransaction {
         /// `record` or `receipt`.
         part: &'static str,
         /// Id of the signed transaction.
         expected: TransactionId,
-        /// Id in the part.
+        /// Id found in that part.
         found: TransactionId,
     },
-    /// The record commits other signatures.
-    #[error("the record's witness is {expected}; the signatures given have {found}")]
+    /// The record commits to different signatures.
+    #[error("the record's witness digest is {expected}, but the signatures hash to {found}")]
     WrongWitness {
-        /// Witness in the record.
+        /// Witness digest in the record.
         expected: Hash,
-        /// Digest of the signatures given.
+        /// Digest of the signatures in the proof.
         found: Hash,
     },
-    /// A number that two parts must agree on.
+    /// Two parts of the proof disagree on a value.
     #[error("{what} is {found} in one part and {expected} in the other; they must agree")]
-    Disagree {
-        /// What they disagree on.
+    ValueMismatch {
+        /// Name of the value.
         what: &'static str,
-        /// In the part that decides.
+        /// The value in the authoritative part.
         expected: u64,
-        /// In the part that follows.
+        /// The value in the dependent part.
         found: u64,
     },
-    /// Heights that don't ascend.
+    /// The heights are not ascending.
     #[error("height {later} is not after height {earlier}; the second header must be later")]
     NotLater {
         /// Height of the first header.
         earlier: u64,
-        /// Height of the second.
+        /// Height of the second header.
         later: u64,
     },
-    /// Two rows that must be of one moment.
-    #[error("the act is at header {act}, the reversal at header {reversal}; they must be the same")]
-    TwoHeaders {
-        /// Header of the reversal's record.
+    /// The reversal and its action are proven at different headers.
+    #[error(
+        "the action is proven at header {act} and the reversal at header {reversal}; they must \
+        be the same"
+    )]
+    HeaderMismatch {
+        /// Header at which the reversal is proven.
         reversal: Hash,
-        /// Header of the act's record.
+        /// Header at which the action is proven.
         act: Hash,
     },
-    /// The reversal is of another version of the transaction's record.
-    #[error("the reversal is of transaction record {found}; the transaction's is {expected}")]
-    OtherOriginal {
-        /// Hash of the record of the transaction given.
+    /// The reversal refers to a different transaction record.
+    #[error(
+        "the reversal refers to transaction record {found}, but the transaction's record is \
+        {expected}"
+    )]
+    OriginalMismatch {
+        /// Record hash of the transaction in the proof.
         expected: Hash,
-        /// What the reversal names.
+        /// Record hash in the reversal.
         found: Hash,
     },
-    /// Another act than the one that ordered the reversal.
-    #[error("the act given is {found}; the reversal names {expected}")]
-    OtherAct {
-        /// What the reversal names.
+    /// The action is not the one that ordered the reversal.
+    #[error("the proof contains action {found}, but the reversal refers to {expected}")]
+    ActionMismatch {
+        /// Action id in the reversal.
         expected: ActId,
-        /// What is given.
+        /// Action id in the proof.
         found: ActId,
     },
-    /// The act was not done.
-    #[error("act {0} is not done")]
-    ActNotDone(ActId),
-    /// The act does not order what the reversal says.
-    #[error("act {act} does not reverse transaction {original} in this token and in this way")]
+    /// The action has not been executed.
+    #[error("action {0} has not been executed")]
+    ActionNotExecuted(ActId),
+    /// The action does not order this reversal.
+    #[error(
+        "action {act} does not reverse transaction {original} with this token and reversal kind"
+    )]
     NotOrdered {
-        /// Which act.
+        /// The action.
         act: ActId,
-        /// Which transaction.
+        /// The original transaction.
         original: TransactionId,
     },
 }

@@ -1,20 +1,19 @@
-//! Keyed BLAKE3 over many equal-sized inputs at once: one input a vector lane.
+//! SIMD keyed BLAKE3: hashes many inputs of equal size at once, one per vector lane.
 //!
-//! The results equal `blake3::keyed_hash` of each input; the tests say so. Both sizes hashed here
-//! fit one BLAKE3 chunk (1,024 bytes), so a hash is one or two compressions with the flags below,
-//! and sixteen of them run side by side on AVX-512 (eight on AVX2, four on NEON, one on plain
-//! wasm32).
+//! Each result equals `blake3::keyed_hash` of its input, which the tests verify. Both input sizes
+//! fit in one BLAKE3 chunk (1,024 bytes), so a hash is one or two compressions with the flags
+//! below. AVX-512 runs sixteen in parallel, AVX2 eight, NEON four and plain wasm32 one.
 
 use blake3::IncrementCounter;
 use blake3::platform::{Platform, words_from_le_bytes_32};
 use std::sync::LazyLock;
 
-/// Bytes of a leaf.
+/// Size of a leaf, in bytes.
 pub(crate) const LEAF_BYTES: usize = 128;
-/// Bytes of an inner node: two digests.
+/// Size of an inner node (two digests), in bytes.
 pub(crate) const NODE_BYTES: usize = 64;
-/// How many inputs callers gather for one call: enough that partly filled lanes at the end don't
-/// matter.
+/// Number of inputs that callers batch per call; large enough to make the partly filled last vector
+/// negligible.
 pub(crate) const BATCH: usize = 128;
 
 // Every input is a single chunk of whole blocks.
@@ -59,22 +58,22 @@ fn hash_many<const N: usize>(key: &Key, inputs: &[&[u8; N]], out: &mut [[u8; 32]
     );
 }
 
-/// Digests of many leaves.
+/// Hashes a batch of leaves.
 pub(crate) fn hash_leaves(inputs: &[&[u8; LEAF_BYTES]], out: &mut [[u8; 32]]) {
     hash_many(&LEAF_KEY, inputs, out);
 }
 
-/// Digests of many inner nodes.
+/// Hashes a batch of inner nodes.
 pub(crate) fn hash_nodes(inputs: &[&[u8; NODE_BYTES]], out: &mut [[u8; 32]]) {
     hash_many(&NODE_KEY, inputs, out);
 }
 
-/// Digest of one leaf.
+/// Hashes one leaf.
 pub(crate) fn hash_leaf(input: &[u8; LEAF_BYTES]) -> [u8; 32] {
     *blake3::keyed_hash(&LEAF_KEY.bytes, input).as_bytes()
 }
 
-/// Digest of one inner node.
+/// Hashes one inner node.
 pub(crate) fn hash_node(left: &[u8; 32], right: &[u8; 32]) -> [u8; 32] {
     *blake3::keyed_hash(&NODE_KEY.bytes, [*left, *right].as_flattened()).as_bytes()
 }
@@ -84,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lanes_equal_keyed_hash_for_every_fill() {
+    fn simd_matches_keyed_hash_for_every_batch_size() {
         for count in 0..=BATCH {
             let fill = |position: usize, byte: usize| (position * 37 + byte * 11 + count) as u8;
             let leaves: Vec<[u8; LEAF_BYTES]> =

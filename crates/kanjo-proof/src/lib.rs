@@ -1,14 +1,15 @@
-//! Trees, the state commitment, and proofs that anybody checks from a genesis file alone.
+//! Merkle trees, the state commitment, and proofs that anyone can verify with only a genesis file.
 //!
 //! - [`merkle`]: RFC 6962 trees (SHA-256) over transactions, receipts, record versions and headers.
-//! - [`state`]: the indexed Merkle trees (BLAKE3) that commit every row of the ledger, and
-//!   [`path`], the way from one row up to the state root of a header.
-//! - [`trust`]: what an outsider starts from, a genesis, and how it judges signed headers.
-//! - [`proof`] and [`ranges`]: what a node hands out and what an outsider checks; [`statement`]
-//!   says what was proven, [`file`](mod@file) is the JSON form, [`error`] the reasons to refuse.
-//! - [`chunked`]: the lists that trees and the ledger's tables are kept in.
+//! - [`state`]: the indexed Merkle trees (BLAKE3) that commit to every row of the ledger. [`path`]
+//!   is the Merkle path from one row to the state root of a header.
+//! - [`trust`]: the light client, which starts from a genesis and verifies signed headers.
+//! - [`proof`] and [`ranges`]: the proofs that a node produces and a verifier checks. [`statement`]
+//!   describes the proven fact, [`file`](mod@file) is the JSON format, and [`error`] lists the
+//!   verification errors.
+//! - [`chunked`]: the chunked vector that stores the trees and the ledger's tables.
 //!
-//! # Place in the flow
+//! # Crate dependencies
 //! ```text
 //! kanjo-types ◄── kanjo-proof ◄── kanjo-ledger ◄── kanjo-node ──► kanjo-store
 //!      ▲                                               │  ▲
@@ -16,19 +17,18 @@
 //!                        ▲                                │
 //!                   kanjo-client ◄──────── kanjo ─────────┘
 //! ```
-//! An arrow points to what is depended on. `kanjo-store` depends on no other Kanjo crate; the node
-//! joins it with the ledger.
-//! The ledger keeps a [`StateTree`] up to date and puts its root into headers; the node fills
-//! [`Proof`]s; clients and auditors, in a browser too, check them.
+//! Arrows point to dependencies. `kanjo-store` depends on no other Kanjo crate; the node connects
+//! it to the ledger. The ledger maintains a [`StateTree`] and puts its root into headers, the node
+//! builds [`Proof`]s, and clients and auditors verify them, including in a browser.
 //!
 //! # Invariants
-//! - Pure: no I/O, no clock, no randomness; the same input gives the same answer everywhere.
-//! - [`Proof::check`] never panics, whatever the proof says, and takes time linear in its size.
-//! - A proof that checks against a genesis is as good as more than half of that genesis's voters,
-//!   and of the voters of each epoch after it on the way: nothing else is trusted, not the node it
-//!   came from and not the file around it.
+//! - The crate is pure: no I/O, clock or randomness, so results are the same on every platform.
+//! - [`Proof::check`] never panics on any input and runs in time linear in the size of the proof.
+//! - A verified proof is as trustworthy as a majority of the genesis voters and of the voters of
+//!   each later epoch that it depends on. Nothing else is trusted, neither the node that served it
+//!   nor the file that contains it.
 //!
-//! Every byte of the trees and proofs is drawn in `docs/format-proofs.md`.
+//! `docs/format-proofs.md` specifies the trees and proofs byte by byte.
 #![forbid(unsafe_code)]
 
 mod check;
@@ -54,9 +54,9 @@ pub use error::ProofError;
 pub use file::ProofFile;
 pub use merkle::{AppendTree, MerkleError};
 pub use path::{StatePath, StatePathError};
-pub use proof::{Carried, MembershipProof, Proof};
-pub use ranges::{Asked, Listed, RangesProof};
+pub use proof::{MembershipProof, Proof, ProofBundle};
+pub use ranges::{PrimaryKeyFilter, RangesProof, VerifiedRange};
 pub use state::{BuiltTree, Leaf, LeafUpdate, StateTree};
 pub use statement::{Fact, Statement};
-pub use tree::Floor;
-pub use trust::{SignedHeader, Trust};
+pub use tree::BaseLevel;
+pub use trust::{LightClient, SignedHeader};

@@ -1,15 +1,15 @@
-//! One line for people about a record, or about the row that a key stands for.
+//! One-line, human-readable descriptions of records and row keys.
 
 use crate::utc::{Span, Utc};
 use kanjo_types::membership::{MemberStatus, Membership};
-use kanjo_types::money::{Act, Direction, Every, FreezeTarget, Reason, Role, Scope};
+use kanjo_types::money::{AdminAction, Direction, FreezeTarget, Reason, Recurrence, Role, Scope};
 use kanjo_types::netting::{NettingAccount, NettingLimit, NettingRecord};
-use kanjo_types::policy::{MovedOn, Policy, TokenRules};
+use kanjo_types::policy::{ClawbackPolicy, Policy, TokenRules};
 use kanjo_types::record::{RowKey, StateExtra, TokenRecord, WalletStateRecord};
 use kanjo_types::relation::RelationRecord;
 use kanjo_types::row::{RowRecord, relation_of_key};
 use kanjo_types::standing::{
-    ActRecord, ActStatus, AttributeRecord, AuthorityRecord, BundleRecord, BundleStatus,
+    ActionRecord, ActionStatus, AttributeRecord, AuthorityRecord, BundleRecord, BundleStatus,
     ClaimRecord, Freeze, FreezeRecord, PendingRecord, PendingStatus, ReversalKind, ReversalRecord,
     ScheduleRecord, ScheduleStatus, TermsRecord,
 };
@@ -19,29 +19,29 @@ use kanjo_types::{
 };
 use std::fmt::{self, Display, Formatter};
 
-/// A record in one line.
-pub(crate) struct Line<'a>(pub &'a Record);
+/// Displays a record on one line.
+pub(crate) struct RecordLine<'a>(pub &'a Record);
 
-impl Display for Line<'_> {
+impl Display for RecordLine<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self.0 {
             Record::User(user) => write!(f, "user {}", user.id)?,
             Record::Wallet(wallet) => write!(f, "wallet {} of user {}", wallet.id, wallet.owner)?,
             Record::Token(token) => write_token(f, token)?,
             Record::WalletState(state) => write_state(f, state)?,
-            // It has one version only.
+            // A transaction record has only one version.
             Record::Transaction(transaction) => return write!(f, "transaction {}", transaction.id),
             Record::Pending(pending) => write_pending(f, pending)?,
             Record::Bundle(bundle) => write_bundle(f, bundle)?,
             Record::Schedule(schedule) => write_schedule(f, schedule)?,
             Record::Authority(authority) => write_authority(f, authority)?,
-            Record::Act(act) => write_act_record(f, act)?,
+            Record::Act(act) => write_action_record(f, act)?,
             Record::Terms(terms) => write_terms(f, terms)?,
             Record::Freeze(freeze) => write_freeze(f, freeze)?,
             Record::Reversal(reversal) => write_reversal(f, reversal)?,
             Record::Claim(claim) => write_claim(f, claim)?,
             Record::Attribute(attribute) => write_attribute(f, attribute)?,
-            // One row for each epoch, never changed.
+            // Each epoch has one immutable row, so there is no version to show.
             Record::Membership(membership) => return write_membership(f, membership),
             Record::Relation(relation) => write_relation(f, relation)?,
             Record::Row(row) => write_row(f, row)?,
@@ -53,12 +53,12 @@ impl Display for Line<'_> {
     }
 }
 
-/// Writes the phrases that there are, with commas before them.
+/// Writes each phrase that is present, preceded by a comma.
 fn write_phrases(f: &mut Formatter<'_>, phrases: &[Option<String>]) -> fmt::Result {
     phrases.iter().flatten().try_for_each(|phrase| write!(f, ", {phrase}"))
 }
 
-fn some(amount: Amount) -> Option<Amount> {
+fn if_nonzero(amount: Amount) -> Option<Amount> {
     (amount.0 > 0).then_some(amount)
 }
 
@@ -69,12 +69,12 @@ fn write_state(f: &mut Formatter<'_>, state: &WalletStateRecord) -> fmt::Result 
     write_extra(f, &state.extra())
 }
 
-/// What a wallet has beside its balance.
+/// Writes the reserved, overdrawn and claimed amounts of a wallet state.
 pub(crate) fn write_extra(f: &mut Formatter<'_>, extra: &StateExtra) -> fmt::Result {
     let phrases = [
-        some(extra.reserved).map(|amount| format!("{amount} reserved")),
-        some(extra.overdraft).map(|amount| format!("{amount} overdrawn")),
-        some(extra.claims).map(|amount| format!("{amount} owed to claims")),
+        if_nonzero(extra.reserved).map(|amount| format!("{amount} reserved")),
+        if_nonzero(extra.overdraft).map(|amount| format!("{amount} overdrawn")),
+        if_nonzero(extra.claims).map(|amount| format!("{amount} owed in claims")),
     ];
     write_phrases(f, &phrases)
 }
@@ -93,7 +93,7 @@ fn write_token(f: &mut Formatter<'_>, token: &TokenRecord) -> fmt::Result {
     }
 }
 
-/// What a policy permits.
+/// Displays the features that a policy enables.
 struct PolicyLine<'a>(&'a Policy);
 
 impl Display for PolicyLine<'_> {
@@ -102,15 +102,15 @@ impl Display for PolicyLine<'_> {
         let when = |holds: bool, phrase: &str| holds.then(|| phrase.to_owned());
         let reversible = policy.reversal.map(|rule| {
             let moved_on = match rule.moved_on {
-                MovedOn::Refuse => "unless the money was paid on",
-                MovedOn::Claim => "with claims for money paid on",
-                MovedOn::Follow => "following money paid on",
+                ClawbackPolicy::Refuse => "unless the funds were spent",
+                ClawbackPolicy::Claim => "with claims for spent funds",
+                ClawbackPolicy::Follow => "with clawback of spent funds",
             };
             format!("reversible for {} {moved_on}", Span(rule.window_ms))
         });
         let fee = policy.fee.map(|fee| {
             let (flat, points, receiver) = (fee.flat, fee.basis_points, fee.receiver);
-            format!("fee {flat} and {points}/10,000 to wallet {receiver}")
+            format!("fee {flat} plus {points} basis points to wallet {receiver}")
         });
         let classes = policy.classes.len();
         let phrases = [
@@ -121,7 +121,7 @@ impl Display for PolicyLine<'_> {
             when(policy.allow_list, "only approved wallets"),
             when(policy.credit, "credit"),
             when(policy.floors, "floors"),
-            (classes > 0).then(|| format!("{classes} classes of wallets")),
+            (classes > 0).then(|| format!("{classes} wallet classes")),
         ];
         let mut phrases = phrases.iter().flatten();
         write!(f, "{}", phrases.next().map_or("plain", String::as_str))?;
@@ -129,7 +129,7 @@ impl Display for PolicyLine<'_> {
     }
 }
 
-// ---- Payments that stand ----
+// ---- Pending payments, bundles and schedules ----
 
 fn write_payment(
     f: &mut Formatter<'_>,
@@ -151,7 +151,7 @@ fn write_pending(f: &mut Formatter<'_>, pending: &PendingRecord) -> fmt::Result 
         PendingStatus::Expired => "expired".to_owned(),
     };
     let phrases = [
-        some(pending.fee).map(|fee| format!("{fee} more for the fee")),
+        if_nonzero(pending.fee).map(|fee| format!("plus a fee of {fee}")),
         (members > 0).then(|| format!("{members} more in its chain")),
         (pending.chain != *id).then(|| format!("in the chain of {}", pending.chain)),
         Some(status),
@@ -176,11 +176,11 @@ fn write_schedule(f: &mut Formatter<'_>, schedule: &ScheduleRecord) -> fmt::Resu
     write_payment(f, (*amount, *token), (*from, *to))?;
     match schedule.every {
         None => write!(f, " at {}", Utc(*first_ms))?,
-        Some(Every::Milliseconds(every)) => {
+        Some(Recurrence::Milliseconds(every)) => {
             write!(f, " every {} from {}", Span(every), Utc(*first_ms))?;
         }
-        Some(Every::Months(1)) => write!(f, " every month from {}", Utc(*first_ms))?,
-        Some(Every::Months(months)) => {
+        Some(Recurrence::Months(1)) => write!(f, " every month from {}", Utc(*first_ms))?,
+        Some(Recurrence::Months(months)) => {
             write!(f, " every {months} months from {}", Utc(*first_ms))?;
         }
     }
@@ -191,13 +191,13 @@ fn write_schedule(f: &mut Formatter<'_>, schedule: &ScheduleRecord) -> fmt::Resu
         ScheduleStatus::Ended => write!(f, "ended"),
         ScheduleStatus::Stopped => write!(f, "stopped because it could not pay"),
         ScheduleStatus::Cancelled => write!(f, "cancelled"),
-        ScheduleStatus::Waiting => write!(f, "waits to be netted"),
+        ScheduleStatus::Waiting => write!(f, "queued for netting"),
     }
 }
 
 // ---- Administration ----
 
-/// A role of something.
+/// Displays a role and its scope.
 struct RoleLine(Scope, Role);
 
 impl Display for RoleLine {
@@ -213,14 +213,14 @@ impl Display for RoleLine {
 fn write_authority(f: &mut Formatter<'_>, authority: &AuthorityRecord) -> fmt::Result {
     let AuthorityRecord { scope, role, holders, threshold, delay_ms, .. } = authority;
     write!(f, "{}: {threshold} of {} holders must agree", RoleLine(*scope, *role), holders.len())?;
-    let delay = (*delay_ms > 0).then(|| format!("{} ahead", Span(*delay_ms)));
+    let delay = (*delay_ms > 0).then(|| format!("with a delay of {}", Span(*delay_ms)));
     write_phrases(f, &[delay])
 }
 
-/// What is frozen, in a token.
-struct Target(FreezeTarget, TokenId);
+/// Displays the target of a freeze in a token.
+struct FreezeTargetLine(FreezeTarget, TokenId);
 
-impl Display for Target {
+impl Display for FreezeTargetLine {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self.0 {
             FreezeTarget::Wallet(wallet) => write!(f, "wallet {wallet} in token {}", self.1),
@@ -242,49 +242,51 @@ fn until(time_ms: Option<u64>) -> String {
     time_ms.map_or_else(String::new, |time_ms| format!(" until {}", Utc(time_ms)))
 }
 
-/// What an act does.
-struct ActLine<'a>(&'a Act);
+/// Displays an administrative action.
+struct ActionLine<'a>(&'a AdminAction);
 
-impl Display for ActLine<'_> {
+impl Display for ActionLine<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Act::Issue { token, to, amount } => {
+            AdminAction::Issue { token, to, amount } => {
                 write!(f, "issue {amount} of token {token} to wallet {to}")
             }
-            Act::Redeem { token, from, amount } => {
+            AdminAction::Redeem { token, from, amount } => {
                 write!(f, "redeem {amount} of token {token} from wallet {from}")
             }
-            Act::Freeze { token, target, direction, until_ms } => {
-                let (target, payments) = (Target(*target, *token), payments(*direction));
+            AdminAction::Freeze { token, target, direction, until_ms } => {
+                let (target, payments) = (FreezeTargetLine(*target, *token), payments(*direction));
                 write!(f, "freeze {payments} of {target}{}", until(*until_ms))
             }
-            Act::Unfreeze { token, target } => write!(f, "unfreeze {}", Target(*target, *token)),
-            Act::SetTerms { token, wallet, .. } => {
+            AdminAction::Unfreeze { token, target } => {
+                write!(f, "unfreeze {}", FreezeTargetLine(*target, *token))
+            }
+            AdminAction::SetTerms { token, wallet, .. } => {
                 write!(f, "set the terms of wallet {wallet} in token {token}")
             }
-            Act::Reverse { token, originals, trail } => {
+            AdminAction::Reverse { token, originals, trail } => {
                 write!(f, "reverse {} transactions in token {token}", originals.len())?;
                 let followed = trail.len();
                 let phrase = (followed > 0).then(|| format!("following {followed} more"));
                 write_phrases(f, &[phrase])
             }
-            Act::SetPolicy { token, policy } => {
+            AdminAction::SetPolicy { token, policy } => {
                 write!(f, "set the policy of token {token} to: {}", PolicyLine(policy))
             }
-            Act::SetRole { token, grant } => {
+            AdminAction::SetRole { token, grant } => {
                 let role = RoleLine(Scope::Token(*token), grant.role);
                 let (threshold, holders) = (grant.threshold, grant.holders.len());
                 write!(f, "give the role {role} to {threshold} of {holders} holders")
             }
-            Act::Recover { user, .. } => write!(f, "give user {user} new keys"),
-            Act::Audit { token, height, .. } => {
+            AdminAction::Recover { user, .. } => write!(f, "give user {user} new keys"),
+            AdminAction::Audit { token, height, .. } => {
                 write!(f, "record an audit of block {height} for token {token}")
             }
         }
     }
 }
 
-/// Why.
+/// Displays a reason code and its reference.
 pub(crate) struct ReasonLine<'a>(pub &'a Reason);
 
 impl Display for ReasonLine<'_> {
@@ -294,16 +296,18 @@ impl Display for ReasonLine<'_> {
     }
 }
 
-fn write_act_record(f: &mut Formatter<'_>, record: &ActRecord) -> fmt::Result {
-    let ActRecord { id, act, reason, maker, agreed, .. } = record;
-    write!(f, "act {id}: {}, for {}", ActLine(act), ReasonLine(reason))?;
-    write!(f, ", ordered by user {maker}, {} agreed, ", agreed.len())?;
+fn write_action_record(f: &mut Formatter<'_>, record: &ActionRecord) -> fmt::Result {
+    let ActionRecord { id, act, reason, maker, agreed, .. } = record;
+    write!(f, "action {id}: {}, for {}", ActionLine(act), ReasonLine(reason))?;
+    write!(f, ", proposed by user {maker}, {} approved, ", agreed.len())?;
     match (record.status, record.rejected_by) {
-        (ActStatus::Proposed, _) => write!(f, "proposed until {}", Utc(record.expires_ms)),
-        (ActStatus::Waiting(ready_ms), _) => write!(f, "waits until {}", Utc(ready_ms)),
-        (ActStatus::Done, _) => write!(f, "done"),
-        (ActStatus::Rejected, Some(user)) => write!(f, "rejected by user {user}"),
-        (ActStatus::Rejected, None) => write!(f, "rejected"),
+        (ActionStatus::Proposed, _) => {
+            write!(f, "awaiting approval until {}", Utc(record.expires_ms))
+        }
+        (ActionStatus::Waiting(ready_ms), _) => write!(f, "delayed until {}", Utc(ready_ms)),
+        (ActionStatus::Done, _) => write!(f, "done"),
+        (ActionStatus::Rejected, Some(user)) => write!(f, "rejected by user {user}"),
+        (ActionStatus::Rejected, None) => write!(f, "rejected"),
     }
 }
 
@@ -312,14 +316,15 @@ fn write_terms(f: &mut Formatter<'_>, terms: &TermsRecord) -> fmt::Result {
     write!(f, "terms of wallet {} in token {}: {approved}", terms.wallet, terms.token)?;
     let phrases = [
         Some(format!("class {}", terms.class)),
-        some(terms.credit).map(|credit| format!("credit {credit}")),
-        some(terms.floor).map(|floor| format!("floor {floor}")),
+        if_nonzero(terms.credit).map(|credit| format!("credit {credit}")),
+        if_nonzero(terms.floor).map(|floor| format!("floor {floor}")),
     ];
     write_phrases(f, &phrases)
 }
 
 fn write_freeze(f: &mut Formatter<'_>, record: &FreezeRecord) -> fmt::Result {
-    let (target, reason) = (Target(record.target, record.token), ReasonLine(&record.reason));
+    let (target, reason) =
+        (FreezeTargetLine(record.target, record.token), ReasonLine(&record.reason));
     match record.freeze {
         Some(Freeze { direction, until_ms }) => {
             let until = until(until_ms);
@@ -338,7 +343,7 @@ pub(crate) fn reversal_name(kind: ReversalKind) -> &'static str {
 
 fn write_reversal(f: &mut Formatter<'_>, record: &ReversalRecord) -> fmt::Result {
     let (original, token, kind) = (record.original, record.token, reversal_name(record.kind));
-    write!(f, "transaction {original} {kind} in token {token} by act {}", record.act)
+    write!(f, "transaction {original} {kind} in token {token} by action {}", record.act)
 }
 
 fn write_claim(f: &mut Formatter<'_>, claim: &ClaimRecord) -> fmt::Result {
@@ -349,7 +354,7 @@ fn write_claim(f: &mut Formatter<'_>, claim: &ClaimRecord) -> fmt::Result {
 
 fn write_attribute(f: &mut Formatter<'_>, attribute: &AttributeRecord) -> fmt::Result {
     let AttributeRecord { user, name, custodian, erased_ms, .. } = attribute;
-    write!(f, "attribute {name} of user {user}, kept by user {custodian}")?;
+    write!(f, "attribute {name} of user {user}, in the custody of user {custodian}")?;
     write_phrases(f, &[erased_ms.map(|erased_ms| format!("erased {}", Utc(erased_ms)))])
 }
 
@@ -358,7 +363,7 @@ fn write_attribute(f: &mut Formatter<'_>, attribute: &AttributeRecord) -> fmt::R
 fn write_membership(f: &mut Formatter<'_>, membership: &Membership) -> fmt::Result {
     let of = |status| membership.members.iter().filter(move |member| member.status == status);
     let witnesses = membership.voters().filter(|(_, member)| !member.executes()).count();
-    let some = |status, word: &str| {
+    let if_nonzero = |status, word: &str| {
         let count = of(status).count();
         (count > 0).then(|| format!("{count} {word}"))
     };
@@ -369,27 +374,27 @@ fn write_membership(f: &mut Formatter<'_>, membership: &Membership) -> fmt::Resu
     if witnesses > 0 {
         write!(f, " ({witnesses} as witness)")?;
     }
-    let programs = membership.measurements.len();
+    let binaries = membership.measurements.len();
     let phrases = [
-        some(MemberStatus::Standby, "standby"),
-        some(MemberStatus::Left, "left"),
-        some(MemberStatus::Ejected, "ejected"),
-        some(MemberStatus::Doubted, "doubted"),
-        some(MemberStatus::Removed, "removed"),
-        (programs > 0).then(|| {
-            let word = if programs == 1 { "program" } else { "programs" };
-            format!("{programs} {word} allowed")
+        if_nonzero(MemberStatus::Standby, "standby"),
+        if_nonzero(MemberStatus::Left, "left"),
+        if_nonzero(MemberStatus::Ejected, "ejected"),
+        if_nonzero(MemberStatus::Doubted, "doubted"),
+        if_nonzero(MemberStatus::Removed, "removed"),
+        (binaries > 0).then(|| {
+            let word = if binaries == 1 { "program" } else { "programs" };
+            format!("{binaries} {word} allowed")
         }),
-        Some(format!("made in block {}", membership.height)),
+        Some(format!("created in block {}", membership.height)),
     ];
     write_phrases(f, &phrases)
 }
 
-// ---- Tables of users ----
+// ---- User-defined tables ----
 
 fn write_relation(f: &mut Formatter<'_>, relation: &RelationRecord) -> fmt::Result {
     let RelationRecord { number, schema, name, owner, .. } = relation;
-    let kind = relation.kind.word();
+    let kind = relation.kind.label();
     let dropped = if relation.dropped { ", dropped" } else { "" };
     write!(f, "{kind} {number} {schema:?}.{name:?} of user {owner}{dropped}")
 }
@@ -415,7 +420,7 @@ fn write_netting_account(f: &mut Formatter<'_>, account: &NettingAccount) -> fmt
     let balance = Hash(balance.0);
     write!(
         f,
-        "member {number} of netting {netting}, user {}, balance hidden in {balance}",
+        "member {number} of netting {netting}, user {}, balance commitment {balance}",
         member.user
     )
 }
@@ -423,7 +428,7 @@ fn write_netting_account(f: &mut Formatter<'_>, account: &NettingAccount) -> fmt
 fn write_netting_limit(f: &mut Formatter<'_>, limit: &NettingLimit) -> fmt::Result {
     let NettingLimit { token, from, to, most, left, .. } = limit;
     let to = to.map_or_else(|| "all others".to_owned(), |to| format!("wallet {to}"));
-    write!(f, "what wallet {from} pays net to {to} in token {token} when payments are netted: ")?;
+    write!(f, "netting limit from wallet {from} to {to} in token {token}: ")?;
     match most {
         Some(most) => write!(f, "at most {most}, {left} left"),
         None => write!(f, "no limit"),
@@ -432,31 +437,31 @@ fn write_netting_limit(f: &mut Formatter<'_>, limit: &NettingLimit) -> fmt::Resu
 
 // ---- Keys ----
 
-/// A row that a key stands for.
-pub(crate) struct Key(pub Table, pub RowKey);
+/// Displays the row that a key identifies.
+pub(crate) struct RowKeyLine(pub Table, pub RowKey);
 
-impl Display for Key {
+impl Display for RowKeyLine {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (ids, _) = self.1.0.0.as_chunks::<16>();
         let id = ids.first().copied().unwrap_or_default();
         let (user, wallet) = (UserId(id), WalletId(id));
-        let (first, fifth) = (self.token_at(0), self.token_at(16));
+        let (first, suffix_token) = (self.token_at(0), self.token_at(16));
         let is = |key: RowKey| self.1 == key;
         let is_item = is(RowKey::item(id));
         match self.0 {
             Table::Users if is(RowKey::user(user)) => write!(f, "user {user}"),
             Table::Wallets if is(RowKey::wallet(wallet)) => write!(f, "wallet {wallet}"),
             Table::Tokens if is(RowKey::token(first)) => write!(f, "token {first}"),
-            Table::WalletStates if is(RowKey::wallet_state(wallet, fifth)) => {
-                write!(f, "token {fifth} in wallet {wallet}")
+            Table::WalletStates if is(RowKey::wallet_state(wallet, suffix_token)) => {
+                write!(f, "token {suffix_token} in wallet {wallet}")
             }
-            Table::Terms if is(RowKey::wallet_state(wallet, fifth)) => {
-                write!(f, "record of terms of wallet {wallet} in token {fifth}")
+            Table::Terms if is(RowKey::wallet_state(wallet, suffix_token)) => {
+                write!(f, "terms record for wallet {wallet} in token {suffix_token}")
             }
             Table::Pendings if is_item => write!(f, "pending payment {}", PendingId(id)),
             Table::Bundles if is_item => write!(f, "bundle {}", BundleId(id)),
             Table::Schedules if is_item => write!(f, "scheduled payment {}", ScheduleId(id)),
-            Table::Acts if is_item => write!(f, "act {}", ActId(id)),
+            Table::Acts if is_item => write!(f, "action {}", ActId(id)),
             Table::Claims if is_item => write!(f, "claim {}", ClaimId(id)),
             Table::Nettings if is_item => write!(f, "netting {}", NettingId(id)),
             Table::NettingAccounts if is(RowKey::netting_account(NettingId(id), self.member())) => {
@@ -476,17 +481,17 @@ impl Display for Key {
             Table::Attributes => {
                 write!(f, "attribute of user {user} with key {}", self.1.0)
             }
-            table => write_other(f, table, self.1),
+            table => write_raw_key(f, table, self.1),
         }
     }
 }
 
-fn write_other(f: &mut Formatter<'_>, table: Table, key: RowKey) -> fmt::Result {
+fn write_raw_key(f: &mut Formatter<'_>, table: Table, key: RowKey) -> fmt::Result {
     write!(f, "row of {table:?} with key {}", key.0)
 }
 
-impl Key {
-    /// The token number that begins at a byte.
+impl RowKeyLine {
+    /// Reads the token id at byte offset `at` of the key.
     fn token_at(&self, at: usize) -> TokenId {
         let bytes = self.1.0.0.get(at..).and_then(|rest| rest.first_chunk::<4>());
         TokenId(u32::from_be_bytes(bytes.copied().unwrap_or_default()))
@@ -502,11 +507,11 @@ impl Key {
     }
 
     fn write_role(&self, f: &mut Formatter<'_>, scopes: [Scope; 2]) -> fmt::Result {
-        let roles = || Role::OF_TOKENS.into_iter().chain([Role::Guardian]);
+        let roles = || Role::TOKEN_ROLES.into_iter().chain([Role::Guardian]);
         let mut all = scopes.into_iter().flat_map(|scope| roles().map(move |role| (scope, role)));
         match all.find(|(scope, role)| RowKey::authority(*scope, *role) == self.1) {
-            Some((scope, role)) => write!(f, "record of holders for {}", RoleLine(scope, role)),
-            None => write_other(f, self.0, self.1),
+            Some((scope, role)) => write!(f, "authority record for {}", RoleLine(scope, role)),
+            None => write_raw_key(f, self.0, self.1),
         }
     }
 
@@ -515,8 +520,8 @@ impl Key {
         let wallet = FreezeTarget::Wallet(WalletId(id));
         let targets = [wallet, FreezeTarget::User(UserId(id)), FreezeTarget::Token];
         match targets.into_iter().find(|target| RowKey::freeze(token, *target) == self.1) {
-            Some(target) => write!(f, "freeze of {}", Target(target, token)),
-            None => write_other(f, self.0, self.1),
+            Some(target) => write!(f, "freeze of {}", FreezeTargetLine(target, token)),
+            None => write_raw_key(f, self.0, self.1),
         }
     }
 }

@@ -1,62 +1,66 @@
-//! Merkle trees over 32-byte hashes as in RFC 6962 §2.1 (restated in RFC 9162 §2.1), with SHA-256.
+//! Merkle trees over 32-byte hashes, as in RFC 6962 §2.1 (restated in RFC 9162 §2.1), with SHA-256.
 //!
 //! ```text
 //! empty tree      SHA-256("")
 //! leaf h          SHA-256(0x00 ‖ h)
 //! inner node      SHA-256(0x01 ‖ left ‖ right)
 //!
-//! five leaves:            root             The left part of every node is the largest complete
-//!                        /    \            tree that leaves something for the right, so a tree
-//!                    abcd      e           only ever grows at its right edge: what was complete
-//!                   /    \                 stays as it is, and an old root is found again in the
-//!                 ab      cd               new tree. That is what a consistency proof shows.
+//! five leaves:            root
+//!                        /    \
+//!                    abcd      e
+//!                   /    \
+//!                 ab      cd
 //! ```
-//! Two forms: [`root`], [`roots`] and [`inclusion`] over a slice (blocks: built once, thrown away),
-//! and [`AppendTree`], which keeps every complete node (the history of headers: asked about for
-//! ever).
+//! The left child of every node is the largest perfect subtree that leaves at least one leaf for
+//! the right child. A tree therefore grows only at its right edge, and perfect subtrees never
+//! change, which makes consistency proofs possible.
+//!
+//! [`root`], [`roots`] and [`inclusion`] work on a slice and suit the per-block trees, which are
+//! built once and discarded. [`AppendTree`] stores the root of every perfect subtree and suits the
+//! header history, which is queried indefinitely.
 
 use kanjo_types::Hash;
 use kanjo_types::hash::sha256_all;
 use sha2::{Digest, Sha256};
 
-/// A path did not lead where it should.
+/// An error in verifying a Merkle path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum MerkleError {
-    /// The position is outside the tree.
-    #[error("position {index} in a tree of {size} leaves; positions are 0 to the size less 1")]
-    IndexOutside {
-        /// Position asked for.
+    /// The leaf index is out of range.
+    #[error("leaf index {index} is out of range for a tree of {size} leaves")]
+    IndexOutOfRange {
+        /// The leaf index.
         index: u64,
-        /// Leaves of the tree.
+        /// Number of leaves in the tree.
         size: u64,
     },
     /// The later tree is smaller than the earlier one.
-    #[error("a tree of {to} leaves can't extend one of {from}; the later tree is never smaller")]
+    #[error("a tree of {to} leaves cannot extend a larger tree of {from} leaves")]
     SizesReversed {
-        /// Leaves of the earlier tree.
+        /// Size of the earlier tree.
         from: u64,
-        /// Leaves of the later tree.
+        /// Size of the later tree.
         to: u64,
     },
-    /// Not as many hashes as the position and the sizes call for.
-    #[error("the path has {found} hashes; this position in this tree needs {needed}")]
+    /// The path has the wrong length for the index and the tree sizes.
+    #[error("the path has {found} hashes; expected {needed}")]
     PathLength {
-        /// Hashes given.
+        /// Actual number of hashes.
         found: usize,
-        /// Hashes needed.
+        /// Required number of hashes.
         needed: usize,
     },
-    /// The hashes lead to another root.
+    /// The path leads to a different root.
     #[error("the path leads to root {computed}; the tree's root is {expected}")]
-    OtherRoot {
-        /// The root that should have come out.
+    RootMismatch {
+        /// The expected root.
         expected: Hash,
-        /// The root that came out.
+        /// The root computed from the path.
         computed: Hash,
     },
 }
 
-/// Root of the tree without leaves: `SHA-256("")`.
+/// Root of the empty tree: `SHA-256("")`.
 pub const EMPTY: Hash = kanjo_types::hash::EMPTY_ROOT;
 
 fn sha256(parts: &[&[u8]]) -> Hash {
@@ -65,19 +69,20 @@ fn sha256(parts: &[&[u8]]) -> Hash {
     Hash(hasher.finalize().into())
 }
 
-/// Digest of the leaf that holds `hash`: `SHA-256(0x00 ‖ hash)`.
+/// Returns the digest of the leaf that holds `hash`: `SHA-256(0x00 ‖ hash)`.
 #[must_use]
 pub fn leaf(hash: &Hash) -> Hash {
     sha256(&[&[0], &hash.0])
 }
 
-/// Digest of an inner node: `SHA-256(0x01 ‖ left ‖ right)`.
+/// Returns the digest of an inner node: `SHA-256(0x01 ‖ left ‖ right)`.
 #[must_use]
 pub fn node(left: &Hash, right: &Hash) -> Hash {
     sha256(&[&[1], &left.0, &right.0])
 }
 
-/// Leaves of the left part of a tree of `size` ≥ 2 leaves: the largest power of two below `size`.
+/// Returns the size of the left subtree of a tree of `size` ≥ 2 leaves: the largest power of two
+/// below `size`.
 fn left_size(size: usize) -> usize {
     1 << (size - 1).ilog2()
 }
@@ -94,28 +99,28 @@ fn root_by<T>(items: &[T], leaf: &impl Fn(&T) -> Hash) -> Hash {
     }
 }
 
-/// Fewer leaves are hashed one after the other.
-const TOGETHER_MIN: usize = 16;
+/// Minimum number of leaves for batched (SIMD) hashing. Fewer are hashed sequentially.
+const BATCH_LEAVES_MIN: usize = 16;
 
-/// Root of the tree with these leaves.
+/// Returns the root of the tree with these leaves.
 #[must_use]
 pub fn root(hashes: &[Hash]) -> Hash {
-    if hashes.len() < TOGETHER_MIN {
+    if hashes.len() < BATCH_LEAVES_MIN {
         return root_by(hashes, &leaf);
     }
     roots(hashes, &[hashes.len()]).pop().unwrap_or(EMPTY)
 }
 
-/// Roots of many trees, each as [`root`] gives it: the nodes of a level are hashed several at a
-/// time. `hashes` are the leaves of the first tree, then those of the second …; `sizes` says how
-/// many each has.
+/// Returns the [`root`] of each of several trees, hashing the nodes of each level in batches.
+/// `hashes` is the concatenation of the trees' leaves, and `sizes` gives the leaf count of each
+/// tree.
 ///
 /// # Panics
-/// When `sizes` don't add up to the number of hashes.
+/// Panics if `sizes` does not sum to the number of hashes.
 #[must_use]
 pub fn roots(hashes: &[Hash], sizes: &[usize]) -> Vec<Hash> {
     assert_eq!(sizes.iter().sum::<usize>(), hashes.len(), "every leaf is in a tree");
-    if hashes.len() < TOGETHER_MIN {
+    if hashes.len() < BATCH_LEAVES_MIN {
         let mut rest = hashes;
         let root = |size: &usize| {
             let (tree, others) = rest.split_at(*size);
@@ -135,7 +140,7 @@ pub fn roots(hashes: &[Hash], sizes: &[usize]) -> Vec<Hash> {
     sizes.iter().map(|size| root(size).unwrap_or(EMPTY)).collect()
 }
 
-/// The next level of each tree: what is left over at its right edge goes up as it is.
+/// Computes the next level of each tree. An unpaired node at the right edge is promoted unchanged.
 fn level_above(digests: &[Hash], sizes: &mut [usize]) -> Vec<Hash> {
     let mut pairs: Vec<[[u8; 32]; 2]> = Vec::with_capacity(digests.len() / 2);
     let mut rest = digests;
@@ -156,7 +161,8 @@ fn level_above(digests: &[Hash], sizes: &mut [usize]) -> Vec<Hash> {
     above
 }
 
-/// The hashes beside the way from leaf `index` to the root, lowest first; `None` outside the tree.
+/// Returns the inclusion path of leaf `index`, lowest sibling first, or `None` if `index` is out of
+/// range.
 #[must_use]
 pub fn inclusion(hashes: &[Hash], index: usize) -> Option<Vec<Hash>> {
     if index >= hashes.len() {
@@ -179,16 +185,16 @@ pub fn inclusion(hashes: &[Hash], index: usize) -> Option<Vec<Hash>> {
     Some(path)
 }
 
-/// How the way from leaf `index` to the root of `size` > `index` leaves runs: first as many steps
-/// as there are levels on which it has a right edge ahead of it (the bits of `index` say from which
-/// side), then as many along the right edge (always from the right).
-fn steps(index: u64, size: u64) -> (usize, usize) {
+/// Splits the path of leaf `index` < `size` into two lengths: the inner steps below the tree's
+/// right edge, whose sides follow the bits of `index`, and the border steps along that edge, whose
+/// siblings are always on the left.
+fn path_lengths(index: u64, size: u64) -> (usize, usize) {
     let inner = u64::BITS - (index ^ (size - 1)).leading_zeros();
     let border = index.checked_shr(inner).unwrap_or(0).count_ones();
     (inner as usize, border as usize)
 }
 
-fn climb(start: Hash, index: u64, inner: &[Hash], border: &[Hash]) -> Hash {
+fn fold_path(start: Hash, index: u64, inner: &[Hash], border: &[Hash]) -> Hash {
     let mut digest = start;
     let mut bits = index;
     for sibling in inner {
@@ -216,16 +222,16 @@ fn root_from_digest(
     path: &[Hash],
 ) -> Result<Hash, MerkleError> {
     if index >= size {
-        return Err(MerkleError::IndexOutside { index, size });
+        return Err(MerkleError::IndexOutOfRange { index, size });
     }
-    let (inner, border) = split_path(path, steps(index, size))?;
-    Ok(climb(digest, index, inner, border))
+    let (inner, border) = split_path(path, path_lengths(index, size))?;
+    Ok(fold_path(digest, index, inner, border))
 }
 
-/// The root that `path` gives for a tree of `size` leaves whose leaf `index` holds `leaf_hash`.
+/// Computes the root of a tree of `size` leaves from `leaf_hash` at `index` and its inclusion path.
 ///
 /// # Errors
-/// [`MerkleError::IndexOutside`] and [`MerkleError::PathLength`].
+/// Returns [`MerkleError::IndexOutOfRange`] or [`MerkleError::PathLength`].
 pub fn root_from_path(
     leaf_hash: Hash,
     index: u64,
@@ -235,10 +241,11 @@ pub fn root_from_path(
     root_from_digest(leaf(&leaf_hash), index, size, path)
 }
 
-/// Checks that leaf `index` of the tree of `size` leaves with root `root` holds `leaf_hash`.
+/// Verifies that leaf `index` of the tree with `size` leaves and root `root` holds `leaf_hash`.
 ///
 /// # Errors
-/// [`MerkleError`] when the position is outside, the path has the wrong length or leads elsewhere.
+/// Returns [`MerkleError`] if the index is out of range, or if the path has the wrong length or
+/// leads to a different root.
 pub fn verify_inclusion(
     leaf_hash: Hash,
     index: u64,
@@ -246,19 +253,23 @@ pub fn verify_inclusion(
     path: &[Hash],
     root: Hash,
 ) -> Result<(), MerkleError> {
-    same(root, root_from_path(leaf_hash, index, size, path)?)
+    ensure_root(root, root_from_path(leaf_hash, index, size, path)?)
 }
 
-fn same(expected: Hash, computed: Hash) -> Result<(), MerkleError> {
-    if expected == computed { Ok(()) } else { Err(MerkleError::OtherRoot { expected, computed }) }
+fn ensure_root(expected: Hash, computed: Hash) -> Result<(), MerkleError> {
+    if expected == computed {
+        Ok(())
+    } else {
+        Err(MerkleError::RootMismatch { expected, computed })
+    }
 }
 
-/// Checks that the tree of `to_size` leaves with root `to_root` begins with the leaves of the tree
-/// of `from_size` leaves with root `from_root` (RFC 9162 §2.1.4.2). The empty tree is the beginning
-/// of all.
+/// Verifies that the tree (`from_size`, `absolute_path`) is a prefix of the tree (`to_size`,
+/// `to_root`), as in RFC 9162 §2.1.4.2. The empty tree is a prefix of every tree.
 ///
 /// # Errors
-/// [`MerkleError`] when the sizes are reversed, the path has the wrong length or leads elsewhere.
+/// Returns [`MerkleError`] if the sizes are reversed, or if the path has the wrong length or leads
+/// to a different root.
 pub fn verify_consistency(
     from_size: u64,
     to_size: u64,
@@ -272,13 +283,13 @@ pub fn verify_consistency(
     if from_size == 0 || from_size == to_size {
         split_path(path, (0, 0))?;
         let expected = if from_size == 0 { EMPTY } else { to_root };
-        return same(expected, from_root);
+        return ensure_root(expected, from_root);
     }
-    // The way starts at the last complete subtree of the earlier tree. If that is the whole tree,
+    // The path starts at the last perfect subtree of the earlier tree. If that is the whole tree,
     // its root is known; otherwise it is the first hash of the path.
     let last = from_size - 1;
     let shift = from_size.trailing_zeros();
-    let (inner, border) = steps(last, to_size);
+    let (inner, border) = path_lengths(last, to_size);
     let inner = inner - shift as usize;
     let (start, rest) = if from_size.is_power_of_two() {
         (from_root, path)
@@ -292,33 +303,34 @@ pub fn verify_consistency(
     let bits = last >> shift;
     let mut from = start;
     for (level, sibling) in inner.iter().enumerate() {
-        // What lies to the right of the way came after the earlier tree.
+        // Right-hand siblings were appended after the earlier tree, so they are not part of its
+        // root.
         if (bits >> level) & 1 == 1 {
             from = node(sibling, &from);
         }
     }
     from = border.iter().fold(from, |digest, sibling| node(sibling, &digest));
-    same(from_root, from)?;
-    same(to_root, climb(start, bits, inner, border))
+    ensure_root(from_root, from)?;
+    ensure_root(to_root, fold_path(start, bits, inner, border))
 }
 
-/// The right edge of an append-only tree: enough for its root and for appending, in logarithmic
-/// space. Roots are those of [`AppendTree`].
+/// The right edge of an append-only tree, which is enough to append leaves and compute the root in
+/// logarithmic space. Its roots equal those of [`AppendTree`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Frontier {
     len: u64,
-    /// Roots of the complete subtrees, largest first: one for each bit set in `len`.
+    /// Roots of the perfect subtrees, largest first: one for each bit set in `len`.
     complete: Vec<Hash>,
 }
 
 impl Frontier {
-    /// Number of leaves.
+    /// Returns the number of leaves.
     #[must_use]
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// True without leaves.
+    /// Returns `true` if the tree has no leaves.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
@@ -337,7 +349,7 @@ impl Frontier {
         self.len += 1;
     }
 
-    /// Root over all leaves.
+    /// Returns the root over all leaves.
     #[must_use]
     pub fn root(&self) -> Hash {
         let mut smallest_first = self.complete.iter().rev().copied();
@@ -346,29 +358,30 @@ impl Frontier {
     }
 }
 
-/// A tree that only grows, with every complete node kept: any root, inclusion or consistency path
-/// of now or of any earlier size takes O(log n). 64 bytes a leaf.
+/// An append-only Merkle tree that stores the root of every perfect subtree, at 64 bytes per leaf.
+/// Roots, inclusion paths and consistency paths take O(log n), for the current size or any earlier
+/// one.
 ///
-/// Invariant: level `k` holds `len() / 2^k` digests, each of a complete subtree of `2^k` leaves.
+/// Invariant: level `k` holds `len() / 2^k` digests, each the root of a subtree of `2^k` leaves.
 #[derive(Debug, Clone, Default)]
 pub struct AppendTree {
     levels: Vec<Vec<Hash>>,
 }
 
 impl AppendTree {
-    /// The empty tree.
+    /// Creates an empty tree.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Number of leaves.
+    /// Returns the number of leaves.
     #[must_use]
     pub fn len(&self) -> u64 {
         self.levels.first().map_or(0, |leaves| leaves.len() as u64)
     }
 
-    /// True without leaves.
+    /// Returns `true` if the tree has no leaves.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -391,8 +404,8 @@ impl AppendTree {
         self.levels.push(vec![carry]);
     }
 
-    /// Digest of the subtree of `size` leaves from `start`. `start` is a multiple of the smallest
-    /// power of two that is at least `size`, and the subtree lies within the tree.
+    /// Returns the digest of the subtree of `size` leaves that begins at `start`. `start` must be a
+    /// multiple of the smallest power of two ≥ `size`, and the subtree must lie within the tree.
     fn subtree(&self, start: u64, size: u64) -> Option<Hash> {
         if size.is_power_of_two() {
             let level = self.levels.get(size.ilog2() as usize)?;
@@ -403,19 +416,20 @@ impl AppendTree {
         Some(node(&self.subtree(start, left)?, &self.subtree(start + left, size - left)?))
     }
 
-    /// Root over all leaves.
+    /// Returns the root over all leaves.
     #[must_use]
     pub fn root(&self) -> Hash {
         self.root_at(self.len()).unwrap_or(EMPTY)
     }
 
-    /// Root over the first `size` leaves; `None` when there are fewer.
+    /// Returns the root over the first `size` leaves, or `None` if the tree has fewer.
     #[must_use]
     pub fn root_at(&self, size: u64) -> Option<Hash> {
         if size == 0 { Some(EMPTY) } else { self.subtree(0, size).filter(|_| size <= self.len()) }
     }
 
-    /// Path of leaf `index` in the tree of the first `size` leaves; `None` outside.
+    /// Returns the inclusion path of leaf `index` in the tree of the first `size` leaves, or `None`
+    /// if either is out of range.
     #[must_use]
     pub fn inclusion(&self, index: u64, size: u64) -> Option<Vec<Hash>> {
         if index >= size || size > self.len() {
@@ -438,8 +452,8 @@ impl AppendTree {
         Some(path)
     }
 
-    /// Path that shows the first `from_size` leaves to be the beginning of the first `to_size`;
-    /// `None` when the sizes are reversed or there are fewer leaves.
+    /// Returns the consistency path from the first `from_size` leaves to the first `to_size`
+    /// leaves, or `None` if the sizes are reversed or exceed the tree.
     #[must_use]
     pub fn consistency(&self, from_size: u64, to_size: u64) -> Option<Vec<Hash>> {
         if from_size > to_size || to_size > self.len() {
@@ -468,7 +482,7 @@ impl AppendTree {
         Some(path)
     }
 
-    /// Bytes of memory held.
+    /// Returns the number of bytes allocated.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
         self.levels.iter().map(|level| level.capacity() * size_of::<Hash>()).sum()

@@ -1,4 +1,4 @@
-//! The way from one row to the state root of a header.
+//! The Merkle path from one row to the state root of a header.
 
 use crate::merkle::{self, MerkleError};
 use crate::state::{Leaf, TREES, partition_root, tree_depth, tree_index};
@@ -7,61 +7,62 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::{Hash, Table};
 use serde::{Deserialize, Serialize};
 
-/// Where a leaf is, and the digests beside its way up to the state root.
+/// The location of a leaf and the sibling digests on its path to the state root.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct StatePath {
     /// Table of the row.
     pub table: Table,
     /// Partition of the row: 0 … 63.
     pub partition: u16,
-    /// Slot of the leaf: 0 is the bound leaf, rows have 1, 2, … in order of creation.
+    /// Slot of the leaf. Slot 0 is the bound leaf; rows take 1, 2, … in order of creation.
     pub slot: u32,
-    /// Leaves of the partition, the bound leaf included: 1 … 2³².
+    /// Number of leaves in the partition, including the bound leaf: 1 … 2³².
     pub leaves: u64,
-    /// BLAKE3 digests beside the way to the partition's tree root, lowest first: one for each
-    /// level.
+    /// BLAKE3 sibling digests up to the root of the partition's tree, one per level, lowest first.
     pub siblings: Vec<Hash>,
-    /// RFC 6962 path of the partition root among the 1,024 of all tables, lowest first: ten hashes.
+    /// RFC 6962 path of the partition root among the 2,048 of all tables, lowest first: 11 hashes.
     pub partitions: Vec<Hash>,
 }
 
-/// A path that fits no state.
+/// An error in the structure of a state path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum StatePathError {
-    /// There are 64.
-    #[error("partition {0}; partitions are 0 to 63")]
+    /// The partition number is above 63.
+    #[error("partition {0} is out of range 0 to 63")]
     Partition(u16),
-    /// None, or more than there are slots.
-    #[error("a partition of {0} leaves; a partition has 1 to 2^32")]
+    /// The leaf count is zero or exceeds the number of slots.
+    #[error("invalid leaf count {0}; a partition has 1 to 2^32 leaves")]
     Leaves(u64),
     /// The slot is outside the partition.
-    #[error("slot {slot} in a partition of {leaves} leaves; slots are 0 to the number less 1")]
+    #[error("slot {slot} is out of range for a partition of {leaves} leaves")]
     Slot {
-        /// Given slot.
+        /// The slot in the path.
         slot: u32,
-        /// Given number of leaves.
+        /// The leaf count in the path.
         leaves: u64,
     },
-    /// Not one digest for each level.
-    #[error("{found} digests in the partition's tree; {leaves} leaves make {needed} levels")]
+    /// The number of siblings differs from the depth of the tree.
+    #[error(
+        "the path has {found} siblings, but a partition of {leaves} leaves has {needed} levels"
+    )]
     Depth {
-        /// Digests given.
+        /// Actual number of siblings.
         found: usize,
-        /// Given number of leaves.
+        /// The leaf count in the path.
         leaves: u64,
-        /// Digests needed.
+        /// Required number of siblings.
         needed: u32,
     },
-    /// The part above the partition root.
-    #[error("among the partition roots: {0}")]
+    /// The path above the partition root is invalid.
+    #[error("in the tree of partition roots: {0}")]
     Partitions(#[from] MerkleError),
 }
 
 impl StatePath {
-    /// The state root that follows when this place holds `leaf`.
+    /// Computes the state root, assuming that this path's slot holds `leaf`.
     ///
     /// # Errors
-    /// [`StatePathError`] when the place or the number of digests fits no state.
+    /// Returns [`StatePathError`] if the location or the number of digests is invalid.
     pub fn root(&self, leaf: &Leaf) -> Result<Hash, StatePathError> {
         let tree = tree_index(self.table, self.partition)
             .ok_or(StatePathError::Partition(self.partition))?;

@@ -1,4 +1,4 @@
-//! The proofs: plain structures that a node fills and an outsider checks with [`Proof::check`].
+//! Proof types: plain structures that a node builds and anyone can verify with [`Proof::check`].
 //!
 //! ```text
 //!                        genesis ── voters ──► certificate
@@ -11,8 +11,8 @@
 //!     │                                    │             │ rows_root
 //!     └──────────── Reversal ──────────────┘          Version
 //! ```
-//! Every arrow is a digest that the check recomputes from below, so that whoever changes a byte
-//! anywhere must either forge votes or find a collision.
+//! Every edge is a digest that the verifier recomputes bottom-up, so changing any byte requires
+//! forging votes or finding a hash collision.
 
 use crate::path::StatePath;
 use crate::ranges::RangesProof;
@@ -24,42 +24,41 @@ use kanjo_types::record::{RowKey, TransactionRecord};
 use kanjo_types::{Hash, Receipt, Record, SignedTransaction, Table};
 use serde::{Deserialize, Serialize};
 
-/// A row and its way to the state root. Its leaf is (key of the record, `next`, hash of the
-/// record).
+/// A row and its Merkle path to the state root. Its leaf is (record key, `next`, record hash).
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct ProvenRow {
     /// The current version of the row.
     pub record: Record,
-    /// The next key of its partition.
+    /// The next larger key in the row's partition.
     pub next: RowKey,
-    /// Where it is.
+    /// The path to the state root.
     pub path: StatePath,
 }
 
-/// A leaf whose row is not of interest, and its way to the state root.
+/// A leaf, without its row, and its Merkle path to the state root.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct ProvenLeaf {
     /// The leaf.
     pub leaf: Leaf,
-    /// Where it is.
+    /// The path to the state root.
     pub path: StatePath,
 }
 
-/// The record is the current version of its row.
+/// Proof that a record is the current version of its row.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct StateProof {
-    /// When.
+    /// The header at which the proof holds.
     pub at: SignedHeader,
     /// The row.
     pub row: ProvenRow,
 }
 
-/// No row of the table has the key.
+/// Non-inclusion proof: no row of the table has the key.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct AbsenceProof {
-    /// When.
+    /// The header at which the proof holds.
     pub at: SignedHeader,
-    /// Which table.
+    /// The table.
     pub table: Table,
     /// The absent key.
     pub key: RowKey,
@@ -67,77 +66,77 @@ pub struct AbsenceProof {
     pub low: ProvenLeaf,
 }
 
-/// The rows with `from ≤ key ≤ to`, all of them, by ascending key. One partition.
+/// Completeness proof for the rows with `from ≤ key ≤ to`, within one partition.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct RangeProof {
-    /// When.
+    /// The header at which the proof holds.
     pub at: SignedHeader,
-    /// Which table.
+    /// The table.
     pub table: Table,
-    /// First key asked for.
+    /// First key of the range.
     pub from: RowKey,
-    /// Last key asked for.
+    /// Last key of the range.
     pub to: RowKey,
     /// The leaf with the largest key below `from`; it points to the first row, or past `to`.
     pub low: ProvenLeaf,
-    /// The rows; each points to the one after it, the last one past `to`.
+    /// The rows in ascending key order. Each points to the next, and the last points past `to`.
     pub rows: Vec<ProvenRow>,
 }
 
-/// A wallet and everything it holds. (For a wallet that doesn't exist: [`AbsenceProof`].)
+/// Proof of a wallet and all its balances. For a wallet that does not exist, see [`AbsenceProof`].
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct WalletProof {
-    /// When.
+    /// The header at which the proof holds.
     pub at: SignedHeader,
     /// The wallet's record.
     pub wallet: ProvenRow,
-    /// The leaf of the wallet states before the wallet's first token.
+    /// The leaf that precedes the wallet's first state in the wallet states table.
     pub low: ProvenLeaf,
-    /// The wallet's state in every token that it ever held, by ascending token.
+    /// The wallet's state in every token that it has ever held, in ascending order of token id.
     pub states: Vec<ProvenRow>,
 }
 
-/// A receipt and its way to the receipts root of a header.
+/// A receipt and its Merkle path to the receipts root of a header.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct ProvenReceipt {
-    /// What came of the transaction.
+    /// The receipt.
     pub receipt: Receipt,
-    /// Position in the block, counted from 0.
+    /// Zero-based position in the block.
     pub position: u32,
-    /// RFC 6962 path, lowest first, among as many leaves as the header has transactions (1 in the
-    /// genesis).
+    /// RFC 6962 path, lowest first. The tree has one leaf per transaction of the block, or a single
+    /// leaf in the genesis.
     pub path: Vec<Hash>,
 }
 
-/// A signed transaction, its record, and the way to the transactions root of a header.
+/// A signed transaction, its record, and the Merkle path to the transactions root of a header.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct ProvenTransaction {
-    /// What was signed. Its canonical bytes are its Borsh encoding.
+    /// The signed transaction. Its canonical bytes are its Borsh encoding.
     pub signed: SignedTransaction,
-    /// The record; it says the position.
+    /// The transaction record, which contains the position in the block.
     pub record: TransactionRecord,
-    /// RFC 6962 path, lowest first, among as many leaves as the header has transactions.
+    /// RFC 6962 path, lowest first. The tree has one leaf per transaction of the block.
     pub path: Vec<Hash>,
 }
 
-/// The record was made in the block: a version of its row, then or now.
+/// Proof that a record version, current or not, was created in a block.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct VersionProof {
-    /// The block in which it was made.
+    /// The block that created the version.
     pub at: SignedHeader,
-    /// The version.
+    /// The record version.
     pub record: Record,
-    /// Position among the rows of the receipt, counted from 0.
+    /// Zero-based index among the receipt's rows.
     pub index: u32,
-    /// RFC 6962 path, lowest first, among the rows of the receipt.
+    /// RFC 6962 path to the receipt's rows root, lowest first.
     pub path: Vec<Hash>,
-    /// Receipt of the transaction that made it.
+    /// Receipt of the transaction that created the version.
     pub receipt: ProvenReceipt,
-    /// The transaction that made it, when it is of interest. None for rows of the genesis.
+    /// That transaction, if requested. Always `None` for rows of the genesis.
     pub transaction: Option<ProvenTransaction>,
 }
 
-/// The transaction is in the block, with what came of it.
+/// Proof that a transaction is in a block, with its result.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct TransactionProof {
     /// The block.
@@ -148,86 +147,88 @@ pub struct TransactionProof {
     pub receipt: ProvenReceipt,
 }
 
-/// A later final header that has a header in its history.
+/// A later final header, with proof that its history contains an earlier header.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct LaterHeader {
     /// The later header.
     pub at: SignedHeader,
-    /// RFC 6962 path, lowest first: leaf = earlier height, among as many leaves as the later
-    /// height.
+    /// RFC 6962 path, lowest first. The leaf index is the earlier height, and the tree size is the
+    /// later height.
     pub path: Vec<Hash>,
 }
 
-/// The block is final, and, when a later header is given, part of that header's history.
+/// Proof that a block is final and, optionally, part of a later header's history.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct BlockProof {
     /// The block.
     pub at: SignedHeader,
-    /// A later block whose history has it.
+    /// A later header whose history contains the block.
     pub within: Option<LaterHeader>,
 }
 
-/// The ledger at the later header is the ledger at the earlier header and what was added since.
+/// Consistency proof: the ledger at the later header is an append-only extension of the ledger at
+/// the earlier header.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct ExtendsProof {
     /// The earlier header.
     pub earlier: SignedHeader,
-    /// The later header, and the earlier header's place in its history.
+    /// The later header, with the inclusion path of the earlier one.
     pub later: LaterHeader,
     /// RFC 6962 consistency path from the earlier history to the later one.
     pub consistency: Vec<Hash>,
 }
 
-/// The transaction was in the ledger, and was reversed, or followed by a reversal.
+/// Proof that a transaction is in the ledger and was reversed, or was followed by a reversal's
+/// clawback.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct ReversalProof {
     /// The transaction in its block.
     pub original: TransactionProof,
-    /// The record of its reversal, current at some header.
+    /// The reversal record, proven current at some header.
     pub reversal: StateProof,
-    /// The act that ordered it, current at the same header.
+    /// The action that ordered the reversal, proven current at the same header.
     pub act: StateProof,
 }
 
-/// The voters of the next epoch: a block that the voters of the epoch before certified made this
-/// row.
+/// Proof of the next epoch's membership: its row was created in a block that the previous epoch's
+/// voters certified.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct MembershipProof {
-    /// The block in which it was made.
+    /// The block that created the row.
     pub at: SignedHeader,
-    /// The row.
+    /// The membership row.
     pub membership: Membership,
-    /// Position among the rows of the receipt, counted from 0.
+    /// Zero-based index among the receipt's rows.
     pub index: u32,
-    /// RFC 6962 path, lowest first, among the rows of the receipt.
+    /// RFC 6962 path to the receipt's rows root, lowest first.
     pub path: Vec<Hash>,
-    /// Receipt of the transaction that made it.
+    /// Receipt of the transaction that created the row.
     pub receipt: ProvenReceipt,
 }
 
 impl MembershipProof {
-    /// From the proof that a version was made in a block; `None` when it is of another table.
+    /// Converts a version proof. Returns `None` if its record is not a membership.
     #[must_use]
-    pub fn of_version(proof: VersionProof) -> Option<Self> {
+    pub fn from_version_proof(proof: VersionProof) -> Option<Self> {
         let VersionProof { at, record, index, path, receipt, transaction: _ } = proof;
         let Record::Membership(membership) = record else { return None };
         Some(Self { at, membership: *membership, index, path, receipt })
     }
 }
 
-/// A proof, with the memberships that lead from the genesis to the voters who signed it: the binary
-/// form, by Borsh.
+/// A proof with the chain of memberships from the genesis to the voters who signed it. Its Borsh
+/// encoding is the binary proof format.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
-pub struct Carried {
-    /// By ascending epoch, from 1; none when only the voters of the genesis signed.
+pub struct ProofBundle {
+    /// Membership proofs in ascending order from epoch 1. Empty if only the genesis voters signed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub memberships: Vec<MembershipProof>,
     /// The proof.
     pub proof: Proof,
 }
 
-/// Something that is checked from a genesis alone, and the memberships known from it. Binary form:
-/// [`Carried`]; file form: [`crate::ProofFile`].
+/// A proof that can be verified from a genesis and the memberships derived from it. The binary
+/// format is [`ProofBundle`], and the file format is [`crate::ProofFile`].
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Proof {
@@ -237,9 +238,9 @@ pub enum Proof {
     Absence(AbsenceProof),
     /// A list of rows is complete.
     Range(RangeProof),
-    /// A wallet and all it holds.
+    /// A wallet and all its balances.
     Wallet(WalletProof),
-    /// A record was made in a block.
+    /// A record was created in a block.
     Version(VersionProof),
     /// A transaction is in a block.
     Transaction(TransactionProof),
@@ -254,7 +255,8 @@ pub enum Proof {
 }
 
 impl Proof {
-    /// The newest epoch of its certificates: the memberships up to it are needed to check it.
+    /// Returns the latest epoch among the proof's certificates. Verification needs all memberships
+    /// up to that epoch.
     #[must_use]
     pub fn epoch(&self) -> u64 {
         let epochs: &[&SignedHeader] = match self {

@@ -1,36 +1,37 @@
-//! Several complete lists of rows at one header: what a statement over tables rests on.
+//! Multi-range completeness proofs at one header, which back the result of an SQL statement.
 //!
 //! ```text
-//!  header ── state_root ─┬─ relations, from … to …   which table a name means, and its columns
-//!                        ├─ rows, from … to …        its rows by primary key, none left out
+//!  header ── state_root ─┬─ relations, from … to …   the table's name and columns
+//!                        ├─ rows, from … to …        all its rows in a primary key range
 //!                        └─ …
 //! ```
-//! A row's key holds a digest of its primary key. What was asked for may be told beside the keys
-//! ([`Asked`]); the keys are computed from it again, so it can't say anything else.
+//! A row key contains a digest of the primary key. A range may also carry the requested primary key
+//! values ([`PrimaryKeyFilter`]). The verifier recomputes the row keys from them, so they cannot be
+//! falsified.
 
-use crate::check::check_list;
+use crate::check::check_range;
 use crate::error::ProofError;
 use crate::proof::{ProvenLeaf, ProvenRow};
 use crate::statement::Fact;
-use crate::trust::{Final, SignedHeader, Trust};
+use crate::trust::{LightClient, SignedHeader, VerifiedHeader};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::record::RowKey;
 use kanjo_types::row::{Value, key_bounds, relation_of_key, row_key};
 use kanjo_types::{Header, Record, Table};
 use serde::{Deserialize, Serialize};
 
-/// What was asked for in a table of users, by the values of its primary key.
+/// A selection of rows of a user-defined table by primary key values.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Asked {
-    /// The row with this key.
+pub enum PrimaryKeyFilter {
+    /// The row with this primary key.
     Key(Vec<Value>),
-    /// The rows whose keys begin at or after the first and at or before the second values.
+    /// The rows whose primary key prefix lies between the first and the second values, inclusive.
     Between(Vec<Value>, Vec<Value>),
 }
 
-impl Asked {
-    /// The row keys between which all of these rows lie.
+impl PrimaryKeyFilter {
+    /// Returns the range of row keys that contains all selected rows.
     fn bounds(&self, from: RowKey) -> Option<(RowKey, RowKey)> {
         let relation = relation_of_key(from);
         match self {
@@ -40,65 +41,66 @@ impl Asked {
     }
 }
 
-/// The rows of a table with `from ≤ key ≤ to`, all of them, by ascending key. One partition.
+/// Completeness proof for the rows of a table with `from ≤ key ≤ to`, within one partition.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct ProvenRange {
-    /// Which table.
+    /// The table.
     pub table: Table,
-    /// First key asked for.
+    /// First key of the range.
     pub from: RowKey,
-    /// Last key asked for.
+    /// Last key of the range.
     pub to: RowKey,
-    /// The same as values, for a table of users.
+    /// The range as primary key values, for a user-defined table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub asked: Option<Asked>,
+    pub asked: Option<PrimaryKeyFilter>,
     /// The leaf with the largest key below `from`; it points to the first row, or past `to`.
     pub low: ProvenLeaf,
-    /// The rows; each points to the one after it, the last one past `to`.
+    /// The rows in ascending key order. Each points to the next, and the last points past `to`.
     pub rows: Vec<ProvenRow>,
 }
 
-/// Several lists of rows, each complete, all at one header.
+/// Completeness proofs for several ranges at the same header.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct RangesProof {
-    /// When.
+    /// The header at which the proof holds.
     pub at: SignedHeader,
-    /// The lists.
+    /// The ranges.
     pub ranges: Vec<ProvenRange>,
 }
 
-/// A list that was proven: these are all rows of the table with `from ≤ key ≤ to`.
+/// A verified range: exactly the rows of the table with `from ≤ key ≤ to`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Listed {
+pub struct VerifiedRange {
     /// The table.
     pub table: Table,
     /// First key.
     pub from: RowKey,
     /// Last key.
     pub to: RowKey,
-    /// The same as values, for a table of users.
+    /// The range as primary key values, for a user-defined table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub asked: Option<Asked>,
-    /// The rows by ascending key. A deleted row is there, without values.
+    pub asked: Option<PrimaryKeyFilter>,
+    /// The rows in ascending key order. Deleted rows appear as tombstones without values.
     pub records: Vec<Record>,
 }
 
 impl ProvenRange {
-    fn check(&self, header: &Header) -> Result<Listed, ProofError> {
+    fn check(&self, header: &Header) -> Result<VerifiedRange, ProofError> {
         let Self { table, from, to, asked, low, rows } = self;
-        let is_asked =
-            |asked: &Asked| *table == Table::Rows && asked.bounds(*from) == Some((*from, *to));
-        if !asked.as_ref().is_none_or(is_asked) {
-            return Err(ProofError::OtherKeys { from: *from, to: *to });
+        let matches_range = |asked: &PrimaryKeyFilter| {
+            *table == Table::Rows && asked.bounds(*from) == Some((*from, *to))
+        };
+        if !asked.as_ref().is_none_or(matches_range) {
+            return Err(ProofError::KeyMismatch { from: *from, to: *to });
         }
-        check_list(header, *table, (*from, *to), low, rows)?;
+        check_range(header, *table, (*from, *to), low, rows)?;
         let records = rows.iter().map(|row| row.record.clone()).collect();
-        Ok(Listed { table: *table, from: *from, to: *to, asked: asked.clone(), records })
+        Ok(VerifiedRange { table: *table, from: *from, to: *to, asked: asked.clone(), records })
     }
 }
 
 impl RangesProof {
-    pub(crate) fn check(&self, trust: &Trust) -> Result<(Final, Fact), ProofError> {
+    pub(crate) fn check(&self, trust: &LightClient) -> Result<(VerifiedHeader, Fact), ProofError> {
         let at = trust.check(&self.at)?;
         let lists = self.ranges.iter().map(|range| range.check(&self.at.header));
         Ok((at, Fact::Ranges { lists: lists.collect::<Result<_, _>>()? }))

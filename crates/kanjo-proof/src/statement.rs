@@ -1,32 +1,32 @@
-//! What a proof that checked has proven, in plain fields and in a few lines for people.
+//! The statement that a verified proof establishes, as structured data and as human-readable text.
 
-use crate::lines::{Key, Line, ReasonLine, reversal_name, write_extra};
-use crate::ranges::Listed;
-use crate::tables::Lists;
-use crate::trust::Final;
+use crate::lines::{ReasonLine, RecordLine, RowKeyLine, reversal_name, write_extra};
+use crate::ranges::VerifiedRange;
+use crate::tables::RangesDisplay;
+use crate::trust::VerifiedHeader;
 use crate::utc::Utc;
-use kanjo_types::membership::Vouched;
+use kanjo_types::membership::CertificateSigners;
 use kanjo_types::record::{RowKey, TransactionRecord, WalletRecord, WalletStateRecord};
-use kanjo_types::standing::{ActRecord, ReversalMove, ReversalRecord};
+use kanjo_types::standing::{ActionRecord, ReversalMove, ReversalRecord};
 use kanjo_types::{ChainId, Hash, Header, Receipt, Record, SignedTransaction, Table, TokenId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// More rows than this are counted, not listed, in the form for people.
+/// Maximum number of rows listed in the human-readable form. Further rows are only counted.
 const ROWS_SHOWN_MAX: usize = 20;
 
-/// What was proven.
+/// The result of verifying a proof.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Statement {
-    /// Of which ledger.
+    /// Chain id of the ledger.
     pub chain: ChainId,
-    /// At which final header; the later one when there are two.
-    pub at: Final,
-    /// What.
+    /// The final header at which the fact holds; the later one if the proof has two.
+    pub at: VerifiedHeader,
+    /// The proven fact.
     pub fact: Fact,
 }
 
-/// What holds at the header of a [`Statement`].
+/// A fact that holds at the header of a [`Statement`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Fact {
@@ -42,7 +42,7 @@ pub enum Fact {
         /// The key.
         key: RowKey,
     },
-    /// These are all rows of the table with `from ≤ key ≤ to`.
+    /// These are exactly the rows of the table with `from ≤ key ≤ to`.
     Range {
         /// The table.
         #[serde(rename = "table")]
@@ -51,23 +51,23 @@ pub enum Fact {
         from: RowKey,
         /// Last key.
         to: RowKey,
-        /// The rows by ascending key.
+        /// The rows in ascending key order.
         records: Vec<Record>,
     },
-    /// The wallet exists and holds this and nothing else.
+    /// The wallet exists and has exactly these balances.
     Wallet {
         /// The wallet.
         wallet: WalletRecord,
-        /// Its state in every token that it ever held, by ascending token.
+        /// The wallet's state in every token that it has ever held, in ascending order of token id.
         states: Vec<WalletStateRecord>,
     },
-    /// The record was made in this block.
+    /// The record was created in this block.
     Version {
         /// The record.
         record: Record,
-        /// Receipt of the transaction that made it.
+        /// Receipt of the transaction that created the record.
         receipt: Receipt,
-        /// That transaction, when the proof has it.
+        /// That transaction, if the proof includes it.
         transaction: Option<SignedTransaction>,
     },
     /// The transaction is in this block, with this result.
@@ -85,31 +85,31 @@ pub enum Fact {
     Block {
         /// Its header.
         block: Header,
-        /// A later final header that has it in its history.
-        within: Option<Final>,
+        /// A later final header whose history contains the block.
+        within: Option<VerifiedHeader>,
     },
-    /// The ledger at this header is the ledger at the earlier one and what was added since.
+    /// The ledger at this header is an append-only extension of the ledger at the earlier one.
     Extends {
         /// The earlier header.
-        earlier: Final,
+        earlier: VerifiedHeader,
     },
-    /// Each of these lists has all rows between its keys.
+    /// Each of these ranges is complete.
     Ranges {
-        /// The lists.
-        lists: Vec<Listed>,
+        /// The ranges.
+        lists: Vec<VerifiedRange>,
     },
-    /// The transaction was in the ledger, and was reversed or followed.
+    /// The transaction is in the ledger and was reversed, or was followed by a reversal's clawback.
     Reversal {
-        /// At which final header the transaction is in the ledger.
-        made_at: Final,
+        /// The final header of the block that contains the transaction.
+        made_at: VerifiedHeader,
         /// The transaction.
         transaction: SignedTransaction,
         /// Its receipt.
         receipt: Receipt,
-        /// What was done with it.
+        /// The reversal record.
         reversal: ReversalRecord,
-        /// By which act.
-        act: ActRecord,
+        /// The action that ordered the reversal.
+        act: ActionRecord,
     },
 }
 
@@ -118,12 +118,12 @@ impl fmt::Display for Statement {
         writeln!(f, "{}", self.fact)?;
         writeln!(f, "  at      {}", self.at)?;
         writeln!(f, "  header  {}", self.at.header)?;
-        writeln!(f, "  signed  {}", Signers(&self.at))?;
+        writeln!(f, "  signed  {}", SignersLine(&self.at))?;
         write!(f, "  ledger  {}", self.chain)
     }
 }
 
-impl fmt::Display for Final {
+impl fmt::Display for VerifiedHeader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "height {}, {}", self.height, Utc(self.time_ms))
     }
@@ -132,15 +132,15 @@ impl fmt::Display for Final {
 impl fmt::Display for Fact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::State { record } => write!(f, "{} is current", Line(record)),
+            Self::State { record } => write!(f, "{} is current", RecordLine(record)),
             Self::Absence { table, key } => {
-                write!(f, "there is no {}", Key(*table, *key))
+                write!(f, "there is no {}", RowKeyLine(*table, *key))
             }
             Self::Range { rows, from, to, records } => {
                 write!(f, "{} rows of {rows:?} from {} to {}", records.len(), from.0, to.0)?;
                 write_lines(f, records.iter())
             }
-            Self::Ranges { lists } => write!(f, "{}", Lists(lists)),
+            Self::Ranges { lists } => write!(f, "{}", RangesDisplay(lists)),
             Self::Wallet { wallet, states } => {
                 write!(f, "wallet {} of user {} holds", wallet.id, wallet.owner)?;
                 if states.is_empty() {
@@ -153,7 +153,7 @@ impl fmt::Display for Fact {
                 write_rest(f, states.len())
             }
             Self::Version { record, receipt, .. } => {
-                write!(f, "{} was made by transaction {}", Line(record), receipt.id)
+                write!(f, "{} was created by transaction {}", RecordLine(record), receipt.id)
             }
             Self::Transaction { transaction, record, receipt, .. } => {
                 let operations = transaction.body.operations.len();
@@ -175,8 +175,8 @@ impl fmt::Display for Fact {
                 let (original, author) = (reversal.original, transaction.body.author);
                 let kind = reversal_name(reversal.kind);
                 write!(f, "transaction {original} of user {author}")?;
-                write!(f, "\n  made    {made_at}")?;
-                write!(f, "\n  {kind} in token {} by act {}", reversal.token, act.id)?;
+                write!(f, "\n  block   {made_at}")?;
+                write!(f, "\n  {kind} in token {} by action {}", reversal.token, act.id)?;
                 write!(f, "\n  reason  {}", ReasonLine(&act.reason))?;
                 for moved in reversal.moves.iter().take(ROWS_SHOWN_MAX) {
                     write_move(f, reversal.token, moved)?;
@@ -204,7 +204,7 @@ fn write_lines<'a>(
 ) -> fmt::Result {
     let count = records.len();
     for record in records.take(ROWS_SHOWN_MAX) {
-        write!(f, "\n  {}", Line(record))?;
+        write!(f, "\n  {}", RecordLine(record))?;
     }
     write_rest(f, count)
 }
@@ -216,12 +216,12 @@ fn write_rest(f: &mut fmt::Formatter<'_>, count: usize) -> fmt::Result {
     }
 }
 
-/// Who signed.
-struct Signers<'a>(&'a Final);
+/// Displays the voters who signed a header.
+struct SignersLine<'a>(&'a VerifiedHeader);
 
-impl fmt::Display for Signers<'_> {
+impl fmt::Display for SignersLine<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Vouched { signed_by, executors, voters } = &self.0.vouched;
+        let CertificateSigners { signed_by, executors, voters } = &self.0.vouched;
         let (votes, shown) = (signed_by.len(), signed_by.get(..ROWS_SHOWN_MAX));
         write!(f, "by {}", shown.unwrap_or(signed_by).join(", "))?;
         if let rest @ 1.. = votes.saturating_sub(ROWS_SHOWN_MAX) {

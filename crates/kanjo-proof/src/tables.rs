@@ -1,8 +1,8 @@
-//! Rows of tables of users for people: with the names of their columns, as the definition that was
-//! proven beside them has them.
+//! Human-readable display of verified rows of user-defined tables. Column names come from the table
+//! definition in the same proof.
 
-use crate::lines::Line;
-use crate::ranges::{Asked, Listed};
+use crate::lines::RecordLine;
+use crate::ranges::{PrimaryKeyFilter, VerifiedRange};
 use crate::utc::{Date, Utc};
 use kanjo_types::record::Record;
 use kanjo_types::relation::{ColumnType, Definition, RelationRecord};
@@ -10,17 +10,18 @@ use kanjo_types::row::{RowRecord, Value, ordered_key, relation_bounds, relation_
 use kanjo_types::{RelationId, Table};
 use std::fmt::{self, Display, Formatter};
 
-/// Longer texts are cut; the JSON form has them whole.
+/// Longer text values are truncated. The JSON form contains them in full.
 const TEXT_SHOWN_MAX: usize = 100;
-/// More rows than this are counted, not listed.
+/// Maximum number of rows listed. Further rows are only counted.
 const ROWS_SHOWN_MAX: usize = 20;
 
-/// Lists that were proven at one header.
-pub(crate) struct Lists<'a>(pub &'a [Listed]);
+/// Displays the ranges verified at one header.
+pub(crate) struct RangesDisplay<'a>(pub &'a [VerifiedRange]);
 
-impl Display for Lists<'_> {
+impl Display for RangesDisplay<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        // Definitions are there to read the rows by, unless nothing else was asked for.
+        // Definitions only supply column names, so they are shown only if the proof has no table
+        // rows.
         let has_rows = self.0.iter().any(|list| list.table == Table::Rows);
         let shown = self.0.iter().filter(|list| !has_rows || list.table != Table::Relations);
         for (number, list) in shown.enumerate() {
@@ -34,7 +35,7 @@ impl Display for Lists<'_> {
                 _ => {
                     let (count, table) = (list.records.len(), list.table);
                     write!(f, "{count} rows of {table:?} from {} to {}", list.from.0, list.to.0)?;
-                    write_all(f, list.records.iter().map(Line))?;
+                    write_all(f, list.records.iter().map(RecordLine))?;
                 }
             }
         }
@@ -42,7 +43,7 @@ impl Display for Lists<'_> {
     }
 }
 
-impl Lists<'_> {
+impl RangesDisplay<'_> {
     fn definition(&self, number: RelationId) -> Option<(&RelationRecord, &Definition)> {
         let mut relations = self.0.iter().flat_map(|list| &list.records);
         relations.find_map(|record| match record {
@@ -70,7 +71,7 @@ fn write_all<T: Display>(
 
 fn write_rows(
     f: &mut Formatter<'_>,
-    list: &Listed,
+    list: &VerifiedRange,
     relation: &RelationRecord,
     table: &Definition,
 ) -> fmt::Result {
@@ -82,15 +83,17 @@ fn write_rows(
         Record::Row(row) => Some((row.as_ref(), row.values.as_ref()?)),
         _ => None,
     });
-    // Around the ends lie rows whose keys begin alike.
-    let rows = rows.filter(|(_, values)| is_asked(list.asked.as_ref(), table, values));
+    // Near its ends, the key range can include rows that merely share a key prefix.
+    let rows = rows.filter(|(_, values)| matches_filter(list.asked.as_ref(), table, values));
     let rows: Vec<RowLine<'_>> = rows.map(|(row, values)| RowLine { row, values, table }).collect();
     match (&list.asked, rows.as_slice()) {
-        (Some(Asked::Key(key)), []) => {
+        (Some(PrimaryKeyFilter::Key(key)), []) => {
             write!(f, "there is no row of table {name} with {}", KeyLine(key, table))
         }
-        (Some(Asked::Key(_)), [row]) => write!(f, "row of table {name}: {row} is current"),
-        (Some(Asked::Between(from, to)), _) => {
+        (Some(PrimaryKeyFilter::Key(_)), [row]) => {
+            write!(f, "row of table {name}: {row} is current")
+        }
+        (Some(PrimaryKeyFilter::Between(from, to)), _) => {
             let (count, from, to) = (rows.len(), KeyLine(from, table), KeyLine(to, table));
             write!(f, "{count} rows of table {name} from {from} to {to}, none left out")?;
             write_all(f, rows.iter())
@@ -107,16 +110,16 @@ fn write_rows(
     }
 }
 
-/// Is the row one of those asked for?
-fn is_asked(asked: Option<&Asked>, table: &Definition, values: &[Value]) -> bool {
-    let Some(Asked::Between(from, to)) = asked else { return true };
+/// Returns whether the row matches the primary key filter.
+fn matches_filter(filter: Option<&PrimaryKeyFilter>, table: &Definition, values: &[Value]) -> bool {
+    let Some(PrimaryKeyFilter::Between(from, to)) = filter else { return true };
     let key = table.primary.iter().map(|at| table.value(values, *at));
     let keys = (ordered_key(key), ordered_key(from), ordered_key(to));
     let (Some(key), Some(from), Some(to)) = keys else { return true };
     key >= from && (key <= to || key.starts_with(&to))
 }
 
-/// A row with the names of its columns.
+/// Displays a row with its column names.
 struct RowLine<'a> {
     row: &'a RowRecord,
     values: &'a [Value],
@@ -127,14 +130,14 @@ impl Display for RowLine<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for (at, column) in (0u16..).zip(&self.table.columns) {
             let comma = if at == 0 { "" } else { ", " };
-            let value = Shown(self.table.value(self.values, at), column.kind);
+            let value = ValueDisplay(self.table.value(self.values, at), column.kind);
             write!(f, "{comma}{} = {value}", column.name)?;
         }
         write!(f, " (version {})", self.row.links.version)
     }
 }
 
-/// Leading values of a primary key.
+/// Displays the leading values of a primary key.
 struct KeyLine<'a>(&'a [Value], &'a Definition);
 
 impl Display for KeyLine<'_> {
@@ -142,16 +145,16 @@ impl Display for KeyLine<'_> {
         let columns = self.1.primary.iter().filter_map(|at| self.1.columns.get(usize::from(*at)));
         for (number, (value, column)) in self.0.iter().zip(columns).enumerate() {
             let comma = if number == 0 { "" } else { ", " };
-            write!(f, "{comma}{} = {}", column.name, Shown(value, column.kind))?;
+            write!(f, "{comma}{} = {}", column.name, ValueDisplay(value, column.kind))?;
         }
         Ok(())
     }
 }
 
-/// A value of a column.
-struct Shown<'a>(&'a Value, ColumnType);
+/// Displays a column value.
+struct ValueDisplay<'a>(&'a Value, ColumnType);
 
-impl Display for Shown<'_> {
+impl Display for ValueDisplay<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self.0 {
             Value::Null => write!(f, "null"),
@@ -196,16 +199,16 @@ fn write_numeric(f: &mut Formatter<'_>, digits: i128, scale: u8) -> fmt::Result 
     }
 }
 
-/// In quotes, with control characters written out, so that it can't look like something else.
+/// Writes quoted text with control characters escaped, so that a value cannot spoof other output.
 fn write_text(f: &mut Formatter<'_>, text: &str) -> fmt::Result {
     write!(f, "'")?;
-    let mut letters = text.chars();
-    for letter in letters.by_ref().take(TEXT_SHOWN_MAX) {
-        match letter {
+    let mut chars = text.chars();
+    for ch in chars.by_ref().take(TEXT_SHOWN_MAX) {
+        match ch {
             '\'' => write!(f, "''")?,
-            letter if letter.is_control() => write!(f, "{}", letter.escape_default())?,
-            letter => write!(f, "{letter}")?,
+            ch if ch.is_control() => write!(f, "{}", ch.escape_default())?,
+            ch => write!(f, "{ch}")?,
         }
     }
-    write!(f, "{}'", if letters.next().is_some() { "…" } else { "" })
+    write!(f, "{}'", if chars.next().is_some() { "…" } else { "" })
 }

@@ -1,18 +1,18 @@
-//! One tree of the state: which of its digests are in memory, and what is computed from them.
+//! The Merkle tree of one partition, which stores only every third level and recomputes the others.
 //!
 //! ```text
-//! level      6          ·          kept
-//!            5, 4      ╱ ╲         computed from the eight below
-//!            3       · … ·         kept: the lowest, in this tree
-//!            2, 1   ╱ ╲ ╱ ╲        not there: eight leaves come together, or are given again
+//! level      6          ·          stored
+//!            5, 4      ╱ ╲         computed from the group of eight below
+//!            3       · … ·         stored: the base level of this tree
+//!            2, 1   ╱ ╲ ╱ ╲        not stored: the caller supplies groups of eight leaves
 //!            0      leaves
 //! ```
-//! Digests of a kept level lie side by side, so a node three levels above takes one wait for memory
-//! instead of three.
+//! The digests of a stored level are contiguous, so computing a node three levels up costs one
+//! memory stall instead of three.
 //!
 //! # Invariants
-//! - Kept level `k` holds a digest for each node that has leaves, padded to whole groups of eight
-//!   with that of the empty subtree, so that the 64 input bytes of a node lie in a cache line.
+//! - Stored level `k` holds a digest for each node that has leaves, padded to whole groups of eight
+//!   with the digest of the empty subtree. The 64 input bytes of a node lie in one cache line.
 
 use crate::chunked::Chunked;
 use crate::lanes::{self, BATCH, LEAF_BYTES, NODE_BYTES};
@@ -22,12 +22,13 @@ use kanjo_types::{Hash, Table};
 use std::sync::LazyLock;
 
 pub(crate) const LEVELS_MAX: usize = 33;
-/// Of so many levels of a tree the lowest is kept, and digests of a group have one above them all.
+/// Distance between stored levels. The digests of a group share one ancestor on the next stored
+/// level.
 pub(crate) const STEP: usize = 3;
 pub(crate) const GROUP: usize = 1 << STEP;
-/// Pairs of a group.
+/// Number of pairs in a group.
 const GROUP_PAIRS: usize = GROUP / 2;
-/// Groups whose pairs fill a call.
+/// Number of groups whose pairs fill one SIMD batch.
 pub(crate) const GROUPS: usize = BATCH / GROUP_PAIRS;
 
 const _: () = assert!(1u64 << (LEVELS_MAX - 1) == LEAVES_MAX);
@@ -46,25 +47,25 @@ static EMPTY: LazyLock<[Digest; LEVELS_MAX]> = LazyLock::new(|| {
     levels
 });
 
-/// Digest of a subtree without leaves, `level` levels above the leaves (0 … 32).
+/// Returns the digest of an empty subtree of height `level` (0 … 32).
 #[must_use]
 pub fn empty_subtree(level: usize) -> Hash {
     Hash(EMPTY.get(level).copied().unwrap_or_default())
 }
 
-/// The lowest level whose digests are kept in the trees of a table, which is how much memory a row
-/// takes there, and how much there is to hash when it changes.
-pub(crate) const fn lowest_kept(table: Table) -> usize {
+/// Returns the lowest stored level in the trees of `table`. A higher level takes less memory per
+/// row but more hashing per change.
+pub(crate) const fn lowest_stored_level(table: Table) -> usize {
     match table {
-        // Their rows hardly ever change.
+        // These rows rarely change.
         Table::Users | Table::Wallets => 3,
-        // Every payment changes two.
+        // Every payment changes two of these rows.
         Table::WalletStates => 2,
         _ => 0,
     }
 }
 
-/// Two neighbours on a level: the input of the node above them.
+/// Two sibling digests: the hash input of their parent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 #[repr(C, align(64))]
 pub(crate) struct Pair([Digest; 2]);
@@ -94,42 +95,43 @@ impl Pair {
     }
 }
 
-/// The lowest digests that a tree keeps: all others follow from them, without its leaves.
+/// The lowest stored level of a tree, from which all higher levels can be rebuilt without the
+/// leaves.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Floor {
+pub struct BaseLevel {
     leaves: u64,
     low_root: Digest,
     lowest: Chunked<Pair>,
 }
 
-/// One tree.
+/// The tree of one partition.
 #[derive(Clone)]
 pub(crate) struct Tree {
     pub(crate) leaves: u64,
     lowest: usize,
-    /// Root of a tree that ends below the lowest kept level.
+    /// The root, if the tree is too shallow to reach the base level.
     low_root: Digest,
-    /// The kept levels up to the root, or the last below it.
-    kept: Vec<Chunked<Pair>>,
+    /// The stored levels, from the base level up to the highest one at or below the root.
+    stored: Vec<Chunked<Pair>>,
 }
 
 impl Tree {
-    /// The height of a kept level above the leaves.
-    fn level(&self, kept: usize) -> usize {
-        self.lowest + kept * STEP
+    /// Returns the height above the leaves of the stored level with this index.
+    fn level(&self, stored: usize) -> usize {
+        self.lowest + stored * STEP
     }
 
-    /// How many levels are kept above the lowest.
-    pub(crate) fn kept_above(&self) -> usize {
+    /// Returns the number of stored levels above the base level.
+    pub(crate) fn stored_above_base(&self) -> usize {
         (tree_depth(self.leaves) as usize).saturating_sub(self.lowest) / STEP
     }
 
-    /// Digest of a node on the lowest kept level or above: of a subtree without leaves when it lies
-    /// beyond them.
+    /// Returns the digest of a node at or above the base level. A node beyond the last leaf has the
+    /// digest of the empty subtree.
     pub(crate) fn digest(&self, level: usize, node: u64) -> Digest {
         let above = level.saturating_sub(self.lowest);
         if above.is_multiple_of(STEP) {
-            let pairs = self.kept.get(above / STEP);
+            let pairs = self.stored.get(above / STEP);
             let pair = pairs.and_then(|pairs| pairs.get(usize::try_from(node / 2).ok()?));
             return pair.map_or_else(|| empty_subtree(level).0, |pair| pair.get(node));
         }
@@ -137,14 +139,14 @@ impl Tree {
         lanes::hash_node(&below(0), &below(1))
     }
 
-    /// Sets a digest of a kept level.
-    pub(crate) fn set(&mut self, kept: usize, node: u64, digest: Digest) {
+    /// Sets a digest on a stored level.
+    pub(crate) fn set(&mut self, stored: usize, node: u64, digest: Digest) {
         let position = usize::try_from(node / 2).unwrap_or(usize::MAX);
-        let level = self.level(kept);
-        if self.kept.len() <= kept {
-            self.kept.resize_with(kept + 1, Chunked::default);
+        let level = self.level(stored);
+        if self.stored.len() <= stored {
+            self.stored.resize_with(stored + 1, Chunked::default);
         }
-        let Some(pairs) = self.kept.get_mut(kept) else { return };
+        let Some(pairs) = self.stored.get_mut(stored) else { return };
         if position >= pairs.len() {
             assert!(position == pairs.len(), "levels grow without gaps");
             pairs.extend([Pair::empty(level); GROUP_PAIRS]);
@@ -154,11 +156,11 @@ impl Tree {
         }
     }
 
-    /// The pairs of a group, one after the other.
-    pub(crate) fn group(&self, kept: usize, group: u64) -> impl Iterator<Item = &Pair> {
-        let pairs = self.kept.get(kept);
+    /// Iterates over the pairs of a group.
+    pub(crate) fn group(&self, stored: usize, group: u64) -> impl Iterator<Item = &Pair> {
+        let pairs = self.stored.get(stored);
         let first = usize::try_from(group).unwrap_or(usize::MAX).saturating_mul(GROUP_PAIRS);
-        (0..GROUP_PAIRS).filter_map(move |place| pairs?.get(first.checked_add(place)?))
+        (0..GROUP_PAIRS).filter_map(move |offset| pairs?.get(first.checked_add(offset)?))
     }
 
     pub(crate) fn root(&self) -> Hash {
@@ -169,45 +171,46 @@ impl Tree {
         Hash(self.digest(depth, 0))
     }
 
-    /// Notes leaves that come together, from slot `first` on. Their node on the lowest kept level
-    /// is still to be [set](Self::set).
-    pub(crate) fn note(&mut self, first: u64, digests: &[Digest]) {
-        let (together, end) = (1 << self.lowest, first + digests.len() as u64);
+    /// Accounts for the leaf group that starts at slot `first`. The caller must still
+    /// [set](Self::set) its node on the base level.
+    pub(crate) fn record_leaf_group(&mut self, first: u64, digests: &[Digest]) {
+        let (group_size, end) = (1 << self.lowest, first + digests.len() as u64);
         assert!(first <= self.leaves, "slots are taken without gaps");
-        let is_whole = first.is_multiple_of(together) && end >= self.leaves.min(first + together);
-        assert!(is_whole, "leaves that come together are given together");
+        let is_whole =
+            first.is_multiple_of(group_size) && end >= self.leaves.min(first + group_size);
+        assert!(is_whole, "all leaves of a leaf group must be given together");
         self.leaves = self.leaves.max(end);
         let depth = tree_depth(self.leaves) as usize;
         if depth < self.lowest {
             let mut all = digests.to_vec();
             all.resize(1 << depth, [0; 32]);
-            self.low_root = raised(all, depth).first().copied().unwrap_or_default();
+            self.low_root = hash_up(all, depth).first().copied().unwrap_or_default();
         }
     }
 
-    /// Takes away the leaves from the slot `leaves` on. Gives the nodes of the lowest kept level
-    /// that have none left. The one that lost some is stale until the rest is
-    /// [noted](Self::note).
-    pub(crate) fn cut(&mut self, leaves: u64) -> std::ops::Range<u64> {
-        let together = 1 << self.lowest;
-        let gone = leaves.div_ceil(together)..self.leaves.div_ceil(together);
-        gone.clone().for_each(|node| self.set(0, node, empty_subtree(self.lowest).0));
+    /// Truncates the tree to `leaves` leaves and returns the base-level nodes that became empty. A
+    /// node that lost only some leaves is stale until the rest are
+    /// [recorded](Self::record_leaf_group).
+    pub(crate) fn truncate(&mut self, leaves: u64) -> std::ops::Range<u64> {
+        let group_size = 1 << self.lowest;
+        let emptied = leaves.div_ceil(group_size)..self.leaves.div_ceil(group_size);
+        emptied.clone().for_each(|node| self.set(0, node, empty_subtree(self.lowest).0));
         self.leaves = self.leaves.min(leaves.max(1));
-        gone
+        emptied
     }
 
-    /// Levels that are there, also those that so few leaves don't need.
+    /// Returns the number of stored levels, including any that a truncation left above the root.
     pub(crate) fn levels(&self) -> usize {
-        self.kept.len()
+        self.stored.len()
     }
 
-    /// Digests beside the way from a leaf to the root, lowest first. `beside` are the leaves that
-    /// come together with it, itself included; none when they are not those of this tree.
-    pub(crate) fn siblings(&self, slot: u64, beside: Vec<Digest>) -> Option<Vec<Hash>> {
+    /// Returns the sibling digests from a leaf to the root, lowest first. `leaf_group` holds the
+    /// digests of the leaf's whole group. Returns `None` if they do not match this tree.
+    pub(crate) fn siblings(&self, slot: u64, leaf_group: Vec<Digest>) -> Option<Vec<Hash>> {
         let depth = tree_depth(self.leaves) as usize;
         let mut siblings = Vec::with_capacity(depth);
         if self.lowest > 0 {
-            let mut digests = beside;
+            let mut digests = leaf_group;
             digests.resize(1 << self.lowest, [0; 32]);
             for level in 0..self.lowest {
                 let at = usize::try_from(slot >> level).ok()? % digests.len();
@@ -216,7 +219,7 @@ impl Tree {
                 } else if level == depth && digests.first() != Some(&self.low_root) {
                     return None;
                 }
-                digests = raised(digests, 1);
+                digests = hash_up(digests, 1);
             }
             let node = self.digest(self.lowest, slot >> self.lowest);
             if digests.first() != Some(&node) {
@@ -228,12 +231,12 @@ impl Tree {
         Some(siblings)
     }
 
-    /// Builds a tree from all its leaves, in order of slots.
+    /// Builds a tree from all its leaves, in slot order.
     pub(crate) fn build(table: Table, partition: u16, leaves: impl Iterator<Item = Leaf>) -> Self {
-        let lowest = lowest_kept(table);
-        let mut pairs = Pairs { level: lowest, ..Pairs::default() };
+        let lowest = lowest_stored_level(table);
+        let mut pairs = LevelBuilder { level: lowest, ..LevelBuilder::default() };
         let (mut leaves, mut count) = (leaves.fuse(), 0u64);
-        let mut tree = Self { leaves: 0, lowest, low_root: [0; 32], kept: Vec::new() };
+        let mut tree = Self { leaves: 0, lowest, low_root: [0; 32], stored: Vec::new() };
         loop {
             let batch: Vec<_> = leaves.by_ref().take(BATCH).collect();
             if batch.is_empty() {
@@ -241,68 +244,74 @@ impl Tree {
             }
             let mut digests = leaf_digests(batch.iter().map(|leaf| (leaf, table, partition)));
             if count == 0 && digests.len() <= 1 << lowest {
-                tree.note(0, &digests);
+                tree.record_leaf_group(0, &digests);
             }
             count += digests.len() as u64;
             digests.resize(digests.len().next_multiple_of(1 << lowest), [0; 32]);
-            pairs.append(&raised(digests, lowest));
+            pairs.append(&hash_up(digests, lowest));
         }
         assert!((1..=LEAVES_MAX).contains(&count), "a partition has 1 to 2^32 leaves");
         tree.leaves = count;
-        tree.kept.push(pairs.finish());
-        tree.raise();
+        tree.stored.push(pairs.finish());
+        tree.build_upper_levels();
         tree
     }
 
-    /// Computes the levels above the lowest.
-    fn raise(&mut self) {
-        for kept in 1..=self.kept_above() {
-            let mut pairs = Pairs { level: self.level(kept), ..Pairs::default() };
-            let below = self.kept.last().into_iter().flat_map(Chunked::pieces);
-            // A piece holds whole groups.
-            for groups in below.flat_map(|piece| piece.chunks(BATCH)) {
+    /// Computes the stored levels above the base level.
+    fn build_upper_levels(&mut self) {
+        for stored in 1..=self.stored_above_base() {
+            let mut pairs = LevelBuilder { level: self.level(stored), ..LevelBuilder::default() };
+            let below = self.stored.last().into_iter().flat_map(Chunked::chunks);
+            // A chunk holds only whole groups.
+            for groups in below.flat_map(|chunk| chunk.chunks(BATCH)) {
                 let count = groups.len() / GROUP_PAIRS;
-                let above = above_groups(groups.iter(), count);
+                let above = hash_groups(groups.iter(), count);
                 pairs.append(above.get(..count).unwrap_or_default());
             }
-            self.kept.push(pairs.finish());
+            self.stored.push(pairs.finish());
         }
     }
 
-    pub(crate) fn floor(&self) -> Floor {
-        let lowest = self.kept.first().cloned().unwrap_or_default();
-        Floor { leaves: self.leaves, low_root: self.low_root, lowest }
+    pub(crate) fn base_level(&self) -> BaseLevel {
+        let lowest = self.stored.first().cloned().unwrap_or_default();
+        BaseLevel { leaves: self.leaves, low_root: self.low_root, lowest }
     }
 
-    /// The tree of a table above its lowest digests; `None` when they are not those of so many
-    /// leaves.
-    pub(crate) fn above(table: Table, leaves: u64, floor: Floor) -> Option<Self> {
-        let Floor { leaves: of, low_root, lowest: mut pairs } = floor;
-        let lowest = lowest_kept(table);
+    /// Rebuilds a tree of `table` from its base level. Returns `None` if that level does not fit a
+    /// tree of `leaves` leaves.
+    pub(crate) fn from_base_level(
+        table: Table,
+        leaves: u64,
+        base_level: BaseLevel,
+    ) -> Option<Self> {
+        let BaseLevel { leaves: saved_leaves, low_root, lowest: mut pairs } = base_level;
+        let lowest = lowest_stored_level(table);
         let nodes = usize::try_from(leaves.div_ceil(1 << lowest)).ok()?;
         let needed = nodes.div_ceil(2).next_multiple_of(GROUP_PAIRS);
-        let fits = of == leaves && (1..=LEAVES_MAX).contains(&leaves) && pairs.len() >= needed;
+        let fits =
+            saved_leaves == leaves && (1..=LEAVES_MAX).contains(&leaves) && pairs.len() >= needed;
         if !fits {
             return None;
         }
-        // A tree that was larger has empty ones left.
+        // A truncated tree has trailing empty pairs.
         while pairs.len() > needed {
             pairs.pop();
         }
-        let mut tree = Self { leaves, lowest, low_root, kept: vec![pairs] };
-        // Some of those beyond the leaves are not below the root until the tree grows.
+        let mut tree = Self { leaves, lowest, low_root, stored: vec![pairs] };
+        // Reset the padding: the root does not cover all of it until the tree grows, so it is
+        // unverified.
         let beyond = nodes as u64..2 * needed as u64;
         beyond.for_each(|node| tree.set(0, node, empty_subtree(lowest).0));
-        tree.raise();
+        tree.build_upper_levels();
         Some(tree)
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.kept.iter().map(Chunked::memory_bytes).sum()
+        self.stored.iter().map(Chunked::memory_bytes).sum()
     }
 }
 
-/// Digests of leaves of any trees.
+/// Hashes leaves, which may belong to different trees.
 pub(crate) fn leaf_digests<'a>(
     mut leaves: impl ExactSizeIterator<Item = (&'a Leaf, Table, u16)>,
 ) -> Vec<Digest> {
@@ -320,8 +329,8 @@ pub(crate) fn leaf_digests<'a>(
     digests
 }
 
-/// The digests `levels` levels above neighbours, of which there are whole groups of 2^levels.
-pub(crate) fn raised(mut digests: Vec<Digest>, levels: usize) -> Vec<Digest> {
+/// Hashes adjacent digests `levels` levels up. Their number must be a multiple of 2^levels.
+pub(crate) fn hash_up(mut digests: Vec<Digest>, levels: usize) -> Vec<Digest> {
     for _ in 0..levels {
         let mut above = vec![[0; 32]; digests.len() / 2];
         for (below, above) in digests.chunks(2 * BATCH).zip(above.chunks_mut(BATCH)) {
@@ -332,8 +341,9 @@ pub(crate) fn raised(mut digests: Vec<Digest>, levels: usize) -> Vec<Digest> {
     digests
 }
 
-/// The digests three levels above `groups` whole groups, at most [`GROUPS`], given as their pairs.
-pub(crate) fn above_groups<'a>(
+/// Returns the ancestor three levels above each of `groups` whole groups (at most [`GROUPS`]),
+/// given their pairs.
+pub(crate) fn hash_groups<'a>(
     pairs: impl Iterator<Item = &'a Pair>,
     groups: usize,
 ) -> [Digest; GROUPS] {
@@ -353,7 +363,7 @@ pub(crate) fn above_groups<'a>(
     above
 }
 
-/// Digests of the nodes above neighbours that lie side by side, at most [`BATCH`] nodes.
+/// Hashes adjacent pairs of digests into at most [`BATCH`] parents.
 fn hash_pairs(digests: &[Digest], out: &mut [Digest]) {
     let (pairs, _) = digests.as_flattened().as_chunks::<NODE_BYTES>();
     let mut inputs = [&[0u8; NODE_BYTES]; BATCH];
@@ -363,13 +373,13 @@ fn hash_pairs(digests: &[Digest], out: &mut [Digest]) {
 
 /// A level under construction.
 #[derive(Default)]
-struct Pairs {
+struct LevelBuilder {
     level: usize,
     pairs: Chunked<Pair>,
 }
 
-impl Pairs {
-    /// Only the last call may have an odd number of digests.
+impl LevelBuilder {
+    /// Appends digests. Only the last call may pass an odd number.
     fn append(&mut self, digests: &[Digest]) {
         let (pairs, last) = digests.as_chunks::<2>();
         self.pairs.extend(pairs.iter().map(|pair| Pair(*pair)));

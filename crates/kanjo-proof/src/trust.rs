@@ -1,130 +1,131 @@
-//! What an outsider starts from, a genesis, and what it learns from there: the memberships, epoch
-//! by epoch.
+//! Light client: follows the membership from the genesis, epoch by epoch, and verifies signed
+//! headers.
 //!
 //! ```text
 //!  genesis ── epoch 0 ──certifies──► block with the row of epoch 1 ── epoch 1 ──certifies──► …
 //!             votes above height 0   up to this height               votes above this height
 //! ```
-//! Each step is a [`MembershipProof`]; a certificate counts only for heights of its own epoch, so
-//! that voters who left can't sign new blocks, and new ones can't sign old blocks.
+//! Each step is a [`MembershipProof`]. A certificate is valid only for the heights of its own
+//! epoch, so former voters cannot sign new blocks and new voters cannot sign old ones.
 
 use crate::error::ProofError;
 use crate::proof::MembershipProof;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::block::HEADER_VERSION;
-use kanjo_types::membership::{Membership, Vouched};
+use kanjo_types::membership::{CertificateSigners, Membership};
 use kanjo_types::{Certificate, ChainId, Genesis, Hash, Header};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A header and the votes that made it final.
+/// A header and the quorum certificate that made it final.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct SignedHeader {
-    /// What was agreed.
+    /// The header.
     pub header: Header,
-    /// By whom.
+    /// The votes for the header.
     pub certificate: Certificate,
 }
 
-/// A header that a quorum signed, in plain fields.
+/// A summary of a header whose certificate has been verified.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Final {
+pub struct VerifiedHeader {
     /// Height of the block.
     pub height: u64,
-    /// Ledger time, milliseconds since 1970-01-01 UTC.
+    /// Ledger time, in milliseconds since 1970-01-01 UTC.
     pub time_ms: u64,
     /// Hash of the header.
     pub header: Hash,
-    /// Which membership signed.
+    /// Epoch of the membership that signed.
     pub epoch: u64,
-    /// Who of it.
+    /// The voters who signed.
     #[serde(flatten)]
-    pub vouched: Vouched,
+    pub vouched: CertificateSigners,
 }
 
-/// A genesis and the memberships known from it, against which proofs are checked. Make it once,
-/// check many.
+/// A genesis and the memberships derived from it, against which proofs are verified. One instance
+/// can verify many proofs.
 #[derive(Clone, Debug)]
-pub struct Trust {
+pub struct LightClient {
     chain: ChainId,
-    /// By epoch, from 0; never empty.
-    known: Vec<Arc<Membership>>,
+    /// Memberships indexed by epoch; never empty.
+    memberships: Vec<Arc<Membership>>,
 }
 
-impl Trust {
-    /// Trust in the voters of `genesis`.
+impl LightClient {
+    /// Creates a light client that trusts the voters of `genesis`.
     ///
     /// # Errors
-    /// [`ProofError::Genesis`] when the genesis breaks a rule (two voters with one key
-    /// would count twice).
+    /// Returns [`ProofError::Genesis`] if the genesis is invalid. For example, two voters with the
+    /// same key would count twice.
     pub fn new(genesis: &Genesis) -> Result<Self, ProofError> {
         genesis.check()?;
-        let known = vec![Arc::new(Membership::of_genesis(genesis))];
-        Ok(Self { chain: genesis.chain_id(), known })
+        let memberships = vec![Arc::new(Membership::from_genesis(genesis))];
+        Ok(Self { chain: genesis.chain_id(), memberships })
     }
 
-    /// The ledger.
+    /// Returns the chain id.
     #[must_use]
     pub fn chain(&self) -> ChainId {
         self.chain
     }
 
-    /// The newest epoch that is known.
+    /// Returns the latest known epoch.
     #[must_use]
     pub fn epoch(&self) -> u64 {
-        self.known.len().saturating_sub(1) as u64
+        self.memberships.len().saturating_sub(1) as u64
     }
 
-    /// The membership of an epoch, as far as it is known.
+    /// Returns the membership of an epoch, if it is known.
     #[must_use]
     pub fn membership(&self, epoch: u64) -> Option<&Arc<Membership>> {
-        self.known.get(usize::try_from(epoch).ok()?)
+        self.memberships.get(usize::try_from(epoch).ok()?)
     }
 
-    /// Learns the membership of the next epoch. One that is known already, and is the same, changes
-    /// nothing: many proofs may bring the same memberships.
+    /// Verifies and adds the membership of the next epoch. Idempotent for a membership that is
+    /// already known, because many proofs carry the same ones.
     ///
     /// # Errors
-    /// The first thing wrong, and nothing is learnt: the header or its votes, the way from the row
-    /// to the header, the epoch (not the next), or the height.
+    /// Returns the first failure and adds nothing. The order of checks is: header and certificate,
+    /// path from the row to the header, epoch, height.
     pub fn advance(&mut self, proof: &MembershipProof) -> Result<(), ProofError> {
         self.check(&proof.at)?;
         proof.check_row()?;
-        let made = &proof.membership;
-        if self.membership(made.epoch).is_some_and(|known| **known == *made) {
+        let proven = &proof.membership;
+        if self.membership(proven.epoch).is_some_and(|memberships| **memberships == *proven) {
             return Ok(());
         }
         let next = self.epoch() + 1;
-        if made.epoch != next || proof.at.certificate.epoch + 1 != next {
-            return Err(ProofError::NotNextEpoch { expected: next, found: made.epoch });
+        if proven.epoch != next || proof.at.certificate.epoch + 1 != next {
+            return Err(ProofError::NotNextEpoch { expected: next, found: proven.epoch });
         }
         let at = proof.at.header.height;
-        if made.height != at {
+        if proven.height != at {
             let what = "the height of the membership";
-            return Err(ProofError::Disagree { what, expected: at, found: made.height });
+            return Err(ProofError::ValueMismatch { what, expected: at, found: proven.height });
         }
-        self.learn(Arc::new(made.clone()))
+        self.add_trusted(Arc::new(proven.clone()))
     }
 
-    /// Learns the membership of the next epoch from whoever executes the ledger and needs no proof.
+    /// Adds the membership of the next epoch without a proof, for callers that execute the ledger
+    /// themselves.
     ///
     /// # Errors
-    /// [`ProofError::NotNextEpoch`], and nothing is learnt.
-    pub fn learn(&mut self, membership: Arc<Membership>) -> Result<(), ProofError> {
+    /// Returns [`ProofError::NotNextEpoch`] and adds nothing if the epoch is out of sequence.
+    pub fn add_trusted(&mut self, membership: Arc<Membership>) -> Result<(), ProofError> {
         let (expected, found) = (self.epoch() + 1, membership.epoch);
         if found != expected {
             return Err(ProofError::NotNextEpoch { expected, found });
         }
-        self.known.push(membership);
+        self.memberships.push(membership);
         Ok(())
     }
 
-    /// Checks version, ledger and votes of a header.
+    /// Verifies the version, chain id and certificate of a header.
     ///
     /// # Errors
-    /// The first thing wrong, in this order: version, ledger, epoch, whether the height is one of
-    /// that epoch, number of votes, their order, voters and signatures, an executor among them.
-    pub fn check(&self, signed: &SignedHeader) -> Result<Final, ProofError> {
+    /// Returns the first failure, in this order: version, chain id, epoch, height within the epoch,
+    /// number of votes, their order, voters and signatures, presence of an executor.
+    pub fn check(&self, signed: &SignedHeader) -> Result<VerifiedHeader, ProofError> {
         let SignedHeader { header, certificate } = signed;
         if header.version != HEADER_VERSION {
             return Err(ProofError::HeaderVersion(header.version));
@@ -134,7 +135,7 @@ impl Trust {
         }
         let membership = self.membership_at(certificate.epoch, header.height)?;
         let hash = header.hash();
-        Ok(Final {
+        Ok(VerifiedHeader {
             height: header.height,
             time_ms: header.time_ms,
             header: hash,
@@ -143,7 +144,7 @@ impl Trust {
         })
     }
 
-    /// The membership of an epoch, if the height is one that it decides on.
+    /// Returns the membership of `epoch` if `height` belongs to that epoch.
     fn membership_at(&self, epoch: u64, height: u64) -> Result<&Membership, ProofError> {
         let unknown = ProofError::Epoch { found: epoch, known: self.epoch() };
         let membership = self.membership(epoch).ok_or(unknown)?;
@@ -151,6 +152,6 @@ impl Trust {
         let last = self.membership(epoch.saturating_add(1)).map(|next| next.height);
         let is_within =
             above.is_none_or(|above| height > above) && last.is_none_or(|last| height <= last);
-        if is_within { Ok(membership) } else { Err(ProofError::OtherEpoch { epoch, height }) }
+        if is_within { Ok(membership) } else { Err(ProofError::WrongEpoch { epoch, height }) }
     }
 }

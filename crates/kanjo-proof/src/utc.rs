@@ -1,16 +1,16 @@
-//! Times and durations for people.
+//! Human-readable formatting of times and durations.
 
 use std::fmt;
 
-/// Milliseconds since 1970 as `2026-01-31 23:59:59.999 UTC`.
+/// Displays milliseconds since 1970 as `2026-01-31 23:59:59.999 UTC`.
 pub(crate) struct Utc(pub u64);
 
-/// Days since 1970-01-01 as `2026-01-31`.
+/// Displays days since 1970-01-01 as `2026-01-31`.
 pub(crate) struct Date(pub i64);
 
 impl fmt::Display for Date {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Civil date from a day count (Hinnant): years begin in March, eras have 400 years.
+        // Howard Hinnant's `civil_from_days`: years begin in March, and an era has 400 years.
         let shifted = self.0 + 719_468;
         let (era, day) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
         let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
@@ -33,7 +33,7 @@ impl fmt::Display for Utc {
     }
 }
 
-/// A number of milliseconds in the largest unit that has a whole number of it.
+/// Displays a duration in milliseconds, using the largest unit that divides it evenly.
 pub(crate) struct Span(pub u64);
 
 impl fmt::Display for Span {

@@ -1,4 +1,4 @@
-//! What people read about each kind of row, present or absent.
+//! Tests of the human-readable description of each kind of row, present or absent.
 #![allow(missing_docs, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 use crate::common;
@@ -9,7 +9,7 @@ use kanjo_types::record::RowKey;
 use kanjo_types::{Hash, Record, Table, TokenId, TransactionId, UserId, WalletId};
 use serde_json::Value;
 
-/// The records of the test vectors, by name.
+/// Returns the records of the test vectors with their names.
 fn records() -> Vec<(String, Record)> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../vectors/encoding.json");
     let text = std::fs::read_to_string(path).expect("vectors/encoding.json");
@@ -21,15 +21,15 @@ fn records() -> Vec<(String, Record)> {
     vectors.iter().filter(|vector| vector["type"] == "Record").map(of).collect()
 }
 
-/// The first line of the statement that the record is current.
+/// Returns the first line of the statement that the record is current.
 fn line(record: Record) -> String {
-    let (table, key) = record.place().expect("a row");
+    let (table, key) = record.table_and_key().expect("a row");
     let ledger = Ledger::new(1, vec![record]);
     let statement = ledger.state(table, key).check(&ledger.genesis).expect("checks");
     statement.to_string().lines().next().map(str::to_owned).expect("a line")
 }
 
-/// Ids are long: the line with each replaced by its kind.
+/// Abbreviates each id and hash in the line to its first two characters.
 fn without_ids(line: &str) -> String {
     let short = |word: &str| {
         let end = word.find([':', ',', ')']).unwrap_or(word.len());
@@ -40,12 +40,12 @@ fn without_ids(line: &str) -> String {
     line.split(' ').map(short).collect::<Vec<_>>().join(" ")
 }
 
-/// Name and line of each record.
+/// The name and the expected line of each record.
 const LINES: &str = include_str!("lines.txt");
 
 #[test]
-fn every_record_has_a_line_of_its_own() {
-    let rows = records().into_iter().filter(|(_, record)| record.place().is_some());
+fn record_descriptions_match_the_snapshot() {
+    let rows = records().into_iter().filter(|(_, record)| record.table_and_key().is_some());
     let all = rows.map(|(name, record)| format!("{name}: {}", without_ids(&line(record))));
     let all: Vec<String> = all.collect();
     all.iter().for_each(|line| println!("{line}"));
@@ -67,14 +67,14 @@ fn an_absent_row_of_every_table_is_named() {
     assert_eq!(absent(Table::Pendings, item), "there is no pending payment kj…");
     assert_eq!(absent(Table::Bundles, item), "there is no bundle kj…");
     assert_eq!(absent(Table::Schedules, item), "there is no scheduled payment kj…");
-    assert_eq!(absent(Table::Acts, item), "there is no act kj…");
+    assert_eq!(absent(Table::Acts, item), "there is no action kj…");
     assert_eq!(absent(Table::Claims, item), "there is no claim kj…");
     let terms = RowKey::wallet_state(wallet, token);
-    let text = "there is no record of terms of wallet kj… in token 700";
+    let text = "there is no terms record for wallet kj… in token 700";
     assert_eq!(absent(Table::Terms, terms), text);
-    let text = "there is no record of holders for freezer of token 700";
+    let text = "there is no authority record for freezer of token 700";
     assert_eq!(role(Scope::Token(token), Role::Freezer), text);
-    let text = "there is no record of holders for guardian of user kj…";
+    let text = "there is no authority record for guardian of user kj…";
     assert_eq!(role(Scope::User(user), Role::Guardian), text);
     let text = "there is no freeze of wallet kj… in token 700";
     assert_eq!(freeze(FreezeTarget::Wallet(wallet)), text);
@@ -98,7 +98,7 @@ fn an_absent_row_of_every_table_is_named() {
 }
 
 #[test]
-fn a_wallet_shows_what_it_has_beside_its_balance() {
+fn a_wallet_shows_reserved_and_claimed_amounts() {
     let (_, state) = records()
         .into_iter()
         .find(|(name, _)| name == "wallet state with more")
@@ -109,6 +109,6 @@ fn a_wallet_shows_what_it_has_beside_its_balance() {
     let id = wallet.id;
     let ledger = Ledger::new(1, vec![Record::Wallet(wallet), Record::WalletState(state)]);
     let text = ledger.wallet(id).check(&ledger.genesis).expect("checks").to_string();
-    let line = "\n  998000 of token 1, 1250 reserved, 450 owed to claims\n";
+    let line = "\n  998000 of token 1, 1250 reserved, 450 owed in claims\n";
     assert!(text.contains(line), "{text}");
 }

@@ -1,6 +1,6 @@
-//! Proofs, made and checked, and forged.
+//! Integration tests that build, verify and forge proofs.
 //!
-//! One program: each file by itself would compile the same code again.
+//! They form one binary, so that the shared code is compiled only once.
 #![allow(missing_docs, dead_code, reason = "tests")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 

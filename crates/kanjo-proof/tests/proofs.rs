@@ -1,19 +1,19 @@
-//! Every proof checks, and no proof survives a change.
+//! Tests that every valid proof verifies and that tampering is detected.
 #![allow(missing_docs, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 use crate::common;
 
 use common::*;
 use kanjo_proof::proof::Proof;
-use kanjo_proof::{Carried, Fact, ProofError, ProofFile, Statement, check_bytes};
+use kanjo_proof::{Fact, ProofBundle, ProofError, ProofFile, Statement, check_bytes};
 use kanjo_types::membership::CertificateError;
 use kanjo_types::record::{PARTITIONS, RowKey};
 use kanjo_types::{Amount, Genesis, Hash, Record, Table, TokenId, WalletId, codec};
 use proptest::prelude::*;
 
-/// The binary form of a proof that the genesis's voters signed.
+/// Returns the binary encoding of a proof signed by the genesis voters.
 fn bytes(proof: &Proof) -> Vec<u8> {
-    codec::to_bytes(&Carried { memberships: vec![], proof: proof.clone() })
+    codec::to_bytes(&ProofBundle { memberships: vec![], proof: proof.clone() })
 }
 
 fn check(proof: &Proof, genesis: &Genesis) -> Result<Statement, ProofError> {
@@ -23,7 +23,7 @@ fn check(proof: &Proof, genesis: &Genesis) -> Result<Statement, ProofError> {
 }
 
 #[test]
-fn every_kind_of_proof_checks_and_says_what_it_proves() {
+fn every_kind_of_proof_verifies() {
     let ledger = sample(3);
     for (name, proof) in proofs(&ledger) {
         let statement =
@@ -78,7 +78,7 @@ fn a_list_with_a_row_left_out_is_refused() {
         };
         proof.states.remove(left_out);
         let error = Proof::Wallet(proof).check(&ledger.genesis).expect_err("refused");
-        let cut_short = matches!(error, ProofError::RangeCutShort { .. });
+        let cut_short = matches!(error, ProofError::TruncatedRange { .. });
         assert!(cut_short || matches!(error, ProofError::BrokenList { .. }), "{error}");
     }
 }
@@ -97,7 +97,7 @@ fn a_row_below_the_range_is_refused() {
 }
 
 #[test]
-fn another_genesis_refuses_everything() {
+fn all_proofs_fail_against_another_genesis() {
     let ledger = sample(1);
     let mut other = genesis(1);
     other.name = "other".into();
@@ -171,8 +171,8 @@ fn a_present_key_is_never_shown_absent() {
     }
 }
 
-/// True when the changed proof answers another question, and answers it truly.
-fn another_true_answer(ledger: &Ledger, statement: &Statement) -> bool {
+/// Returns whether a mutated proof establishes a different statement that is also true.
+fn is_other_true_statement(ledger: &Ledger, statement: &Statement) -> bool {
     let keys = |table: Table, from: RowKey, to: RowKey| -> Vec<Record> {
         let rows = ledger.rows.range((table, from)..=(table, to));
         rows.map(|(_, (_, record))| record.clone()).collect()
@@ -199,13 +199,16 @@ fn no_byte_of_a_proof_can_be_changed() {
                 let mut bytes = bytes.clone();
                 bytes[position] ^= change;
                 let Ok(statement) = check_bytes(&bytes, &ledger.genesis) else { continue };
-                assert_ne!(statement, truth, "{name}: byte {position} means nothing");
-                let excused = another_true_answer(&ledger, &statement);
-                assert!(excused, "{name}: byte {position} changed to prove {statement}");
+                assert_ne!(
+                    statement, truth,
+                    "{name}: byte {position} has no effect on the statement"
+                );
+                let is_true = is_other_true_statement(&ledger, &statement);
+                assert!(is_true, "{name}: byte {position} changed to prove {statement}");
                 passed += 1;
             }
         }
-        // Only the bytes of the question itself: a key, or the two ends of a range.
+        // Only the bytes of the query may change: a key, or the two bounds of a range.
         assert!(passed <= 3 * 64, "{name}: {passed}");
         for length in 0..bytes.len() {
             assert!(check_bytes(&bytes[..length], &ledger.genesis).is_err());
@@ -214,7 +217,7 @@ fn no_byte_of_a_proof_can_be_changed() {
 }
 
 #[test]
-fn files_round_trip_and_say_what_is_wrong() {
+fn proof_files_round_trip_and_report_errors() {
     let ledger = sample(3);
     for (name, proof) in proofs(&ledger) {
         let file = ProofFile::new(ledger.chain, proof);
@@ -226,7 +229,7 @@ fn files_round_trip_and_say_what_is_wrong() {
     let text = ProofFile::new(ledger.chain, ledger.block_proof(0, None)).to_json().expect("json");
     let error = |text: &str| ProofFile::from_json(text).expect_err("refused").to_string();
     let newer = text.replace("\"kanjo_proof\": 1", "\"kanjo_proof\": 2");
-    assert_eq!(error(&newer), "proof file version 2; this software knows version 1");
+    assert_eq!(error(&newer), "unsupported proof file version 2; this software supports version 1");
     assert!(error("{}").contains("kanjo_proof"));
     assert!(error("not json").contains("not a proof file"));
     assert!(error(&text.replace("\"block\"", "\"blok\"")).contains("blok"));
@@ -235,7 +238,7 @@ fn files_round_trip_and_say_what_is_wrong() {
     let mut other = ProofFile::from_json(&text).expect("read");
     other.chain.0 = Hash::ZERO;
     assert!(matches!(other.check(&ledger.genesis), Err(ProofError::WrongChain { .. })));
-    // Fields that later software adds are passed over.
+    // Unknown fields from newer versions are ignored.
     let wider = text.replacen('{', "{ \"note\": \"from a newer node\",", 1);
     assert!(ProofFile::from_json(&wider).is_ok());
 }
@@ -258,7 +261,7 @@ proptest! {
         for (table, key) in ledger.rows.keys() {
             let statement = ledger.state(*table, *key).check(&ledger.genesis).expect("checks");
             let Fact::State { record } = statement.fact else { panic!("a state") };
-            prop_assert_eq!(record.place(), Some((*table, *key)));
+            prop_assert_eq!(record.table_and_key(), Some((*table, *key)));
         }
         for number in 0..60 {
             let key = RowKey::wallet(WalletId(spread(number)));

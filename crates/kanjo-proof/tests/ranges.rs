@@ -1,11 +1,11 @@
-//! Proofs of rows of tables of users, with what their columns are called.
+//! Tests of range proofs over user-defined tables and their display with column names.
 #![allow(missing_docs, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 use crate::common;
 
 use common::*;
 use kanjo_proof::ranges::{ProvenRange, RangesProof};
-use kanjo_proof::{Asked, Fact, Proof, ProofError};
+use kanjo_proof::{Fact, PrimaryKeyFilter, Proof, ProofError};
 use kanjo_types::record::RowKey;
 use kanjo_types::relation::{Column, ColumnType, Definition, Identity, RelationKind};
 use kanjo_types::relation::{RelationRecord, TableGrant};
@@ -61,52 +61,57 @@ fn ledger() -> Ledger {
     Ledger::new(1, [vec![shop()], items.to_vec()].concat())
 }
 
-fn proof(ledger: &Ledger, from: RowKey, to: RowKey, asked: Option<Asked>) -> RangesProof {
+fn proof(
+    ledger: &Ledger,
+    from: RowKey,
+    to: RowKey,
+    filter: Option<PrimaryKeyFilter>,
+) -> RangesProof {
     let definition = RowKey::relation(SHOP);
-    let range = |table, from, to, asked| {
+    let range = |table, from, to, filter| {
         let Proof::Range(range) = ledger.range(table, from, to) else { panic!("a range") };
-        ProvenRange { table, from, to, asked, low: range.low, rows: range.rows }
+        ProvenRange { table, from, to, asked: filter, low: range.low, rows: range.rows }
     };
     let definition = range(Table::Relations, definition, definition, None);
-    RangesProof { at: ledger.at(), ranges: vec![definition, range(Table::Rows, from, to, asked)] }
+    RangesProof { at: ledger.at(), ranges: vec![definition, range(Table::Rows, from, to, filter)] }
 }
 
-fn told(ledger: &Ledger, from: RowKey, to: RowKey, asked: Option<Asked>) -> String {
-    let proof = Proof::Ranges(proof(ledger, from, to, asked));
+fn describe(ledger: &Ledger, from: RowKey, to: RowKey, filter: Option<PrimaryKeyFilter>) -> String {
+    let proof = Proof::Ranges(proof(ledger, from, to, filter));
     proof.check(&ledger.genesis).expect("checks").fact.to_string()
 }
 
-fn one(id: i64) -> (RowKey, Option<Asked>) {
+fn point_query(id: i64) -> (RowKey, Option<PrimaryKeyFilter>) {
     let key = vec![Value::Integer(id)];
-    (row_key(SHOP, &key).expect("a key"), Some(Asked::Key(key)))
+    (row_key(SHOP, &key).expect("a key"), Some(PrimaryKeyFilter::Key(key)))
 }
 
 #[test]
-fn rows_are_told_with_the_names_of_their_columns() {
+fn rows_are_displayed_with_column_names() {
     let ledger = ledger();
-    let (key, asked) = one(1);
+    let (key, filter) = point_query(1);
     let pen = "id = 1, name = 'pen', price = 1.50 (version 1)";
-    assert_eq!(told(&ledger, key, key, asked), format!("row of table shop: {pen} is current"));
+    assert_eq!(describe(&ledger, key, key, filter), format!("row of table shop: {pen} is current"));
     for id in [2, 5] {
-        let (key, asked) = one(id);
-        let text = told(&ledger, key, key, asked);
+        let (key, filter) = point_query(id);
+        let text = describe(&ledger, key, key, filter);
         assert_eq!(text, format!("there is no row of table shop with id = {id}"));
     }
     let ink = "id = 3, name = 'ink\\n', price = -0.05 (version 1)";
     let (from, to) = (vec![Value::Integer(0)], vec![Value::Integer(3)]);
     let (low, high) = key_bounds(SHOP, &from, &to).expect("bounds");
-    let text = told(&ledger, low, high, Some(Asked::Between(from, to)));
+    let text = describe(&ledger, low, high, Some(PrimaryKeyFilter::Between(from, to)));
     let head = "2 rows of table shop from id = 0 to id = 3, none left out";
     assert_eq!(text, format!("{head}\n  {pen}\n  {ink}"));
     let (low, high) = relation_bounds(SHOP);
     assert_eq!(
-        told(&ledger, low, high, None),
+        describe(&ledger, low, high, None),
         format!("all 2 rows of table shop\n  {pen}\n  {ink}")
     );
 }
 
 #[test]
-fn nothing_can_be_left_out_changed_or_said_to_be_another_row() {
+fn omitted_changed_or_mislabelled_rows_are_rejected() {
     let ledger = ledger();
     let (low, high) = relation_bounds(SHOP);
     let checked = |change: &dyn Fn(&mut RangesProof)| {
@@ -127,15 +132,15 @@ fn nothing_can_be_left_out_changed_or_said_to_be_another_row() {
             row.values.as_mut().expect("values")[2] = Value::Numeric(1);
         }
     });
-    assert!(matches!(changed, Err(ProofError::OtherStateRoot { .. })));
+    assert!(matches!(changed, Err(ProofError::StateRootMismatch { .. })));
     let renamed = checked(&|proof| {
         if let Record::Relation(relation) = &mut proof.ranges[0].rows[0].record {
             relation.name = "other".to_owned();
         }
     });
-    assert!(matches!(renamed, Err(ProofError::OtherStateRoot { .. })));
-    // The proof of one row's absence does not pass for that of another.
-    let (key, _) = one(5);
-    let other = Proof::Ranges(proof(&ledger, key, key, one(1).1)).check(&ledger.genesis);
-    assert_eq!(other, Err(ProofError::OtherKeys { from: key, to: key }));
+    assert!(matches!(renamed, Err(ProofError::StateRootMismatch { .. })));
+    // The absence proof for one row is not accepted for another.
+    let (key, _) = point_query(5);
+    let other = Proof::Ranges(proof(&ledger, key, key, point_query(1).1)).check(&ledger.genesis);
+    assert_eq!(other, Err(ProofError::KeyMismatch { from: key, to: key }));
 }

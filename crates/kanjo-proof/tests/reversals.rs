@@ -1,4 +1,4 @@
-//! Proofs of reversals, and every way to show one that was not.
+//! Tests of reversal proofs, valid and forged.
 #![allow(missing_docs, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 use crate::common;
@@ -7,9 +7,9 @@ use common::*;
 use kanjo_proof::proof::{Proof, ReversalProof, StateProof};
 use kanjo_proof::{Fact, ProofError};
 use kanjo_types::membership::CertificateError;
-use kanjo_types::money::{Act, FreezeTarget};
+use kanjo_types::money::{AdminAction, FreezeTarget};
 use kanjo_types::record::{RowKey, TransactionRecord};
-use kanjo_types::standing::{ActStatus, ReversalKind};
+use kanjo_types::standing::{ActionStatus, ReversalKind};
 use kanjo_types::{ActId, Hash, Record, Table, TokenId, TransactionId};
 
 fn check(ledger: &Ledger, proof: ReversalProof) -> Result<Fact, ProofError> {
@@ -27,7 +27,7 @@ fn record(ledger: &Ledger, height: usize, position: usize) -> TransactionRecord 
 }
 
 #[test]
-fn a_reversed_transaction_is_shown_with_who_ordered_it_and_why() {
+fn a_reversal_proof_shows_the_action_and_its_reason() {
     let ledger = sample(1);
     let proof = ledger.reversed(1, 0);
     let statement = proof.check(&ledger.genesis).expect("checks");
@@ -37,14 +37,14 @@ fn a_reversed_transaction_is_shown_with_who_ordered_it_and_why() {
     };
     assert_eq!((made_at.height, transaction.body.id()), (1, receipt.id));
     assert_eq!((reversal.kind, reversal.original), (ReversalKind::Reversed, receipt.id));
-    assert_eq!((act.id, act.status), (reversal.act, ActStatus::Done));
+    assert_eq!((act.id, act.status), (reversal.act, ActionStatus::Done));
     let text = statement.to_string();
     for part in [
         format!("transaction {}", receipt.id),
-        format!("reversed in token 1 by act {}", act.id),
+        format!("reversed in token 1 by action {}", act.id),
         "reason  COURT_ORDER 'file 7'".to_owned(),
         "7 of token 1 taken from wallet".to_owned(),
-        "made    height 1,".to_owned(),
+        "block   height 1,".to_owned(),
     ] {
         assert!(text.contains(&part), "'{part}' in {text}");
     }
@@ -84,7 +84,7 @@ fn records_of_other_kinds_are_refused() {
     assert_eq!(check(&ledger, proof), Err(ProofError::WrongRecord { expected, found }));
     let mut proof = ledger.reversal_proof(1, 0, act_id());
     proof.act = user();
-    let expected = "an administrative act";
+    let expected = "an administrative action";
     assert_eq!(check(&ledger, proof), Err(ProofError::WrongRecord { expected, found }));
     let mut proof = ledger.reversal_proof(1, 0, act_id());
     std::mem::swap(&mut proof.reversal, &mut proof.act);
@@ -92,7 +92,7 @@ fn records_of_other_kinds_are_refused() {
 }
 
 #[test]
-fn both_rows_must_be_of_one_header_and_all_headers_final() {
+fn both_rows_must_share_a_header_and_all_headers_must_be_certified() {
     let mut ledger = sample(1);
     let before = ledger.reversal_proof(1, 0, act_id());
     ledger.block(&[&|hash| vec![balance(1, 9, 6, hash)]]);
@@ -101,7 +101,7 @@ fn both_rows_must_be_of_one_header_and_all_headers_final() {
     for (reversal, act) in [(&before, &after), (&after, &before)] {
         let mixed = ReversalProof { act: act.act.clone(), ..reversal.clone() };
         let error = check(&ledger, mixed).expect_err("must refuse");
-        assert!(matches!(error, ProofError::TwoHeaders { .. }), "{error}");
+        assert!(matches!(error, ProofError::HeaderMismatch { .. }), "{error}");
     }
     let unsigned: [fn(&mut ReversalProof); 3] = [
         |proof| proof.original.at.certificate.votes.clear(),
@@ -124,7 +124,7 @@ fn a_reversal_that_is_not_in_the_state_is_refused() {
         change(&mut proof);
         check(&ledger, proof).expect_err("must refuse")
     };
-    let state_root = |error: &ProofError| matches!(error, ProofError::OtherStateRoot { .. });
+    let state_root = |error: &ProofError| matches!(error, ProofError::StateRootMismatch { .. });
     let amount = tamper(&|proof| {
         let Record::Reversal(record) = &mut proof.reversal.row.record else { panic!() };
         record.moves.clear();
@@ -136,73 +136,79 @@ fn a_reversal_that_is_not_in_the_state_is_refused() {
     });
     assert!(state_root(&done), "{done}");
     let moved = tamper(&|proof| proof.reversal.row.path.slot ^= 1);
-    assert!(matches!(moved, ProofError::OtherStateRoot { .. } | ProofError::StatePath { .. }));
+    assert!(matches!(moved, ProofError::StateRootMismatch { .. } | ProofError::StatePath { .. }));
 }
 
-/// A ledger whose state says `made` of the transaction at height 1, position 0. An honest ledger
-/// makes no such rows; the check does not rest on that.
-fn odd(made: impl Fn(&TransactionRecord, Hash) -> Vec<Record>) -> (Ledger, ReversalProof) {
+/// Builds a ledger whose state holds the rows that `make_rows` returns for the transaction at
+/// height 1, position 0. An honest ledger never creates such rows, but verification must not rely
+/// on that.
+fn ledger_with_rows(
+    make_rows: impl Fn(&TransactionRecord, Hash) -> Vec<Record>,
+) -> (Ledger, ReversalProof) {
     let mut ledger = Ledger::new(1, vec![]);
     ledger.block(&[&|hash| vec![balance(1, 1, 5, hash)]]);
     let original = record(&ledger, 1, 0);
-    ledger.block(&[&|hash| made(&original, hash)]);
+    ledger.block(&[&|hash| make_rows(&original, hash)]);
     let proof = ledger.reversal_proof(1, 0, act_id());
     (ledger, proof)
 }
 
 #[test]
-fn the_act_must_be_the_one_named_and_done_and_order_this() {
+fn the_action_must_be_executed_and_order_this_reversal() {
     let other = TransactionId(Hash([9; 32]));
-    let acts = |act_of: &dyn Fn(TransactionId) -> Act, status, kind| {
-        let (ledger, proof) = odd(|original, hash| {
+    let acts = |act_of: &dyn Fn(TransactionId) -> AdminAction, status, kind| {
+        let (ledger, proof) = ledger_with_rows(|original, hash| {
             let order = act_of(original.id);
             vec![act(act_id(), order, status, hash), reversal(original, kind, 1, hash)]
         });
         check(&ledger, proof).map(|_| ()).map_err(|error| error.to_string())
     };
-    let refused = |act_of: &dyn Fn(TransactionId) -> Act, kind| {
-        let error = acts(act_of, ActStatus::Done, kind).expect_err("must refuse");
+    let refused = |act_of: &dyn Fn(TransactionId) -> AdminAction, kind| {
+        let error = acts(act_of, ActionStatus::Done, kind).expect_err("must refuse");
         assert!(error.contains("does not reverse transaction"), "{error}");
     };
     let (reversed, followed) = (ReversalKind::Reversed, ReversalKind::Followed);
     let names = |id: TransactionId| reverse(1, &[other, id], &[]);
     let follows = |id: TransactionId| reverse(1, &[other], &[id]);
-    assert_eq!(acts(&names, ActStatus::Done, reversed), Ok(()));
-    assert_eq!(acts(&follows, ActStatus::Done, followed), Ok(()));
-    for status in [ActStatus::Proposed, ActStatus::Waiting(0), ActStatus::Rejected] {
+    assert_eq!(acts(&names, ActionStatus::Done, reversed), Ok(()));
+    assert_eq!(acts(&follows, ActionStatus::Done, followed), Ok(()));
+    for status in [ActionStatus::Proposed, ActionStatus::Waiting(0), ActionStatus::Rejected] {
         let error = acts(&names, status, reversed).expect_err("must refuse");
-        assert!(error.contains("is not done"), "{error}");
+        assert!(error.contains("has not been executed"), "{error}");
     }
     refused(&names, followed);
     refused(&follows, reversed);
     refused(&|_| reverse(1, &[other], &[]), reversed);
     refused(&|id| reverse(2, &[id], &[]), reversed);
-    refused(&|_| Act::Unfreeze { token: TokenId(1), target: FreezeTarget::Token }, reversed);
+    refused(
+        &|_| AdminAction::Unfreeze { token: TokenId(1), target: FreezeTarget::Token },
+        reversed,
+    );
 }
 
 #[test]
-fn another_act_or_another_version_of_the_transaction_is_refused() {
-    let stranger = ActId(spread(71));
-    let (ledger, _) = odd(|original, hash| {
+fn a_different_action_or_transaction_record_is_rejected() {
+    let other_action = ActId(spread(71));
+    let (ledger, _) = ledger_with_rows(|original, hash| {
         let order = || reverse(1, &[original.id], &[]);
         vec![
-            act(act_id(), order(), ActStatus::Done, hash),
-            act(stranger, order(), ActStatus::Done, hash),
+            act(act_id(), order(), ActionStatus::Done, hash),
+            act(other_action, order(), ActionStatus::Done, hash),
             reversal(original, ReversalKind::Reversed, 1, hash),
         ]
     });
-    let proof = ledger.reversal_proof(1, 0, stranger);
-    let (expected, found) = (act_id(), stranger);
-    assert_eq!(check(&ledger, proof), Err(ProofError::OtherAct { expected, found }));
+    let proof = ledger.reversal_proof(1, 0, other_action);
+    let (expected, found) = (act_id(), other_action);
+    assert_eq!(check(&ledger, proof), Err(ProofError::ActionMismatch { expected, found }));
 
-    let (ledger, proof) = odd(|original, hash| {
+    let (ledger, proof) = ledger_with_rows(|original, hash| {
         let moved = TransactionRecord { position: 1, ..original.clone() };
         let order = reverse(1, &[original.id], &[]);
         vec![
-            act(act_id(), order, ActStatus::Done, hash),
+            act(act_id(), order, ActionStatus::Done, hash),
             reversal(&moved, ReversalKind::Reversed, 1, hash),
         ]
     });
     let error = check(&ledger, proof).expect_err("must refuse");
-    assert!(matches!(error, ProofError::OtherOriginal { .. }), "{error}");
+    assert!(matches!(error, ProofError::OriginalMismatch { .. }), "{error}");
 }

@@ -1,4 +1,4 @@
-//! The state tree against a reference that hashes everything anew, one node at a time.
+//! Tests of the state tree against a reference that rehashes everything, one node at a time.
 #![allow(missing_docs, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 use crate::common;
@@ -42,11 +42,12 @@ fn naive_root(leaves: &Leaves) -> Hash {
                 level = level.chunks(2).map(pair).collect();
             }
             let count = (leaves.len() as u64).to_le_bytes();
-            let place = [&[table as u8][..], &partition.to_le_bytes(), &count, &level[0]].concat();
-            roots.push(digest(TAG_PARTITION, &[&place]));
+            let location =
+                [&[table as u8][..], &partition.to_le_bytes(), &count, &level[0]].concat();
+            roots.push(digest(TAG_PARTITION, &[&location]));
         }
     }
-    // Places of tables that there are not.
+    // Positions of the unused tables.
     roots.resize(2_048, Hash::ZERO);
     digest(TAG_STATE, &[&merkle::root(&roots).0])
 }
@@ -84,26 +85,26 @@ fn a_fixed_sequence_is_pinned() {
     assert_eq!(ledger.tree.root().to_string(), pinned);
 }
 
-/// In each of these tables another number of leaves comes together.
+/// One table for each leaf group size.
 const KINDS: [Table; 3] = [Table::Tokens, Table::WalletStates, Table::Users];
 
 #[test]
-fn every_size_of_a_partition_grows_as_it_loads() {
+fn incremental_growth_matches_bulk_load_at_every_size() {
     for table in KINDS {
-        let place = (table, 5);
+        let location = (table, 5);
         let mut grown = StateTree::new();
-        let mut leaves = BTreeMap::from([(place, vec![Leaf::bound(RowKey::MAX)])]);
+        let mut leaves = BTreeMap::from([(location, vec![Leaf::bound(RowKey::MAX)])]);
         for number in 1..300u32 {
-            leaves.get_mut(&place).expect("there").push(a_leaf(u64::from(number)));
-            grown.update(&updates(&BTreeSet::from([(place, number)]), &leaves));
+            leaves.get_mut(&location).expect("there").push(a_leaf(u64::from(number)));
+            grown.update(&updates(&BTreeSet::from([(location, number)]), &leaves));
             assert_eq!(grown.root(), loaded(&leaves).root(), "{table:?}, {number}");
             assert_eq!(grown.leaves(table, 5), u64::from(number) + 1);
             if number < 20 {
                 assert_eq!(grown.root(), naive_root(&leaves), "{table:?}, {number}");
             }
             for slot in (0..=number).filter(|_| number < 20 || number == 299) {
-                let leaves = &leaves[&place];
-                let path = grown.path(table, 5, slot, state::beside(table, slot, leaves));
+                let leaves = &leaves[&location];
+                let path = grown.path(table, 5, slot, state::leaf_group(table, slot, leaves));
                 let path = path.expect("a slot");
                 assert_eq!(path.partitions.len(), 11);
                 assert_eq!(path.root(&leaves[slot as usize]), Ok(grown.root()));
@@ -112,7 +113,7 @@ fn every_size_of_a_partition_grows_as_it_loads() {
             }
         }
         assert_eq!(grown.root(), naive_root(&leaves));
-        let last = state::beside(table, 299, &leaves[&place]);
+        let last = state::leaf_group(table, 299, &leaves[&location]);
         assert_eq!(grown.path(table, 5, 300, last), None);
         assert_eq!(grown.path(table, 64, 0, last), None);
         assert_eq!(grown.leaves(table, 64), 0);
@@ -120,100 +121,107 @@ fn every_size_of_a_partition_grows_as_it_loads() {
 }
 
 #[test]
-fn changes_in_all_partitions_give_each_thread_a_share() {
-    let places = || (0..64).map(|partition| (Table::WalletStates, partition));
-    let all = places().map(|place| (place, vec![Leaf::bound(RowKey::MAX), a_leaf(1)])).collect();
-    let updates = updates(&places().map(|place| (place, 1)).collect(), &all);
-    for (most, expected) in [(0, 1), (1, 1), (2, 2), (3, 3), (16, 16), (1_000, 64)] {
+fn updates_to_all_partitions_give_each_thread_a_task() {
+    let locations = || (0..64).map(|partition| (Table::WalletStates, partition));
+    let all =
+        locations().map(|location| (location, vec![Leaf::bound(RowKey::MAX), a_leaf(1)])).collect();
+    let updates = updates(&locations().map(|location| (location, 1)).collect(), &all);
+    for (max_tasks, expected) in [(0, 1), (1, 1), (2, 2), (3, 3), (16, 16), (1_000, 64)] {
         let mut found = 0;
-        StateTree::new().update_in_shares(&updates, most, |shares| found = shares.len());
+        StateTree::new().update_parallel(&updates, max_tasks, |tasks| found = tasks.len());
         assert_eq!(found, expected);
     }
 }
 
 #[test]
-fn a_tree_goes_on_from_its_lowest_digests() {
+fn a_tree_is_rebuilt_from_its_base_level() {
     for table in KINDS {
-        let place = (table, 5);
-        let (mut tree, mut again) = (StateTree::new(), StateTree::new());
-        let mut leaves = BTreeMap::from([(place, vec![Leaf::bound(RowKey::MAX)])]);
+        let location = (table, 5);
+        let (mut tree, mut rebuilt) = (StateTree::new(), StateTree::new());
+        let mut leaves = BTreeMap::from([(location, vec![Leaf::bound(RowKey::MAX)])]);
         for number in 1..300u32 {
-            leaves.get_mut(&place).expect("there").push(a_leaf(u64::from(number)));
-            let updates = updates(&BTreeSet::from([(place, number)]), &leaves);
+            leaves.get_mut(&location).expect("there").push(a_leaf(u64::from(number)));
+            let updates = updates(&BTreeSet::from([(location, number)]), &leaves);
             tree.update(&updates);
-            again.update(&updates);
-            assert_eq!(again.root(), tree.root(), "{table:?}, {number}");
-            let floor = borsh::to_vec(&tree.floor(table, 5).expect("a partition"));
-            let mut floor = floor.expect("bytes");
-            let nodes = (number + 1).div_ceil(state::leaves_together(table));
+            rebuilt.update(&updates);
+            assert_eq!(rebuilt.root(), tree.root(), "{table:?}, {number}");
+            let base_level = borsh::to_vec(&tree.base_level(table, 5).expect("a partition"));
+            let mut base_level = base_level.expect("bytes");
+            let nodes = (number + 1).div_ceil(state::leaf_group_size(table));
             if !nodes.is_multiple_of(8) {
-                // Whatever stands beyond the leaves.
-                floor.iter_mut().rev().take(32).for_each(|byte| *byte = 7);
+                // Corrupt the padding beyond the last leaf, which must be ignored.
+                base_level.iter_mut().rev().take(32).for_each(|byte| *byte = 7);
             }
             let built = |leaves| {
-                let floor = borsh::from_slice(&floor).expect("as it was");
-                BuiltTree::above(table, 5, leaves, floor)
+                let base_level = borsh::from_slice(&base_level).expect("the base level decodes");
+                BuiltTree::from_base_level(table, 5, leaves, base_level)
             };
-            assert!(built(u64::from(number)).is_none(), "it has one leaf more");
-            again = StateTree::new();
-            again.put(built(u64::from(number) + 1).expect("a tree"));
-            assert_eq!(again.root(), tree.root(), "{table:?}, {number}");
+            assert!(built(u64::from(number)).is_none(), "the tree has one more leaf");
+            rebuilt = StateTree::new();
+            rebuilt.put(built(u64::from(number) + 1).expect("a tree"));
+            assert_eq!(rebuilt.root(), tree.root(), "{table:?}, {number}");
         }
-        // Of a tree that was larger, what is empty now is left out.
-        let few = &leaves[&place][..5];
+        // The empty nodes of a truncated tree are dropped.
+        let few = &leaves[&location][..5];
         let slots = 0u32..5;
         let updates = slots.zip(few).map(|(slot, leaf)| {
-            let (table, partition) = place;
+            let (table, partition) = location;
             LeafUpdate { table, partition, slot, leaf: *leaf }
         });
-        tree.take_back(&[(table, 5, 5)], &updates.collect::<Vec<_>>());
-        let built = BuiltTree::above(table, 5, 5, tree.floor(table, 5).expect("a partition"));
-        again.put(built.expect("a tree"));
-        assert_eq!(again.root(), tree.root());
-        assert_eq!(again.root(), loaded(&BTreeMap::from([(place, few.to_vec())])).root());
+        tree.rollback(&[(table, 5, 5)], &updates.collect::<Vec<_>>());
+        let built = BuiltTree::from_base_level(
+            table,
+            5,
+            5,
+            tree.base_level(table, 5).expect("a partition"),
+        );
+        rebuilt.put(built.expect("a tree"));
+        assert_eq!(rebuilt.root(), tree.root());
+        assert_eq!(rebuilt.root(), loaded(&BTreeMap::from([(location, few.to_vec())])).root());
     }
 }
 
 #[test]
-fn a_path_beside_leaves_that_are_others_is_none() {
+fn path_is_none_for_a_wrong_leaf_group() {
     for (table, count) in [(Table::Users, 5), (Table::Users, 100), (Table::WalletStates, 100)] {
         let leaves: Vec<Leaf> = (0..count).map(a_leaf).collect();
         let mut tree = StateTree::new();
         tree.load_partition(table, 3, leaves.iter().copied());
-        let mut beside = state::beside(table, 4, &leaves).to_vec();
-        assert!(tree.path(table, 3, 4, &beside).is_some());
-        beside[0] = a_leaf(count);
-        assert_eq!(tree.path(table, 3, 4, &beside), None);
+        let mut group = state::leaf_group(table, 4, &leaves).to_vec();
+        assert!(tree.path(table, 3, 4, &group).is_some());
+        group[0] = a_leaf(count);
+        assert_eq!(tree.path(table, 3, 4, &group), None);
         assert_eq!(tree.path(table, 3, 4, &[]), None);
     }
 }
 
 #[test]
 #[should_panic(expected = "given together")]
-fn a_changed_leaf_without_those_beside_it_stops() {
+fn an_incomplete_leaf_group_panics() {
     let mut tree = StateTree::new();
     tree.load_partition(Table::Users, 0, (0..20).map(a_leaf));
     let update = |slot| LeafUpdate { table: Table::Users, partition: 0, slot, leaf: a_leaf(1) };
     tree.update(&[update(8), update(9)]);
 }
 
-/// Trees of several tables, first and last partitions among them, meet in the top nodes.
+/// Trees of several tables, including their first and last partitions, share ancestors in the top
+/// tree.
 #[test]
 fn trees_that_share_top_nodes_are_updated_together() {
-    let places: Vec<(Table, u16)> =
+    let locations: Vec<(Table, u16)> =
         Table::ALL.into_iter().flat_map(|table| [0, 1, 31, 62, 63].map(|p| (table, p))).collect();
     let mut tree = StateTree::new();
     let mut leaves = BTreeMap::new();
     for step in 1..4u32 {
-        for chunk in [1, 3, places.len()] {
-            for places in places.chunks(chunk) {
+        for chunk in [1, 3, locations.len()] {
+            for locations in locations.chunks(chunk) {
                 let mut changed = BTreeSet::new();
-                for place in places {
+                for location in locations {
                     let bound = || vec![Leaf::bound(RowKey::MAX)];
-                    let held = leaves.entry(*place).or_insert_with(bound);
+                    let held = leaves.entry(*location).or_insert_with(bound);
                     let slot = held.len() as u32;
-                    held.push(a_leaf(u64::from(slot * step) + u64::from(place.1)));
-                    changed.insert((*place, slot));
+                    held.push(a_leaf(u64::from(slot * step) + u64::from(location.1)));
+                    changed.insert((*location, slot));
                 }
                 tree.update(&updates(&changed, &leaves));
             }
@@ -222,8 +230,8 @@ fn trees_that_share_top_nodes_are_updated_together() {
         }
     }
     for ((table, partition), leaves) in &leaves {
-        let beside = state::beside(*table, 1, leaves);
-        let path = tree.path(*table, *partition, 1, beside).expect("a slot");
+        let group = state::leaf_group(*table, 1, leaves);
+        let path = tree.path(*table, *partition, 1, group).expect("a slot");
         assert_eq!(path.root(&leaves[1]), Ok(tree.root()));
     }
     tree.update(&[]);
@@ -232,7 +240,7 @@ fn trees_that_share_top_nodes_are_updated_together() {
 
 #[test]
 #[should_panic(expected = "updated once")]
-fn a_slot_given_twice_stops() {
+fn a_duplicate_slot_panics() {
     let leaf = a_leaf(1);
     let update = LeafUpdate { table: Table::Users, partition: 0, slot: 1, leaf };
     StateTree::new().update(&[update, update]);
@@ -240,7 +248,7 @@ fn a_slot_given_twice_stops() {
 
 #[test]
 #[should_panic(expected = "without gaps")]
-fn a_gap_stops() {
+fn a_gap_in_slots_panics() {
     let leaf = a_leaf(1);
     let update = LeafUpdate { table: Table::Users, partition: 0, slot: 2, leaf };
     StateTree::new().update(&[update]);
@@ -248,7 +256,7 @@ fn a_gap_stops() {
 
 #[test]
 #[should_panic(expected = "above 63")]
-fn a_partition_that_is_not_there_stops() {
+fn an_out_of_range_partition_panics() {
     let leaf = a_leaf(1);
     let update = LeafUpdate { table: Table::Users, partition: 64, slot: 1, leaf };
     StateTree::new().update(&[update]);
@@ -258,8 +266,8 @@ fn a_partition_that_is_not_there_stops() {
 fn hostile_paths_are_refused() {
     let mut tree = StateTree::new();
     tree.load_partition(Table::Users, 3, (0..20).map(a_leaf));
-    let beside: Vec<Leaf> = (0..8).map(a_leaf).collect();
-    let good = tree.path(Table::Users, 3, 7, &beside).expect("a slot");
+    let group: Vec<Leaf> = (0..8).map(a_leaf).collect();
+    let good = tree.path(Table::Users, 3, 7, &group).expect("a slot");
     let leaf = a_leaf(7);
     assert_eq!(good.root(&leaf), Ok(tree.root()));
     let with = |change: &dyn Fn(&mut StatePath)| {
@@ -279,19 +287,19 @@ fn hostile_paths_are_refused() {
         let long = with(&|path| path.partitions.resize(length, Hash::ZERO));
         assert!(matches!(long, Err(StatePathError::Partitions(_))));
     }
-    // Another number of leaves with the same depth gives another root.
+    // A different leaf count with the same depth gives a different root.
     assert_ne!(with(&|path| path.leaves = 21), Ok(tree.root()));
     assert_ne!(with(&|path| path.slot = 6), Ok(tree.root()));
 }
 
 #[test]
-fn memory_is_a_third_of_a_digest_a_leaf_and_less_where_rows_seldom_change() {
+fn memory_per_leaf_is_at_most_a_third_of_a_digest() {
     for (table, least) in [(Table::WalletStates, 914_000), (Table::Users, 457_000)] {
         let mut tree = StateTree::new();
         let before = tree.memory_bytes();
         tree.load_partition(table, 9, (0..100_000).map(a_leaf));
         let added = tree.memory_bytes() - before;
-        // And less than a piece of room on each level.
+        // Allow less than one chunk of spare capacity per level.
         assert!((least..least + 850_000).contains(&added), "{added}");
     }
     assert_eq!(state::empty_subtree(0), Hash::ZERO);
@@ -323,29 +331,29 @@ proptest! {
     }
 
     #[test]
-    fn roots_are_the_same_however_partitions_are_shared_among_threads(
+    fn roots_do_not_depend_on_the_parallel_split(
         blocks in prop::collection::vec(
             prop::collection::vec((prop::sample::select(&KINDS[..]), 0u16..64, 1u32..150), 0..24),
             1..4,
         ),
-        most in 0usize..9,
+        max_tasks in 0usize..9,
         left_undone in 0usize..3,
     ) {
         let (mut tree, mut all) = (StateTree::new(), Leaves::new());
         for block in blocks {
             let mut changed = BTreeSet::new();
             for (table, partition, more) in block {
-                let place = (table, partition);
-                let leaves = all.entry(place).or_insert_with(|| vec![Leaf::bound(RowKey::MAX)]);
+                let location = (table, partition);
+                let leaves = all.entry(location).or_insert_with(|| vec![Leaf::bound(RowKey::MAX)]);
                 let new = leaves.len() as u32..leaves.len() as u32 + more;
                 leaves.extend(new.clone().map(|slot| a_leaf(u64::from(slot * more))));
-                changed.extend(new.map(|slot| (place, slot)));
+                changed.extend(new.map(|slot| (location, slot)));
             }
-            tree.update_in_shares(&updates(&changed, &all), most, |shares| {
-                assert!(shares.len() <= most.max(1));
+            tree.update_parallel(&updates(&changed, &all), max_tasks, |tasks| {
+                assert!(tasks.len() <= max_tasks.max(1));
                 std::thread::scope(|scope| {
-                    for share in shares.iter_mut().skip(left_undone) {
-                        scope.spawn(|| share.update());
+                    for task in tasks.iter_mut().skip(left_undone) {
+                        scope.spawn(|| task.update());
                     }
                 });
             });
@@ -354,27 +362,27 @@ proptest! {
     }
 
     #[test]
-    fn a_state_that_was_taken_back_and_grows_again_is_as_if_nothing_had_been(
+    fn rollback_and_regrowth_match_the_reference(
         table in prop::sample::select(&KINDS[..]),
         counts in prop::collection::vec((0u64..300, 0u64..300), 1..4),
     ) {
-        // One partition loses its last leaves, and gets others; its size passes ends of groups.
-        let place = (table, 0);
+        // Truncate one partition and regrow it, so that its size crosses group boundaries.
+        let location = (table, 0);
         let mut tree = StateTree::new();
-        let mut all = BTreeMap::from([(place, vec![Leaf::bound(RowKey::MAX)])]);
+        let mut all = BTreeMap::from([(location, vec![Leaf::bound(RowKey::MAX)])]);
         for (number, (more, left)) in (1u64..).zip(counts) {
-            let leaves = all.get_mut(&place).expect("there");
+            let leaves = all.get_mut(&location).expect("there");
             let (start, end) = (leaves.len() as u64, leaves.len() as u64 + more);
             leaves.extend((start..end).map(|slot| a_leaf(slot * number)));
-            let new = (start..end).map(|slot| (place, slot as u32)).collect();
+            let new = (start..end).map(|slot| (location, slot as u32)).collect();
             tree.update(&updates(&new, &all));
             let left = left.min(end - 1) + 1;
-            let leaves = all.get_mut(&place).expect("there");
+            let leaves = all.get_mut(&location).expect("there");
             leaves.truncate(left as usize);
-            // The last that stays changes, as it does when its link leads elsewhere.
+            // The last remaining leaf changes, as it does when its `next` key changes.
             leaves[left as usize - 1] = a_leaf(1_000 + number);
-            let last = updates(&BTreeSet::from([(place, left as u32 - 1)]), &all);
-            tree.take_back(&[(table, 0, left)], &last);
+            let last = updates(&BTreeSet::from([(location, left as u32 - 1)]), &all);
+            tree.rollback(&[(table, 0, left)], &last);
             prop_assert_eq!(tree.root(), naive_root(&all));
             prop_assert_eq!(tree.leaves(table, 0), left);
         }

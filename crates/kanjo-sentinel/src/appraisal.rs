@@ -1,99 +1,102 @@
-//! How a member judges the evidence of another: the verifier of RFC 9334, as a pure function.
+//! Appraisal of another member's attestation evidence: the verifier role of RFC 9334, as a pure
+//! function.
 //!
 //! ```text
-//!   asker ── fresh nonce ──▶ member ──▶ its sentinel ──▶ attestor (quote)
-//!     ▲                                                      │
-//!     └──────────────── evidence ◀───────────────────────────┘
-//!   appraise(evidence; nonce, certificate and programs of the ledger, what was seen before)
+//!   verifier ── fresh nonce ──▶ member ──▶ its sentinel ──▶ attestor (quote)
+//!      ▲                                                        │
+//!      └──────────────── evidence ◀─────────────────────────────┘
+//!   appraise(evidence, nonce, certificate, allowed binaries, previous appraisal)
 //! ```
 //!
 //! # Invariants
-//! - Nothing is taken from the evidence that the vote key of the member's certificate has not
-//!   signed for this nonce.
-//! - What a sentinel counts never goes down; one whose count does was set back, and is refused.
+//! - A claim is trusted only if the vote key in the member's certificate signed it for this nonce.
+//! - A sentinel's counter and highest vote never decrease. A decrease reveals a rollback, and the
+//!   evidence is rejected.
 
 use crate::attestor::AttestorKind;
-use crate::evidence::{self, Claims, EvidenceError, Trust};
+use crate::evidence::{self, Claims, EvidenceError, TrustAnchor};
 use crate::tpm::{AttestationKey, Pcrs};
 use kanjo_types::Hash;
 use kanjo_types::id::ChainId;
 use kanjo_types::membership::{Attestor, NodeCertificate, Register};
 
-/// What the asker knows.
+/// The verifier's inputs to an appraisal.
 #[derive(Clone, Copy, Debug)]
-pub struct Known<'a> {
-    /// The ledger.
+pub struct AppraisalContext<'a> {
+    /// The ledger's chain id.
     pub chain: ChainId,
-    /// The member's certificate, of the newest membership.
+    /// The member's certificate in the latest membership.
     pub certificate: &'a NodeCertificate,
-    /// What was asked with.
+    /// The nonce sent with the request.
     pub nonce: &'a [u8],
-    /// What was appraised last, of the same certificate.
-    pub before: Option<&'a Appraised>,
+    /// The previous appraisal for the same certificate, if any.
+    pub before: Option<&'a Appraisal>,
 }
 
-/// Evidence that holds.
+/// The result of a successful appraisal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Appraised {
-    /// Which attestor vouches.
+pub struct Appraisal {
+    /// The kind of attestor behind the evidence.
     pub attestor: AttestorKind,
-    /// Is it the one of the certificate? Without one there, its word is nobody's.
+    /// Whether the certificate pins an attestor. If not, the attestation was not verified.
     pub is_pinned: bool,
-    /// SHA-256 of the node's program.
+    /// SHA-256 of the node's binary.
     pub measurement: Hash,
-    /// The attestor's count that the guard's record carries.
+    /// The monotonic counter value in the guard's record.
     pub count: u64,
     /// The highest height voted for.
     pub highest_vote: Option<u64>,
 }
 
-/// Evidence that is refused.
+/// The reason evidence was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppraisalError {
-    /// Signature, nonce, attestor.
+    /// The encoding, signature, nonce or attestation is invalid.
     #[error(transparent)]
     Evidence(#[from] EvidenceError),
-    /// For another ledger.
-    #[error("the sentinel works for another ledger")]
+    /// The sentinel is bound to a different ledger.
+    #[error("the sentinel is bound to a different ledger")]
     Chain,
-    /// The node showed its sentinel another certificate than the ledger has.
-    #[error("the node works with another certificate than the ledger's")]
+    /// The certificate that the node presented to its sentinel is not the one in the ledger.
+    #[error("the node uses a certificate that differs from the one in the ledger")]
     Certificate,
-    /// Not among the ledger's measurements.
-    #[error("the node runs program {0}, which the ledger does not allow")]
-    Program(Hash),
-    /// The guard's record was put back.
-    #[error("the sentinel's count was {before} and is {now}: its record was set back")]
-    CountSetBack {
-        /// As it was.
+    /// The binary is not among the ledger's allowed measurements.
+    #[error("the node runs binary {0}, which the ledger does not allow")]
+    BinaryNotAllowed(Hash),
+    /// The counter decreased, so the guard's record was rolled back.
+    #[error("the sentinel's counter fell from {before} to {now}: its record was rolled back")]
+    CounterRolledBack {
+        /// The value at the previous appraisal.
         before: u64,
-        /// As it is.
+        /// The current value.
         now: u64,
     },
-    /// The guard's record was put back.
-    #[error("the sentinel had voted up to {before} and knows of {now:?}: its record was set back")]
-    VotesSetBack {
-        /// As it was.
+    /// The highest vote decreased, so the guard's record was rolled back.
+    #[error(
+        "the sentinel's highest vote fell from {before} to {now:?}: its record was rolled back"
+    )]
+    VotesRolledBack {
+        /// The height at the previous appraisal.
         before: u64,
-        /// As it is.
+        /// The current height.
         now: Option<u64>,
     },
 }
 
-/// Judges evidence. `allows` says whether the ledger allows a program.
+/// Appraises evidence. `allows` returns whether the ledger allows a binary hash.
 ///
 /// # Errors
-/// The first thing wrong.
+/// Returns the first check that fails.
 pub fn appraise(
     evidence: &[u8],
-    known: Known<'_>,
+    context: AppraisalContext<'_>,
     allows: impl FnOnce(&Hash) -> bool,
-) -> Result<Appraised, AppraisalError> {
-    let Known { chain, certificate, nonce, before } = known;
+) -> Result<Appraisal, AppraisalError> {
+    let AppraisalContext { chain, certificate, nonce, before } = context;
     let key = &certificate.vote_key;
-    let claims = match certificate.attestor.as_ref().map(trust) {
-        Some(trust) => evidence::verify(evidence, key, nonce, &trust)?,
-        None => evidence::read_for(evidence, key, nonce)?,
+    let claims = match certificate.attestor.as_ref().map(trust_anchor) {
+        Some(trust_anchor) => evidence::verify(evidence, key, nonce, &trust_anchor)?,
+        None => evidence::read_with_nonce(evidence, key, nonce)?,
     };
     if claims.chain != chain {
         return Err(AppraisalError::Chain);
@@ -102,10 +105,10 @@ pub fn appraise(
         return Err(AppraisalError::Certificate);
     }
     if !allows(&claims.measurement) {
-        return Err(AppraisalError::Program(claims.measurement));
+        return Err(AppraisalError::BinaryNotAllowed(claims.measurement));
     }
     check_count(&claims, before)?;
-    Ok(Appraised {
+    Ok(Appraisal {
         attestor: claims.kind(),
         is_pinned: certificate.attestor.is_some(),
         measurement: claims.measurement,
@@ -114,36 +117,36 @@ pub fn appraise(
     })
 }
 
-fn check_count(claims: &Claims, before: Option<&Appraised>) -> Result<(), AppraisalError> {
+fn check_count(claims: &Claims, before: Option<&Appraisal>) -> Result<(), AppraisalError> {
     let Some(before) = before else { return Ok(()) };
     if claims.count < before.count {
-        return Err(AppraisalError::CountSetBack { before: before.count, now: claims.count });
+        return Err(AppraisalError::CounterRolledBack { before: before.count, now: claims.count });
     }
-    // Nothing is below any height.
+    // `None` orders below every height.
     if claims.highest_vote < before.highest_vote {
         let (before, now) = (before.highest_vote.unwrap_or_default(), claims.highest_vote);
-        return Err(AppraisalError::VotesSetBack { before, now });
+        return Err(AppraisalError::VotesRolledBack { before, now });
     }
     Ok(())
 }
 
-/// The reference values of a certificate, as the verifier takes them.
-fn trust(attestor: &Attestor) -> Trust {
+/// Converts a certificate's pinned attestor into the verifier's trust anchor.
+fn trust_anchor(attestor: &Attestor) -> TrustAnchor {
     match attestor {
-        Attestor::Software { key } => Trust::Software { key: *key },
+        Attestor::Software { key } => TrustAnchor::Software { key: *key },
         Attestor::Tpm2 { key, registers } => {
             let pcrs: Pcrs = registers.iter().map(|one| (one.number, one.value)).collect();
-            Trust::Tpm2 { key: AttestationKey::from_bytes(key), pcrs }
+            TrustAnchor::Tpm2 { key: AttestationKey::from_bytes(key), pcrs }
         }
     }
 }
 
-/// The other way round: what a certificate is to say of an attestor.
+/// Converts a trust anchor into the attestor field of a node certificate.
 #[must_use]
-pub fn pinned(trust: &Trust) -> Attestor {
-    match trust {
-        Trust::Software { key } => Attestor::Software { key: *key },
-        Trust::Tpm2 { key, pcrs } => {
+pub fn pinned(trust_anchor: &TrustAnchor) -> Attestor {
+    match trust_anchor {
+        TrustAnchor::Software { key } => Attestor::Software { key: *key },
+        TrustAnchor::Tpm2 { key, pcrs } => {
             let register = |(number, value): (&u8, &Hash)| {
                 let (number, value) = (*number, *value);
                 Register { number, value }
@@ -196,74 +199,77 @@ mod tests {
         }
     }
 
-    fn judge(
+    fn sign_and_appraise(
         claims: &Claims,
         certificate: &NodeCertificate,
-        before: Option<&Appraised>,
-    ) -> Result<Appraised, AppraisalError> {
+        before: Option<&Appraisal>,
+    ) -> Result<Appraisal, AppraisalError> {
         let evidence = claims.sign(&SigningKey::from([7; 32]));
-        let known = Known { chain: CHAIN, certificate, nonce: NONCE, before };
-        appraise(&evidence, known, |program| *program == Hash([1; 32]))
+        let context = AppraisalContext { chain: CHAIN, certificate, nonce: NONCE, before };
+        appraise(&evidence, context, |program| *program == Hash([1; 32]))
     }
 
     #[test]
-    fn evidence_is_compared_with_what_the_ledger_says_of_the_member() {
-        let good = Appraised {
+    fn evidence_is_checked_against_the_members_certificate() {
+        let good = Appraisal {
             attestor: AttestorKind::Software,
             is_pinned: true,
             measurement: Hash([1; 32]),
             count: 4,
             highest_vote: Some(5),
         };
-        assert_eq!(judge(&claims(), &certificate(), None), Ok(good.clone()));
+        assert_eq!(sign_and_appraise(&claims(), &certificate(), None), Ok(good.clone()));
         let other = Claims { chain: ChainId(Hash([4; 32])), ..claims() };
-        assert_eq!(judge(&other, &certificate(), None), Err(AppraisalError::Chain));
+        assert_eq!(sign_and_appraise(&other, &certificate(), None), Err(AppraisalError::Chain));
         let other = Claims { measurement: Hash([2; 32]), ..claims() };
-        let refused = Err(AppraisalError::Program(Hash([2; 32])));
-        assert_eq!(judge(&other, &certificate(), None), refused);
+        let refused = Err(AppraisalError::BinaryNotAllowed(Hash([2; 32])));
+        assert_eq!(sign_and_appraise(&other, &certificate(), None), refused);
         let moved = NodeCertificate { address: "b:1".to_owned(), ..certificate() };
-        assert_eq!(judge(&claims(), &moved, None), Err(AppraisalError::Certificate));
+        assert_eq!(sign_and_appraise(&claims(), &moved, None), Err(AppraisalError::Certificate));
         let pinned = Some(Attestor::Software { key: public(9) });
         let other = NodeCertificate { attestor: pinned, ..certificate() };
         let refused = Err(EvidenceError::SoftwareAttestor.into());
-        assert_eq!(judge(&claims(), &other, None), refused);
+        assert_eq!(sign_and_appraise(&claims(), &other, None), refused);
         let register = Register { number: 0, value: Hash([0; 32]) };
         let tpm = Attestor::Tpm2 { key: [4; 64], registers: vec![register] };
         let other = NodeCertificate { attestor: Some(tpm), ..certificate() };
         let wrong = EvidenceError::Attestor { expected: "tpm2", found: "software" };
-        assert_eq!(judge(&claims(), &other, None), Err(wrong.into()));
+        assert_eq!(sign_and_appraise(&claims(), &other, None), Err(wrong.into()));
     }
 
     #[test]
-    fn without_a_pinned_attestor_the_rest_is_checked_all_the_same() {
+    fn other_claims_are_checked_without_a_pinned_attestor() {
         let bare = NodeCertificate { attestor: None, ..certificate() };
         let fitting = Claims { certificate: bare.hash(CHAIN), ..claims() };
-        let appraised = judge(&fitting, &bare, None).unwrap();
+        let appraised = sign_and_appraise(&fitting, &bare, None).unwrap();
         assert!(!appraised.is_pinned);
         let replayed = Claims { nonce: b"another!".to_vec(), ..fitting };
-        assert_eq!(judge(&replayed, &bare, None), Err(EvidenceError::Nonce.into()));
+        assert_eq!(sign_and_appraise(&replayed, &bare, None), Err(EvidenceError::Nonce.into()));
     }
 
     #[test]
-    fn what_a_sentinel_counts_never_goes_down() {
-        let before = judge(&claims(), &certificate(), None).unwrap();
-        assert!(judge(&claims(), &certificate(), Some(&before)).is_ok(), "it may stand still");
+    fn a_decreased_counter_or_highest_vote_is_rejected() {
+        let before = sign_and_appraise(&claims(), &certificate(), None).unwrap();
+        assert!(
+            sign_and_appraise(&claims(), &certificate(), Some(&before)).is_ok(),
+            "it may stay the same"
+        );
         let older = Claims { count: 3, ..claims() };
-        let refused = Err(AppraisalError::CountSetBack { before: 4, now: 3 });
-        assert_eq!(judge(&older, &certificate(), Some(&before)), refused);
+        let refused = Err(AppraisalError::CounterRolledBack { before: 4, now: 3 });
+        assert_eq!(sign_and_appraise(&older, &certificate(), Some(&before)), refused);
         for now in [None, Some(4)] {
             let older = Claims { highest_vote: now, ..claims() };
-            let refused = Err(AppraisalError::VotesSetBack { before: 5, now });
-            assert_eq!(judge(&older, &certificate(), Some(&before)), refused);
+            let refused = Err(AppraisalError::VotesRolledBack { before: 5, now });
+            assert_eq!(sign_and_appraise(&older, &certificate(), Some(&before)), refused);
         }
     }
 
     #[test]
-    fn what_is_pinned_reads_back() {
+    fn pinned_attestors_round_trip() {
         let pcrs = Pcrs::from([(0, Hash([1; 32])), (7, Hash([2; 32]))]);
         let key = AttestationKey { x: [1; 32], y: [2; 32] };
-        for one in [Trust::Tpm2 { key, pcrs }, Trust::Software { key: [5; 32] }] {
-            assert_eq!(trust(&pinned(&one)), one);
+        for one in [TrustAnchor::Tpm2 { key, pcrs }, TrustAnchor::Software { key: [5; 32] }] {
+            assert_eq!(trust_anchor(&pinned(&one)), one);
         }
     }
 }

@@ -1,34 +1,34 @@
-//! The node's side: [`Signer`], over the channel to a sentinel or within the process.
+//! The node's signing interface, [`Signer`], and its in-process implementation.
 
-use crate::attestor::software::{SoftwareAttestor, SoonFile};
+use crate::attestor::software::{SoftwareAttestor, UnsyncedCounter};
 use crate::guard::{Guard, GuardError, RecordStore};
 use crate::rules::{ProposalRequest, Refusal, VoteRequest};
-use crate::signing::{Seen, Signing, Status};
+use crate::signing::{GuardedKey, NodeIdentity, Status};
 use ed25519_zebra::{SigningKey, VerificationKeyBytes};
 use kanjo_types::Hash;
 use kanjo_types::block::Vote;
 use kanjo_types::id::ChainId;
-use kanjo_types::membership::{NodeCertificate, Notice, Statement};
+use kanjo_types::membership::{NodeCertificate, Notice, NoticeSignature};
 use std::num::NonZeroU64;
 
-/// Why there is no signature.
+/// The reason signing failed.
 #[derive(Debug, thiserror::Error)]
 pub enum SignerError {
-    /// The sentinel said no, and will say so again.
+    /// The sentinel refused the request. Retrying will not help.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// The sentinel could not be reached, or the channel broke, each time it was tried.
-    #[error("the sentinel could not be reached, tried {tries} times: {last}")]
+    /// Every attempt to reach the sentinel failed.
+    #[error("the sentinel could not be reached after {tries} attempts: {last}")]
     Unreachable {
-        /// How often.
+        /// The number of attempts.
         tries: u32,
-        /// What went wrong the last time.
+        /// The error of the last attempt.
         last: String,
     },
-    /// The sentinel answered something else than was asked.
-    #[error("the sentinel's answer makes no sense: {0}")]
-    Answer(String),
-    /// The guard failed or must not work (only of a signer within the process).
+    /// The sentinel's response is malformed or does not match the request.
+    #[error("invalid response from the sentinel: {0}")]
+    InvalidResponse(String),
+    /// The guard failed or refused to open. Only returned by an in-process signer.
     #[error(transparent)]
     Guard(GuardError),
 }
@@ -43,56 +43,55 @@ impl From<GuardError> for SignerError {
     }
 }
 
-/// Signs for one node and one ledger. All calls wait for the disk.
+/// Signs on behalf of one node in one ledger. Calls block on disk I/O.
 pub trait Signer: Send {
-    /// Signs proposals, all or none; at most [`crate::rules::PROPOSALS_REMEMBERED`].
+    /// Signs up to [`crate::rules::PROPOSALS_REMEMBERED`] proposals, all or none.
     ///
     /// # Errors
-    /// [`SignerError`].
+    /// Fails if the sentinel refuses or is unavailable.
     fn proposals(&mut self, requests: &[ProposalRequest]) -> Result<Vec<[u8; 64]>, SignerError>;
 
-    /// Votes as the member with this number, all or none; at most
-    /// [`crate::rules::VOTES_REMEMBERED`].
+    /// Signs up to [`crate::rules::VOTES_REMEMBERED`] votes as `member`, all or none.
     ///
     /// # Errors
-    /// [`SignerError`].
+    /// Fails if the sentinel refuses or is unavailable.
     fn votes(&mut self, member: u16, requests: &[VoteRequest]) -> Result<Vec<Vote>, SignerError>;
 
-    /// Signs a notice as the member with this number.
+    /// Signs a notice as `member`.
     ///
     /// # Errors
-    /// [`SignerError`].
+    /// Fails if the sentinel refuses or is unavailable.
     fn notice(
         &mut self,
         member: u16,
         epoch: u64,
         notice: &Notice,
-    ) -> Result<Statement, SignerError>;
+    ) -> Result<NoticeSignature, SignerError>;
 
-    /// Evidence for a nonce of 8 to 64 bytes ([`crate::evidence`]).
+    /// Returns attestation evidence for a nonce of 8 to 64 bytes (see [`crate::evidence`]).
     ///
     /// # Errors
-    /// [`SignerError`].
+    /// Fails if the sentinel refuses or is unavailable.
     fn evidence(&mut self, nonce: &[u8]) -> Result<Vec<u8>, SignerError>;
 
-    /// How the sentinel stands.
+    /// Returns the sentinel's status.
     ///
     /// # Errors
-    /// [`SignerError`].
+    /// Fails if the sentinel is unavailable.
     fn status(&mut self) -> Result<Status, SignerError>;
 
-    /// The measurement of the node's program that answers carry.
+    /// Returns the hash of the node's binary that integrity answers are computed from.
     fn measurement(&self) -> Hash;
 
-    /// The vote key.
+    /// Returns the public vote key.
     fn vote_key(&self) -> [u8; 32];
 }
 
-/// Guard and key in the node's own process: for ledgers of one node, and for the simulator. The
-/// guard holds; that the node can't reach the key does not.
+/// A signer that runs in the node's own process, for single-node ledgers and the simulator. It
+/// provides double-sign protection, but does not isolate the key from the node.
 pub struct LocalSigner {
-    signing: Signing,
-    seen: Seen,
+    signing: GuardedKey,
+    node: NodeIdentity,
 }
 
 /// Stores and keys of a [`LocalSigner`].
@@ -101,33 +100,34 @@ pub struct LocalParts {
     pub vote_seed: [u8; 32],
     /// Seed of the software attestor's key.
     pub attestor_seed: [u8; 32],
-    /// Where the guard's record is kept, and the newest one.
+    /// The store for the guard's record, and its latest record.
     pub guard: (Box<dyn RecordStore>, Option<Vec<u8>>),
-    /// Where the attestor's counter is kept, and the newest one.
+    /// The store for the attestor's counter, and its latest record.
     pub counter: (Box<dyn RecordStore>, Option<Vec<u8>>),
-    /// Where the attestor counts between two counts that are synced, if it does.
-    pub soon: Option<SoonFile>,
-    /// The count is durable at the latest after so many signed heights.
+    /// The file for counter increments between syncs, if enabled.
+    pub unsynced: Option<UnsyncedCounter>,
+    /// Maximum number of signed heights between durable counter increments.
     pub epoch_heights: NonZeroU64,
 }
 
 impl LocalSigner {
-    /// Opens the guard, for the node with this certificate and program. When neither a record of
-    /// the guard nor a count is there, the key is taken to be new, and a first record is made.
+    /// Opens the signer for the node with this certificate and binary hash. If there is neither a
+    /// guard record nor a counter, the key is treated as new and its first record is created.
     ///
     /// # Errors
-    /// When the guard must not work, or the certificate is not for this key.
+    /// Fails if the guard refuses to open or the certificate is for a different key.
     pub fn open(
         parts: LocalParts,
         chain: ChainId,
         certificate: &NodeCertificate,
         measurement: Hash,
     ) -> Result<Self, SignerError> {
-        let LocalParts { vote_seed, attestor_seed, guard, counter, soon, epoch_heights } = parts;
+        let LocalParts { vote_seed, attestor_seed, guard, counter, unsynced, epoch_heights } =
+            parts;
         let (mut store, mut record) = guard;
         let (counter, count) = counter;
         let is_new = record.is_none() && count.is_none();
-        let attestor = SoftwareAttestor::open(attestor_seed, counter, count.as_deref(), soon);
+        let attestor = SoftwareAttestor::open(attestor_seed, counter, count.as_deref(), unsynced);
         let mut attestor = attestor.map_err(GuardError::Attestor)?;
         let key = VerificationKeyBytes::from(&SigningKey::from(vote_seed)).into();
         if is_new {
@@ -135,16 +135,16 @@ impl LocalSigner {
         }
         let (record, attestor) = (record.as_deref(), Box::new(attestor));
         let guard = Guard::open(key, store, record, attestor, epoch_heights)?;
-        let mut signing = Signing::new(vote_seed, guard);
-        signing.greet(chain, certificate)?;
-        let seen = Seen { chain, certificate: certificate.hash(chain), measurement };
-        Ok(Self { signing, seen })
+        let mut signing = GuardedKey::new(vote_seed, guard);
+        signing.bind_node(chain, certificate)?;
+        let node = NodeIdentity { chain, certificate: certificate.hash(chain), measurement };
+        Ok(Self { signing, node })
     }
 
-    /// Ends the run cleanly.
+    /// Shuts down cleanly.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on an I/O error.
     pub fn close(self) -> Result<(), SignerError> {
         Ok(self.signing.close()?)
     }
@@ -152,11 +152,11 @@ impl LocalSigner {
 
 impl Signer for LocalSigner {
     fn proposals(&mut self, requests: &[ProposalRequest]) -> Result<Vec<[u8; 64]>, SignerError> {
-        Ok(self.signing.proposals(self.seen.chain, requests)?)
+        Ok(self.signing.proposals(self.node.chain, requests)?)
     }
 
     fn votes(&mut self, member: u16, requests: &[VoteRequest]) -> Result<Vec<Vote>, SignerError> {
-        Ok(self.signing.votes(&self.seen, member, requests)?)
+        Ok(self.signing.votes(&self.node, member, requests)?)
     }
 
     fn notice(
@@ -164,12 +164,12 @@ impl Signer for LocalSigner {
         member: u16,
         epoch: u64,
         notice: &Notice,
-    ) -> Result<Statement, SignerError> {
-        Ok(self.signing.notice(self.seen.chain, member, epoch, notice)?)
+    ) -> Result<NoticeSignature, SignerError> {
+        Ok(self.signing.notice(self.node.chain, member, epoch, notice)?)
     }
 
     fn evidence(&mut self, nonce: &[u8]) -> Result<Vec<u8>, SignerError> {
-        Ok(self.signing.evidence(&self.seen, nonce)?)
+        Ok(self.signing.evidence(&self.node, nonce)?)
     }
 
     fn status(&mut self) -> Result<Status, SignerError> {
@@ -177,7 +177,7 @@ impl Signer for LocalSigner {
     }
 
     fn measurement(&self) -> Hash {
-        self.seen.measurement
+        self.node.measurement
     }
 
     fn vote_key(&self) -> [u8; 32] {

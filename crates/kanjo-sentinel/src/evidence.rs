@@ -1,8 +1,9 @@
-//! Evidence: what a sentinel says about itself and its node, for whoever asks with a nonce.
+//! Remote attestation evidence: a sentinel's signed claims about itself and its node, bound to a
+//! verifier's nonce.
 //!
-//! The form is an Entity Attestation Token (RFC 9711) in CBOR, signed by the vote key as COSE_Sign1
-//! (RFC 9052, EdDSA). In the terms of RFC 9334 the sentinel is the attester, the asker the
-//! verifier, and the ledger's membership holds the reference values.
+//! The format is an Entity Attestation Token (RFC 9711) in CBOR, signed by the vote key as
+//! COSE_Sign1 (RFC 9052, EdDSA). In RFC 9334 terms, the sentinel is the attester, the requesting
+//! member is the verifier, and the ledger's membership holds the reference values.
 //!
 //! ```text
 //! 18([ h'a10127', {}, claims, signature ])          a10127: {1: -8}, EdDSA
@@ -11,10 +12,10 @@
 //!    256: h'01' ‖ session key hash,     ueid
 //!    265: "tag:kanjo.example,2026:…",   eat_profile
 //!    270: "kanjo",                      swname
-//!    273: [[42, program hash]],         measurements; 42: application/octet-stream, SHA-256
+//!    273: [[42, binary hash]],          measurements; 42: application/octet-stream, SHA-256
 //! -70001: certificate hash,
 //! -70002: chain id,
-//! -70003: the attestor's count,
+//! -70003: the attestor's counter value,
 //! -70004: highest height voted for, or null,
 //! -70005: "software" / "tpm2",
 //! -70006: session key hash,             SHA-256 of the vote key
@@ -24,9 +25,9 @@
 //! ```
 //!
 //! # Invariants
-//! - Claims have one form: these keys in this order, definite lengths, shortest integers. Anything
-//!   else is refused.
-//! - Nothing is read beyond [`EVIDENCE_MAX`] bytes.
+//! - The encoding is canonical: these keys in this order, definite lengths and shortest-form
+//!   integers. Any other encoding is rejected.
+//! - Input longer than [`EVIDENCE_MAX`] bytes is rejected before parsing.
 
 use crate::attestor::{Attestation, AttestorKind, qualifying, session_hash, software};
 use crate::tpm::quote::ATTEST_MAX;
@@ -37,11 +38,11 @@ use kanjo_types::id::ChainId;
 use minicbor::data::Tag;
 use minicbor::{Decoder, Encoder, decode};
 
-/// Most bytes of evidence.
+/// Maximum size of encoded evidence, in bytes.
 pub const EVIDENCE_MAX: usize = 2_048;
-/// Shortest and longest nonce (RFC 9711, section 4.1).
+/// Allowed nonce lengths in bytes (RFC 9711, section 4.1).
 pub const NONCE_LEN: std::ops::RangeInclusive<usize> = 8..=64;
-/// Which claims are meant, and how they are checked.
+/// The EAT profile, which identifies the set of claims and how they are verified.
 pub const PROFILE: &str = "tag:kanjo.example,2026:sentinel-evidence/1";
 
 const SOFTWARE_NAME: &str = "kanjo";
@@ -64,80 +65,80 @@ const KIND: i64 = -70_005;
 const SESSION: i64 = -70_006;
 const ATTESTATION: i64 = -70_007;
 
-/// What evidence claims.
+/// The claims in a piece of evidence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claims {
-    /// The asker's.
+    /// The verifier's nonce.
     pub nonce: Vec<u8>,
-    /// SHA-256 of the node's program.
+    /// SHA-256 of the node's binary.
     pub measurement: Hash,
     /// Hash of the node's certificate.
     pub certificate: Hash,
-    /// The ledger.
+    /// The ledger's chain id.
     pub chain: ChainId,
-    /// The attestor's count that the guard's record carries.
+    /// The monotonic counter value in the guard's record.
     pub count: u64,
     /// The highest height voted for.
     pub highest_vote: Option<u64>,
     /// SHA-256 of the vote key.
     pub session: Hash,
-    /// What the attestor says.
+    /// The attestor's statement about the vote key.
     pub attestation: Attestation,
 }
 
-/// Evidence that proves nothing.
+/// The reason evidence is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EvidenceError {
-    /// Longer than any evidence.
-    #[error("evidence of {0} bytes; at most {EVIDENCE_MAX}")]
+    /// The evidence exceeds the size limit.
+    #[error("the evidence has {0} bytes; at most {EVIDENCE_MAX} are allowed")]
     TooLong(usize),
-    /// Not of the form.
-    #[error("the evidence can't be read: {0}")]
+    /// The evidence is not in the canonical format.
+    #[error("malformed evidence: {0}")]
     Malformed(String),
-    /// Signed by another key, or changed.
+    /// The evidence was altered or signed by a different key.
     #[error("the evidence is not signed by this vote key")]
     Signature,
-    /// Of another vote key.
-    #[error("the evidence names another vote key than the one that signed it")]
+    /// The claims name a different vote key.
+    #[error("the evidence names a vote key other than the one that signed it")]
     Session,
-    /// An answer to somebody else, or to an earlier question.
-    #[error("the evidence is for another nonce")]
+    /// The nonce differs, so the evidence may be replayed.
+    #[error("the evidence is for a different nonce")]
     Nonce,
-    /// Another attestor.
-    #[error("the evidence is of a {found} attestor, expected is {expected}")]
+    /// The attestor is not of the pinned kind.
+    #[error("the evidence is from a {found} attestor, but a {expected} attestor is expected")]
     Attestor {
-        /// What was expected.
+        /// The pinned kind.
         expected: &'static str,
-        /// What it is.
+        /// The kind in the evidence.
         found: &'static str,
     },
-    /// The software attestor's signature.
-    #[error("the software attestor's signature is wrong or of another key")]
+    /// The software attestor's signature is invalid or not by the pinned key.
+    #[error("the software attestor's signature is invalid or not by the pinned key")]
     SoftwareAttestor,
-    /// The TPM's quote.
+    /// The TPM quote is invalid.
     #[error(transparent)]
     Quote(#[from] QuoteError),
 }
 
-/// What the verifier knows of a sentinel's attestor, since the node was admitted.
+/// The attestor key and reference values that were pinned when the node was admitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Trust {
-    /// The software attestor's key.
+pub enum TrustAnchor {
+    /// A software attestor.
     Software {
-        /// Ed25519.
+        /// The attestor's Ed25519 key.
         key: [u8; 32],
     },
-    /// A TPM's attestation key, and the values that registers must have.
+    /// A TPM attestor.
     Tpm2 {
-        /// P-256.
+        /// The TPM's P-256 attestation key.
         key: AttestationKey,
-        /// All registers quoted.
+        /// The required value of every quoted PCR.
         pcrs: Pcrs,
     },
 }
 
 impl Claims {
-    /// Which attestor.
+    /// Returns the kind of attestor.
     #[must_use]
     pub fn kind(&self) -> AttestorKind {
         match self.attestation {
@@ -146,7 +147,7 @@ impl Claims {
         }
     }
 
-    /// Signs the claims.
+    /// Signs the claims and returns the encoded evidence.
     #[must_use]
     pub fn sign(&self, key: &SigningKey) -> Vec<u8> {
         let payload = self.to_bytes();
@@ -158,16 +159,16 @@ impl Claims {
         })
     }
 
-    /// The claims in their one form, before they are signed.
+    /// Returns the canonical encoding of the unsigned claims.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         into_vec(|encoder| self.encode(encoder))
     }
 
-    /// Reads claims whose signature was checked, or never will be.
+    /// Decodes claims without verifying any signature.
     ///
     /// # Errors
-    /// [`EvidenceError::TooLong`], [`EvidenceError::Malformed`].
+    /// Returns [`EvidenceError::TooLong`] or [`EvidenceError::Malformed`].
     pub fn from_bytes(payload: &[u8]) -> Result<Self, EvidenceError> {
         if payload.len() > EVIDENCE_MAX {
             return Err(EvidenceError::TooLong(payload.len()));
@@ -201,19 +202,19 @@ impl Claims {
         Ok(())
     }
 
-    fn decode(payload: &[u8]) -> Result<Self, Unreadable> {
+    fn decode(payload: &[u8]) -> Result<Self, ParseError> {
         let mut decoder = Decoder::new(payload);
         let input = &mut decoder;
         expect(input.map()? == Some(12), "twelve claims")?;
         let nonce = claim(input, NONCE)?.bytes()?.to_vec();
         expect(NONCE_LEN.contains(&nonce.len()), "a nonce of 8 to 64 bytes")?;
         let ueid = claim(input, UEID)?.bytes()?;
-        expect(claim(input, EAT_PROFILE)?.str()? == PROFILE, "this profile")?;
-        expect(claim(input, SWNAME)?.str()? == SOFTWARE_NAME, "this software")?;
+        expect(claim(input, EAT_PROFILE)?.str()? == PROFILE, "the sentinel profile")?;
+        expect(claim(input, SWNAME)?.str()? == SOFTWARE_NAME, "the software name kanjo")?;
         let measurements = claim(input, MEASUREMENTS)?;
         expect(measurements.array()? == Some(1), "one measurement")?;
-        expect(measurements.array()? == Some(2), "a measurement of two parts")?;
-        expect(measurements.u16()? == OCTET_STREAM, "a measurement in bytes")?;
+        expect(measurements.array()? == Some(2), "a two-element measurement")?;
+        expect(measurements.u16()? == OCTET_STREAM, "an octet-stream measurement")?;
         let measurement = Hash(exact(measurements)?);
         let certificate = Hash(exact(claim(input, CERTIFICATE)?)?);
         let chain = ChainId(Hash(exact(claim(input, CHAIN)?)?));
@@ -221,7 +222,7 @@ impl Claims {
         let highest_vote = claim(input, HIGHEST)?.decode::<Option<u64>>()?;
         let kind = claim(input, KIND)?.str()?;
         let session = Hash(exact(claim(input, SESSION)?)?);
-        expect(ueid.split_first() == Some((&UEID_RANDOM, &session.0)), "the ueid of the session")?;
+        expect(ueid.split_first() == Some((&UEID_RANDOM, &session.0)), "the session's ueid")?;
         let attestation = decode_attestation(claim(input, ATTESTATION)?, kind)?;
         let read = decoder.position();
         let claims = Self {
@@ -234,34 +235,34 @@ impl Claims {
             session,
             attestation,
         };
-        let one_form = claims.to_bytes() == payload;
-        expect(one_form && read == payload.len(), "the one form")?;
+        let canonical = claims.to_bytes() == payload;
+        expect(canonical && read == payload.len(), "canonical encoding")?;
         Ok(claims)
     }
 }
 
-fn decode_attestation(input: &mut Decoder<'_>, kind: &str) -> Result<Attestation, Unreadable> {
+fn decode_attestation(input: &mut Decoder<'_>, kind: &str) -> Result<Attestation, ParseError> {
     if kind == AttestorKind::Software.name() {
         expect(input.array()? == Some(2), "a key and a signature")?;
         return Ok(Attestation::Software { key: exact(input)?, signature: exact(input)? });
     }
     expect(kind == AttestorKind::Tpm2.name(), "a known attestor")?;
-    expect(input.array()? == Some(3), "a quote of three parts")?;
+    expect(input.array()? == Some(3), "a three-element quote")?;
     let attest = input.bytes()?.to_vec();
-    expect(attest.len() <= ATTEST_MAX, "a quote of bounded length")?;
+    expect(attest.len() <= ATTEST_MAX, "a quote within the size limit")?;
     Ok(Attestation::Tpm2(Quote { attest, r: exact(input)?, s: exact(input)? }))
 }
 
-/// Reads evidence and checks who signed it, without asking what the attestor says.
+/// Decodes evidence and verifies the vote key's signature, but not the nonce or the attestation.
 ///
 /// # Errors
-/// [`EvidenceError::TooLong`], [`EvidenceError::Malformed`], [`EvidenceError::Signature`],
-/// [`EvidenceError::Session`].
+/// Returns [`EvidenceError::TooLong`], [`EvidenceError::Malformed`], [`EvidenceError::Signature`]
+/// or [`EvidenceError::Session`].
 pub fn read(evidence: &[u8], vote_key: &[u8; 32]) -> Result<Claims, EvidenceError> {
     if evidence.len() > EVIDENCE_MAX {
         return Err(EvidenceError::TooLong(evidence.len()));
     }
-    let (payload, signature) = open(evidence).map_err(malformed)?;
+    let (payload, signature) = split_cose(evidence).map_err(malformed)?;
     let key = VerificationKey::try_from(*vote_key).map_err(|_| EvidenceError::Signature)?;
     let signature = Signature::from(signature);
     key.verify(&signature, &signed_bytes(payload)).map_err(|_| EvidenceError::Signature)?;
@@ -272,11 +273,11 @@ pub fn read(evidence: &[u8], vote_key: &[u8; 32]) -> Result<Claims, EvidenceErro
     Ok(claims)
 }
 
-/// Reads evidence, and checks who signed it and for whom, without asking what the attestor says.
+/// Decodes evidence and verifies the vote key's signature and the nonce, but not the attestation.
 ///
 /// # Errors
-/// As [`read`], and [`EvidenceError::Nonce`].
-pub fn read_for(
+/// Returns the errors of [`read`], or [`EvidenceError::Nonce`].
+pub fn read_with_nonce(
     evidence: &[u8],
     vote_key: &[u8; 32],
     nonce: &[u8],
@@ -285,21 +286,21 @@ pub fn read_for(
     if claims.nonce == nonce { Ok(claims) } else { Err(EvidenceError::Nonce) }
 }
 
-/// Checks evidence whole: signed by this vote key, for this nonce, vouched for by this attestor.
-/// Whether the ledger allows the measurement and knows the certificate is for the caller to see.
+/// Fully verifies evidence: the vote key's signature, the nonce and the attestation. The caller
+/// must still check the measurement and the certificate against the ledger.
 ///
 /// # Errors
-/// The first thing wrong.
+/// Returns the first check that fails.
 pub fn verify(
     evidence: &[u8],
     vote_key: &[u8; 32],
     nonce: &[u8],
-    trust: &Trust,
+    trust: &TrustAnchor,
 ) -> Result<Claims, EvidenceError> {
-    let claims = read_for(evidence, vote_key, nonce)?;
+    let claims = read_with_nonce(evidence, vote_key, nonce)?;
     let bound = qualifying(&claims.session, nonce);
     match (&claims.attestation, trust) {
-        (Attestation::Software { key, signature }, Trust::Software { key: known }) => {
+        (Attestation::Software { key, signature }, TrustAnchor::Software { key: known }) => {
             let wrong = EvidenceError::SoftwareAttestor;
             let verifier = VerificationKey::try_from(*key).map_err(|_| wrong.clone())?;
             let signature = Signature::from(*signature);
@@ -308,38 +309,38 @@ pub fn verify(
                 return Err(wrong);
             }
         }
-        (Attestation::Tpm2(quote), Trust::Tpm2 { key, pcrs }) => {
+        (Attestation::Tpm2(quote), TrustAnchor::Tpm2 { key, pcrs }) => {
             verify_quote(quote, &bound, pcrs, key)?;
         }
-        (Attestation::Software { .. }, Trust::Tpm2 { .. }) => {
+        (Attestation::Software { .. }, TrustAnchor::Tpm2 { .. }) => {
             return Err(EvidenceError::Attestor { expected: "tpm2", found: "software" });
         }
-        (Attestation::Tpm2(_), Trust::Software { .. }) => {
+        (Attestation::Tpm2(_), TrustAnchor::Software { .. }) => {
             return Err(EvidenceError::Attestor { expected: "software", found: "tpm2" });
         }
     }
     Ok(claims)
 }
 
-/// Takes a COSE_Sign1 apart: payload and signature.
-fn open(evidence: &[u8]) -> Result<(&[u8], [u8; 64]), Unreadable> {
+/// Splits a COSE_Sign1 structure into payload and signature.
+fn split_cose(evidence: &[u8]) -> Result<(&[u8], [u8; 64]), ParseError> {
     let mut input = Decoder::new(evidence);
     expect(input.tag()? == Tag::new(COSE_SIGN1), "a COSE_Sign1")?;
-    expect(input.array()? == Some(4), "four parts")?;
+    expect(input.array()? == Some(4), "four elements")?;
     expect(input.bytes()? == PROTECTED, "EdDSA")?;
     expect(input.map()? == Some(0), "no unprotected header")?;
     let payload = input.bytes()?;
     let signature = exact(&mut input)?;
-    let one_form = into_vec(|encoder| {
+    let canonical = into_vec(|encoder| {
         encoder.tag(Tag::new(COSE_SIGN1))?.array(4)?.bytes(&PROTECTED)?.map(0)?;
         encoder.bytes(payload)?.bytes(&signature)?;
         Ok(())
     });
-    expect(one_form == evidence, "the one form")?;
+    expect(canonical == evidence, "canonical encoding")?;
     Ok((payload, signature))
 }
 
-/// Sig_structure of RFC 9052, section 4.4.
+/// Returns the Sig_structure of RFC 9052, section 4.4.
 fn signed_bytes(payload: &[u8]) -> Vec<u8> {
     into_vec(|encoder| {
         encoder.array(4)?.str("Signature1")?.bytes(&PROTECTED)?.bytes(&[])?.bytes(payload)?;
@@ -356,35 +357,35 @@ fn into_vec(write: impl FnOnce(&mut Encoder<Vec<u8>>) -> Encoded) -> Vec<u8> {
     encoder.into_writer()
 }
 
-enum Unreadable {
+enum ParseError {
     Cbor(decode::Error),
     Expected(&'static str),
 }
 
-impl From<decode::Error> for Unreadable {
+impl From<decode::Error> for ParseError {
     fn from(error: decode::Error) -> Self {
         Self::Cbor(error)
     }
 }
 
-fn malformed(why: Unreadable) -> EvidenceError {
+fn malformed(why: ParseError) -> EvidenceError {
     EvidenceError::Malformed(match why {
-        Unreadable::Cbor(error) => error.to_string(),
-        Unreadable::Expected(what) => format!("expected {what}"),
+        ParseError::Cbor(error) => error.to_string(),
+        ParseError::Expected(what) => format!("expected {what}"),
     })
 }
 
-fn expect(holds: bool, what: &'static str) -> Result<(), Unreadable> {
-    if holds { Ok(()) } else { Err(Unreadable::Expected(what)) }
+fn expect(holds: bool, what: &'static str) -> Result<(), ParseError> {
+    if holds { Ok(()) } else { Err(ParseError::Expected(what)) }
 }
 
-fn claim<'a, 'b>(input: &'a mut Decoder<'b>, name: i64) -> Result<&'a mut Decoder<'b>, Unreadable> {
-    expect(input.i64()? == name, "the claims in their order")?;
+fn claim<'a, 'b>(input: &'a mut Decoder<'b>, name: i64) -> Result<&'a mut Decoder<'b>, ParseError> {
+    expect(input.i64()? == name, "the claims in canonical order")?;
     Ok(input)
 }
 
-fn exact<const N: usize>(input: &mut Decoder<'_>) -> Result<[u8; N], Unreadable> {
-    input.bytes()?.try_into().map_err(|_| Unreadable::Expected("bytes of a fixed number"))
+fn exact<const N: usize>(input: &mut Decoder<'_>) -> Result<[u8; N], ParseError> {
+    input.bytes()?.try_into().map_err(|_| ParseError::Expected("a byte string of the exact length"))
 }
 
 #[cfg(test)]
@@ -399,7 +400,7 @@ mod tests {
         (key, public)
     }
 
-    fn claims() -> (Claims, Trust) {
+    fn claims() -> (Claims, TrustAnchor) {
         let session = session_hash(&key().1);
         let attestor = SigningKey::from([8; 32]);
         let public = VerificationKeyBytes::from(&attestor).into();
@@ -415,11 +416,11 @@ mod tests {
             session,
             attestation: Attestation::Software { key: public, signature },
         };
-        (claims, Trust::Software { key: public })
+        (claims, TrustAnchor::Software { key: public })
     }
 
     #[test]
-    fn evidence_holds_for_its_nonce_key_and_attestor_only() {
+    fn evidence_verifies_only_with_its_nonce_key_and_attestor() {
         let (claims, trust) = claims();
         let (key, public) = key();
         let evidence = claims.sign(&key);
@@ -428,10 +429,11 @@ mod tests {
         let other = VerificationKeyBytes::from(&SigningKey::from([9; 32])).into();
         let refused = verify(&evidence, &other, b"a nonce!", &trust);
         assert_eq!(refused, Err(EvidenceError::Signature));
-        let wrong = Trust::Software { key: public };
+        let wrong = TrustAnchor::Software { key: public };
         let refused = verify(&evidence, &public, b"a nonce!", &wrong);
         assert_eq!(refused, Err(EvidenceError::SoftwareAttestor));
-        let tpm = Trust::Tpm2 { key: AttestationKey { x: [0; 32], y: [0; 32] }, pcrs: Pcrs::new() };
+        let tpm =
+            TrustAnchor::Tpm2 { key: AttestationKey { x: [0; 32], y: [0; 32] }, pcrs: Pcrs::new() };
         let refused = verify(&evidence, &public, b"a nonce!", &tpm);
         assert_eq!(refused, Err(EvidenceError::Attestor { expected: "tpm2", found: "software" }));
         let elsewhere = Claims { session: Hash([6; 32]), ..claims };
@@ -440,17 +442,17 @@ mod tests {
     }
 
     #[test]
-    fn no_changed_byte_passes_and_nothing_is_left_over() {
+    fn altered_truncated_and_extended_evidence_is_rejected() {
         let (claims, trust) = claims();
         let (key, public) = key();
         let evidence = claims.sign(&key);
-        for place in 0..evidence.len() {
+        for offset in 0..evidence.len() {
             for bit in 0..8 {
                 let mut changed = evidence.clone();
-                changed[place] ^= 1 << bit;
-                assert!(verify(&changed, &public, b"a nonce!", &trust).is_err(), "{place}");
+                changed[offset] ^= 1 << bit;
+                assert!(verify(&changed, &public, b"a nonce!", &trust).is_err(), "{offset}");
             }
-            assert!(verify(&evidence[..place], &public, b"a nonce!", &trust).is_err());
+            assert!(verify(&evidence[..offset], &public, b"a nonce!", &trust).is_err());
         }
         let longer = [&evidence[..], &[0]].concat();
         assert!(verify(&longer, &public, b"a nonce!", &trust).is_err());
@@ -459,9 +461,9 @@ mod tests {
         assert_eq!(refused, Err(EvidenceError::TooLong(EVIDENCE_MAX + 1)));
     }
 
-    /// The form to the byte: a changed one is noticed here.
+    /// Pins the encoding byte for byte.
     #[test]
-    fn the_form_is_pinned() {
+    fn the_encoding_is_pinned() {
         let (claims, _) = claims();
         let payload = into_vec(|encoder| claims.encode(encoder));
         let start = "ac0a4861206e6f6e636521190100582101";
@@ -485,14 +487,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_read_or_refused_and_what_is_read_has_one_form(
+        fn decoding_never_panics_and_accepts_only_canonical_input(
             bytes in proptest::collection::vec(any::<u8>(), 0..400),
-            place in 0usize..600,
+            offset in 0usize..600,
         ) {
-            let _ = open(&bytes);
+            let _ = split_cose(&bytes);
             let _ = Claims::decode(&bytes);
             let mut payload = into_vec(|encoder| claims().0.encode(encoder));
-            if let Some(rest) = payload.get_mut(place..) {
+            if let Some(rest) = payload.get_mut(offset..) {
                 rest.iter_mut().zip(&bytes).take(3).for_each(|(byte, new)| *byte = *new);
             }
             if let Ok(claims) = Claims::decode(&payload) {

@@ -1,29 +1,30 @@
-//! The guard: the rules of [`crate::rules`], made durable before anything is signed, and tied to
-//! the count of an attestor so that an old copy of the record is recognised.
+//! Double-sign protection with rollback detection. The guard applies [`crate::rules`], persists its
+//! state before anything is signed, and ties that record to the attestor's monotonic counter so
+//! that a restored old copy is detected.
 //!
 //! ```text
-//!            record in the guard's file          count of the attestor
-//! start      count = c (or c + 1, see below)     c
-//!            write  c + 1                        advance to c + 1
-//! a batch    write  c + 2 with the heights       advance to c + 2      then, and only then, signed
-//! clean stop write  c + 3                        advance to c + 3
+//!             guard's record                      attestor's counter
+//! start       count = c (or c + 1, see below)     c
+//!             write c + 1                         advance to c + 1
+//! each batch  write c + 2 with the heights        advance to c + 2; only then sign
+//! clean stop  write c + 3                         advance to c + 3
 //! ```
 //!
 //! # Invariants
-//! - Nothing leaves before the record that holds it is durable and the attestor has the record's
-//!   count.
-//! - The record is written first, the attestor counts second. So after a crash the record is equal
-//!   or one ahead. A record that is behind was restored from an old copy, and is refused for ever.
-//! - Only one record of a run is ever written with a given count when `epoch_heights` is 1, and
-//!   each start begins a new count: a record that was written and never signed for (a crash between
-//!   the two writes) can't come back after another was signed for.
-//! - With `epoch_heights` = n > 1 the count is durable with every n-th signed height only.
-//!   An attestor that can (`software`) counts each batch all the same, where a power cut takes it
-//!   back: somebody who cuts the power and puts back a copy taken since the last durable count is
-//!   not noticed. One that can't (`tpm2`) does not count in between: there killing the sentinel
-//!   is enough. Up to n − 1 heights could be signed a second time. A start and a clean stop close
-//!   the window.
-//! - After a write or a count has failed, nothing is signed until the guard is opened again.
+//! - No signature is released until the record that covers it is durable and the counter has
+//!   reached the record's count.
+//! - The record is written before the counter advances, so after a crash the record is equal or one
+//!   ahead (more if a power failure lost unsynced increments). A record that is behind was restored
+//!   from an old copy and is rejected permanently.
+//! - With `epoch_heights` = 1, a run writes only one record per count, and every start advances the
+//!   count. So a record that was written but never signed for (a crash between the two writes)
+//!   cannot be restored after another one was signed for.
+//! - With `epoch_heights` = n > 1, the counter is durable only every n signed heights, so a
+//!   rollback can get up to n − 1 heights signed twice. The `software` attestor increments without
+//!   syncing in between, so the attack needs a power failure and a copy taken since the last
+//!   durable increment. The `tpm2` attestor does not increment in between, so killing the sentinel
+//!   is enough. A start or a clean stop closes this window.
+//! - After a failed write or increment, nothing is signed until the guard is reopened.
 
 use crate::attestor::{Attestor, AttestorError};
 use crate::rules::{
@@ -35,12 +36,12 @@ use kanjo_types::id::ChainId;
 use std::io;
 use std::num::NonZeroU64;
 
-/// Where a small record is kept durably, the newest one only: written whole or not at all.
+/// Durable storage for a single small record, replaced atomically.
 pub trait RecordStore: Send {
-    /// Replaces the record, durably.
+    /// Durably replaces the record.
     ///
     /// # Errors
-    /// When the disk fails; which record is there is then unknown.
+    /// After an I/O error it is unknown whether the old or the new record is stored.
     fn write(&mut self, record: &[u8]) -> io::Result<()>;
 }
 
@@ -50,91 +51,89 @@ impl RecordStore for SlotFile {
     }
 }
 
-/// A guard that can't or must not work.
+/// The reason the guard failed or refused to operate.
 #[derive(Debug, thiserror::Error)]
 pub enum GuardError {
-    /// The rules say no.
+    /// The signing rules forbid the request.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// There is a vote key and no record of what it signed.
-    #[error(
-        "the guard's record is missing; a key without its record signs nothing: make a new key"
-    )]
+    /// The vote key exists, but the record of what it signed does not.
+    #[error("the guard's record is missing, so this vote key cannot sign safely: create a new key")]
     Missing,
-    /// Not readable.
+    /// The record is malformed.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// Of another key.
+    /// The record belongs to a different vote key.
     #[error("the guard's record belongs to another vote key")]
     OtherKey,
-    /// An old copy.
+    /// The record is behind the counter, so it was restored from an old copy.
     #[error(
-        "the guard was restored from an old copy: its record has count {record}, the attestor \
-         {attestor}; it could sign a second history, so make a new key"
+        "the guard was restored from an old copy: its record has count {record}, but the \
+            attestor has {attestor}; it could double-sign, so create a new key"
     )]
     RestoredFromOldCopy {
         /// The record's count.
         record: u64,
-        /// The attestor's.
+        /// The attestor's counter value.
         attestor: u64,
     },
-    /// The attestor was set back or exchanged.
+    /// The counter is too far behind the record, so the attestor was rolled back or replaced.
     #[error(
-        "the attestor was set back or exchanged: the guard's record has count {record}, the \
-         attestor {attestor}"
+        "the attestor was rolled back or replaced: the guard's record has count {record}, \
+            but the attestor has {attestor}"
     )]
-    AttestorSetBack {
+    AttestorRolledBack {
         /// The record's count.
         record: u64,
-        /// The attestor's.
+        /// The attestor's counter value.
         attestor: u64,
     },
-    /// Somebody else makes the same attestor count.
-    #[error("the attestor counted to {found} where {expected} was due: a second sentinel uses it")]
-    CountedElsewhere {
-        /// What was due.
+    /// Another process increments the same counter.
+    #[error("the attestor's counter is {found}, expected {expected}: another sentinel is using it")]
+    CounterConflict {
+        /// The expected counter value.
         expected: u64,
-        /// What came.
+        /// The actual counter value.
         found: u64,
     },
     /// The attestor failed.
     #[error(transparent)]
     Attestor(#[from] AttestorError),
-    /// The disk failed.
-    #[error("the guard's record can't be written: {0}")]
+    /// Writing the record failed.
+    #[error("cannot write the guard's record: {0}")]
     Disk(#[from] io::Error),
-    /// It failed before.
-    #[error("the guard failed before ({0}); start the sentinel again")]
+    /// The guard stopped after an earlier failure.
+    #[error("the guard stopped after a failure ({0}); restart the sentinel")]
     Stopped(String),
 }
 
-/// See the module.
+/// The double-sign guard; see the module documentation.
 pub struct Guard {
     state: GuardState,
     store: Box<dyn RecordStore>,
     attestor: Box<dyn Attestor>,
     epoch_heights: NonZeroU64,
-    /// Counts that a power cut would take back.
-    soon: u64,
+    /// Increments since the last durable one, which a power failure could lose.
+    unsynced: u64,
     stopped: Option<String>,
 }
 
-/// How the count goes on with a record.
+/// How the counter advances when a record is written.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Count {
-    /// Not at all.
-    Stays,
-    /// As long as there is power.
-    Soon,
-    Durably,
+enum Increment {
+    /// No increment.
+    Skip,
+    /// An increment that a power failure could lose.
+    Unsynced,
+    Durable,
 }
 
 impl Guard {
-    /// Writes the first record of a new vote key. To be called once for a key, before anybody can
-    /// use it.
+    /// Writes and returns the first record of a new vote key. Call this once per key, before the
+    /// key can be used.
     ///
     /// # Errors
-    /// When the attestor or the disk fails.
+    /// Fails on an attestor or I/O error.
     pub fn create(
         key: [u8; 32],
         store: &mut dyn RecordStore,
@@ -145,11 +144,11 @@ impl Guard {
         Ok(record)
     }
 
-    /// Opens the guard of `key` with its newest record, and begins a new count.
+    /// Opens the guard of `key` from its latest record and durably increments the counter.
     ///
     /// # Errors
-    /// When the record is missing, unreadable, of another key, or does not fit the attestor's
-    /// count; when disk or attestor fail.
+    /// Fails if the record is missing, malformed, for another key or inconsistent with the counter,
+    /// or on an attestor or I/O error.
     pub fn open(
         key: [u8; 32],
         store: Box<dyn RecordStore>,
@@ -166,79 +165,80 @@ impl Guard {
         if record < count {
             return Err(GuardError::RestoredFromOldCopy { record, attestor: attestor_count });
         }
-        if record - count > attestor.soon_max().saturating_add(1) {
-            return Err(GuardError::AttestorSetBack { record, attestor: attestor_count });
+        if record - count > attestor.unsynced_max().saturating_add(1) {
+            return Err(GuardError::AttestorRolledBack { record, attestor: attestor_count });
         }
-        let mut guard = Self { state, store, attestor, epoch_heights, soon: 0, stopped: None };
-        // Counts that the power took with it, or the one that a crash left out.
+        let mut guard = Self { state, store, attestor, epoch_heights, unsynced: 0, stopped: None };
+        // Redo the increments that a power failure lost or a crash skipped.
         for missing in count + 1..=record {
-            guard.advance_to(missing, Count::Soon)?;
+            guard.advance_to(missing, Increment::Unsynced)?;
         }
-        guard.begin_count()?;
+        guard.advance_durably()?;
         Ok(guard)
     }
 
-    /// What the guard remembers.
+    /// Returns the guard's state.
     #[must_use]
     pub fn state(&self) -> &GuardState {
         &self.state
     }
 
-    /// Its attestor.
+    /// Returns the attestor.
     pub fn attestor(&mut self) -> &mut dyn Attestor {
         self.attestor.as_mut()
     }
 
-    /// Why it signs nothing more, if so.
+    /// Returns the failure that stopped the guard, if any.
     #[must_use]
     pub fn stopped(&self) -> Option<&str> {
         self.stopped.as_deref()
     }
 
-    /// Binds the guard to a ledger.
+    /// Permanently binds the guard to a ledger.
     ///
     /// # Errors
-    /// [`Refusal::OtherChain`]; when the disk fails.
+    /// Fails with [`Refusal::OtherChain`] if it is bound to another one, or on an I/O error.
     pub fn bind(&mut self, chain: ChainId) -> Result<(), GuardError> {
-        self.change(|state| state.bind(chain).map(|_| 0))
+        self.update(|state| state.bind(chain).map(|_| 0))
     }
 
-    /// Allows these votes and remembers them durably, all or none.
+    /// Authorises and durably records these votes, all or none.
     ///
     /// # Errors
-    /// The first refusal; when disk or attestor fail.
+    /// Returns the first refusal, or an attestor or I/O error.
     pub fn votes(&mut self, requests: &[VoteRequest]) -> Result<(), GuardError> {
         check_size(requests.len(), VOTES_REMEMBERED)?;
-        self.change(|state| {
+        self.update(|state| {
             requests.iter().try_fold(0, |new, request| Ok(new + u64::from(state.vote(request)?)))
         })
     }
 
-    /// Allows these proposals and remembers them durably, all or none.
+    /// Authorises and durably records these proposals, all or none.
     ///
     /// # Errors
-    /// The first refusal; when disk or attestor fail.
+    /// Returns the first refusal, or an attestor or I/O error.
     pub fn proposals(&mut self, requests: &[ProposalRequest]) -> Result<(), GuardError> {
         check_size(requests.len(), PROPOSALS_REMEMBERED)?;
-        self.change(|state| {
+        self.update(|state| {
             requests.iter().try_fold(0, |new, request| Ok(new + u64::from(state.propose(request)?)))
         })
     }
 
-    /// Ends a run: the count rises once more, so that no copy of an earlier record fits again.
+    /// Shuts down cleanly. Increments the counter once more, which invalidates all earlier copies
+    /// of the record.
     ///
     /// # Errors
-    /// When disk or attestor fail.
+    /// Fails on an attestor or I/O error.
     pub fn close(mut self) -> Result<(), GuardError> {
         if let Some(why) = self.stopped {
             return Err(GuardError::Stopped(why));
         }
-        self.begin_count()
+        self.advance_durably()
     }
 
-    /// Applies `rule` to a copy of the state; when that changed, makes the copy durable and the
-    /// state. `rule` says how many heights are new.
-    fn change(
+    /// Applies `rule` to a copy of the state and, if the copy changed, persists and installs it.
+    /// `rule` returns the number of newly signed heights.
+    fn update(
         &mut self,
         rule: impl FnOnce(&mut GuardState) -> Result<u64, Refusal>,
     ) -> Result<(), GuardError> {
@@ -251,23 +251,23 @@ impl Guard {
             return Ok(());
         }
         next.signed_since = next.signed_since.saturating_add(new);
-        let done = self.put(next);
-        self.note(done)
+        let result = self.persist(next);
+        self.stop_on_error(result)
     }
 
-    fn put(&mut self, mut next: GuardState) -> Result<(), GuardError> {
-        let soon_max = self.attestor.soon_max();
+    fn persist(&mut self, mut next: GuardState) -> Result<(), GuardError> {
+        let unsynced_max = self.attestor.unsynced_max();
         let is_due = next.signed_since >= self.epoch_heights.get();
-        let count = match soon_max {
-            _ if is_due => Count::Durably,
-            0 => Count::Stays,
-            _ if self.soon >= soon_max => Count::Durably,
-            _ => Count::Soon,
+        let count = match unsynced_max {
+            _ if is_due => Increment::Durable,
+            0 => Increment::Skip,
+            _ if self.unsynced >= unsynced_max => Increment::Durable,
+            _ => Increment::Unsynced,
         };
-        if count == Count::Durably {
+        if count == Increment::Durable {
             next.signed_since = 0;
         }
-        if count != Count::Stays {
+        if count != Increment::Skip {
             next.count += 1;
         }
         self.store.write(&next.to_record())?;
@@ -275,38 +275,38 @@ impl Guard {
         self.advance_to(self.state.count, count)
     }
 
-    fn begin_count(&mut self) -> Result<(), GuardError> {
+    fn advance_durably(&mut self) -> Result<(), GuardError> {
         let mut next = self.state.clone();
         next.signed_since = self.epoch_heights.get();
-        let done = self.put(next);
-        self.note(done)
+        let result = self.persist(next);
+        self.stop_on_error(result)
     }
 
-    fn advance_to(&mut self, expected: u64, count: Count) -> Result<(), GuardError> {
+    fn advance_to(&mut self, expected: u64, count: Increment) -> Result<(), GuardError> {
         let found = match count {
-            Count::Stays => return Ok(()),
-            Count::Soon => {
-                self.soon += 1;
-                self.attestor.advance_soon()?
+            Increment::Skip => return Ok(()),
+            Increment::Unsynced => {
+                self.unsynced += 1;
+                self.attestor.advance_unsynced()?
             }
-            Count::Durably => {
-                self.soon = 0;
+            Increment::Durable => {
+                self.unsynced = 0;
                 self.attestor.advance()?
             }
         };
         if found == expected {
             Ok(())
         } else {
-            Err(GuardError::CountedElsewhere { expected, found })
+            Err(GuardError::CounterConflict { expected, found })
         }
     }
 
-    /// After a failure nobody knows what is on disk: stop.
-    fn note(&mut self, done: Result<(), GuardError>) -> Result<(), GuardError> {
-        if let Err(error) = &done {
+    /// Stops the guard on an error, because the state on disk is then unknown.
+    fn stop_on_error(&mut self, result: Result<(), GuardError>) -> Result<(), GuardError> {
+        if let Err(error) = &result {
             self.stopped = Some(error.to_string());
         }
-        done
+        result
     }
 }
 

@@ -1,5 +1,6 @@
-//! Proof of Integrity (mission M11): a process beside each node that holds the node's vote key,
-//! measures the node, and never signs two histories.
+//! The sentinel: a remote signer with double-sign protection and remote attestation (Proof of
+//! Integrity). It runs as a separate process beside each node, holds the node's vote key and
+//! measures the node's binary.
 //!
 //! ```text
 //!  node process                          sentinel process                        attestor
@@ -7,24 +8,24 @@
 //! │ client::Signer │  Unix socket       │ service ── measure /proc/PID  │      │ software   │
 //! │  proposals     │───────────────────▶│    │                          │      │ or         │
 //! │  votes         │                    │ signing ── guard ── record    │─────▶│ tpm2:      │
-//! │  notices       │◀───────────────────│    │         (fsync, first)   │      │ counter,   │
+//! │  notices       │◀───────────────────│    │         (fsync first)    │      │ counter,   │
 //! │  evidence      │  signatures        │ vote key                      │      │ quote      │
 //! └────────────────┘                    └───────────────────────────────┘      └────────────┘
 //! ```
 //!
-//! # Place in the flow
-//! A leader has each proposal signed before anybody appends it; a replica has the header it came
-//! to signed after the log has committed the block. Both go through [`guard`]. The rest says
-//! what ran while that was signed: [`measure`], [`attestor`], [`evidence`].
+//! # Role in consensus
+//! A leader has each proposal signed before it is appended anywhere. A replica has the header it
+//! computed signed after Raft has committed the block. Both go through the [`guard`]. The modules
+//! [`measure`], [`attestor`] and [`evidence`] attest to which binary was running at the time.
 //!
 //! # Invariants
-//! - For one ledger, one height and one vote key there is at most one signed header; for one
-//!   (term, height) at most one signed proposal. Also after crashes, and with data restored from an
-//!   old copy, as far as the attestor's count reaches ([`guard`]).
-//! - A signature leaves only after the record that allows it is durable.
-//! - The vote key is used in [`signing`] only.
+//! - A vote key signs at most one header per ledger and height, and at most one proposal per (term,
+//!   height). This holds across crashes and restores from an old copy, within the limits of the
+//!   attestor's monotonic counter (see [`guard`]).
+//! - A signature is released only after the record that covers it is durable.
+//! - The vote key is used only in [`signing`].
 //!
-//! What holds against whom is argued in `docs/integrity.md`.
+//! The threat model is in `docs/integrity.md`.
 #![forbid(unsafe_code)]
 
 pub mod appraisal;
@@ -43,5 +44,5 @@ pub mod signing;
 pub mod tpm;
 
 pub use client::{LocalParts, LocalSigner, Signer, SignerError};
-pub use remote::{Remote, RemoteSigner};
+pub use remote::{RemoteSigner, RemoteSignerConfig};
 pub use rules::{ProposalRequest, Refusal, VoteRequest};

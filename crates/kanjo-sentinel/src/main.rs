@@ -1,4 +1,4 @@
-//! The sentinel's command line: `init`, `run`, `status`. The work is in the library.
+//! The `kanjo-sentinel` command line: `init`, `run` and `status`. The logic is in the library.
 #![forbid(unsafe_code)]
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
@@ -26,9 +26,9 @@ Examples:
   kanjo-sentinel run --dir S --socket /run/kanjo/sentinel.sock --node-key 8520f0…4e6a
   kanjo-sentinel status --dir S --json
 
-Exit codes: 0 done, 1 refused or failed, 2 typed wrongly.";
+Exit codes: 0 success, 1 refused or failed, 2 usage error.";
 
-/// The process beside a node that holds its vote key, measures it, and never signs two histories.
+/// Holds a Kanjo node's vote key, measures the node's binary and prevents double signing.
 #[derive(Parser)]
 #[command(name = "kanjo-sentinel", version, after_help = EXAMPLES)]
 struct Cli {
@@ -38,77 +38,76 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Make a sentinel: its keys, its guard, its attestor; prints what the node has to know.
+    /// Create a sentinel's keys, guard and attestor, and print the public keys that the node needs.
     #[command(after_help = EXAMPLES)]
     Init(Init),
-    /// Sign for the node, until SIGTERM or Ctrl-C.
+    /// Serve signing requests from the node until SIGTERM or Ctrl-C.
     #[command(after_help = EXAMPLES)]
     Run(Run),
-    /// Show how a sentinel stands, running or not.
+    /// Show a sentinel's status, whether or not it is running.
     #[command(after_help = EXAMPLES)]
     Status(Status),
 }
 
 #[derive(Args)]
 struct Init {
-    /// Its directory, made with mode 0700.
+    /// The sentinel's directory; created with mode 0700.
     #[arg(long)]
     dir: PathBuf,
-    /// What counts and vouches for it.
+    /// The attestor that provides the monotonic counter and attestation.
     #[arg(long, value_enum, default_value_t = Kind::Software)]
     attestor: Kind,
-    /// Directory of the software attestor; best where backups of DIR don't reach.
-    /// [default: DIR/attestor]
+    /// Directory of the software attestor. Keep it out of any backup of DIR. [default:
+    /// DIR/attestor]
     #[arg(long)]
     attestor_dir: Option<PathBuf>,
-    /// The TPM: swtpm:HOST:PORT[:CONTROL_PORT] or device:PATH.
+    /// Address of the TPM: swtpm:HOST:PORT[:CONTROL_PORT] or device:PATH.
     #[arg(long, default_value = "device:/dev/tpmrm0")]
     tpm: String,
     /// NV index of the TPM's counter.
     #[arg(long, default_value_t = tpm2::COUNTER_INDEX)]
     counter_index: u32,
-    /// Registers that are quoted.
+    /// Comma-separated PCRs to include in quotes.
     #[arg(long, default_value = "0,2,4,7")]
     pcrs: String,
-    /// Make the count durable at the latest after so many signed heights [default: 64 (software),
-    /// 256 (tpm2)]. With more than 1, an old copy of DIR may be younger than the last durable count
-    /// and go unnoticed: with software after a power cut, with tpm2 after a kill.
+    /// Maximum number of signed heights between durable counter increments [default: 64 (software),
+    /// 256 (tpm2)]. Above 1, restoring a copy of DIR taken since the last durable increment can go
+    /// undetected: after a power failure (software) or after the process is killed (tpm2).
     #[arg(long)]
     epoch_heights: Option<NonZeroU64>,
-    /// Answer in JSON.
+    /// Print the result as JSON.
     #[arg(long)]
     json: bool,
 }
 
 #[derive(Args)]
 struct Run {
-    /// Its directory.
+    /// The sentinel's directory.
     #[arg(long)]
     dir: PathBuf,
-    /// Where the node connects; its directory must be closed to others (0700, or 0750 with a
-    /// group)
+    /// Unix socket to listen on. Its directory must have mode 0700, or 0750 to admit a group.
     #[arg(long)]
     socket: PathBuf,
-    /// The node's link key, 64 hexadecimal digits: nobody else is answered.
+    /// The node's public transport key as 64 hexadecimal digits. All other clients are rejected.
     #[arg(long, value_parser = parse_key)]
     node_key: [u8; 32],
-    /// Where the TPM is now, if elsewhere than at init.
+    /// Address of the TPM, if it has changed since init.
     #[arg(long)]
     tpm: Option<String>,
-    /// Read the node's program again at least so often, in seconds.
+    /// Interval in seconds at which the node's binary is hashed again.
     #[arg(long, default_value_t = 60)]
     measure_every_s: u64,
-    /// Stop when standard input ends: for programs that run a sentinel of their own.
+    /// Stop when standard input closes. For parent processes that manage their own sentinel.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
 }
 
 #[derive(Args)]
 struct Status {
-    /// Its directory.
+    /// The sentinel's directory.
     #[arg(long)]
     dir: PathBuf,
-    /// Answer in JSON.
+    /// Print the status as JSON.
     #[arg(long)]
     json: bool,
 }
@@ -119,21 +118,22 @@ enum Kind {
     Tpm2,
 }
 
-type Done = Result<(), Box<dyn Error>>;
+type CliResult = Result<(), Box<dyn Error>>;
 
 fn parse_key(text: &str) -> Result<[u8; 32], String> {
     let mut key = [0; 32];
-    hex::decode_to_slice(text.trim(), &mut key).map_err(|_| "64 hexadecimal digits".to_owned())?;
+    hex::decode_to_slice(text.trim(), &mut key)
+        .map_err(|_| "expected 64 hexadecimal digits".to_owned())?;
     Ok(key)
 }
 
 fn main() -> ExitCode {
-    let done = match Cli::parse().command {
+    let result = match Cli::parse().command {
         Command::Init(args) => init(&args),
         Command::Run(args) => run(args),
         Command::Status(args) => status(&args),
     };
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error}");
@@ -142,19 +142,19 @@ fn main() -> ExitCode {
     }
 }
 
-fn say(text: &str) -> Done {
+fn print_line(text: &str) -> CliResult {
     writeln!(std::io::stdout(), "{text}")?;
     Ok(())
 }
 
-fn init(args: &Init) -> Done {
+fn init(args: &Init) -> CliResult {
     let (attestor, kind) = match args.attestor {
         Kind::Software => {
             let dir = match &args.attestor_dir {
                 Some(dir) => std::path::absolute(dir)?,
                 None => {
                     eprintln!(
-                        "note: a backup of the whole directory, put back, would go unnoticed"
+                        "note: restoring a backup of the whole directory would go undetected"
                     );
                     eprintln!("  next: keep the attestor elsewhere with --attestor-dir");
                     PathBuf::from("attestor")
@@ -170,31 +170,31 @@ fn init(args: &Init) -> Done {
     };
     let default = NonZeroU64::new(kind.default_epoch_heights()).unwrap_or(NonZeroU64::MIN);
     let epoch_heights = args.epoch_heights.unwrap_or(default);
-    let made = directory::init(&args.dir, &Settings { attestor, epoch_heights })?;
+    let info = directory::init(&args.dir, &Settings { attestor, epoch_heights })?;
     if args.json {
-        return say(&serde_json::to_string_pretty(&made)?);
+        return print_line(&serde_json::to_string_pretty(&info)?);
     }
-    say(&format!("vote key         {}", hex::encode(made.vote_key)))?;
-    say(&format!("channel key      {}", hex::encode(made.channel_key)))?;
-    say(&format!("attestor         {}", made.attestor.name()))?;
-    say(&format!("attestation key  {}", made.attestation_key))?;
-    made.pcrs
-        .iter()
-        .try_for_each(|(register, value)| say(&format!("register {register:2}      {value}")))
+    print_line(&format!("vote key         {}", hex::encode(info.vote_key)))?;
+    print_line(&format!("channel key      {}", hex::encode(info.channel_key)))?;
+    print_line(&format!("attestor         {}", info.attestor.name()))?;
+    print_line(&format!("attestation key  {}", info.attestation_key))?;
+    info.pcrs.iter().try_for_each(|(register, value)| {
+        print_line(&format!("register {register:2}      {value}"))
+    })
 }
 
-fn run(args: Run) -> Done {
+fn run(args: Run) -> CliResult {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
-    // Not to be debugged or dumped by another process of the same user: it holds the vote key.
+    // Block ptrace and core dumps by other processes of this user: we hold the vote key.
     rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
     let opened = directory::open(&args.dir, args.tpm.as_deref())?;
     if let AttestorSettings::Software { .. } = opened.settings.attestor {
-        warn!("the software attestor proves nothing against whoever owns this machine");
+        warn!("the software attestor does not protect against attackers who control this machine");
     }
     let epoch_heights = opened.settings.epoch_heights;
     if epoch_heights > NonZeroU64::MIN {
-        info!(%epoch_heights, "an old copy younger than the last durable count may go unnoticed");
+        info!(%epoch_heights, "rollbacks since the last durable increment may go undetected");
     }
     let options = Options {
         socket: args.socket.clone(),
@@ -206,17 +206,17 @@ fn run(args: Run) -> Done {
     if args.stop_with_stdin {
         stop_with_stdin(service.handle());
     }
-    answer_status(&args.dir, service.handle())?;
-    let stands = service.handle().status().sentinel;
-    info!(socket = %args.socket.display(), count = stands.count, "ready");
-    let done = service.run();
+    serve_status(&args.dir, service.handle())?;
+    let sentinel_status = service.handle().status().sentinel;
+    info!(socket = %args.socket.display(), count = sentinel_status.count, "ready");
+    let result = service.run();
     let _ = fs::remove_file(directory::status_socket(&args.dir));
-    done?;
+    result?;
     info!("stopped");
     Ok(())
 }
 
-fn stop_on_signal(handle: Handle) -> Done {
+fn stop_on_signal(handle: Handle) -> CliResult {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (mut interrupt, mut terminate) = runtime.block_on(async {
         let interrupt = signal(SignalKind::interrupt())?;
@@ -239,16 +239,16 @@ fn stop_with_stdin(handle: Handle) {
     std::thread::spawn(move || {
         let mut rest = [0u8; 64];
         while std::io::stdin().read(&mut rest).is_ok_and(|read| read > 0) {}
-        info!("standard input ended");
+        info!("standard input closed");
         handle.stop();
     });
 }
 
-/// Answers on a socket in the sentinel's own directory: whoever may enter it may ask.
-fn answer_status(dir: &Path, handle: Handle) -> Done {
+/// Serves the status on a socket in the sentinel's directory, whose permissions control access.
+fn serve_status(dir: &Path, handle: Handle) -> CliResult {
     let path = directory::status_socket(dir);
     if path.exists() {
-        // The lock of the guard says that no other sentinel runs here.
+        // The socket is stale: we hold the guard's lock, so no other sentinel runs here.
         fs::remove_file(&path)?;
     }
     let listener = UnixListener::bind(&path)?;
@@ -258,7 +258,7 @@ fn answer_status(dir: &Path, handle: Handle) -> Done {
                 std::thread::sleep(Duration::from_millis(100));
                 continue;
             };
-            // Whoever asks and doesn't read waits for nobody.
+            // A client that does not read must not block the others.
             let _ = stream.set_write_timeout(Some(Duration::from_secs(1)));
             let text = serde_json::to_string_pretty(&handle.status()).unwrap_or_default();
             let _ = stream.write_all(text.as_bytes());
@@ -267,28 +267,28 @@ fn answer_status(dir: &Path, handle: Handle) -> Done {
     Ok(())
 }
 
-fn status(args: &Status) -> Done {
-    const ANSWER_MAX: u64 = 64 << 10;
+fn status(args: &Status) -> CliResult {
+    const RESPONSE_MAX: u64 = 64 << 10;
     let running = UnixStream::connect(directory::status_socket(&args.dir)).and_then(|stream| {
         stream.set_read_timeout(Some(Duration::from_secs(5)))?;
         let mut text = String::new();
-        stream.take(ANSWER_MAX).read_to_string(&mut text)?;
+        stream.take(RESPONSE_MAX).read_to_string(&mut text)?;
         Ok(text)
     });
     let mut value = match &running {
         Ok(text) => serde_json::from_str::<serde_json::Value>(text)?,
-        Err(_) => serde_json::to_value(directory::at_rest(&args.dir)?)?,
+        Err(_) => serde_json::to_value(directory::offline_status(&args.dir)?)?,
     };
     if let Some(fields) = value.as_object_mut() {
         fields.insert("running".to_owned(), running.is_ok().into());
     }
     if args.json {
-        return say(&serde_json::to_string_pretty(&value)?);
+        return print_line(&serde_json::to_string_pretty(&value)?);
     }
     let fields = value.as_object().into_iter().flatten();
     for (name, value) in fields {
         let shown = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        say(&format!("{:17}{shown}", name.replace('_', " ")))?;
+        print_line(&format!("{:17}{shown}", name.replace('_', " ")))?;
     }
     Ok(())
 }

@@ -1,14 +1,14 @@
-//! What runs at the other end of the socket: SHA-256 of the program file of the process that
-//! connected.
+//! Binary measurement: SHA-256 of the executable of the process at the other end of a Unix socket.
 //!
-//! The kernel says which process that is (`SO_PEERCRED`) and opens its program file
-//! (`/proc/PID/exe`), also when another file has its path by now. What this doesn't see: memory
-//! changed by a debugger, libraries loaded from elsewhere, a process that inherited the socket. It
-//! measures a file, and trusts the kernel (`docs/integrity.md`).
+//! The kernel identifies the process (`SO_PEERCRED`) and opens its executable (`/proc/PID/exe`),
+//! even if the path now refers to another file. The measurement covers only that file and trusts
+//! the kernel. It does not detect memory modified by a debugger, injected libraries, or another
+//! process that inherited the socket (`docs/integrity.md`).
 //!
 //! # Invariants
-//! - A measurement belongs to one process (number and time of start) and one file (device, number,
-//!   size, times); when any of them changes, the program is read again or the process refused.
+//! - A measurement is tied to one process (PID and start time) and one file (device, inode, size
+//!   and timestamps). If the file changes it is hashed again; if the process changes it is
+//!   rejected.
 
 use kanjo_types::Hash;
 use sha2::{Digest, Sha256};
@@ -20,36 +20,38 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 const READ_BYTES: usize = 256 << 10;
-/// Most bytes of a program.
-pub const PROGRAM_MAX: u64 = 2 << 30;
-/// Where the time of start stands in `/proc/PID/stat`, counted from the end of the name.
+/// Maximum size of a binary, in bytes.
+pub const BINARY_BYTES_MAX: u64 = 2 << 30;
+/// Index of `starttime` among the `/proc/PID/stat` fields that follow the command name.
 const START_FIELD: usize = 19;
 
-/// A program that can't be measured.
+/// The reason a binary cannot be measured.
 #[derive(Debug, thiserror::Error)]
 pub enum MeasureError {
-    /// The kernel doesn't say, or the process is in another namespace.
-    #[error("the system does not say which process connected")]
+    /// The kernel does not report the peer's PID, for example because it is in another namespace.
+    #[error("the kernel does not report which process connected")]
     UnknownProcess,
-    /// Not readable.
-    #[error("/proc/{pid}/{what} can't be read: {source}")]
+    /// A file under `/proc` cannot be read.
+    #[error("cannot read /proc/{pid}/{what}: {source}")]
     Unreadable {
-        /// The process.
+        /// The process id.
         pid: i32,
-        /// Which file.
+        /// The file's name.
         what: &'static str,
-        /// What the system says.
+        /// The underlying error.
         source: io::Error,
     },
-    /// Too long to be a program.
-    #[error("the program of process {pid} has {bytes} bytes; at most {PROGRAM_MAX} are read")]
+    /// The binary exceeds the size limit.
+    #[error(
+        "the binary of process {pid} has {bytes} bytes; at most {BINARY_BYTES_MAX} are allowed"
+    )]
     TooLong {
-        /// The process.
+        /// The process id.
         pid: i32,
-        /// Its length.
+        /// The binary's size.
         bytes: u64,
     },
-    /// The process that connected has ended.
+    /// The process that connected has exited, and its PID may have been reused.
     #[error("process {0} is no longer the one that connected")]
     Replaced(i32),
 }
@@ -57,99 +59,102 @@ pub enum MeasureError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FileIdentity {
     device: u64,
-    number: u64,
+    inode: u64,
     size: u64,
     modified: (i64, i64),
     changed: (i64, i64),
 }
 
 impl FileIdentity {
-    fn of(about: &Metadata) -> Self {
+    fn of(metadata: &Metadata) -> Self {
         Self {
-            device: about.dev(),
-            number: about.ino(),
-            size: about.size(),
-            modified: (about.mtime(), about.mtime_nsec()),
-            changed: (about.ctime(), about.ctime_nsec()),
+            device: metadata.dev(),
+            inode: metadata.ino(),
+            size: metadata.size(),
+            modified: (metadata.mtime(), metadata.mtime_nsec()),
+            changed: (metadata.ctime(), metadata.ctime_nsec()),
         }
     }
 }
 
-/// The measured program of one process.
+/// A process and the cached hash of its binary.
 #[derive(Debug)]
-pub struct Measured {
+pub struct MeasuredProcess {
     pid: i32,
     started: String,
     file: FileIdentity,
-    program: Hash,
+    binary_hash: Hash,
     read_at: Instant,
-    /// The file is being read again, on a thread of its own: votes don't wait for that.
-    reading: Option<Receiver<ReadProgram>>,
+    /// The result of a rehash running on a background thread, so that votes do not wait for it.
+    reading: Option<Receiver<HashResult>>,
 }
 
-impl Measured {
+impl MeasuredProcess {
     /// Measures the process at the other end of a Unix socket.
     ///
     /// # Errors
-    /// [`MeasureError`].
+    /// Fails if the process cannot be identified or its binary cannot be read.
     pub fn peer(socket: impl AsFd) -> Result<Self, MeasureError> {
         let peer = rustix::net::sockopt::socket_peercred(socket);
         let pid = peer.map_err(|_| MeasureError::UnknownProcess)?.pid.as_raw_nonzero().get();
         if pid > 0 { Self::process(pid) } else { Err(MeasureError::UnknownProcess) }
     }
 
-    /// Measures a process.
+    /// Measures the process with this PID.
     ///
     /// # Errors
-    /// [`MeasureError`].
+    /// Fails if the process has exited or its binary cannot be read.
     pub fn process(pid: i32) -> Result<Self, MeasureError> {
         let started = started(pid)?;
-        let (file, program) = read_program(pid)?;
+        let (file, program) = hash_process_binary(pid)?;
         let read_at = Instant::now();
-        let measured = Self { pid, started, file, program, read_at, reading: None };
+        let measured = Self { pid, started, file, binary_hash: program, read_at, reading: None };
         measured.check_process()?;
         Ok(measured)
     }
 
-    /// The process.
+    /// Returns the process id.
     #[must_use]
     pub fn pid(&self) -> i32 {
         self.pid
     }
 
-    /// SHA-256 of the program; read anew at once when the file has changed, and beside that each
-    /// time `every` has passed, for what changes a file and leaves no trace. Such a read takes as
-    /// long as it takes, and counts from the first question after it; with zero it is waited for.
+    /// Returns the SHA-256 of the binary.
+    ///
+    /// The binary is rehashed synchronously if its metadata has changed, if `every` is zero, or if
+    /// the hash is at least twice as old as `every`. To catch changes that leave the metadata
+    /// intact, it is also rehashed in the background once the hash is older than `every`; that
+    /// result takes effect at the first call after it completes.
     ///
     /// # Errors
-    /// [`MeasureError`].
-    pub fn program(&mut self, every: Duration) -> Result<Hash, MeasureError> {
+    /// Fails if the process has exited or its binary cannot be read.
+    pub fn binary_hash(&mut self, every: Duration) -> Result<Hash, MeasureError> {
         self.check_process()?;
         let what = "exe";
         let unreadable = |source| MeasureError::Unreadable { pid: self.pid, what, source };
-        let about = fs::metadata(format!("/proc/{}/exe", self.pid)).map_err(unreadable)?;
+        let metadata = fs::metadata(format!("/proc/{}/exe", self.pid)).map_err(unreadable)?;
         let age = self.read_at.elapsed();
-        if FileIdentity::of(&about) != self.file || every.is_zero() || age / 2 >= every {
-            let read = read_program(self.pid);
-            self.take(read)?;
+        if FileIdentity::of(&metadata) != self.file || every.is_zero() || age / 2 >= every {
+            let read = hash_process_binary(self.pid);
+            self.store_hash(read)?;
         } else if let Some(read) = self.reading.as_ref().and_then(|reading| reading.try_recv().ok())
         {
-            self.take(read)?;
+            self.store_hash(read)?;
         } else if age >= every && self.reading.is_none() {
             let (done, reading) = channel();
             let pid = self.pid;
-            // Where no thread is to be had, it is read in the foreground after a while.
-            let read = move || drop(done.send(read_program(pid)));
+            // If the thread cannot be spawned, a later call rehashes synchronously.
+            let read = move || drop(done.send(hash_process_binary(pid)));
             if std::thread::Builder::new().name("measure".to_owned()).spawn(read).is_ok() {
                 self.reading = Some(reading);
             }
         }
-        Ok(self.program)
+        Ok(self.binary_hash)
     }
 
-    fn take(&mut self, read: ReadProgram) -> Result<(), MeasureError> {
+    fn store_hash(&mut self, read: HashResult) -> Result<(), MeasureError> {
         self.reading = None;
-        (self.file, self.program) = read?;
+        (self.file, self.binary_hash) = read?;
         self.read_at = Instant::now();
         self.check_process()
     }
@@ -163,47 +168,47 @@ impl Measured {
     }
 }
 
-/// When the process started, in ticks since the machine did.
+/// Returns the process's start time, in clock ticks since boot.
 fn started(pid: i32) -> Result<String, MeasureError> {
     let unreadable = |source| MeasureError::Unreadable { pid, what: "stat", source };
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).map_err(unreadable)?;
-    // The name stands in parentheses and may hold anything, also parentheses.
+    // The command name is in parentheses and may itself contain parentheses.
     let fields = stat.rsplit_once(')').map(|(_, rest)| rest);
     let start = fields.and_then(|fields| fields.split_whitespace().nth(START_FIELD));
     start.map(str::to_owned).ok_or_else(|| unreadable(io::ErrorKind::InvalidData.into()))
 }
 
-type ReadProgram = Result<(FileIdentity, Hash), MeasureError>;
+type HashResult = Result<(FileIdentity, Hash), MeasureError>;
 
-fn read_program(pid: i32) -> ReadProgram {
+fn hash_process_binary(pid: i32) -> HashResult {
     let unreadable = |source| MeasureError::Unreadable { pid, what: "exe", source };
     let file = File::open(format!("/proc/{pid}/exe")).map_err(unreadable)?;
-    let about = file.metadata().map_err(unreadable)?;
-    if about.len() > PROGRAM_MAX {
-        return Err(MeasureError::TooLong { pid, bytes: about.len() });
+    let metadata = file.metadata().map_err(unreadable)?;
+    if metadata.len() > BINARY_BYTES_MAX {
+        return Err(MeasureError::TooLong { pid, bytes: metadata.len() });
     }
-    let identity = FileIdentity::of(&about);
-    Ok((identity, digest(file.take(PROGRAM_MAX)).map_err(unreadable)?))
+    let identity = FileIdentity::of(&metadata);
+    Ok((identity, digest(file.take(BINARY_BYTES_MAX)).map_err(unreadable)?))
 }
 
 fn digest(mut content: impl Read) -> io::Result<Hash> {
     let mut hasher = Sha256::new();
-    let mut piece = vec![0; READ_BYTES];
+    let mut chunk = vec![0; READ_BYTES];
     loop {
-        match content.read(&mut piece) {
+        match content.read(&mut chunk) {
             Ok(0) => return Ok(Hash(hasher.finalize().into())),
-            Ok(count) => hasher.update(piece.get(..count).unwrap_or_default()),
+            Ok(count) => hasher.update(chunk.get(..count).unwrap_or_default()),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }
     }
 }
 
-/// SHA-256 of a program file, as a measurement has it.
+/// Returns the SHA-256 of the binary at `path`, as it appears in a measurement.
 ///
 /// # Errors
-/// When it can't be read.
-pub fn program_hash(path: &std::path::Path) -> io::Result<Hash> {
+/// Fails if the file cannot be read.
+pub fn hash_binary(path: &std::path::Path) -> io::Result<Hash> {
     digest(File::open(path)?)
 }
 
@@ -214,46 +219,46 @@ mod tests {
     use std::process::{Command, Stdio};
 
     #[test]
-    fn the_peer_of_a_socket_is_measured_by_its_program_file() {
+    fn the_peer_of_a_socket_is_measured_by_its_binary() {
         let (here, _there) = UnixStream::pair().unwrap();
-        let mut measured = Measured::peer(&here).unwrap();
-        let own = program_hash(&std::env::current_exe().unwrap()).unwrap();
+        let mut measured = MeasuredProcess::peer(&here).unwrap();
+        let own = hash_binary(&std::env::current_exe().unwrap()).unwrap();
         assert_eq!(measured.pid(), i32::try_from(std::process::id()).unwrap());
-        assert_eq!(measured.program(Duration::from_secs(60)).unwrap(), own);
-        assert_eq!(measured.program(Duration::ZERO).unwrap(), own, "read again");
+        assert_eq!(measured.binary_hash(Duration::from_secs(60)).unwrap(), own);
+        assert_eq!(measured.binary_hash(Duration::ZERO).unwrap(), own, "read again");
         let before = measured.read_at;
         std::thread::sleep(Duration::from_millis(3));
-        assert_eq!(measured.program(Duration::from_millis(2)).unwrap(), own);
+        assert_eq!(measured.binary_hash(Duration::from_millis(2)).unwrap(), own);
         while measured.read_at == before {
-            assert_eq!(measured.program(Duration::from_secs(3_600)).unwrap(), own);
+            assert_eq!(measured.binary_hash(Duration::from_secs(3_600)).unwrap(), own);
         }
     }
 
     #[test]
-    fn another_program_has_another_measurement_and_an_ended_process_none() {
+    fn the_measurement_follows_the_running_binary_and_fails_after_exit() {
         let dir = tempfile::tempdir().unwrap();
         let program = dir.path().join("node");
         fs::copy("/bin/sleep", &program).unwrap();
         let mut child = Command::new(&program).arg("60").stdin(Stdio::null()).spawn().unwrap();
         let pid = i32::try_from(child.id()).unwrap();
-        // Between fork and exec the child still has the parent's program.
-        let own = program_hash(&std::env::current_exe().unwrap()).unwrap();
-        let mut measured = Measured::process(pid).unwrap();
+        // Between fork and exec the child still runs the parent's binary.
+        let own = hash_binary(&std::env::current_exe().unwrap()).unwrap();
+        let mut measured = MeasuredProcess::process(pid).unwrap();
         for _ in 0..200 {
-            if measured.program(Duration::ZERO).unwrap() != own {
+            if measured.binary_hash(Duration::ZERO).unwrap() != own {
                 break;
             }
             std::thread::sleep(Duration::from_millis(10));
         }
-        let old = program_hash(&program).unwrap();
-        assert_eq!(measured.program(Duration::from_secs(60)).unwrap(), old);
-        // A new file at the same path is not what runs.
+        let old = hash_binary(&program).unwrap();
+        assert_eq!(measured.binary_hash(Duration::from_secs(60)).unwrap(), old);
+        // Replacing the file at that path does not change the running binary.
         fs::remove_file(&program).unwrap();
         fs::copy("/bin/true", &program).unwrap();
-        assert_eq!(measured.program(Duration::ZERO).unwrap(), old);
+        assert_eq!(measured.binary_hash(Duration::ZERO).unwrap(), old);
         child.kill().unwrap();
         child.wait().unwrap();
-        let ended = measured.program(Duration::from_secs(60)).unwrap_err();
+        let ended = measured.binary_hash(Duration::from_secs(60)).unwrap_err();
         assert!(matches!(ended, MeasureError::Replaced(_)), "{ended}");
     }
 }

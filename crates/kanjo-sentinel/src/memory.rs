@@ -1,18 +1,19 @@
-//! The last signed heights in little space: runs of consecutive heights with one stamp.
+//! Signing history: the most recently signed heights, stored compactly as runs of consecutive
+//! heights that share a stamp (epoch or term).
 //!
 //! # Invariants
-//! - Heights rise from run to run.
-//! - What is dropped is dropped from the lowest height on.
+//! - Heights increase strictly from run to run.
+//! - The lowest heights are evicted first.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::Hash;
 
-/// Most runs: a gap in the heights or another stamp begins one.
+/// Maximum number of runs. A gap in the heights or a new stamp starts a new run.
 pub const RUNS_MAX: usize = 4;
 
-/// What was signed at a height.
+/// The record of one signed height.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Signed {
+pub struct HistoryEntry {
     /// The height.
     pub height: u64,
     /// The membership epoch of a vote, the term of a proposal.
@@ -34,30 +35,30 @@ impl Run {
     }
 }
 
-/// See the module.
+/// A bounded signing history; see the module documentation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Memory {
+pub struct SigningHistory {
     runs: Vec<Run>,
 }
 
-impl Memory {
-    /// The highest height and what was signed there.
+impl SigningHistory {
+    /// Returns the entry with the highest height.
     #[must_use]
-    pub fn highest(&self) -> Option<Signed> {
+    pub fn highest(&self) -> Option<HistoryEntry> {
         let run = self.runs.last()?;
-        Some(Signed { height: run.last(), stamp: run.stamp, hash: *run.hashes.last()? })
+        Some(HistoryEntry { height: run.last(), stamp: run.stamp, hash: *run.hashes.last()? })
     }
 
-    /// What was signed at a height, if that is remembered.
+    /// Returns the entry at `height`, if it is still retained.
     #[must_use]
-    pub fn find(&self, height: u64) -> Option<Signed> {
+    pub fn find(&self, height: u64) -> Option<HistoryEntry> {
         let run = self.runs.iter().find(|run| run.first <= height && height <= run.last())?;
-        let place = usize::try_from(height - run.first).ok()?;
-        Some(Signed { height, stamp: run.stamp, hash: *run.hashes.get(place)? })
+        let offset = usize::try_from(height - run.first).ok()?;
+        Some(HistoryEntry { height, stamp: run.stamp, hash: *run.hashes.get(offset)? })
     }
 
-    /// Remembers one more, above all others; forgets the lowest beyond `max`.
-    pub fn push(&mut self, signed: Signed, max: usize) {
+    /// Appends an entry, which must be above all others, and evicts the lowest ones beyond `max`.
+    pub fn push(&mut self, signed: HistoryEntry, max: usize) {
         match self.runs.last_mut() {
             Some(run)
                 if run.stamp == signed.stamp
@@ -66,7 +67,7 @@ impl Memory {
                 run.hashes.push(signed.hash);
             }
             _ => {
-                let Signed { height, stamp, hash } = signed;
+                let HistoryEntry { height, stamp, hash } = signed;
                 self.runs.push(Run { first: height, stamp, hashes: vec![hash] });
             }
         }
@@ -74,11 +75,11 @@ impl Memory {
             self.runs.remove(0);
         }
         while self.count() > max {
-            self.forget_lowest();
+            self.evict_lowest();
         }
     }
 
-    fn forget_lowest(&mut self) {
+    fn evict_lowest(&mut self) {
         if let Some(run) = self.runs.first_mut() {
             run.hashes.remove(0);
             run.first = run.first.saturating_add(1);
@@ -92,9 +93,9 @@ impl Memory {
         self.runs.iter().map(|run| run.hashes.len()).sum()
     }
 
-    /// Do the invariants hold? For what was read from a disk.
+    /// Returns whether the invariants hold. Used to validate a history read from disk.
     #[must_use]
-    pub fn is_sound(&self, max: usize) -> bool {
+    pub fn is_valid(&self, max: usize) -> bool {
         let whole = |run: &Run| {
             !run.hashes.is_empty() && run.first.checked_add(run.hashes.len() as u64 - 1).is_some()
         };
@@ -111,44 +112,44 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Steps of (gap, new stamp, salt), against all that was ever pushed.
+        /// Applies random (gap, new stamp, salt) steps and compares against an unbounded model.
         #[test]
-        fn what_it_finds_was_pushed_and_the_latest_run_is_kept(
+        fn finds_only_pushed_entries_and_retains_the_latest_run(
             steps in proptest::collection::vec((0u64..3, any::<bool>(), any::<u8>()), 1..60),
             max in 1usize..20,
         ) {
-            let (mut memory, mut all) = (Memory::default(), Vec::<Signed>::new());
+            let (mut history, mut all) = (SigningHistory::default(), Vec::<HistoryEntry>::new());
             let (mut height, mut stamp, mut run) = (0, 0, 0usize);
             for (gap, other, salt) in steps {
                 height += 1 + gap / 2;
                 stamp += u64::from(other);
-                let signed = Signed { height, stamp, hash: Hash([salt; 32]) };
+                let signed = HistoryEntry { height, stamp, hash: Hash([salt; 32]) };
                 let follows = all.last().is_some_and(|last| (last.height + 1, last.stamp) == (height, stamp));
                 run = if follows { run + 1 } else { 1 };
-                memory.push(signed, max);
+                history.push(signed, max);
                 all.push(signed);
-                prop_assert!(memory.is_sound(max));
-                prop_assert_eq!(memory.highest(), Some(signed));
+                prop_assert!(history.is_valid(max));
+                prop_assert_eq!(history.highest(), Some(signed));
                 for known in 0..=height + 1 {
-                    if let Some(found) = memory.find(known) {
+                    if let Some(found) = history.find(known) {
                         prop_assert!(all.contains(&found));
                     }
                 }
                 for kept in all.iter().rev().take(run.min(max)) {
-                    prop_assert_eq!(memory.find(kept.height), Some(*kept));
+                    prop_assert_eq!(history.find(kept.height), Some(*kept));
                 }
             }
         }
     }
 
     #[test]
-    fn the_end_of_all_heights_is_no_trap() {
-        let mut memory = Memory::default();
+    fn heights_near_u64_max_do_not_overflow() {
+        let mut history = SigningHistory::default();
         for height in [0, u64::MAX - 1, u64::MAX] {
-            memory.push(Signed { height, stamp: 0, hash: Hash::ZERO }, 8);
-            assert!(memory.is_sound(8));
+            history.push(HistoryEntry { height, stamp: 0, hash: Hash::ZERO }, 8);
+            assert!(history.is_valid(8));
         }
-        assert_eq!(memory.highest().map(|signed| signed.height), Some(u64::MAX));
-        assert!(memory.find(1).is_none() && memory.find(u64::MAX - 1).is_some());
+        assert_eq!(history.highest().map(|signed| signed.height), Some(u64::MAX));
+        assert!(history.find(1).is_none() && history.find(u64::MAX - 1).is_some());
     }
 }

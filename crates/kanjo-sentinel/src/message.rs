@@ -1,16 +1,16 @@
-//! What node and sentinel say to each other: Borsh, one message after the other, each request
-//! answered before the next is read.
+//! The protocol between node and sentinel: Borsh-encoded requests and responses, strictly
+//! alternating.
 //!
 //! ```text
 //!  node                                                sentinel
-//!   │── Hello {version, chain, certificate} ─────────────▶│ measures the node's program
+//!   │── Hello {version, chain, certificate} ─────────────▶│ measures the node's binary
 //!   │◀── Welcome {vote key, measurement} / Refused ───────│
 //!   │── Proposals / Votes / Notice / Evidence / Status ──▶│ guard, attestor, key
 //!   │◀── Signatures / Votes / Statement / … / Refused ────│
 //! ```
 //!
 //! # Invariants
-//! - A message has at most [`MESSAGE_MAX`] bytes, before and after decoding.
+//! - A message takes at most [`MESSAGE_MAX`] bytes, both encoded and decoded.
 
 use crate::rules::{ProposalRequest, Refusal, VoteRequest};
 use crate::signing::Status;
@@ -18,73 +18,73 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::Hash;
 use kanjo_types::block::Vote;
 use kanjo_types::id::ChainId;
-use kanjo_types::membership::{NodeCertificate, Notice, Statement};
+use kanjo_types::membership::{NodeCertificate, Notice, NoticeSignature};
 
-/// The only version there is.
+/// The protocol version.
 pub const VERSION: u16 = 1;
-/// Most bytes of a message.
+/// Maximum size of a message, in bytes.
 pub const MESSAGE_MAX: usize = 64 << 10;
 
-/// From the node.
+/// A request from the node.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Request {
-    /// First, and once.
+    /// Opens the session. Must be sent first and only once.
     Hello {
-        /// [`VERSION`].
+        /// The node's protocol [`VERSION`].
         version: u16,
-        /// The ledger.
+        /// The ledger's chain id.
         chain: ChainId,
-        /// The node's.
+        /// The node's certificate.
         certificate: NodeCertificate,
     },
     /// Sign proposals.
     Proposals(Vec<ProposalRequest>),
-    /// Vote.
+    /// Sign votes.
     Votes {
-        /// As this member.
+        /// The voter's member number.
         member: u16,
-        /// For these headers.
+        /// The headers to vote for.
         requests: Vec<VoteRequest>,
     },
     /// Sign a notice.
     Notice {
-        /// As this member.
+        /// The signer's member number.
         member: u16,
-        /// In this membership epoch.
+        /// The membership epoch.
         epoch: u64,
-        /// What.
+        /// The notice to sign.
         notice: Notice,
     },
-    /// Give evidence.
+    /// Produce attestation evidence.
     Evidence {
-        /// The asker's.
+        /// The verifier's nonce.
         nonce: Vec<u8>,
     },
-    /// Say how you stand.
+    /// Report the status.
     Status,
 }
 
-/// From the sentinel.
+/// A response from the sentinel.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Reply {
-    /// To the greeting.
+    /// Accepts the `Hello`.
     Welcome {
-        /// The vote key.
+        /// The public vote key.
         vote_key: [u8; 32],
-        /// What the node's program measured.
+        /// SHA-256 of the node's binary.
         measurement: Hash,
     },
-    /// Under proposals, in their order.
+    /// The proposals' signatures, in request order.
     Signatures(Vec<[u8; 64]>),
-    /// In the order asked.
+    /// The signed votes, in request order.
     Votes(Vec<Vote>),
-    /// Under a notice.
-    Statement(Statement),
-    /// See [`crate::evidence`].
+    /// The signature of a notice.
+    Statement(NoticeSignature),
+    /// Attestation evidence; see [`crate::evidence`].
     Evidence(Vec<u8>),
-    /// How it stands.
+    /// The sentinel's status.
     Status(Status),
-    /// Nothing is signed.
+    /// The request was refused and nothing was signed.
     Refused(Refusal),
 }
 
@@ -117,7 +117,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_read_or_refused_and_what_is_read_has_one_form(
+        fn decoding_never_panics_and_accepts_only_canonical_input(
             kind in 0u8..8,
             mut bytes in proptest::collection::vec(any::<u8>(), 0..300),
         ) {

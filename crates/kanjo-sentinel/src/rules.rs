@@ -1,210 +1,213 @@
-//! What may be signed: the rules alone, without disk, clock or keys.
+//! Double-sign protection rules: a pure state machine without I/O, clock or keys.
 //!
 //! # Invariants
-//! - Votes: for one height at most one (epoch, header) is ever allowed. Heights only rise; the
-//!   last [`VOTES_REMEMBERED`] heights may be asked for again, with the same epoch and header.
-//! - Proposals: for one (term, height) at most one content is ever allowed. Terms only rise;
-//!   within the present term the last [`PROPOSALS_REMEMBERED`] heights may be asked for again, with
-//!   the same content.
-//! - A batch is allowed whole or not at all.
+//! - Votes: at most one (epoch, header) is ever allowed per height. Heights only increase, except
+//!   that the last [`VOTES_REMEMBERED`] may be requested again with the same epoch and header.
+//! - Proposals: at most one content is ever allowed per (term, height). Terms only increase. Within
+//!   the current term, the last [`PROPOSALS_REMEMBERED`] heights may be requested again with the
+//!   same content.
+//! - A batch is allowed or refused as a whole.
 //!
-//! What was forgotten is refused, never allowed: forgetting costs service, not safety.
+//! A request for a height that has left the history is refused, so eviction can cost liveness but
+//! never safety.
 
-use crate::memory::{Memory, Signed};
+use crate::memory::{HistoryEntry, SigningHistory};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::Hash;
 use kanjo_types::id::ChainId;
 
-/// How many voted heights are remembered, so that they can be voted for again. A node must not run
-/// further ahead of its stored certificates than this, or a crash leaves heights that it never
-/// votes for again. Also the most votes of a batch.
+/// Number of voted heights that can be signed again, and the maximum votes per batch. A node must
+/// not vote further than this ahead of its stored certificates, or after a crash it could not
+/// repeat the missing votes.
 pub const VOTES_REMEMBERED: usize = 64;
-/// How many proposed heights of the present term are remembered, and the most of a batch.
-/// (Two times 64 would not fit the 4,096 bytes of a durable record.)
+/// Number of proposed heights of the current term that can be signed again, and the maximum
+/// proposals per batch. With 64 of each, the state would not fit in a 4,096-byte record.
 pub const PROPOSALS_REMEMBERED: usize = 56;
-/// The first byte of a guard's record.
+/// Format version: the first byte of a guard's record.
 pub const RECORD_FORMAT: u8 = 1;
-/// Most bytes of a record.
+/// Maximum size of a record, in bytes.
 pub const RECORD_MAX: usize = 4_096;
 
-/// Asks for a vote: this header at this height of this membership epoch.
+/// A request to vote for a header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct VoteRequest {
     /// Membership epoch of the height.
     pub epoch: u64,
-    /// Height.
+    /// The height voted on.
     pub height: u64,
-    /// Hash of the header that this replica came to.
+    /// Hash of the header that this replica computed.
     pub header: Hash,
     /// Challenge of the height ([`kanjo_types::block::challenge`]).
     pub challenge: Hash,
 }
 
-/// Asks for the signature under a proposal.
+/// A request to sign a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct ProposalRequest {
     /// The leader's term.
     pub term: u64,
-    /// Height.
+    /// The entry's height.
     pub height: u64,
-    /// Header hash of a block, digest of another entry.
+    /// Digest of the log entry's content.
     pub content: Hash,
 }
 
-/// Why nothing is signed.
+/// The reason the sentinel refuses a request.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, thiserror::Error)]
 pub enum Refusal {
-    /// The heart of it: another header was signed at this height.
-    #[error("height {height} is signed already: header {header} in epoch {epoch}")]
-    SignedOther {
+    /// The vote would be a double sign: a different header or epoch was signed at this height.
+    #[error("height {height} is already signed: header {header} in epoch {epoch}")]
+    ConflictingVote {
         /// The height.
         height: u64,
-        /// Epoch that was signed.
+        /// The epoch that was signed.
         epoch: u64,
-        /// Header that was signed.
+        /// The header that was signed.
         header: Hash,
     },
-    /// Below the highest vote, and not among those remembered.
+    /// The height is below the highest vote and not in the signing history.
     #[error(
-        "height {height} is below {highest}, the highest signed, and what was signed there is no longer known"
+        "height {height} is below the highest signed height, {highest}, and is not in the \
+            signing history"
     )]
-    HeightPassed {
-        /// The height asked for.
+    StaleVote {
+        /// The requested height.
         height: u64,
-        /// The highest signed.
+        /// The highest signed height.
         highest: u64,
     },
-    /// Another content was proposed at this term and height.
-    #[error("term {term}, height {height} is proposed already, with content {content}")]
-    ProposedOther {
+    /// Different content was already proposed at this term and height.
+    #[error("term {term}, height {height} is already proposed, with content {content}")]
+    ConflictingProposal {
         /// The term.
         term: u64,
         /// The height.
         height: u64,
-        /// Content that was signed.
+        /// The content that was signed.
         content: Hash,
     },
-    /// A lower term than the highest proposed in.
-    #[error("term {term} is over: this sentinel has signed a proposal of term {highest}")]
-    TermPassed {
-        /// The term asked for.
+    /// The term is below that of the latest signed proposal.
+    #[error("term {term} is stale: this sentinel has signed a proposal in term {highest}")]
+    StaleTerm {
+        /// The requested term.
         term: u64,
-        /// The highest.
+        /// The highest term with a signed proposal.
         highest: u64,
     },
-    /// Below the highest proposal of the term, and not among those remembered.
+    /// The height is below the term's highest proposal and not in the signing history.
     #[error(
-        "in term {term}, height {height} is below {highest}, the highest proposed, and what was proposed there is no longer known"
+        "in term {term}, height {height} is below the highest proposed height, {highest}, \
+            and is not in the signing history"
     )]
-    ProposalPassed {
+    StaleProposal {
         /// The term.
         term: u64,
-        /// The height asked for.
+        /// The requested height.
         height: u64,
-        /// The highest proposed in it.
+        /// The highest height proposed in this term.
         highest: u64,
     },
-    /// For another ledger.
-    #[error("this sentinel signs for ledger {bound} only, not for {asked}")]
+    /// The request is for a different ledger.
+    #[error("this sentinel signs for ledger {bound} only, not for {requested}")]
     OtherChain {
-        /// The ledger it signed for first.
+        /// The ledger that the sentinel is bound to.
         bound: ChainId,
-        /// The one asked for.
-        asked: ChainId,
+        /// The requested ledger.
+        requested: ChainId,
     },
-    /// Too many at once.
-    #[error("{found} requests in a batch; at most {max} are taken")]
+    /// The batch exceeds the size limit.
+    #[error("{found} requests in a batch; at most {max} are allowed")]
     BatchTooLarge {
-        /// How many there may be.
+        /// The limit.
         max: u32,
-        /// How many there were.
+        /// The batch's size.
         found: u32,
     },
-    /// A notice that this member does not sign.
-    #[error("member {member} does not sign this notice: {why}")]
+    /// This member may not sign the notice.
+    #[error("member {member} may not sign this notice: {why}")]
     Notice {
-        /// Who was to sign.
+        /// The requested signer.
         member: u16,
-        /// Why not.
+        /// The reason.
         why: String,
     },
-    /// The certificate does not belong to this sentinel and this node.
-    #[error("the node's certificate is refused: {0}")]
+    /// The certificate is invalid or does not match the sentinel's and node's keys.
+    #[error("the node's certificate was rejected: {0}")]
     Certificate(String),
-    /// A nonce of the wrong length.
-    #[error("a nonce of {found} bytes; evidence takes 8 to 64")]
+    /// The nonce has an invalid length.
+    #[error("the nonce has {found} bytes; it must have 8 to 64")]
     Nonce {
-        /// Its length.
+        /// The nonce's length in bytes.
         found: u32,
     },
-    /// Another version of the messages.
-    #[error("messages of version {asked}; this sentinel speaks version {known}")]
+    /// The node uses an unsupported protocol version.
+    #[error("unsupported protocol version {requested}; this sentinel supports version {supported}")]
     Version {
-        /// The node's.
-        asked: u16,
-        /// The sentinel's.
-        known: u16,
+        /// The node's version.
+        requested: u16,
+        /// The sentinel's version.
+        supported: u16,
     },
-    /// Something was asked before the greeting, or the greeting came twice.
-    #[error("the first message of a session, and no other, is the greeting")]
+    /// The session did not start with `Hello`, or `Hello` was sent twice.
+    #[error("a session must start with exactly one Hello message")]
     Greeting,
-    /// The node's program could not be measured, so nothing can be said about it.
-    #[error("the node's program can't be measured: {0}")]
+    /// The node's binary could not be measured, so the sentinel cannot attest to it.
+    #[error("cannot measure the node's binary: {0}")]
     Measurement(String),
-    /// The guard or its attestor failed; the sentinel signs nothing until it is started again.
-    #[error("the sentinel signs nothing more until it is started again: {0}")]
+    /// The guard or its attestor failed. The sentinel signs nothing until it is restarted.
+    #[error("the sentinel signs nothing until it is restarted: {0}")]
     Stopped(String),
-    /// The attestor gave no evidence; signing goes on.
-    #[error("the attestor gives no evidence: {0}")]
+    /// The attestor failed to produce evidence. Signing is unaffected.
+    #[error("the attestor failed to produce evidence: {0}")]
     Attestor(String),
 }
 
-/// All that a guard remembers.
+/// The guard's persistent state.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct GuardState {
-    /// The vote key that it guards.
+    /// The public vote key that this state protects.
     pub key: [u8; 32],
-    /// The ledger; bound by the first greeting, for ever.
+    /// The ledger, bound permanently by the first session.
     pub chain: Option<ChainId>,
-    /// The attestor's count that this record fits.
+    /// The attestor's counter value that matches this record.
     pub count: u64,
-    /// Heights signed since the count was last made durable.
+    /// Heights signed since the last durable counter increment.
     pub signed_since: u64,
-    /// The last votes; their stamp is the membership epoch.
-    voted: Memory,
-    /// The last proposals of the highest term, which is their stamp.
-    proposed: Memory,
+    /// Recent votes, stamped with their membership epoch.
+    voted: SigningHistory,
+    /// Recent proposals of the highest term, stamped with that term.
+    proposed: SigningHistory,
 }
 
-/// A record that is none.
+/// A malformed guard record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the guard's record can't be read: {0}")]
+#[error("the guard's record is malformed: {0}")]
 pub struct RecordError(String);
 
 impl GuardState {
-    /// Nothing signed yet.
+    /// Creates the state of a key that has signed nothing.
     #[must_use]
     pub fn new(key: [u8; 32], count: u64) -> Self {
-        let (voted, proposed) = (Memory::default(), Memory::default());
+        let (voted, proposed) = (SigningHistory::default(), SigningHistory::default());
         Self { key, chain: None, count, signed_since: 0, voted, proposed }
     }
 
-    /// The highest vote: its stamp is the epoch.
+    /// Returns the highest vote, whose stamp is its epoch.
     #[must_use]
-    pub fn highest_vote(&self) -> Option<Signed> {
+    pub fn highest_vote(&self) -> Option<HistoryEntry> {
         self.voted.highest()
     }
 
-    /// The highest proposal: its stamp is the term.
+    /// Returns the highest proposal, whose stamp is its term.
     #[must_use]
-    pub fn highest_proposal(&self) -> Option<Signed> {
+    pub fn highest_proposal(&self) -> Option<HistoryEntry> {
         self.proposed.highest()
     }
 
-    /// Binds the state to a ledger. True when that is new.
+    /// Binds the state to a ledger. Returns `true` if it was unbound.
     ///
     /// # Errors
-    /// [`Refusal::OtherChain`].
+    /// Returns [`Refusal::OtherChain`] if it is bound to a different ledger.
     pub fn bind(&mut self, chain: ChainId) -> Result<bool, Refusal> {
         match self.chain {
             None => {
@@ -212,65 +215,66 @@ impl GuardState {
                 Ok(true)
             }
             Some(bound) if bound == chain => Ok(false),
-            Some(bound) => Err(Refusal::OtherChain { bound, asked: chain }),
+            Some(bound) => Err(Refusal::OtherChain { bound, requested: chain }),
         }
     }
 
-    /// Allows a vote and remembers it. True when it is new.
+    /// Authorises and records a vote. Returns `false` if it repeats a recorded one.
     ///
     /// # Errors
-    /// [`Refusal::SignedOther`] or [`Refusal::HeightPassed`].
+    /// Returns [`Refusal::ConflictingVote`] or [`Refusal::StaleVote`].
     pub fn vote(&mut self, request: &VoteRequest) -> Result<bool, Refusal> {
         let VoteRequest { epoch, height, header, .. } = *request;
-        let asked = Signed { height, stamp: epoch, hash: header };
+        let requested = HistoryEntry { height, stamp: epoch, hash: header };
         let highest = match self.voted.highest() {
             Some(highest) if height <= highest.height => highest.height,
             _ => {
-                self.voted.push(asked, VOTES_REMEMBERED);
+                self.voted.push(requested, VOTES_REMEMBERED);
                 return Ok(true);
             }
         };
         match self.voted.find(height) {
-            Some(signed) if signed == asked => Ok(false),
-            Some(Signed { stamp: epoch, hash: header, .. }) => {
-                Err(Refusal::SignedOther { height, epoch, header })
+            Some(signed) if signed == requested => Ok(false),
+            Some(HistoryEntry { stamp: epoch, hash: header, .. }) => {
+                Err(Refusal::ConflictingVote { height, epoch, header })
             }
-            None => Err(Refusal::HeightPassed { height, highest }),
+            None => Err(Refusal::StaleVote { height, highest }),
         }
     }
 
-    /// Allows a proposal and remembers it. True when it is new.
+    /// Authorises and records a proposal. Returns `false` if it repeats a recorded one.
     ///
     /// # Errors
-    /// [`Refusal::TermPassed`], [`Refusal::ProposedOther`] or [`Refusal::ProposalPassed`].
+    /// Returns [`Refusal::StaleTerm`], [`Refusal::ConflictingProposal`] or
+    /// [`Refusal::StaleProposal`].
     pub fn propose(&mut self, request: &ProposalRequest) -> Result<bool, Refusal> {
         let ProposalRequest { term, height, content } = *request;
-        let asked = Signed { height, stamp: term, hash: content };
+        let requested = HistoryEntry { height, stamp: term, hash: content };
         let highest = match self.proposed.highest() {
             Some(highest) if term < highest.stamp => {
-                return Err(Refusal::TermPassed { term, highest: highest.stamp });
+                return Err(Refusal::StaleTerm { term, highest: highest.stamp });
             }
             Some(highest) if term == highest.stamp && height <= highest.height => highest.height,
             Some(highest) if term == highest.stamp => {
-                self.proposed.push(asked, PROPOSALS_REMEMBERED);
+                self.proposed.push(requested, PROPOSALS_REMEMBERED);
                 return Ok(true);
             }
             _ => {
-                self.proposed = Memory::default();
-                self.proposed.push(asked, PROPOSALS_REMEMBERED);
+                self.proposed = SigningHistory::default();
+                self.proposed.push(requested, PROPOSALS_REMEMBERED);
                 return Ok(true);
             }
         };
         match self.proposed.find(height) {
-            Some(signed) if signed == asked => Ok(false),
-            Some(Signed { hash: content, .. }) => {
-                Err(Refusal::ProposedOther { term, height, content })
+            Some(signed) if signed == requested => Ok(false),
+            Some(HistoryEntry { hash: content, .. }) => {
+                Err(Refusal::ConflictingProposal { term, height, content })
             }
-            None => Err(Refusal::ProposalPassed { term, height, highest }),
+            None => Err(Refusal::StaleProposal { term, height, highest }),
         }
     }
 
-    /// The record of this state: a format byte, then Borsh.
+    /// Encodes the state as a format byte followed by Borsh.
     #[must_use]
     pub fn to_record(&self) -> Vec<u8> {
         let mut record = vec![RECORD_FORMAT];
@@ -278,20 +282,21 @@ impl GuardState {
         record
     }
 
-    /// Reads a record.
+    /// Decodes a record.
     ///
     /// # Errors
-    /// [`RecordError`] when it is of another format or breaks an invariant.
+    /// Returns [`RecordError`] if the record is malformed, has another format or violates an
+    /// invariant.
     pub fn from_record(record: &[u8]) -> Result<Self, RecordError> {
         let refused = |why: &str| RecordError(why.to_owned());
         let Some((&RECORD_FORMAT, rest)) = record.split_first() else {
-            return Err(refused("not of format 1"));
+            return Err(refused("unsupported format; expected format 1"));
         };
         let state: Self =
             kanjo_types::codec::from_bytes(rest).map_err(|error| RecordError(error.to_string()))?;
-        if !state.voted.is_sound(VOTES_REMEMBERED) || !state.proposed.is_sound(PROPOSALS_REMEMBERED)
+        if !state.voted.is_valid(VOTES_REMEMBERED) || !state.proposed.is_valid(PROPOSALS_REMEMBERED)
         {
-            return Err(refused("heights that do not rise, or too many"));
+            return Err(refused("the signing history is out of order or too long"));
         }
         Ok(state)
     }
@@ -315,35 +320,35 @@ mod tests {
     }
 
     #[test]
-    fn one_header_for_one_height_and_the_same_again() {
+    fn one_header_per_height_and_repeats_are_allowed() {
         let mut state = GuardState::new([1; 32], 0);
         assert_eq!(state.vote(&vote(0, 5, 1)), Ok(true));
         assert_eq!(state.vote(&vote(0, 5, 1)), Ok(false));
-        let other = Refusal::SignedOther { height: 5, epoch: 0, header: header(1) };
+        let other = Refusal::ConflictingVote { height: 5, epoch: 0, header: header(1) };
         assert_eq!(state.vote(&vote(0, 5, 2)), Err(other.clone()));
-        assert_eq!(state.vote(&vote(1, 5, 1)), Err(other), "another epoch is another statement");
+        assert_eq!(state.vote(&vote(1, 5, 1)), Err(other), "the epoch is part of the vote");
         assert_eq!(state.vote(&vote(0, 7, 3)), Ok(true), "gaps are allowed");
         assert_eq!(
             state.vote(&vote(0, 6, 3)),
-            Err(Refusal::HeightPassed { height: 6, highest: 7 }),
-            "what lies in a gap is refused for ever"
+            Err(Refusal::StaleVote { height: 6, highest: 7 }),
+            "a skipped height is refused permanently"
         );
-        assert_eq!(state.vote(&vote(0, 5, 1)), Ok(false), "below the highest, remembered");
+        assert_eq!(state.vote(&vote(0, 5, 1)), Ok(false), "still in the history");
     }
 
     #[test]
-    fn what_is_forgotten_is_refused() {
+    fn evicted_heights_are_refused() {
         let mut state = GuardState::new([1; 32], 0);
         for height in 0..=VOTES_REMEMBERED as u64 {
             state.vote(&vote(0, height, height)).unwrap();
             state.propose(&proposal(3, height, height)).unwrap();
         }
         let highest = VOTES_REMEMBERED as u64;
-        assert_eq!(state.vote(&vote(0, 0, 0)), Err(Refusal::HeightPassed { height: 0, highest }));
+        assert_eq!(state.vote(&vote(0, 0, 0)), Err(Refusal::StaleVote { height: 0, highest }));
         assert_eq!(state.vote(&vote(0, 1, 1)), Ok(false));
         assert_eq!(
             state.propose(&proposal(3, 0, 0)),
-            Err(Refusal::ProposalPassed { term: 3, height: 0, highest })
+            Err(Refusal::StaleProposal { term: 3, height: 0, highest })
         );
         let kept = highest - PROPOSALS_REMEMBERED as u64;
         assert!(state.propose(&proposal(3, kept, kept)).is_err());
@@ -351,16 +356,16 @@ mod tests {
     }
 
     #[test]
-    fn one_content_for_one_term_and_height_and_terms_never_go_back() {
+    fn one_proposal_per_term_and_height_and_terms_never_decrease() {
         let mut state = GuardState::new([1; 32], 0);
         assert_eq!(state.propose(&proposal(2, 10, 1)), Ok(true));
         assert_eq!(state.propose(&proposal(2, 10, 1)), Ok(false));
-        let other = Refusal::ProposedOther { term: 2, height: 10, content: header(1) };
+        let other = Refusal::ConflictingProposal { term: 2, height: 10, content: header(1) };
         assert_eq!(state.propose(&proposal(2, 10, 2)), Err(other));
         assert_eq!(state.propose(&proposal(3, 9, 2)), Ok(true), "a new term may begin lower");
         assert_eq!(
             state.propose(&proposal(2, 10, 1)),
-            Err(Refusal::TermPassed { term: 2, highest: 3 })
+            Err(Refusal::StaleTerm { term: 2, highest: 3 })
         );
     }
 
@@ -370,11 +375,11 @@ mod tests {
         let (a, b) = (ChainId(header(1)), ChainId(header(2)));
         assert_eq!(state.bind(a), Ok(true));
         assert_eq!(state.bind(a), Ok(false));
-        assert_eq!(state.bind(b), Err(Refusal::OtherChain { bound: a, asked: b }));
+        assert_eq!(state.bind(b), Err(Refusal::OtherChain { bound: a, requested: b }));
     }
 
     #[test]
-    fn a_record_reads_back_and_a_wrong_one_is_refused() {
+    fn records_round_trip_and_malformed_ones_are_rejected() {
         let mut state = GuardState::new([1; 32], 7);
         state.vote(&vote(0, 5, 1)).unwrap();
         state.vote(&vote(0, 6, 1)).unwrap();
@@ -391,7 +396,7 @@ mod tests {
         let mut state = GuardState::new([1; 32], u64::MAX);
         state.bind(ChainId(header(1))).unwrap();
         for step in 0..200 {
-            // Gaps now and then, so that there are as many runs as there may be.
+            // Leave occasional gaps to reach the maximum number of runs.
             let height = step + step / 30;
             state.vote(&vote(step / 40, height, step)).unwrap();
             state.propose(&proposal(1, height, step)).unwrap();

@@ -1,21 +1,22 @@
-//! The sentinel at work: a Unix socket, one node at a time, the channel, the answers.
+//! The sentinel's server: serves one node at a time over an encrypted channel on a Unix socket.
 //!
 //! # Invariants
-//! - Nobody gets an answer who has not proven the node's key; a changed byte ends the session.
-//! - The first message is the greeting; certificate and ledger are fixed by it for the session.
-//! - The node's program is looked at before each request that signs; when that fails, nothing is
-//!   signed and the session ends.
-//! - When the guard has failed the service ends: only a new start can know what is on disk.
+//! - Only a client that authenticates with the node's key is served. Any tampering ends the
+//!   session.
+//! - The first message must be `Hello`, which fixes the certificate and ledger for the session.
+//! - The node's binary is checked before every request. If that fails, nothing is signed and the
+//!   session ends.
+//! - The service exits after a guard failure, because only a restart can determine what is on disk.
 
 use crate::guard::GuardError;
-use crate::measure::Measured;
+use crate::measure::MeasuredProcess;
 use crate::message::{MESSAGE_MAX, Reply, Request, VERSION};
 use crate::rules::Refusal;
-use crate::signing::{Seen, Signing, Status};
+use crate::signing::{GuardedKey, NodeIdentity, Status};
 use bytes::Bytes;
 use kanjo_link::channel::BlockingChannel;
-use kanjo_link::keys::{LinkKey, PublicLinkKey};
-use kanjo_link::session::{Identity, LinkError, PURPOSE_SENTINEL};
+use kanjo_link::keys::{TransportKey, TransportPublicKey};
+use kanjo_link::session::{ConnectionError, Identity, PURPOSE_SENTINEL};
 use kanjo_types::codec;
 use kanjo_types::id::ChainId;
 use kanjo_types::membership::NodeCertificate;
@@ -31,26 +32,27 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tracing::{info, warn};
 
-/// Longest wait for the handshake, for the greeting, and for a reader of an answer.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// Pause after a failed accept: the process may be out of files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Timeout for the handshake, for the `Hello`, and for writing a response.
+const IO_TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay after a failed `accept`, for example when file descriptors are exhausted.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The prologue of a sentinel's channel names no ledger: a sentinel is made before its ledger is.
+/// Returns the session identity for a sentinel channel. Its chain id is zero, because a sentinel is
+/// created before its ledger.
 #[must_use]
-pub fn identity(key: LinkKey) -> Identity {
+pub fn identity(key: TransportKey) -> Identity {
     Identity { purpose: PURPOSE_SENTINEL, chain: [0; 32], key }
 }
 
-/// A service that can't begin or go on.
+/// The reason the service could not start or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum ServiceError {
-    /// The socket.
-    #[error("the socket {path}: {why}", path = path.display())]
+    /// The socket cannot be bound.
+    #[error("cannot listen on {path}: {why}", path = path.display())]
     Socket {
-        /// Which.
+        /// The socket's path.
         path: PathBuf,
-        /// What is wrong.
+        /// The reason.
         why: String,
     },
     /// The guard has failed.
@@ -58,41 +60,41 @@ pub enum ServiceError {
     Guard(#[from] GuardError),
 }
 
-/// What the service needs.
+/// Configuration of the service.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The socket; its directory must be closed to others, or open to one group (0750).
+    /// The socket's path. Its directory must be private (0700) or open to one group (0750).
     pub socket: PathBuf,
-    /// The node's link key: only its holder is answered.
-    pub node_key: PublicLinkKey,
-    /// How often the node's program is read again at least.
+    /// The node's public transport key. All other clients are rejected.
+    pub node_key: TransportPublicKey,
+    /// Interval at which the node's binary is hashed again.
     pub measure_every: Duration,
 }
 
-/// The node at the other end.
+/// The connected node, as shown in the status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct NodeSeen {
-    /// Its process.
+pub struct ConnectedNode {
+    /// The node's process id.
     pub pid: i32,
-    /// Its name in its certificate.
+    /// The name in the node's certificate.
     pub name: String,
-    /// Hash of its certificate.
+    /// Hash of the node's certificate.
     pub certificate: kanjo_types::Hash,
-    /// SHA-256 of its program.
+    /// SHA-256 of the node's binary.
     pub measurement: kanjo_types::Hash,
 }
 
-/// How the service stands.
+/// The status of a running service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ServiceStatus {
-    /// The sentinel.
+    /// The signer's status.
     #[serde(flatten)]
     pub sentinel: Status,
-    /// The node that is connected.
-    pub node: Option<NodeSeen>,
+    /// The connected node, if any.
+    pub node: Option<ConnectedNode>,
 }
 
-/// Ends a service from another thread, and shows how it stands.
+/// A handle for stopping a service and reading its status from another thread.
 #[derive(Clone)]
 pub struct Handle(Arc<Shared>);
 
@@ -108,18 +110,18 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Handle {
-    /// Ends the service after the request under way.
+    /// Stops the service after the in-flight request.
     pub fn stop(&self) {
         self.0.stopping.store(true, Ordering::SeqCst);
         if let Some(session) = &*lock(&self.0.session) {
-            // Only reading ends: the answer under way still leaves.
+            // Shut down only reads, so that the in-flight response is still sent.
             let _ = session.shutdown(Shutdown::Read);
         }
-        // Wakes the service if it waits for a node.
+        // Wake the service if it is blocked in `accept`.
         drop(UnixStream::connect(&self.0.socket));
     }
 
-    /// How the service stands.
+    /// Returns the current status.
     #[must_use]
     pub fn status(&self) -> ServiceStatus {
         lock(&self.0.status).clone()
@@ -130,31 +132,31 @@ impl Handle {
     }
 }
 
-/// See the module.
+/// The sentinel's server; see the module documentation.
 pub struct Service {
     listener: UnixListener,
     options: Options,
     identity: Identity,
-    signing: Signing,
+    signing: GuardedKey,
     handle: Handle,
 }
 
 struct Session {
     channel: BlockingChannel<UnixStream>,
-    measured: Measured,
-    seen: Seen,
+    measured: MeasuredProcess,
+    peer: NodeIdentity,
 }
 
-/// Why a session ended.
+/// The reason a session ended.
 #[derive(Debug, thiserror::Error)]
-enum Ended {
+enum SessionError {
     #[error(transparent)]
-    Link(#[from] LinkError),
-    #[error("a message that can't be read: {0}")]
+    Connection(#[from] ConnectionError),
+    #[error("malformed message: {0}")]
     Message(#[from] codec::DecodeError),
     #[error("refused: {0}")]
     Refused(Refusal),
-    #[error("input or output: {0}")]
+    #[error("I/O error: {0}")]
     Io(#[from] io::Error),
 }
 
@@ -162,11 +164,12 @@ impl Service {
     /// Binds the socket.
     ///
     /// # Errors
-    /// [`ServiceError::Socket`]: its directory is open to others, or somebody listens there.
+    /// Returns [`ServiceError::Socket`] if its directory is accessible to other users or the socket
+    /// is in use.
     pub fn bind(
         options: Options,
-        mut signing: Signing,
-        channel_key: LinkKey,
+        mut signing: GuardedKey,
+        channel_key: TransportKey,
     ) -> Result<Self, ServiceError> {
         let listener = bind(&options.socket)
             .map_err(|why| ServiceError::Socket { path: options.socket.clone(), why })?;
@@ -180,23 +183,25 @@ impl Service {
         Ok(Self { listener, options, identity: identity(channel_key), signing, handle })
     }
 
-    /// To stop it from another thread.
+    /// Returns a handle for use on other threads.
     #[must_use]
     pub fn handle(&self) -> Handle {
         self.handle.clone()
     }
 
-    /// Serves until it is stopped, then ends the guard's run cleanly.
+    /// Serves requests until stopped, then closes the guard cleanly.
     ///
     /// # Errors
-    /// [`ServiceError::Guard`] when the guard has failed; nothing was signed after that.
+    /// Returns [`ServiceError::Guard`] if the guard fails. Nothing is signed after the failure.
     pub fn run(mut self) -> Result<(), ServiceError> {
-        let mut done = Ok(());
-        while done.is_ok() && !self.handle.is_stopping() {
+        let mut result = Ok(());
+        while result.is_ok() && !self.handle.is_stopping() {
             match self.listener.accept() {
                 Ok((stream, _)) if !self.handle.is_stopping() => {
                     match self.serve(stream) {
-                        Ok(()) | Err(Ended::Link(LinkError::Closed)) => info!("the node has left"),
+                        Ok(()) | Err(SessionError::Connection(ConnectionError::Closed)) => {
+                            info!("node disconnected")
+                        }
                         Err(ended) => warn!("session ended: {ended}"),
                     }
                     *lock(&self.handle.0.session) = None;
@@ -204,72 +209,72 @@ impl Service {
                 }
                 Ok(_) => {}
                 Err(error) => {
-                    warn!("accepting a connection: {error}");
-                    std::thread::sleep(ACCEPT_PAUSE);
+                    warn!("failed to accept a connection: {error}");
+                    std::thread::sleep(ACCEPT_RETRY_DELAY);
                 }
             }
             if let Some(why) = self.signing.guard().stopped() {
-                done = Err(GuardError::Stopped(why.to_owned()).into());
+                result = Err(GuardError::Stopped(why.to_owned()).into());
             }
         }
-        // Best effort: the next start removes what is left, too.
+        // Best effort: the next start also removes a stale socket.
         let _ = fs::remove_file(&self.options.socket);
-        done.and_then(|()| Ok(self.signing.close()?))
+        result.and_then(|()| Ok(self.signing.close()?))
     }
 
-    fn serve(&mut self, stream: UnixStream) -> Result<(), Ended> {
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+    fn serve(&mut self, stream: UnixStream) -> Result<(), SessionError> {
+        stream.set_read_timeout(Some(IO_TIMEOUT))?;
+        stream.set_write_timeout(Some(IO_TIMEOUT))?;
         *lock(&self.handle.0.session) = Some(stream.try_clone()?);
         if self.handle.is_stopping() {
             return Ok(());
         }
         let known = vec![self.options.node_key];
-        let mut channel = BlockingChannel::answer(stream, &self.identity, known, PATIENCE)?;
+        let mut channel = BlockingChannel::accept(stream, &self.identity, known, IO_TIMEOUT)?;
         channel.set_message_max(MESSAGE_MAX);
-        let (mut session, name) = match self.greet(&mut channel) {
-            Ok((measured, seen, name)) => (Session { channel, measured, seen }, name),
-            Err(Ended::Refused(refusal)) => {
+        let (mut session, name) = match self.handle_hello(&mut channel) {
+            Ok((measured, peer, name)) => (Session { channel, measured, peer }, name),
+            Err(SessionError::Refused(refusal)) => {
                 send(&mut channel, &Reply::Refused(refusal.clone()))?;
-                return Err(Ended::Refused(refusal));
+                return Err(SessionError::Refused(refusal));
             }
             Err(ended) => return Err(ended),
         };
-        let (pid, seen) = (session.measured.pid(), session.seen);
-        info!(pid, name, measurement = %seen.measurement, "node connected");
-        let (certificate, measurement) = (seen.certificate, seen.measurement);
-        self.publish(Some(NodeSeen { pid, name, certificate, measurement }));
-        let (vote_key, measurement) = (self.signing.vote_key(), seen.measurement);
+        let (pid, peer) = (session.measured.pid(), session.peer);
+        info!(pid, name, measurement = %peer.measurement, "node connected");
+        let (certificate, measurement) = (peer.certificate, peer.measurement);
+        self.publish(Some(ConnectedNode { pid, name, certificate, measurement }));
+        let (vote_key, measurement) = (self.signing.vote_key(), peer.measurement);
         send(&mut session.channel, &Reply::Welcome { vote_key, measurement })?;
         session.channel.stream().set_read_timeout(None)?;
         while !self.handle.is_stopping() && self.signing.guard().stopped().is_none() {
             let request: Request = codec::from_bytes(&session.channel.receive()?)?;
-            let reply = self.answer(&mut session, request);
-            self.publish_progress(&session.seen);
+            let reply = self.handle_request(&mut session, request);
+            self.publish_progress(&session.peer);
             send(&mut session.channel, &reply)?;
             if let Reply::Refused(refusal @ (Refusal::Greeting | Refusal::Measurement(_))) = reply {
-                return Err(Ended::Refused(refusal));
+                return Err(SessionError::Refused(refusal));
             }
         }
         Ok(())
     }
 
-    fn greet(
+    fn handle_hello(
         &mut self,
         channel: &mut BlockingChannel<UnixStream>,
-    ) -> Result<(Measured, Seen, String), Ended> {
+    ) -> Result<(MeasuredProcess, NodeIdentity, String), SessionError> {
         let greeting = codec::from_bytes(&channel.receive()?)?;
         let Request::Hello { version, chain, certificate } = greeting else {
-            return Err(Ended::Refused(Refusal::Greeting));
+            return Err(SessionError::Refused(Refusal::Greeting));
         };
         if version != VERSION {
-            let refusal = Refusal::Version { asked: version, known: VERSION };
-            return Err(Ended::Refused(refusal));
+            let refusal = Refusal::Version { requested: version, supported: VERSION };
+            return Err(SessionError::Refused(refusal));
         }
-        let measured = self.admit(channel, chain, &certificate).map_err(Ended::Refused)?;
+        let measured = self.admit(channel, chain, &certificate).map_err(SessionError::Refused)?;
         let (measured, measurement) = measured;
-        let seen = Seen { chain, certificate: certificate.hash(chain), measurement };
-        Ok((measured, seen, certificate.name))
+        let peer = NodeIdentity { chain, certificate: certificate.hash(chain), measurement };
+        Ok((measured, peer, certificate.name))
     }
 
     fn admit(
@@ -277,36 +282,36 @@ impl Service {
         channel: &BlockingChannel<UnixStream>,
         chain: ChainId,
         certificate: &NodeCertificate,
-    ) -> Result<(Measured, kanjo_types::Hash), Refusal> {
+    ) -> Result<(MeasuredProcess, kanjo_types::Hash), Refusal> {
         if certificate.link_key != channel.peer() {
-            let why = "its link_key is not the one of this channel".to_owned();
+            let why = "its link_key is not the key that opened this channel".to_owned();
             return Err(Refusal::Certificate(why));
         }
         let refused = |error: crate::measure::MeasureError| Refusal::Measurement(error.to_string());
-        let mut measured = Measured::peer(channel.stream()).map_err(refused)?;
-        let measurement = measured.program(self.options.measure_every).map_err(refused)?;
-        self.signing.greet(chain, certificate).map_err(refusal)?;
+        let mut measured = MeasuredProcess::peer(channel.stream()).map_err(refused)?;
+        let measurement = measured.binary_hash(self.options.measure_every).map_err(refused)?;
+        self.signing.bind_node(chain, certificate).map_err(refusal)?;
         Ok((measured, measurement))
     }
 
-    fn answer(&mut self, session: &mut Session, request: Request) -> Reply {
-        match session.measured.program(self.options.measure_every) {
-            Ok(measurement) => session.seen.measurement = measurement,
+    fn handle_request(&mut self, session: &mut Session, request: Request) -> Reply {
+        match session.measured.binary_hash(self.options.measure_every) {
+            Ok(measurement) => session.peer.measurement = measurement,
             Err(error) => return Reply::Refused(Refusal::Measurement(error.to_string())),
         }
-        let (seen, signing) = (&session.seen, &mut self.signing);
+        let (peer, signing) = (&session.peer, &mut self.signing);
         let reply = match request {
             Request::Hello { .. } => Err(Refusal::Greeting.into()),
             Request::Proposals(requests) => {
-                signing.proposals(seen.chain, &requests).map(Reply::Signatures)
+                signing.proposals(peer.chain, &requests).map(Reply::Signatures)
             }
             Request::Votes { member, requests } => {
-                signing.votes(seen, member, &requests).map(Reply::Votes)
+                signing.votes(peer, member, &requests).map(Reply::Votes)
             }
             Request::Notice { member, epoch, notice } => {
-                signing.notice(seen.chain, member, epoch, &notice).map(Reply::Statement)
+                signing.notice(peer.chain, member, epoch, &notice).map(Reply::Statement)
             }
-            Request::Evidence { nonce } => signing.evidence(seen, &nonce).map(Reply::Evidence),
+            Request::Evidence { nonce } => signing.evidence(peer, &nonce).map(Reply::Evidence),
             Request::Status => Ok(Reply::Status(signing.status())),
         };
         reply.unwrap_or_else(|error| {
@@ -315,22 +320,22 @@ impl Service {
         })
     }
 
-    fn publish(&mut self, node: Option<NodeSeen>) {
+    fn publish(&mut self, node: Option<ConnectedNode>) {
         let sentinel = self.signing.status();
         *lock(&self.handle.0.status) = ServiceStatus { sentinel, node };
     }
 
-    fn publish_progress(&mut self, seen: &Seen) {
+    fn publish_progress(&mut self, peer: &NodeIdentity) {
         let sentinel = self.signing.status();
         let mut status = lock(&self.handle.0.status);
         status.sentinel = sentinel;
         if let Some(node) = &mut status.node {
-            node.measurement = seen.measurement;
+            node.measurement = peer.measurement;
         }
     }
 }
 
-fn send(channel: &mut BlockingChannel<UnixStream>, reply: &Reply) -> Result<(), LinkError> {
+fn send(channel: &mut BlockingChannel<UnixStream>, reply: &Reply) -> Result<(), ConnectionError> {
     channel.send(Bytes::from(codec::to_bytes(reply)))
 }
 
@@ -345,19 +350,19 @@ fn bind(path: &Path) -> Result<UnixListener, String> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let dir = parent.unwrap_or(Path::new("."));
     DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| error.to_string())?;
-    let about = fs::metadata(dir).map_err(|error| error.to_string())?;
-    let mode = about.permissions().mode();
-    // A group may enter, so that node and sentinel can be two users; nobody else may.
+    let metadata = fs::metadata(dir).map_err(|error| error.to_string())?;
+    let mode = metadata.permissions().mode();
+    // Allow group access, so that node and sentinel can run as different users.
     if mode & 0o027 != 0 {
         let dir = dir.display();
-        return Err(format!("its directory is open to others; run: chmod 0700 {dir}"));
+        return Err(format!("its directory is accessible to others; run: chmod 0700 {dir}"));
     }
-    if let Ok(about) = fs::symlink_metadata(path) {
-        if !about.file_type().is_socket() {
-            return Err("something that is not a socket has this name".to_owned());
+    if let Ok(metadata) = fs::symlink_metadata(path) {
+        if !metadata.file_type().is_socket() {
+            return Err("the path exists and is not a socket".to_owned());
         }
         if UnixStream::connect(path).is_ok() {
-            return Err("somebody listens here already".to_owned());
+            return Err("another process is already listening".to_owned());
         }
         fs::remove_file(path).map_err(|error| error.to_string())?;
     }

@@ -1,7 +1,7 @@
-//! Signing under the guard: the one place where the vote key is used.
+//! Guarded signing: the only code that uses the vote key.
 //!
 //! # Invariants
-//! - The guard's record is durable before a signature exists.
+//! - The guard's record is durable before a vote or proposal is signed.
 
 use crate::attestor::{AttestorKind, qualifying, session_hash};
 use crate::evidence::{Claims, NONCE_LEN};
@@ -12,70 +12,71 @@ use ed25519_zebra::{SigningKey, VerificationKeyBytes};
 use kanjo_types::Hash;
 use kanjo_types::block::{Vote, integrity_answer, proposal_digest, vote_digest};
 use kanjo_types::id::ChainId;
-use kanjo_types::membership::{NodeCertificate, Notice, Statement, notice_digest};
+use kanjo_types::membership::{NodeCertificate, Notice, NoticeSignature, notice_digest};
 use serde::Serialize;
 
-/// What was seen of the node that asks.
+/// The verified identity of the requesting node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Seen {
-    /// The ledger it works for.
+pub struct NodeIdentity {
+    /// The ledger's chain id.
     pub chain: ChainId,
-    /// Hash of its certificate.
+    /// Hash of the node's certificate.
     pub certificate: Hash,
-    /// SHA-256 of its program.
+    /// SHA-256 of the node's binary.
     pub measurement: Hash,
 }
 
-/// How a sentinel stands.
+/// The status of a sentinel.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize)]
 pub struct Status {
-    /// Its vote key.
+    /// The public vote key.
     #[serde(with = "hex::serde")]
     pub vote_key: [u8; 32],
-    /// The ledger it is bound to.
+    /// The ledger that the sentinel is bound to, if any.
     pub chain: Option<ChainId>,
-    /// Its attestor.
+    /// The kind of attestor.
     pub attestor: AttestorKind,
-    /// The count of its guard's record.
+    /// The counter value in the guard's record.
     pub count: u64,
     /// The highest height voted for.
     pub highest_vote: Option<u64>,
     /// The highest term and height proposed.
     pub highest_proposal: Option<(u64, u64)>,
-    /// Why it signs nothing more, if so.
+    /// The failure that stopped signing, if any.
     pub stopped: Option<String>,
 }
 
-/// The vote key with its guard.
-pub struct Signing {
+/// The vote key together with its guard.
+pub struct GuardedKey {
     key: SigningKey,
     guard: Guard,
 }
 
-impl Signing {
-    /// Signs with the key of this seed, under this guard.
+impl GuardedKey {
+    /// Creates a signer from the vote key's seed and its guard.
     #[must_use]
     pub fn new(seed: [u8; 32], guard: Guard) -> Self {
         Self { key: SigningKey::from(seed), guard }
     }
 
-    /// The vote key.
+    /// Returns the public vote key.
     #[must_use]
     pub fn vote_key(&self) -> [u8; 32] {
         VerificationKeyBytes::from(&self.key).into()
     }
 
-    /// The guard.
+    /// Returns the guard.
     #[must_use]
     pub fn guard(&self) -> &Guard {
         &self.guard
     }
 
-    /// Binds the guard to a ledger, and checks that the certificate is for this vote key.
+    /// Checks that the certificate is valid and names this vote key, then binds the guard to the
+    /// ledger.
     ///
     /// # Errors
-    /// [`Refusal::Certificate`], [`Refusal::OtherChain`]; when the disk fails.
-    pub fn greet(
+    /// Fails with [`Refusal::Certificate`] or [`Refusal::OtherChain`], or on an I/O error.
+    pub fn bind_node(
         &mut self,
         chain: ChainId,
         certificate: &NodeCertificate,
@@ -90,10 +91,10 @@ impl Signing {
         self.guard.bind(chain)
     }
 
-    /// Signs proposals.
+    /// Signs proposals, all or none.
     ///
     /// # Errors
-    /// The guard's.
+    /// Fails if the guard refuses or fails.
     pub fn proposals(
         &mut self,
         chain: ChainId,
@@ -108,74 +109,75 @@ impl Signing {
         Ok(requests.iter().map(sign).collect())
     }
 
-    /// Votes. The answer is that of the node seen now, also when a header is voted for again.
+    /// Signs votes, all or none. The integrity answer always uses the node's current measurement,
+    /// even for a repeated vote.
     ///
     /// # Errors
-    /// The guard's.
+    /// Fails if the guard refuses or fails.
     pub fn votes(
         &mut self,
-        seen: &Seen,
+        node: &NodeIdentity,
         member: u16,
         requests: &[VoteRequest],
     ) -> Result<Vec<Vote>, GuardError> {
-        self.guard.bind(seen.chain)?;
+        self.guard.bind(node.chain)?;
         self.guard.votes(requests)?;
         let vote = |request: &VoteRequest| {
             let VoteRequest { epoch, height, header, challenge } = request;
-            let answer = integrity_answer(&seen.measurement, &seen.certificate, challenge, header);
+            let answer = integrity_answer(&node.measurement, &node.certificate, challenge, header);
             let signature = self.sign(&vote_digest(*epoch, *height, header, &answer));
             Vote { voter: member, answer, signature }
         };
         Ok(requests.iter().map(vote).collect())
     }
 
-    /// Signs a notice: a member's own leave or return, or the ejection of others.
+    /// Signs a notice: this member's own leave or return, or the ejection of other members.
     ///
     /// # Errors
-    /// [`Refusal::Notice`] for any other; the guard's.
+    /// Fails with [`Refusal::Notice`] for any other notice, or if the guard fails.
     pub fn notice(
         &mut self,
         chain: ChainId,
         member: u16,
         epoch: u64,
         notice: &Notice,
-    ) -> Result<Statement, GuardError> {
+    ) -> Result<NoticeSignature, GuardError> {
         self.guard.bind(chain)?;
         let refused = |why: &str| Refusal::Notice { member, why: why.to_owned() };
         match notice {
             Notice::Leave { member: who } | Notice::Return { member: who } if *who != member => {
-                return Err(refused("it is another member's").into());
+                return Err(refused("it is about another member").into());
             }
             Notice::Eject { members } if members.contains(&member) => {
                 return Err(refused("it ejects this member").into());
             }
             Notice::Doubt { .. } => {
-                return Err(refused("doubts carry their evidence and no signature").into());
+                return Err(refused("quarantine notices carry a proof and are not signed").into());
             }
             Notice::Leave { .. } | Notice::Return { .. } | Notice::Eject { .. } => {}
         }
-        Ok(Statement { member, signature: self.sign(&notice_digest(chain, epoch, notice)) })
+        Ok(NoticeSignature { member, signature: self.sign(&notice_digest(chain, epoch, notice)) })
     }
 
-    /// Evidence for an asker's nonce.
+    /// Produces attestation evidence for a verifier's nonce.
     ///
     /// # Errors
-    /// [`Refusal::Nonce`]; [`Refusal::Attestor`], after which signing goes on.
-    pub fn evidence(&mut self, seen: &Seen, nonce: &[u8]) -> Result<Vec<u8>, GuardError> {
+    /// Fails with [`Refusal::Nonce`] or [`Refusal::Attestor`]. Neither affects later signing.
+    pub fn evidence(&mut self, node: &NodeIdentity, nonce: &[u8]) -> Result<Vec<u8>, GuardError> {
         if !NONCE_LEN.contains(&nonce.len()) {
             let found = u32::try_from(nonce.len()).unwrap_or(u32::MAX);
             return Err(Refusal::Nonce { found }.into());
         }
-        self.guard.bind(seen.chain)?;
+        self.guard.bind(node.chain)?;
         let session = session_hash(&self.vote_key());
         let attested = self.guard.attestor().attest(&qualifying(&session, nonce));
         let attestation = attested.map_err(|error| Refusal::Attestor(error.to_string()))?;
         let state = self.guard.state();
         let claims = Claims {
             nonce: nonce.to_vec(),
-            measurement: seen.measurement,
-            certificate: seen.certificate,
-            chain: seen.chain,
+            measurement: node.measurement,
+            certificate: node.certificate,
+            chain: node.chain,
             count: state.count,
             highest_vote: state.highest_vote().map(|signed| signed.height),
             session,
@@ -184,7 +186,7 @@ impl Signing {
         Ok(claims.sign(&self.key))
     }
 
-    /// How it stands.
+    /// Returns the status.
     #[must_use]
     pub fn status(&mut self) -> Status {
         let attestor = self.guard.attestor().kind();
@@ -200,10 +202,10 @@ impl Signing {
         }
     }
 
-    /// Ends the run cleanly.
+    /// Shuts down cleanly.
     ///
     /// # Errors
-    /// When disk or attestor fail.
+    /// Fails on an attestor or I/O error.
     pub fn close(self) -> Result<(), GuardError> {
         self.guard.close()
     }

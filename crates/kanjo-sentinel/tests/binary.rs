@@ -1,11 +1,11 @@
-//! The program end to end: made, started, killed, started again, with an old copy put back.
+//! End-to-end tests of the sentinel binary: init, run, kill, restart and restore from an old copy.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod common;
 
 use common::{certificate, chain, hash, vote};
-use kanjo_link::keys::LinkKey;
-use kanjo_sentinel::{Refusal, Remote, RemoteSigner, Signer, SignerError};
+use kanjo_link::keys::TransportKey;
+use kanjo_sentinel::{Refusal, RemoteSigner, RemoteSignerConfig, Signer, SignerError};
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,13 +13,13 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-struct Home {
+struct Fixture {
     home: TempDir,
-    node: LinkKey,
-    made: Value,
+    node: TransportKey,
+    info: Value,
 }
 
-fn program(arguments: &[&str]) -> Command {
+fn sentinel_command(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kanjo-sentinel"));
     command.args(arguments).stdin(Stdio::null()).env("RUST_LOG", "info");
     command
@@ -37,15 +37,15 @@ fn key(value: &Value) -> [u8; 32] {
     hex::decode(value.as_str().unwrap()).unwrap().try_into().unwrap()
 }
 
-impl Home {
+impl Fixture {
     fn new(more: &[&str]) -> Self {
         let home = tempfile::tempdir().unwrap();
         let dir = home.path().join("sentinel");
-        let mut init = program(&["init", "--json", "--dir"]);
+        let mut init = sentinel_command(&["init", "--json", "--dir"]);
         let output = init.arg(&dir).args(more).output().unwrap();
         assert!(output.status.success(), "{}", text(&output));
-        let made = serde_json::from_slice(&output.stdout).unwrap();
-        Self { home, node: LinkKey::generate().unwrap(), made }
+        let info = serde_json::from_slice(&output.stdout).unwrap();
+        Self { home, node: TransportKey::generate().unwrap(), info }
     }
 
     fn dir(&self) -> PathBuf {
@@ -57,7 +57,7 @@ impl Home {
     }
 
     fn command(&self) -> Command {
-        let mut run = program(&["run", "--node-key", &hex::encode(self.node.public())]);
+        let mut run = sentinel_command(&["run", "--node-key", &hex::encode(self.node.public())]);
         run.arg("--dir").arg(self.dir()).arg("--socket").arg(self.socket());
         run
     }
@@ -67,27 +67,28 @@ impl Home {
     }
 
     fn connect(&self) -> RemoteSigner {
-        RemoteSigner::connect(Remote {
+        RemoteSigner::connect(RemoteSignerConfig {
             socket: self.socket(),
-            sentinel_key: key(&self.made["channel_key"]),
+            sentinel_key: key(&self.info["channel_key"]),
             node_key: self.node.clone(),
             chain: chain(),
-            certificate: certificate(key(&self.made["vote_key"]), self.node.public()),
+            certificate: certificate(key(&self.info["vote_key"]), self.node.public()),
             tries: 20,
-            pause: Duration::from_millis(20),
-            patience: Duration::from_secs(10),
+            retry_delay: Duration::from_millis(20),
+            timeout: Duration::from_secs(10),
         })
         .unwrap()
     }
 
     fn status(&self) -> Value {
-        let output = program(&["status", "--json", "--dir"]).arg(self.dir()).output().unwrap();
+        let output =
+            sentinel_command(&["status", "--json", "--dir"]).arg(self.dir()).output().unwrap();
         assert!(output.status.success(), "{}", text(&output));
         serde_json::from_slice(&output.stdout).unwrap()
     }
 }
 
-/// Killed when dropped.
+/// A child process that is killed on drop.
 struct Process(Child);
 
 impl Process {
@@ -96,7 +97,7 @@ impl Process {
         self.0.wait().unwrap();
     }
 
-    /// SIGTERM, then a clean end.
+    /// Sends SIGTERM and asserts a clean exit.
     fn stop(mut self) {
         let pid = self.0.id().to_string();
         assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
@@ -105,7 +106,7 @@ impl Process {
             if let Some(status) = self.0.try_wait().unwrap() {
                 break status;
             }
-            assert!(begun.elapsed() < Duration::from_secs(10), "it does not stop");
+            assert!(begun.elapsed() < Duration::from_secs(10), "the sentinel did not stop");
             std::thread::sleep(Duration::from_millis(10));
         };
         assert!(status.success(), "{status}");
@@ -130,8 +131,8 @@ fn copy_dir(from: &Path, to: &Path) {
 }
 
 #[test]
-fn killed_and_started_again_it_signs_the_same_and_nothing_else() {
-    let home = Home::new(&[]);
+fn double_sign_protection_survives_a_kill() {
+    let home = Fixture::new(&[]);
     let sentinel = home.start();
     let mut signer = home.connect();
     let first = signer.votes(0, &[vote(1, 1)]).unwrap();
@@ -143,11 +144,11 @@ fn killed_and_started_again_it_signs_the_same_and_nothing_else() {
     let status = home.status();
     assert_eq!((&status["running"], &status["highest_vote"]), (&false.into(), &1.into()));
     let sentinel = home.start();
-    // The same signer: it connects again by itself.
+    // The same signer reconnects automatically.
     assert_eq!(signer.votes(0, &[vote(1, 1)]).unwrap(), first);
     let refused = signer.votes(0, &[vote(1, 2)]).unwrap_err();
     let SignerError::Refused(refusal) = refused else { panic!("{refused}") };
-    assert_eq!(refusal, Refusal::SignedOther { height: 1, epoch: 0, header: hash(1) });
+    assert_eq!(refusal, Refusal::ConflictingVote { height: 1, epoch: 0, header: hash(1) });
     signer.votes(0, &[vote(2, 2)]).unwrap();
     sentinel.stop();
     assert!(!home.socket().exists() && !home.dir().join("status.sock").exists());
@@ -155,10 +156,10 @@ fn killed_and_started_again_it_signs_the_same_and_nothing_else() {
 }
 
 #[test]
-fn an_old_copy_put_back_is_refused() {
+fn a_restored_old_copy_is_refused() {
     let elsewhere = tempfile::tempdir().unwrap();
     let attestor = elsewhere.path().to_str().unwrap();
-    let home = Home::new(&["--attestor-dir", attestor]);
+    let home = Fixture::new(&["--attestor-dir", attestor]);
     let sentinel = home.start();
     let mut signer = home.connect();
     signer.votes(0, &[vote(1, 1)]).unwrap();
@@ -173,25 +174,25 @@ fn an_old_copy_put_back_is_refused() {
 }
 
 #[test]
-fn two_of_one_directory_and_wrong_words_are_refused_and_help_has_examples() {
-    let home = Home::new(&[]);
+fn a_second_instance_and_bad_arguments_are_refused_and_help_has_examples() {
+    let home = Fixture::new(&[]);
     let _sentinel = home.start();
     drop(home.connect());
     let output = home.command().output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     assert!(text(&output).contains("locked"), "{}", text(&output));
-    let again = program(&["init", "--dir"]).arg(home.dir()).output().unwrap();
+    let again = sentinel_command(&["init", "--dir"]).arg(home.dir()).output().unwrap();
     assert_eq!(again.status.code(), Some(1));
-    assert!(text(&again).contains("never written over"), "{}", text(&again));
-    let wrong = program(&["run", "--dir", "x", "--socket", "y", "--node-key", "zz"]);
+    assert!(text(&again).contains("never overwritten"), "{}", text(&again));
+    let wrong = sentinel_command(&["run", "--dir", "x", "--socket", "y", "--node-key", "zz"]);
     let wrong = { wrong }.output().unwrap();
     assert_eq!(wrong.status.code(), Some(2));
-    let missing = program(&["status", "--dir", "/nonexistent"]).output().unwrap();
+    let missing = sentinel_command(&["status", "--dir", "/nonexistent"]).output().unwrap();
     assert!(text(&missing).contains("kanjo-sentinel init"), "{}", text(&missing));
     for arguments in
         [&["--help"][..], &["init", "--help"], &["run", "--help"], &["status", "--help"]]
     {
-        let help = program(arguments).output().unwrap();
+        let help = sentinel_command(arguments).output().unwrap();
         assert!(help.status.success() && text(&help).contains("Examples:"), "{}", text(&help));
     }
 }

@@ -1,12 +1,12 @@
-//! The guard under everything that can happen to it: any order of requests, crashes at any write,
-//! failing disks, old copies put back. Never two signatures for one height or proposal.
+//! Randomised fault injection for the guard: arbitrary requests, crashes at any write, disk errors
+//! and restored old copies must never produce conflicting signatures.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
 
 use common::{certificate, chain, hash};
 use ed25519_zebra::{SigningKey, VerificationKeyBytes};
-use kanjo_sentinel::attestor::software::{SOON_MAX, SoonFile};
+use kanjo_sentinel::attestor::software::{UNSYNCED_MAX, UnsyncedCounter};
 use kanjo_sentinel::guard::GuardError;
 use kanjo_sentinel::{
     LocalParts, LocalSigner, ProposalRequest, Refusal, Signer, SignerError, VoteRequest,
@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 const GUARD: &str = "sentinel/guard";
 const COUNTER: &str = "attestor/counter";
-const SOON: &str = "attestor/counter.soon";
+const UNSYNCED_COUNTER: &str = "attestor/counter.soon";
 const SEED: [u8; 32] = [7; 32];
 
 fn vote_key() -> [u8; 32] {
@@ -32,18 +32,20 @@ fn vote_key() -> [u8; 32] {
 }
 
 fn open(disk: &FaultyDisk, epoch_heights: u64) -> Result<LocalSigner, String> {
-    open_counting(disk, epoch_heights, false)
+    open_with(disk, epoch_heights, false)
 }
 
-/// `soon`: each batch is counted, too, without a sync.
-fn open_counting(disk: &FaultyDisk, epoch_heights: u64, soon: bool) -> Result<LocalSigner, String> {
+/// Opens a signer. With `unsynced`, every batch also increments the counter without a sync.
+fn open_with(disk: &FaultyDisk, epoch_heights: u64, unsynced: bool) -> Result<LocalSigner, String> {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let slot = |path: &str| SlotFile::open(shared.clone(), Path::new(path));
     let (guard, record) = slot(GUARD).map_err(|error| error.to_string())?;
     let (counter, count) = slot(COUNTER).map_err(|error| error.to_string())?;
-    let soon = soon.then(|| SoonFile::open(disk, Path::new(SOON)).map_err(|e| e.to_string()));
+    let unsynced = unsynced.then(|| {
+        UnsyncedCounter::open(disk, Path::new(UNSYNCED_COUNTER)).map_err(|e| e.to_string())
+    });
     let parts = LocalParts {
-        soon: soon.transpose()?,
+        unsynced: unsynced.transpose()?,
         vote_seed: SEED,
         attestor_seed: [8; 32],
         guard: (Box::new(guard), record),
@@ -54,21 +56,21 @@ fn open_counting(disk: &FaultyDisk, epoch_heights: u64, soon: bool) -> Result<Lo
     LocalSigner::open(parts, chain(), &certificate, hash(1)).map_err(|error| error.to_string())
 }
 
-/// All that ever left the sentinel.
+/// Records every signature that the sentinel released, and detects conflicts.
 #[derive(Default)]
-struct World {
+struct SignatureLog {
     votes: BTreeMap<u64, (u64, Hash)>,
     proposals: BTreeMap<(u64, u64), Hash>,
     contradiction: Option<String>,
     signed: u64,
     old_copies_refused: u64,
-    /// Starts at which the attestor was behind by too much.
-    set_back: u64,
+    /// Number of starts refused because the attestor's counter was too far behind.
+    attestor_rollbacks: u64,
     refused: u64,
 }
 
-impl World {
-    fn saw_vote(&mut self, request: &VoteRequest) {
+impl SignatureLog {
+    fn record_vote(&mut self, request: &VoteRequest) {
         let VoteRequest { epoch, height, header, .. } = *request;
         let first = *self.votes.entry(height).or_insert((epoch, header));
         if first != (epoch, header) {
@@ -77,7 +79,7 @@ impl World {
         self.signed += 1;
     }
 
-    fn saw_proposal(&mut self, request: &ProposalRequest) {
+    fn record_proposal(&mut self, request: &ProposalRequest) {
         let ProposalRequest { term, height, content } = *request;
         if *self.proposals.entry((term, height)).or_insert(content) != content {
             self.contradiction = Some(format!("two proposals at term {term}, height {height}"));
@@ -86,45 +88,45 @@ impl World {
     }
 }
 
-/// What a run is about.
+/// The parameters of a run.
 #[derive(Clone, Copy)]
-struct Scene {
+struct Scenario {
     epoch_heights: u64,
-    /// Each batch is counted without a sync.
-    soon: bool,
-    /// Is somebody there who takes copies and puts them back?
-    copied: bool,
-    /// Does the power go? The process is killed in any case.
+    /// Whether every batch increments the counter without a sync.
+    unsynced: bool,
+    /// Whether an attacker copies the guard's file and restores the copies.
+    restores_copies: bool,
+    /// Whether power failures occur. Process kills occur in every scenario.
     power_cuts: bool,
 }
 
-/// A run: a sentinel, a node that asks for anything, a machine that dies, and somebody who puts old
-/// copies of the guard's file back (the attestor's file is out of his reach).
+/// One run: a sentinel, a node that sends arbitrary requests, a crashing machine, and an attacker
+/// who restores old copies of the guard's file but cannot touch the attestor's.
 struct Run {
     rng: SeededRng,
     disk: FaultyDisk,
     signer: Option<LocalSigner>,
-    scene: Scene,
+    scenario: Scenario,
     copies: Vec<Vec<u8>>,
-    world: World,
+    log: SignatureLog,
 }
 
 impl Run {
-    fn new(seed: u64, scene: Scene) -> Self {
+    fn new(seed: u64, scenario: Scenario) -> Self {
         let disk = FaultyDisk::new(seed);
-        let signer = Some(open_counting(&disk, scene.epoch_heights, scene.soon).unwrap());
-        let (rng, copies, world) = (SeededRng::new(seed), Vec::new(), World::default());
-        Self { rng, disk, signer, scene, copies, world }
+        let signer = Some(open_with(&disk, scenario.epoch_heights, scenario.unsynced).unwrap());
+        let (rng, copies, log) = (SeededRng::new(seed), Vec::new(), SignatureLog::default());
+        Self { rng, disk, signer, scenario, copies, log }
     }
 
-    fn end_machine(&mut self) {
+    fn crash(&mut self) {
         let seed = self.rng.next_u64();
         self.disk =
-            if self.scene.power_cuts { self.disk.crash(seed) } else { self.disk.kill_process() };
+            if self.scenario.power_cuts { self.disk.crash(seed) } else { self.disk.kill_process() };
     }
 
     fn votes(&mut self) {
-        let highest = self.world.votes.keys().last().copied().unwrap_or(0);
+        let highest = self.log.votes.keys().last().copied().unwrap_or(0);
         let start = highest.saturating_sub(self.rng.below(6)) + self.rng.below(4);
         let count = 1 + self.rng.below(4);
         let salt = self.rng.below(2);
@@ -147,7 +149,7 @@ impl Run {
                     let digest = vote_digest(*epoch, *height, header, &answer);
                     let key = kanjo_types::PublicKey::Ed25519(vote_key());
                     assert!(verify(&key, &digest, &vote.signature));
-                    self.world.saw_vote(request);
+                    self.log.record_vote(request);
                 }
             }
             Err(error) => self.failed(&error),
@@ -155,7 +157,7 @@ impl Run {
     }
 
     fn proposals(&mut self) {
-        let (term, height) = self.world.proposals.keys().last().copied().unwrap_or((1, 0));
+        let (term, height) = self.log.proposals.keys().last().copied().unwrap_or((1, 0));
         let term = (term + self.rng.below(3)).saturating_sub(1);
         let start = height.saturating_sub(self.rng.below(4)) + self.rng.below(3);
         let salt = self.rng.below(2);
@@ -166,7 +168,7 @@ impl Run {
         match signer.proposals(&requests) {
             Ok(signatures) => {
                 assert_eq!(signatures.len(), requests.len());
-                requests.iter().for_each(|request| self.world.saw_proposal(request));
+                requests.iter().for_each(|request| self.log.record_proposal(request));
             }
             Err(error) => self.failed(&error),
         }
@@ -175,12 +177,12 @@ impl Run {
     fn failed(&mut self, error: &SignerError) {
         match error {
             SignerError::Refused(Refusal::Stopped(_)) | SignerError::Guard(_) => {}
-            SignerError::Refused(_) => self.world.refused += 1,
+            SignerError::Refused(_) => self.log.refused += 1,
             other => panic!("{other}"),
         }
     }
 
-    /// Power cut, kill, or clean stop; then a start, with an old copy in place now and then.
+    /// Restarts after a power failure, kill or clean stop, sometimes with an old copy restored.
     fn restart(&mut self) {
         let kind = self.rng.below(3);
         match (kind, self.signer.take()) {
@@ -190,7 +192,7 @@ impl Run {
         if kind == 1 {
             self.disk = self.disk.kill_process();
         } else {
-            self.end_machine();
+            self.crash();
         }
         let true_content = self.disk.get(Path::new(GUARD)).unwrap();
         let old = self.rng.below(self.copies.len() as u64 * 2 + 1) as usize;
@@ -198,38 +200,38 @@ impl Run {
             self.disk.put(Path::new(GUARD), old).unwrap();
         }
         for _ in 0..4 {
-            if self.rng.below(4) == 0 && self.scene.power_cuts {
+            if self.rng.below(4) == 0 && self.scenario.power_cuts {
                 self.disk.crash_after(1 + self.rng.below(12));
             }
-            let Scene { epoch_heights, soon, .. } = self.scene;
-            match open_counting(&self.disk, epoch_heights, soon) {
+            let Scenario { epoch_heights, unsynced, .. } = self.scenario;
+            match open_with(&self.disk, epoch_heights, unsynced) {
                 Ok(signer) => {
                     self.signer = Some(signer);
                     return;
                 }
                 Err(why) if why.contains("old copy") => {
-                    self.world.old_copies_refused += 1;
+                    self.log.old_copies_refused += 1;
                     self.disk = self.disk.kill_process();
                     self.disk.put(Path::new(GUARD), &true_content).unwrap();
                 }
                 Err(why) => {
-                    self.world.set_back += u64::from(why.contains("set back"));
-                    self.end_machine();
+                    self.log.attestor_rollbacks += u64::from(why.contains("rolled back"));
+                    self.crash();
                 }
             }
         }
-        // The last tries were all cut off by power cuts: the next step starts it again.
-        self.end_machine();
+        // Every attempt failed. A later step starts the sentinel again.
+        self.crash();
     }
 
     fn step(&mut self) {
         match self.rng.below(20) {
             0..8 => self.votes(),
             8..13 => self.proposals(),
-            // A machine without power gives no copy.
-            13 if !self.scene.copied => self.votes(),
+            // No copy can be taken while the disk has no power.
+            13 if !self.scenario.restores_copies => self.votes(),
             13 => self.copies.extend(self.disk.get(Path::new(GUARD))),
-            14 if !self.scene.power_cuts => self.votes(),
+            14 if !self.scenario.power_cuts => self.votes(),
             14 => self.disk.crash_after(1 + self.rng.below(6)),
             15 => self.disk.inject(Fault::FailSync, self.rng.below(4)),
             16 => self.disk.inject(Fault::FailWrite, self.rng.below(4)),
@@ -238,29 +240,32 @@ impl Run {
     }
 }
 
-fn run(seed: u64, epoch_heights: u64, copied: bool) -> World {
-    run_scene(seed, Scene { epoch_heights, soon: false, copied, power_cuts: true })
+fn run(seed: u64, epoch_heights: u64, restores_copies: bool) -> SignatureLog {
+    run_scenario(
+        seed,
+        Scenario { epoch_heights, unsynced: false, restores_copies, power_cuts: true },
+    )
 }
 
-fn run_scene(seed: u64, scene: Scene) -> World {
-    let mut run = Run::new(seed, scene);
+fn run_scenario(seed: u64, scenario: Scenario) -> SignatureLog {
+    let mut run = Run::new(seed, scenario);
     for _ in 0..120 {
         run.step();
     }
-    run.world
+    run.log
 }
 
 #[test]
 fn no_order_of_requests_crashes_and_old_copies_yields_two_signatures() {
     let (mut signed, mut refused, mut old_copies) = (0, 0, 0);
     for seed in 0..400 {
-        let world = run(seed, 1, true);
-        assert_eq!(world.contradiction, None, "seed {seed}");
-        signed += world.signed;
-        refused += world.refused;
-        old_copies += world.old_copies_refused;
+        let log = run(seed, 1, true);
+        assert_eq!(log.contradiction, None, "seed {seed}");
+        signed += log.signed;
+        refused += log.refused;
+        old_copies += log.old_copies_refused;
     }
-    // The runs must have been about something.
+    // Guard against vacuous runs.
     assert!(
         signed > 10_000 && refused > 1_000 && old_copies > 500,
         "{signed} {refused} {old_copies}"
@@ -268,69 +273,76 @@ fn no_order_of_requests_crashes_and_old_copies_yields_two_signatures() {
 }
 
 #[test]
-fn crashes_alone_never_do_however_seldom_it_counts() {
+fn crashes_alone_never_cause_a_double_sign() {
     for seed in 0..300 {
-        let world = run(seed, 1 + seed % 9, false);
-        assert_eq!(world.contradiction, None, "seed {seed}");
-        assert_eq!(world.old_copies_refused, 0, "seed {seed}: a crash was taken for an old copy");
+        let log = run(seed, 1 + seed % 9, false);
+        assert_eq!(log.contradiction, None, "seed {seed}");
+        assert_eq!(log.old_copies_refused, 0, "seed {seed}: a crash was mistaken for a rollback");
     }
 }
 
-/// What `docs/integrity.md` says about counting less often. It also shows that these runs find a
-/// double signature when there is one.
+/// Demonstrates the rollback window described in `docs/integrity.md`, and that these runs can find
+/// a double signature.
 #[test]
-fn with_more_heights_to_a_count_an_old_copy_can_make_it_sign_twice() {
+fn with_infrequent_increments_an_old_copy_can_cause_a_double_sign() {
     assert!((0..400).any(|seed| run(seed, 1_000, true).contradiction.is_some()));
 }
 
-/// Counting without a sync is enough against whoever kills the sentinel and puts a copy back.
+/// Unsynced increments suffice against an attacker who kills the sentinel and restores a copy.
 #[test]
-fn counted_without_a_sync_no_old_copy_is_taken_as_long_as_there_is_power() {
+fn unsynced_increments_detect_old_copies_without_power_failures() {
     let (mut signed, mut old_copies) = (0, 0);
     for seed in 0..400 {
-        let scene = Scene { epoch_heights: 1_000, soon: true, copied: true, power_cuts: false };
-        let world = run_scene(seed, scene);
-        assert_eq!(world.contradiction, None, "seed {seed}");
-        assert_eq!(world.set_back, 0, "seed {seed}");
-        signed += world.signed;
-        old_copies += world.old_copies_refused;
+        let scenario = Scenario {
+            epoch_heights: 1_000,
+            unsynced: true,
+            restores_copies: true,
+            power_cuts: false,
+        };
+        let log = run_scenario(seed, scenario);
+        assert_eq!(log.contradiction, None, "seed {seed}");
+        assert_eq!(log.attestor_rollbacks, 0, "seed {seed}");
+        signed += log.signed;
+        old_copies += log.old_copies_refused;
     }
     assert!(signed > 10_000 && old_copies > 500, "{signed} {old_copies}");
 }
 
-/// A power cut takes counts back; that is neither an old copy nor an attestor set back.
+/// Increments lost in a power failure must not be mistaken for a rollback of guard or attestor.
 #[test]
-fn power_cuts_alone_cost_a_sentinel_that_counts_without_a_sync_nothing() {
+fn losing_unsynced_increments_is_not_mistaken_for_a_rollback() {
     let mut signed = 0;
     for seed in 0..400 {
         let epoch_heights = 1 + seed % 90;
-        let scene = Scene { epoch_heights, soon: true, copied: false, power_cuts: true };
-        let world = run_scene(seed, scene);
-        assert_eq!(world.contradiction, None, "seed {seed}");
-        assert_eq!((world.old_copies_refused, world.set_back), (0, 0), "seed {seed}");
-        signed += world.signed;
+        let scenario =
+            Scenario { epoch_heights, unsynced: true, restores_copies: false, power_cuts: true };
+        let log = run_scenario(seed, scenario);
+        assert_eq!(log.contradiction, None, "seed {seed}");
+        assert_eq!((log.old_copies_refused, log.attestor_rollbacks), (0, 0), "seed {seed}");
+        signed += log.signed;
     }
     assert!(signed > 10_000, "{signed}");
 }
 
-/// The window that remains, as `docs/integrity.md` says: a power cut, and a copy put back that is
-/// younger than the last count that was synced.
+/// The remaining window from `docs/integrity.md`: a power failure, followed by restoring a copy
+/// taken since the last synced increment.
 #[test]
 fn after_a_power_cut_a_copy_younger_than_the_last_sync_goes_unnoticed() {
-    let scene = Scene { epoch_heights: 1_000, soon: true, copied: true, power_cuts: true };
-    assert!((0..400).any(|seed| run_scene(seed, scene).contradiction.is_some()));
+    let scenario =
+        Scenario { epoch_heights: 1_000, unsynced: true, restores_copies: true, power_cuts: true };
+    assert!((0..400).any(|seed| run_scenario(seed, scenario).contradiction.is_some()));
 }
 
 #[test]
-fn a_count_without_a_sync_is_bounded_and_costs_no_sync() {
+fn unsynced_increments_are_bounded_and_need_no_fsync() {
     let disk = FaultyDisk::new(1);
-    let mut signer = open_counting(&disk, 1_000_000, true).unwrap();
+    let mut signer = open_with(&disk, 1_000_000, true).unwrap();
     let mut syncs = 0;
-    for height in 1..=2 * SOON_MAX + 2 {
+    for height in 1..=2 * UNSYNCED_MAX + 2 {
         let before = disk.changes();
         signer.votes(0, &[vote(height, height)]).unwrap();
         match disk.changes() - before {
-            // Write and sync of the guard, write of the count.
+            // The guard's write and sync, plus the counter's write.
             3 => {}
             4 => syncs += 1,
             other => panic!("{other} changes"),
@@ -338,11 +350,11 @@ fn a_count_without_a_sync_is_bounded_and_costs_no_sync() {
     }
     assert_eq!(syncs, 2);
     drop(signer);
-    // All that was not synced goes: the record is ahead by as much as there may be.
+    // Lose all unsynced increments, which leaves the record ahead of the counter.
     let disk = disk.crash(7);
-    let _ = disk.remove(Path::new(SOON));
-    let mut signer = open_counting(&disk, 1_000_000, true).unwrap();
-    signer.votes(0, &[vote(2 * SOON_MAX + 3, 1)]).unwrap();
+    let _ = disk.remove(Path::new(UNSYNCED_COUNTER));
+    let mut signer = open_with(&disk, 1_000_000, true).unwrap();
+    signer.votes(0, &[vote(2 * UNSYNCED_MAX + 3, 1)]).unwrap();
 }
 
 fn vote(height: u64, salt: u64) -> VoteRequest {
@@ -354,7 +366,7 @@ fn each_copy_of_an_earlier_record_is_refused_after_a_clean_stop() {
     let disk = FaultyDisk::new(1);
     let mut copies = Vec::new();
     for height in 1..5 {
-        // 1,000 heights to a count: the clean stop closes the window.
+        // With 1,000 heights per increment, only the clean stop closes the window.
         let mut signer = open(&disk, 1_000).unwrap();
         copies.push(disk.get(Path::new(GUARD)).unwrap());
         signer.votes(0, &[vote(height, height)]).unwrap();
@@ -370,7 +382,7 @@ fn each_copy_of_an_earlier_record_is_refused_after_a_clean_stop() {
     open(&disk, 1_000).unwrap();
 }
 
-/// Said plainly: whoever can put the attestor's file back, too, is not noticed.
+/// A known limitation: a rollback that includes the software attestor's file is not detected.
 #[test]
 fn the_software_attestor_restored_with_its_guard_is_not_noticed() {
     let disk = FaultyDisk::new(1);
@@ -383,7 +395,7 @@ fn the_software_attestor_restored_with_its_guard_is_not_noticed() {
 }
 
 #[test]
-fn an_attestor_set_back_is_refused_and_so_is_a_missing_guard() {
+fn a_rolled_back_attestor_and_a_missing_guard_are_refused() {
     let disk = FaultyDisk::new(1);
     drop(open(&disk, 1).unwrap());
     let early = disk.get(Path::new(COUNTER)).unwrap();
@@ -393,7 +405,7 @@ fn an_attestor_set_back_is_refused_and_so_is_a_missing_guard() {
     let other = disk.snapshot();
     other.put(Path::new(COUNTER), &early).unwrap();
     let refused = open(&other, 1).map(drop).expect_err("must refuse");
-    assert!(refused.contains("set back or exchanged"), "{refused}");
+    assert!(refused.contains("rolled back or replaced"), "{refused}");
     let other = disk.snapshot();
     other.remove(Path::new(GUARD)).unwrap();
     let refused = open(&other, 1).map(drop).expect_err("must refuse");
@@ -407,18 +419,18 @@ fn a_batch_is_one_write_and_all_or_nothing() {
     let before = disk.changes();
     let batch: Vec<VoteRequest> = (1..=64).map(|height| vote(height, height)).collect();
     signer.votes(0, &batch).unwrap();
-    // A write and a sync of the guard, the same of the counter.
+    // One write and one sync each for the guard and the counter.
     assert_eq!(disk.changes() - before, 4);
     let before = disk.changes();
     assert_eq!(signer.votes(0, &batch).unwrap().len(), 64);
-    assert_eq!(disk.changes(), before, "what is asked for again is not written again");
+    assert_eq!(disk.changes(), before, "a repeated request writes nothing");
 
     let mixed = [vote(65, 65), vote(64, 1)];
     let refused = signer.votes(0, &mixed).unwrap_err();
-    let SignerError::Refused(Refusal::SignedOther { height: 64, .. }) = refused else {
+    let SignerError::Refused(Refusal::ConflictingVote { height: 64, .. }) = refused else {
         panic!("{refused}");
     };
-    assert_eq!(signer.status().unwrap().highest_vote, Some(64), "nothing of it was taken");
+    assert_eq!(signer.status().unwrap().highest_vote, Some(64), "nothing was recorded");
     let long: Vec<VoteRequest> = (65..=129).map(|height| vote(height, height)).collect();
     let refused = signer.votes(0, &long).unwrap_err();
     assert!(matches!(refused, SignerError::Refused(Refusal::BatchTooLarge { max: 64, found: 65 })));

@@ -1,4 +1,4 @@
-//! The TPM client and the tpm2 attestor against a real swtpm, in socket mode.
+//! Tests the TPM client and the tpm2 attestor against swtpm in socket mode.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod common;
@@ -6,11 +6,11 @@ mod common;
 use common::{certificate, chain, hash, vote};
 use kanjo_sentinel::attestor::tpm2::{COUNTER_INDEX, Tpm2Attestor};
 use kanjo_sentinel::attestor::{Attestation, Attestor, AttestorKind, qualifying, session_hash};
-use kanjo_sentinel::directory::{self, AttestorSettings, DirectoryError, Opened, Settings};
-use kanjo_sentinel::evidence::{self, EvidenceError, Trust};
+use kanjo_sentinel::directory::{self, AttestorSettings, DirectoryError, OpenSentinel, Settings};
+use kanjo_sentinel::evidence::{self, EvidenceError, TrustAnchor};
 use kanjo_sentinel::guard::GuardError;
 use kanjo_sentinel::rules::Refusal;
-use kanjo_sentinel::signing::Seen;
+use kanjo_sentinel::signing::NodeIdentity;
 use kanjo_sentinel::tpm::command;
 use kanjo_sentinel::tpm::{Address, Quote, QuoteError, Tpm, TpmError, verify_quote};
 use kanjo_store::slots::SlotError;
@@ -20,7 +20,7 @@ use std::num::NonZeroU64;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// The debug register: it can be extended without disturbing what was measured at start.
+/// PCR 7 and the debug PCR 16, which can be extended without affecting boot measurements.
 const REGISTERS: u32 = 1 << 16 | 1 << 7;
 
 fn quote(attestor: &mut Tpm2Attestor, key: &[u8; 32], nonce: &[u8]) -> Quote {
@@ -31,7 +31,7 @@ fn quote(attestor: &mut Tpm2Attestor, key: &[u8; 32], nonce: &[u8]) -> Quote {
 }
 
 #[test]
-fn a_quote_holds_for_its_nonce_key_and_registers_only() {
+fn a_quote_verifies_only_with_its_nonce_key_and_pcrs() {
     let state = tempfile::tempdir().unwrap();
     let swtpm = Swtpm::start(state.path()).unwrap();
     let mut attestor = Tpm2Attestor::open(&address(&swtpm), COUNTER_INDEX, REGISTERS).unwrap();
@@ -53,10 +53,10 @@ fn a_quote_holds_for_its_nonce_key_and_registers_only() {
     assert_eq!(check(&first, bound, &altered), Err(QuoteError::Values));
     altered.remove(&16);
     assert!(matches!(check(&first, bound, &altered), Err(QuoteError::Registers { .. })));
-    for place in 0..first.attest.len() {
+    for offset in 0..first.attest.len() {
         let mut changed = first.clone();
-        changed.attest[place] ^= 1;
-        assert!(check(&changed, bound, &pcrs).is_err(), "byte {place}");
+        changed.attest[offset] ^= 1;
+        assert!(check(&changed, bound, &pcrs).is_err(), "byte {offset}");
     }
     let mut changed = first.clone();
     changed.s[31] ^= 1;
@@ -71,7 +71,7 @@ fn a_quote_shows_that_a_register_was_extended() {
         let mut attestor = Tpm2Attestor::open(&address(&swtpm), COUNTER_INDEX, REGISTERS).unwrap();
         attestor.pcrs().unwrap()
     };
-    // swtpm takes one connection after the other.
+    // swtpm serves one connection at a time.
     let mut tpm = Tpm::open(&address(&swtpm)).unwrap();
     tpm.extend(16, &hash(1)).unwrap();
     drop(tpm);
@@ -103,12 +103,12 @@ fn all_registers_are_read_although_a_tpm_gives_eight_at_a_time() {
 }
 
 #[test]
-fn the_counter_only_goes_up_also_after_a_restart_and_the_key_stays() {
+fn the_counter_and_key_survive_a_tpm_restart() {
     let state = tempfile::tempdir().unwrap();
     let mut last = 0;
     let mut key = None;
     for _ in 0..3 {
-        // Each round is a new process of the TPM on the same state, killed at its end.
+        // Each round starts a new TPM process on the same state and kills it at the end.
         let swtpm = Swtpm::start(state.path()).unwrap();
         let mut attestor = Tpm2Attestor::open(&address(&swtpm), COUNTER_INDEX, REGISTERS).unwrap();
         let count = attestor.count().unwrap();
@@ -133,12 +133,12 @@ fn an_index_that_is_no_counter_is_refused() {
     let missing = tpm.read_counter(COUNTER_INDEX);
     assert!(matches!(missing, Err(TpmError::Refused { command: "NV_Read", .. })), "{missing:?}");
     drop(tpm);
-    // Somebody made an ordinary index of 8 bytes there.
+    // Define an ordinary 8-byte NV index in the counter's place.
     let counter = command::nv_define_counter(COUNTER_INDEX);
     let attributes = command::COUNTER_ATTRIBUTES.to_be_bytes();
-    let place = counter.windows(4).position(|bytes| bytes == attributes).unwrap();
+    let offset = counter.windows(4).position(|bytes| bytes == attributes).unwrap();
     let mut ordinary = counter;
-    ordinary[place..place + 4].copy_from_slice(&0x0206_0006u32.to_be_bytes());
+    ordinary[offset..offset + 4].copy_from_slice(&0x0206_0006u32.to_be_bytes());
     let mut transport = address(&swtpm).connect().unwrap();
     assert_eq!(transport.transact(&ordinary).unwrap()[6..10], [0; 4]);
     drop(transport);
@@ -162,10 +162,9 @@ fn settings(swtpm: &Swtpm) -> Settings {
     }
 }
 
-/// Opens a directory. The processes that other tests start hold copies of all open files, locks
-/// among them, until they run their own program: a lock may be there a little longer than its
-/// owner.
-fn open(dir: &Path, tpm: Option<&str>) -> Result<Opened, DirectoryError> {
+/// Opens a directory, retrying while it is locked. Child processes of other tests inherit open
+/// files, including locks, between fork and exec, so a lock can briefly outlive its owner.
+fn open(dir: &Path, tpm: Option<&str>) -> Result<OpenSentinel, DirectoryError> {
     let give_up_at = Instant::now() + Duration::from_secs(10);
     loop {
         match directory::open(dir, tpm) {
@@ -190,15 +189,15 @@ fn a_guard_restored_from_an_old_copy_is_refused_by_the_tpm() {
     let (state, home) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (dir, copy) = (home.path().join("sentinel"), home.path().join("copy"));
     let swtpm = Swtpm::start(state.path()).unwrap();
-    let made = directory::init(&dir, &settings(&swtpm)).unwrap();
-    let seen = Seen { chain: chain(), certificate: hash(1), measurement: hash(2) };
+    let info = directory::init(&dir, &settings(&swtpm)).unwrap();
+    let node = NodeIdentity { chain: chain(), certificate: hash(1), measurement: hash(2) };
 
     let mut opened = open(&dir, None).unwrap();
-    opened.signing.greet(chain(), &certificate(made.vote_key, [3; 32])).unwrap();
-    opened.signing.votes(&seen, 0, &[vote(1, 1)]).unwrap();
+    opened.signing.bind_node(chain(), &certificate(info.vote_key, [3; 32])).unwrap();
+    opened.signing.votes(&node, 0, &[vote(1, 1)]).unwrap();
     copy_dir(&dir, &copy);
-    opened.signing.votes(&seen, 0, &[vote(2, 2)]).unwrap();
-    // A crash: no clean stop.
+    opened.signing.votes(&node, 0, &[vote(2, 2)]).unwrap();
+    // Simulate a crash by dropping without a clean stop.
     drop(opened);
 
     fs::remove_dir_all(&dir).unwrap();
@@ -216,31 +215,31 @@ fn a_sentinel_with_a_tpm_signs_restarts_and_gives_evidence() {
     let (state, home) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let dir = home.path().join("sentinel");
     let swtpm = Swtpm::start(state.path()).unwrap();
-    let made = directory::init(&dir, &settings(&swtpm)).unwrap();
-    let seen = Seen { chain: chain(), certificate: hash(1), measurement: hash(2) };
+    let info = directory::init(&dir, &settings(&swtpm)).unwrap();
+    let node = NodeIdentity { chain: chain(), certificate: hash(1), measurement: hash(2) };
     let first = {
         let mut opened = open(&dir, None).unwrap();
-        opened.signing.votes(&seen, 0, &[vote(1, 1)]).unwrap()
+        opened.signing.votes(&node, 0, &[vote(1, 1)]).unwrap()
     };
-    // The TPM is switched off and on, the sentinel was killed.
+    // Power-cycle the TPM after killing the sentinel.
     drop(swtpm);
     let swtpm = Swtpm::start(state.path()).unwrap();
     let mut opened = open(&dir, Some(&swtpm.address)).unwrap();
-    assert_eq!(opened.signing.votes(&seen, 0, &[vote(1, 1)]).unwrap(), first);
-    let refused = opened.signing.votes(&seen, 0, &[vote(1, 2)]).unwrap_err();
-    assert!(matches!(refused, GuardError::Refused(Refusal::SignedOther { height: 1, .. })));
+    assert_eq!(opened.signing.votes(&node, 0, &[vote(1, 1)]).unwrap(), first);
+    let refused = opened.signing.votes(&node, 0, &[vote(1, 2)]).unwrap_err();
+    assert!(matches!(refused, GuardError::Refused(Refusal::ConflictingVote { height: 1, .. })));
 
-    let key = hex::decode(&made.attestation_key).unwrap().try_into().unwrap();
+    let key = hex::decode(&info.attestation_key).unwrap().try_into().unwrap();
     let key = kanjo_sentinel::tpm::AttestationKey::from_bytes(&key);
-    let trust = Trust::Tpm2 { key, pcrs: made.pcrs.clone() };
-    let answer = opened.signing.evidence(&seen, b"a nonce!").unwrap();
-    let claims = evidence::verify(&answer, &made.vote_key, b"a nonce!", &trust).unwrap();
+    let trust = TrustAnchor::Tpm2 { key, pcrs: info.pcrs.clone() };
+    let answer = opened.signing.evidence(&node, b"a nonce!").unwrap();
+    let claims = evidence::verify(&answer, &info.vote_key, b"a nonce!", &trust).unwrap();
     assert_eq!((claims.measurement, claims.highest_vote), (hash(2), Some(1)));
-    let replayed = evidence::verify(&answer, &made.vote_key, b"another!", &trust);
+    let replayed = evidence::verify(&answer, &info.vote_key, b"another!", &trust);
     assert_eq!(replayed, Err(EvidenceError::Nonce));
-    let mut pcrs = made.pcrs;
+    let mut pcrs = info.pcrs;
     pcrs.insert(16, hash(5));
-    let other = Trust::Tpm2 { key, pcrs };
-    let refused = evidence::verify(&answer, &made.vote_key, b"a nonce!", &other);
+    let other = TrustAnchor::Tpm2 { key, pcrs };
+    let refused = evidence::verify(&answer, &info.vote_key, b"a nonce!", &other);
     assert_eq!(refused, Err(EvidenceError::Quote(QuoteError::Values)));
 }

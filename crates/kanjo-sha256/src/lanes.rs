@@ -1,27 +1,27 @@
-//! SHA-256 (FIPS 180-4) of sixteen inputs at a time, one to a lane of AVX-512.
+//! Sixteen-lane SHA-256 (FIPS 180-4) with AVX-512, one input per lane.
 //!
-//! A single input can't be hashed faster by wider registers: every round needs the one before. But
-//! a block has thousands of records, and they don't wait for each other.
-// Lanes, words and rounds have fixed numbers.
+//! Wider registers cannot speed up a single input, because each round depends on the previous one.
+//! But a ledger block has thousands of independent records.
+// Lane, word and round indices have fixed bounds.
 #![allow(clippy::indexing_slicing, clippy::needless_range_loop)]
 
 use crate::Digest;
-use crate::words::{BLOCK, ROUNDS, START, blocks, write_padded};
+use crate::words::{BLOCK, INITIAL_HASH, ROUND_CONSTANTS, blocks, write_padded};
 use core::arch::x86_64::{
     __m512i as Lanes, _mm512_add_epi32 as add, _mm512_loadu_si512, _mm512_permutex2var_epi32,
     _mm512_ror_epi32 as turn, _mm512_set1_epi32, _mm512_setr_epi32, _mm512_srli_epi32 as down,
     _mm512_storeu_si512, _mm512_ternarylogic_epi32 as by_table,
 };
 
-/// Inputs at a time.
+/// Number of inputs hashed at once.
 const LANES: usize = 16;
 
-/// Truth tables of three bits.
+/// Truth tables for the ternary-logic instruction.
 const XOR: i32 = 0x96;
 const CHOICE: i32 = 0xca;
 const MAJORITY: i32 = 0xe8;
 
-/// `SHA-256(prefix ‖ input)` of each input; `None` where the processor can't do it.
+/// Returns `SHA-256(prefix ‖ input)` for each input, or `None` if the CPU lacks AVX-512.
 pub fn digests(prefix: &[u8], inputs: &[&[u8]]) -> Option<Vec<Digest>> {
     if !is_x86_feature_detected!("avx512f") {
         return None;
@@ -29,7 +29,7 @@ pub fn digests(prefix: &[u8], inputs: &[&[u8]]) -> Option<Vec<Digest>> {
     let mut out = Vec::with_capacity(inputs.len());
     let mut padded = Vec::new();
     for inputs in inputs.chunks(LANES) {
-        // SAFETY: the processor has the instructions that the function is compiled for.
+        // SAFETY: the CPU supports the target features that the function is compiled for.
         #[allow(unsafe_code)]
         let digests = unsafe { sixteen(prefix, inputs, &mut padded) };
         out.extend_from_slice(&digests[..inputs.len()]);
@@ -37,38 +37,40 @@ pub fn digests(prefix: &[u8], inputs: &[&[u8]]) -> Option<Vec<Digest>> {
     Some(out)
 }
 
-/// The digests of up to sixteen inputs. `padded` is room for them, used again and again.
+/// Returns the digests of up to sixteen inputs. `padded` is a reusable scratch buffer.
 #[target_feature(enable = "avx512f")]
 fn sixteen(prefix: &[u8], inputs: &[&[u8]], padded: &mut Vec<u8>) -> [Digest; LANES] {
-    let mut ends = [0; LANES];
-    for (end, input) in ends.iter_mut().zip(inputs) {
+    let mut block_counts = [0; LANES];
+    for (end, input) in block_counts.iter_mut().zip(inputs) {
         *end = blocks(prefix.len() + input.len());
     }
-    let most = ends.into_iter().max().unwrap_or(0);
+    let max_blocks = block_counts.into_iter().max().unwrap_or(0);
     padded.clear();
-    padded.resize(LANES * most * BLOCK, 0);
-    for ((message, end), input) in padded.chunks_exact_mut(most * BLOCK).zip(ends).zip(inputs) {
+    padded.resize(LANES * max_blocks * BLOCK, 0);
+    for ((message, end), input) in
+        padded.chunks_exact_mut(max_blocks * BLOCK).zip(block_counts).zip(inputs)
+    {
         write_padded(prefix, input, &mut message[..end * BLOCK]);
     }
     let mut state = [_mm512_set1_epi32(0); 8];
     for at in 0..8 {
-        state[at] = _mm512_set1_epi32(START[at] as i32);
+        state[at] = _mm512_set1_epi32(INITIAL_HASH[at] as i32);
     }
     let mut out = [[0; 32]; LANES];
-    for block in 0..most {
+    for block in 0..max_blocks {
         let mut words = [_mm512_set1_epi32(0); 16];
         for lane in 0..LANES {
-            words[lane] = load(&padded.as_chunks().0[lane * most + block]);
+            words[lane] = load(&padded.as_chunks().0[lane * max_blocks + block]);
         }
         transpose(&mut words);
         compress(&mut state, words);
-        if ends.contains(&(block + 1)) {
+        if block_counts.contains(&(block + 1)) {
             let (mut words, mut digests) = (state, [[0; 32]; LANES]);
             transpose(&mut words);
             for (two, words) in digests.as_flattened_mut().as_chunks_mut().0.iter_mut().zip(words) {
                 store(two, words);
             }
-            for lane in (0..LANES).filter(|lane| ends[*lane] == block + 1) {
+            for lane in (0..LANES).filter(|lane| block_counts[*lane] == block + 1) {
                 out[lane] = digests[lane];
             }
         }
@@ -76,8 +78,8 @@ fn sixteen(prefix: &[u8], inputs: &[&[u8]], padded: &mut Vec<u8>) -> [Digest; LA
     out
 }
 
-/// Puts the first words of all registers first, then the second ones, and so on: by shuffling the
-/// two halves of them into each other, as cards are, once for each bit of a register's number.
+/// Transposes the registers: all first words, then all second words, and so on. Uses one perfect
+/// shuffle of the two halves per bit of the register index.
 #[target_feature(enable = "avx512f")]
 #[inline]
 fn transpose<const N: usize>(registers: &mut [Lanes; N]) {
@@ -93,7 +95,8 @@ fn transpose<const N: usize>(registers: &mut [Lanes; N]) {
     }
 }
 
-/// A loop over 0 … 15, written out: then words stay in registers, and none is moved to the next.
+/// Unrolls a loop over 0 … 15, so that the words stay in registers and need no moves between
+/// rounds.
 macro_rules! sixteen_times {
     (|$at:ident| $body:block) => {
         sixteen_times!($at, $body, 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15)
@@ -106,11 +109,11 @@ macro_rules! sixteen_times {
     };
 }
 
-/// Takes a block of each lane into its state (FIPS 180-4, 6.2.2).
+/// Compresses one block per lane into the state (FIPS 180-4, 6.2.2).
 #[target_feature(enable = "avx512f")]
 fn compress(state: &mut [Lanes; 8], mut w: [Lanes; 16]) {
     let [mut a, mut b, mut c, mut d, mut e, mut f, mut g, mut h] = *state;
-    for (sixteen, rounds) in ROUNDS.as_chunks::<16>().0.iter().enumerate() {
+    for (sixteen, rounds) in ROUND_CONSTANTS.as_chunks::<16>().0.iter().enumerate() {
         if sixteen > 0 {
             sixteen_times!(|at| {
                 let (near, far) = (w[(at + 14) % 16], w[(at + 1) % 16]);
@@ -135,29 +138,29 @@ fn compress(state: &mut [Lanes; 8], mut w: [Lanes; 16]) {
     }
 }
 
-/// The bytes of each word in the other order.
+/// Reverses the byte order of each word.
 #[target_feature(enable = "avx512f")]
 #[inline]
-fn swapped(words: Lanes) -> Lanes {
+fn byte_swapped(words: Lanes) -> Lanes {
     by_table::<CHOICE>(_mm512_set1_epi32(0x00ff_00ff), turn::<24>(words), turn::<8>(words))
 }
 
-/// Reads big-endian words.
+/// Loads big-endian words.
 #[target_feature(enable = "avx512f")]
 #[inline]
 fn load(from: &[u8; BLOCK]) -> Lanes {
-    // SAFETY: the 64 bytes behind the reference are read, at any alignment.
+    // SAFETY: the reference is valid for a 64-byte read, and the load needs no alignment.
     #[allow(unsafe_code)]
-    swapped(unsafe { _mm512_loadu_si512(from.as_ptr().cast()) })
+    byte_swapped(unsafe { _mm512_loadu_si512(from.as_ptr().cast()) })
 }
 
-/// Writes what [`load`] reads.
+/// Stores big-endian words: the inverse of [`load`].
 #[target_feature(enable = "avx512f")]
 #[inline]
 fn store(to: &mut [u8; BLOCK], words: Lanes) {
-    // SAFETY: the 64 bytes behind the reference are written, at any alignment.
+    // SAFETY: the reference is valid for a 64-byte write, and the store needs no alignment.
     #[allow(unsafe_code)]
     unsafe {
-        _mm512_storeu_si512(to.as_mut_ptr().cast(), swapped(words));
+        _mm512_storeu_si512(to.as_mut_ptr().cast(), byte_swapped(words));
     }
 }

@@ -1,13 +1,12 @@
-//! SHA-256 of many inputs at a time (mission M23).
+//! Multi-buffer SHA-256: hashes many independent inputs at once with SIMD.
 //!
-//! # Place in the flow
-//! `kanjo-types::hash` and the trees of `kanjo-proof` bring the records, receipts and nodes of a
-//! block. Where the processor has AVX-512 they are hashed here sixteen at a time (`lanes.rs`),
-//! where it has SHA-NI two at a time (`pairs.rs`), and elsewhere by `sha2`, one after the other.
-//! Single inputs go to `sha2` directly.
+//! # Role in the system
+//! `kanjo-types::hash` and the trees of `kanjo-proof` use it for a block's records, receipts and
+//! tree nodes. It hashes sixteen inputs at a time with AVX-512 (`lanes.rs`) or two with SHA-NI
+//! (`pairs.rs`), and otherwise falls back to `sha2`. Single inputs go to `sha2` directly.
 //!
 //! # Invariants
-//! - Digests are those of `sha2`, whatever the processor is.
+//! - Digests equal those of `sha2` on every CPU.
 
 #[cfg(target_arch = "x86_64")]
 mod lanes;
@@ -18,27 +17,29 @@ mod words;
 
 use sha2::{Digest as _, Sha256};
 
-/// A digest.
+/// A SHA-256 digest.
 pub type Digest = [u8; 32];
 
-/// Fewer inputs are faster in pairs: most lanes would have nothing to do.
+/// Minimum number of inputs for the sixteen-lane backend. With fewer, most lanes would be idle and
+/// pairs are faster.
 #[cfg(target_arch = "x86_64")]
-const TOGETHER_MIN: usize = 8;
-/// So are longer ones: among short ones they keep all other lanes waiting.
-const TOGETHER_BYTES_MAX: usize = 1_024;
+const WIDE_INPUTS_MIN: usize = 8;
+/// Maximum input length for multi-buffer hashing. A longer input would keep all other lanes
+/// waiting.
+const MULTI_BUFFER_BYTES_MAX: usize = 1_024;
 
-/// `SHA-256(prefix ‖ input)` of each input.
+/// Returns `SHA-256(prefix ‖ input)` for each input.
 #[must_use]
 pub fn digests(prefix: &[u8], inputs: &[&[u8]]) -> Vec<Digest> {
-    let is_short = |input: &&[u8]| input.len() <= TOGETHER_BYTES_MAX;
+    let is_short = |input: &&[u8]| input.len() <= MULTI_BUFFER_BYTES_MAX;
     if inputs.iter().all(is_short) {
         let singly = || inputs.iter().map(|input| digest(prefix, input)).collect();
-        return together(prefix, inputs).unwrap_or_else(singly);
+        return multi_buffer(prefix, inputs).unwrap_or_else(singly);
     }
     let short: Vec<&[u8]> = inputs.iter().copied().filter(is_short).collect();
-    let mut together = together(prefix, &short).into_iter().flatten();
+    let mut multi_buffer = multi_buffer(prefix, &short).into_iter().flatten();
     let digest_of = |input: &&[u8]| {
-        let short = if is_short(input) { together.next() } else { None };
+        let short = if is_short(input) { multi_buffer.next() } else { None };
         short.unwrap_or_else(|| digest(prefix, input))
     };
     inputs.iter().map(digest_of).collect()
@@ -48,14 +49,15 @@ fn digest(prefix: &[u8], input: &[u8]) -> Digest {
     Sha256::new().chain_update(prefix).chain_update(input).finalize().into()
 }
 
-/// `None` where it is no faster than one by one.
+/// Hashes with the best multi-buffer backend. Returns `None` if none is faster than hashing one by
+/// one.
 #[cfg(target_arch = "x86_64")]
-fn together(prefix: &[u8], inputs: &[&[u8]]) -> Option<Vec<Digest>> {
-    let wide = if inputs.len() < TOGETHER_MIN { None } else { lanes::digests(prefix, inputs) };
+fn multi_buffer(prefix: &[u8], inputs: &[&[u8]]) -> Option<Vec<Digest>> {
+    let wide = if inputs.len() < WIDE_INPUTS_MIN { None } else { lanes::digests(prefix, inputs) };
     wide.or_else(|| pairs::digests(prefix, inputs))
 }
 #[cfg(not(target_arch = "x86_64"))]
-fn together(_: &[u8], _: &[&[u8]]) -> Option<Vec<Digest>> {
+fn multi_buffer(_: &[u8], _: &[&[u8]]) -> Option<Vec<Digest>> {
     None
 }
 
@@ -64,7 +66,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Around the ends of blocks, and around what is too long.
+    /// Generates lengths around block boundaries and around the multi-buffer limit.
     fn length() -> impl Strategy<Value = usize> {
         prop_oneof![4 => 0usize..300, 1 => 900usize..1_200]
     }

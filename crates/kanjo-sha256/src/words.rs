@@ -1,17 +1,17 @@
-//! What every way of computing SHA-256 has in common (FIPS 180-4).
-// Lengths are those of the padded message.
+//! Constants and padding shared by all SHA-256 backends (FIPS 180-4).
+// Indices lie within the padded message.
 #![allow(clippy::indexing_slicing)]
 
-/// Bytes of a block.
+/// Block size in bytes.
 pub const BLOCK: usize = 64;
 
-/// FIPS 180-4, 5.3.3.
-pub const START: [u32; 8] = [
+/// Initial hash value (FIPS 180-4, 5.3.3).
+pub const INITIAL_HASH: [u32; 8] = [
     0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19,
 ];
 
-/// FIPS 180-4, 4.2.2.
-pub const ROUNDS: [u32; 64] = [
+/// Round constants (FIPS 180-4, 4.2.2).
+pub const ROUND_CONSTANTS: [u32; 64] = [
     0x428a2f98, 0x71374491, 0xb5c0fbcf, 0xe9b5dba5, 0x3956c25b, 0x59f111f1, 0x923f82a4, 0xab1c5ed5,
     0xd807aa98, 0x12835b01, 0x243185be, 0x550c7dc3, 0x72be5d74, 0x80deb1fe, 0x9bdc06a7, 0xc19bf174,
     0xe49b69c1, 0xefbe4786, 0x0fc19dc6, 0x240ca1cc, 0x2de92c6f, 0x4a7484aa, 0x5cb0a9dc, 0x76f988da,
@@ -22,12 +22,13 @@ pub const ROUNDS: [u32; 64] = [
     0x748f82ee, 0x78a5636f, 0x84c87814, 0x8cc70208, 0x90befffa, 0xa4506ceb, 0xbef9a3f7, 0xc67178f2,
 ];
 
-/// Blocks of a message with its padding: a bit, and its length in 8 bytes.
+/// Returns the number of blocks in a padded message. Padding adds a one bit and an 8-byte length.
 pub fn blocks(length: usize) -> usize {
     (length + 9).div_ceil(BLOCK)
 }
 
-/// Writes a message with its padding to `padded`: its whole blocks, with zeros behind its end.
+/// Writes a padded message to `padded`, which must span exactly its blocks and be zero after the
+/// end of the message.
 pub fn write_padded(prefix: &[u8], input: &[u8], padded: &mut [u8]) {
     let length = prefix.len() + input.len();
     padded[..prefix.len()].copy_from_slice(prefix);

@@ -1,11 +1,11 @@
-//! All nodes of a run: disks that outlive processes, starts and restarts, and the faults.
+//! The simulated cluster: node life cycles, disks that outlive processes, and fault injection.
 
 use crate::clients::Clients;
-use crate::dice::Dice;
-use crate::member::{self, End, Member, ToManager};
+use crate::dice::SimRng;
+use crate::member::{self, ExitReason, ManagerMessage, Member};
 use crate::plan::{Fault, Plan};
-use crate::scene::{NodeSettings, Scene};
-use crate::time::{clock_ms, ms, since_start, sleep, spawn, within};
+use crate::scene::{NodeSettings, SimContext};
+use crate::time::{clock_ms, ms, since_start, sleep, spawn, timeout};
 use crate::world;
 use kanjo_store::faults::FaultyDisk;
 use kanjo_types::membership::{MemberKind, MemberStatus, MembershipChange};
@@ -15,33 +15,33 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Starts in a row that fail before that is a finding.
+/// Number of consecutive failed starts that counts as a violation.
 const STARTS_MAX: u32 = 5;
 
-/// A node: what outlives its process, and the process while it runs.
+/// A node: its persistent state, and its process while it runs.
 struct Node {
     number: u16,
     settings: NodeSettings,
     disk: FaultyDisk,
     member: Option<Arc<Member>>,
-    /// Blocks that it executed otherwise.
+    /// Blocks whose re-execution on this node differed from the leader's result.
     void: BTreeSet<(u64, Hash)>,
-    /// When a stopped one is started again.
+    /// When to restart a stopped node.
     start_at: Option<Duration>,
-    /// Its disk is about to die.
+    /// When the node loses power, if its disk is set to fail mid-write.
     dies_at: Option<Duration>,
-    /// It leaves: told when it has left.
-    leaves: Option<oneshot::Receiver<Result<(), String>>>,
-    /// It must not go on.
+    /// Signals completion while the node is leaving the quorum.
+    leave_result: Option<oneshot::Receiver<Result<(), String>>>,
+    /// Whether the node hit a fatal error and must not be restarted.
     failed: bool,
     failed_starts: u32,
 }
 
-/// See the [module](self).
+/// All nodes of a run, and the fault injector.
 pub struct Cluster {
-    scene: Arc<Scene>,
+    sim: Arc<SimContext>,
     plan: Plan,
-    dice: Dice,
+    rng: SimRng,
     nodes: Vec<Node>,
     clients: Option<Arc<Clients>>,
     heals_at: Option<Duration>,
@@ -49,19 +49,12 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Nodes with empty disks, not started.
+    /// Creates the nodes with empty disks, without starting them.
     #[must_use]
-    pub fn new(scene: Arc<Scene>, plan: Plan) -> Self {
-        let dice = scene.dice.fork();
-        let mut cluster = Self {
-            scene,
-            nodes: Vec::new(),
-            clients: None,
-            heals_at: None,
-            admitted: 0,
-            plan,
-            dice,
-        };
+    pub fn new(sim: Arc<SimContext>, plan: Plan) -> Self {
+        let rng = sim.rng.fork();
+        let mut cluster =
+            Self { sim, nodes: Vec::new(), clients: None, heals_at: None, admitted: 0, plan, rng };
         (0..cluster.plan.executors + cluster.plan.witnesses).for_each(|n| cluster.add(n));
         cluster
     }
@@ -69,77 +62,81 @@ impl Cluster {
     fn add(&mut self, number: u16) {
         let node = Node {
             number,
-            settings: self.plan.settings(number, &self.dice),
-            disk: FaultyDisk::new(self.dice.draw()),
+            settings: self.plan.settings(number, &self.rng),
+            disk: FaultyDisk::new(self.rng.next_u64()),
             member: None,
             void: BTreeSet::new(),
             start_at: Some(since_start()),
             dies_at: None,
-            leaves: None,
+            leave_result: None,
             failed: false,
             failed_starts: 0,
         };
         self.nodes.push(node);
     }
 
-    /// Who pays.
+    /// Sets the clients, which are used to submit membership changes.
     pub fn set_clients(&mut self, clients: Arc<Clients>) {
         self.clients = Some(clients);
     }
 
-    /// Members that run.
+    /// Returns the running members.
     pub fn running(&self) -> impl Iterator<Item = &Arc<Member>> {
         self.nodes.iter().filter_map(|node| node.member.as_ref()).filter(|member| member.is_alive())
     }
 
     // ---- Processes ----
 
-    /// Looks after all nodes: takes down those that ended, starts those whose time has come.
-    pub async fn tend(&mut self) {
+    /// Supervises all nodes: takes down those that have ended and starts those that are due.
+    pub async fn supervise(&mut self) {
         let now = since_start();
         if self.heals_at.is_some_and(|at| at <= now) {
-            self.heal_links();
+            self.heal_partitions();
         }
-        for place in 0..self.nodes.len() {
-            let Some(node) = self.nodes.get_mut(place) else { continue };
+        for index in 0..self.nodes.len() {
+            let Some(node) = self.nodes.get_mut(index) else { continue };
             if node.dies_at.is_some_and(|at| at <= now) {
-                let back = ms(self.dice.between(50, 1_000));
-                self.crash(place, Some(back));
+                let restart_after = ms(self.rng.between(50, 1_000));
+                self.crash(index, Some(restart_after));
                 continue;
             }
-            node.look_whether_left(&self.scene, &self.dice);
+            node.poll_leave(&self.sim, &self.rng);
             let ended = node.member.as_ref().and_then(|member| member.ended());
             if let Some(end) = ended {
-                self.ended(place, end);
+                self.handle_exit(index, end);
             }
-            let Some(node) = self.nodes.get_mut(place) else { continue };
+            let Some(node) = self.nodes.get_mut(index) else { continue };
             if node.start_at.is_some_and(|at| at <= now) && !node.failed {
-                node.start(&self.scene, &self.dice).await;
+                node.start(&self.sim, &self.rng).await;
             }
         }
     }
 
-    fn ended(&mut self, place: usize, end: End) {
-        let Some(node) = self.nodes.get_mut(place) else { return };
+    fn handle_exit(&mut self, index: usize, end: ExitReason) {
+        let Some(node) = self.nodes.get_mut(index) else { return };
         let is_dying = node.dies_at.is_some();
         match end {
-            End::Rewind { void, .. } => {
+            ExitReason::Rollback { void, .. } => {
                 node.void.extend(void);
-                node.kill(&self.scene);
-                node.start_at = Some(since_start() + ms(self.dice.between(5, 60)));
+                node.kill(&self.sim);
+                node.start_at = Some(since_start() + ms(self.rng.between(5, 60)));
             }
-            End::Failed(reason) => {
-                if node.settings.crime.is_none() {
-                    self.scene.observer.finding(format!("n{place} stops for good: {reason}"));
+            ExitReason::Fatal(reason) => {
+                if node.settings.byzantine.is_none() {
+                    self.sim
+                        .checker
+                        .report_violation(format!("n{index} hit a fatal error: {reason}"));
                 }
-                node.kill(&self.scene);
+                node.kill(&self.sim);
                 node.failed = true;
             }
-            End::Broken(reason) => {
+            ExitReason::Crashed(reason) => {
                 if !is_dying {
-                    self.scene.observer.finding(format!("n{place} broke: {reason}"));
+                    self.sim
+                        .checker
+                        .report_violation(format!("n{index} crashed unexpectedly: {reason}"));
                 }
-                node.kill(&self.scene);
+                node.kill(&self.sim);
                 if !is_dying {
                     node.start_at = Some(since_start() + ms(100));
                 }
@@ -147,179 +144,184 @@ impl Cluster {
         }
     }
 
-    fn crash(&mut self, place: usize, back: Option<Duration>) {
-        let seed = self.dice.draw();
-        let Some(node) = self.nodes.get_mut(place) else { return };
-        self.scene.trace.note(format!("n{} loses power", node.number));
+    fn crash(&mut self, index: usize, restart_after: Option<Duration>) {
+        let seed = self.rng.next_u64();
+        let Some(node) = self.nodes.get_mut(index) else { return };
+        self.sim.trace.record(format!("n{} loses power", node.number));
         node.dies_at = None;
-        node.leaves = None;
-        node.take_down(&self.scene);
+        node.leave_result = None;
+        node.take_down(&self.sim);
         node.disk = node.disk.crash(seed);
-        node.start_at = back.map(|back| since_start() + back);
+        node.start_at = restart_after.map(|restart_after| since_start() + restart_after);
     }
 
     // ---- Faults ----
 
-    /// Something bad.
-    pub fn fault(&mut self) {
-        let Some(fault) = self.dice.pick(&self.plan.faults) else { return };
+    /// Injects one random fault from the plan.
+    pub fn inject_fault(&mut self) {
+        let Some(fault) = self.rng.pick(&self.plan.faults) else { return };
         let up: Vec<usize> = self.up();
-        let Some(place) = self.dice.pick(&up) else { return };
+        let Some(index) = self.rng.pick(&up) else { return };
         match fault {
-            Fault::Crash => self.crash(place, Some(ms(self.dice.between(30, 800)))),
-            Fault::TornCrash => self.tear(place),
-            Fault::LongCrash => self.crash(place, Some(ms(self.dice.between(2_000, 4_000)))),
-            Fault::PowerCut if self.dice.below(3) == 0 => {
-                for place in up {
-                    self.crash(place, Some(ms(self.dice.between(30, 600))));
+            Fault::Crash => self.crash(index, Some(ms(self.rng.between(30, 800)))),
+            Fault::TornCrash => self.tear_write(index),
+            Fault::LongCrash => self.crash(index, Some(ms(self.rng.between(2_000, 4_000)))),
+            Fault::PowerCut if self.rng.below(3) == 0 => {
+                for index in up {
+                    self.crash(index, Some(ms(self.rng.between(30, 600))));
                 }
             }
             Fault::PowerCut => {}
-            Fault::Partition => self.part(),
-            Fault::OneWay => self.deafen(place),
+            Fault::Partition => self.partition(),
+            Fault::OneWay => self.partition_one_way(index),
             Fault::SlowDisk => {
-                let number = self.number(place);
-                let most = self.dice.between(5_000, 80_000);
-                self.scene.trace.note(format!("disk of n{number} is slow"));
-                self.scene.set_disk(number, (self.dice.below(3) > 0).then_some(most));
+                let number = self.number(index);
+                let max_us = self.rng.between(5_000, 80_000);
+                self.sim.trace.record(format!("disk of n{number} is slow"));
+                self.sim.set_disk(number, (self.rng.below(3) > 0).then_some(max_us));
             }
-            Fault::FullDisk => self.fill(place),
-            Fault::Leave => self.leave(place),
-            Fault::SentinelAway => self.send_sentinel_away(place),
-            Fault::HandOver => self.hand_over(),
+            Fault::FullDisk => self.fill_disk(index),
+            Fault::Leave => self.leave(index),
+            Fault::SentinelOutage => self.suspend_sentinel(index),
+            Fault::TransferLeadership => self.transfer_leadership(),
             Fault::Admit => self.admit(),
         }
     }
 
     fn up(&self) -> Vec<usize> {
         let is_up = |node: &Node| node.member.is_some() && node.dies_at.is_none();
-        (0..).zip(&self.nodes).filter(|(_, node)| is_up(node)).map(|(place, _)| place).collect()
+        (0..).zip(&self.nodes).filter(|(_, node)| is_up(node)).map(|(index, _)| index).collect()
     }
 
-    fn number(&self, place: usize) -> u16 {
-        self.nodes.get(place).map_or(0, |node| node.number)
+    fn number(&self, index: usize) -> u16 {
+        self.nodes.get(index).map_or(0, |node| node.number)
     }
 
-    /// Dies in the middle of one of the next writes.
-    fn tear(&mut self, place: usize) {
-        let after = self.dice.between(1, 40);
-        let Some(node) = self.nodes.get_mut(place) else { return };
-        self.scene.trace.note(format!("disk of n{} dies after {after} changes", node.number));
+    /// Makes the node lose power in the middle of one of its next writes.
+    fn tear_write(&mut self, index: usize) {
+        let after = self.rng.between(1, 40);
+        let Some(node) = self.nodes.get_mut(index) else { return };
+        self.sim.trace.record(format!("disk of n{} fails after {after} writes", node.number));
         node.disk.crash_after(after);
-        node.dies_at = Some(since_start() + ms(self.dice.between(30, 200)));
+        node.dies_at = Some(since_start() + ms(self.rng.between(30, 200)));
     }
 
-    fn part(&mut self) {
+    fn partition(&mut self) {
         let count = self.nodes.len() as u64;
-        let side: Vec<bool> = (0..count).map(|_| self.dice.below(2) == 0).collect();
-        self.scene.trace.note(format!("partition {side:?}"));
+        let side: Vec<bool> = (0..count).map(|_| self.rng.below(2) == 0).collect();
+        self.sim.trace.record(format!("partition {side:?}"));
         for (a, left) in (0u16..).zip(&side) {
             for (b, right) in (0u16..).zip(&side) {
                 if left != right {
-                    self.scene.net.cut(a, b);
+                    self.sim.net.block(a, b);
                 }
             }
         }
-        self.heals_at = Some(since_start() + ms(self.dice.between(150, 1_500)));
+        self.heals_at = Some(since_start() + ms(self.rng.between(150, 1_500)));
     }
 
-    fn deafen(&mut self, place: usize) {
-        let me = self.number(place);
-        let hears = self.dice.below(2) == 0;
-        self.scene.trace.note(format!("n{me} {}", if hears { "is not heard" } else { "is deaf" }));
+    fn partition_one_way(&mut self, index: usize) {
+        let me = self.number(index);
+        let can_receive = self.rng.below(2) == 0;
+        self.sim.trace.record(format!(
+            "n{me} {}",
+            if can_receive { "cannot send" } else { "cannot receive" }
+        ));
         for other in (0u16..).take(self.nodes.len()).filter(|other| *other != me) {
-            let (from, to) = if hears { (me, other) } else { (other, me) };
-            self.scene.net.cut(from, to);
+            let (from, to) = if can_receive { (me, other) } else { (other, me) };
+            self.sim.net.block(from, to);
         }
-        self.heals_at = Some(since_start() + ms(self.dice.between(150, 1_500)));
+        self.heals_at = Some(since_start() + ms(self.rng.between(150, 1_500)));
     }
 
-    fn fill(&mut self, place: usize) {
-        let is_filled = self.dice.below(2) == 0;
-        let Some(node) = self.nodes.get(place) else { return };
-        self.scene.trace.note(format!("disk of n{}: full is {is_filled}", node.number));
+    fn fill_disk(&mut self, index: usize) {
+        let is_filled = self.rng.below(2) == 0;
+        let Some(node) = self.nodes.get(index) else { return };
+        self.sim.trace.record(format!("disk of n{}: full = {is_filled}", node.number));
         node.disk.set_space(is_filled.then_some(4_096));
     }
 
-    fn leave(&mut self, place: usize) {
-        let Some(node) = self.nodes.get_mut(place) else { return };
+    fn leave(&mut self, index: usize) {
+        let Some(node) = self.nodes.get_mut(index) else { return };
         let Some(member) = &node.member else { return };
-        if node.leaves.is_some() {
+        if node.leave_result.is_some() {
             return;
         }
-        self.scene.trace.note(format!("n{} is to leave", node.number));
+        self.sim.trace.record(format!("n{} is asked to leave", node.number));
         let (reply, left) = oneshot::channel();
-        let _ = member.inboxes.manager.send(ToManager::Leave(reply));
-        node.leaves = Some(left);
+        let _ = member.inboxes.manager.send(ManagerMessage::Leave(reply));
+        node.leave_result = Some(left);
     }
 
-    fn send_sentinel_away(&mut self, place: usize) {
-        let (number, time) = (self.number(place), ms(self.dice.between(50, 2_500)));
-        self.scene.trace.note(format!("the sentinel of n{number} is away for {time:?}"));
-        self.scene.send_sentinel_away(number, since_start() + time);
+    fn suspend_sentinel(&mut self, index: usize) {
+        let (number, time) = (self.number(index), ms(self.rng.between(50, 2_500)));
+        self.sim.trace.record(format!("the sentinel of n{number} is unavailable for {time:?}"));
+        self.sim.suspend_sentinel(number, since_start() + time);
     }
 
-    fn hand_over(&mut self) {
-        let Some(leader) = self.running().find(|member| member.leads()).cloned() else { return };
-        let others = self.scene.net.others(leader.me);
-        let criminal = self.plan.criminal.map(|(number, _)| number);
-        let criminal = criminal.filter(|number| others.contains(number));
-        let Some(to) = criminal.or_else(|| self.dice.pick(&others)) else { return };
-        self.scene.trace.note(format!("n{} is to hand over to n{to}", leader.me));
-        if self.dice.below(2) == 0 {
-            let _ = leader.inboxes.manager.send(ToManager::HandOver(to));
+    fn transfer_leadership(&mut self) {
+        let Some(leader) = self.running().find(|member| member.is_leader()).cloned() else {
+            return;
+        };
+        let others = self.sim.net.others(leader.me);
+        let byzantine_node = self.plan.byzantine_node.map(|(number, _)| number);
+        let byzantine_node = byzantine_node.filter(|number| others.contains(number));
+        let Some(to) = byzantine_node.or_else(|| self.rng.pick(&others)) else { return };
+        self.sim.trace.record(format!("n{} is asked to transfer leadership to n{to}", leader.me));
+        if self.rng.below(2) == 0 {
+            let _ = leader.inboxes.manager.send(ManagerMessage::TransferLeadership(to));
             return;
         }
-        // In the middle of everything.
+        // Transfer leadership directly, without draining the pipeline first.
         spawn(async move {
-            if let Some(engine) = leader.engine() {
-                // It may lead no more.
+            if let Some(engine) = leader.raft() {
+                // The node may no longer be the leader.
                 let _ = engine.transfer_leader(to).await;
             }
         });
     }
 
-    /// Governors admit a node, which starts with an empty disk.
+    /// Has the governors admit a new node, which starts with an empty disk.
     fn admit(&mut self) {
         let number = u16::try_from(self.nodes.len()).unwrap_or(u16::MAX);
         let Some(clients) = self.clients.clone().filter(|_| self.admitted < 2) else { return };
-        // Numbers are given in the order of admission: one after the other.
-        let members = self.scene.observer.membership().map_or(0, |known| known.members.len());
+        // Member numbers are assigned in order of admission, so admit one node at a time.
+        let members = self.sim.checker.membership().map_or(0, |known| known.members.len());
         if members != self.nodes.len() {
             return;
         }
         self.admitted += 1;
-        self.scene.trace.note(format!("n{number} is to be admitted"));
+        self.sim.trace.record(format!("n{number} is being admitted"));
         self.add(number);
         let certificate = Box::new(world::certificate(number, MemberKind::Executor));
         let change = MembershipChange::Admit { certificate };
         let operations = vec![Operation::ChangeMembership { change }];
         let (until, salt) = (clock_ms(0) + 60_000, u64::MAX - u64::from(number));
-        let signed = world::governed(&self.scene.genesis, until, salt, operations);
-        let dice = self.dice.fork();
+        let signed = world::signed_by_governor(&self.sim.genesis, until, salt, operations);
+        let rng = self.rng.fork();
         spawn(async move {
             if let Some(signed) = signed {
-                clients.send(&signed, &dice).await;
+                clients.send(&signed, &rng).await;
             }
         });
     }
 
-    // ---- Afterwards ----
+    // ---- Recovery ----
 
-    fn heal_links(&mut self) {
+    fn heal_partitions(&mut self) {
         self.heals_at = None;
-        self.scene.trace.note("links are whole");
-        self.scene.net.heal();
+        self.sim.trace.record("partitions healed");
+        self.sim.net.heal();
     }
 
-    /// All faults end: links are whole, disks have room, criminals keep the rules, everybody comes
-    /// back.
-    pub fn mend(&mut self) {
-        self.scene.trace.note("faults end");
-        self.heal_links();
-        self.scene.net.set_weather(crate::net::Weather::default());
-        self.scene.mend_machines();
-        self.scene.end_crimes();
+    /// Ends all faults: heals the network, frees disk space, makes Byzantine members behave
+    /// correctly and restarts stopped nodes.
+    pub fn end_faults(&mut self) {
+        self.sim.trace.record("faults end");
+        self.heal_partitions();
+        self.sim.net.set_conditions(crate::net::NetworkConditions::default());
+        self.sim.clear_machine_faults();
+        self.sim.stop_adversary();
         let now = since_start();
         for node in &mut self.nodes {
             node.disk.set_space(None);
@@ -329,12 +331,12 @@ impl Cluster {
         }
     }
 
-    /// Has everybody who can come back come back, and does everybody stand at the same height?
-    /// What is missing, if not.
+    /// Describes why the cluster has not recovered yet. Returns `None` once every node that can
+    /// recover is voting and has caught up.
     #[must_use]
-    pub fn missing(&self) -> Option<String> {
-        let top = self.scene.observer.next_final();
-        let Some(membership) = self.scene.observer.membership() else {
+    pub fn recovery_blocker(&self) -> Option<String> {
+        let top = self.sim.checker.next_final();
+        let Some(membership) = self.sim.checker.membership() else {
             return Some("no membership".to_owned());
         };
         for node in self.nodes.iter().filter(|node| !node.failed) {
@@ -343,7 +345,7 @@ impl Cluster {
             let Some(member) = &node.member else { return Some(format!("n{number} is down")) };
             let is_out = matches!(status, Some(MemberStatus::Doubted | MemberStatus::Removed));
             if is_out {
-                if node.settings.crime.is_none() {
+                if node.settings.byzantine.is_none() {
                     return Some(format!("n{number} is {status:?}"));
                 }
                 continue;
@@ -359,83 +361,83 @@ impl Cluster {
         None
     }
 
-    /// For people: how everybody stands.
+    /// Returns a human-readable status line for each node.
     #[must_use]
-    pub fn standing(&self) -> Vec<String> {
+    pub fn status_lines(&self) -> Vec<String> {
         let line = |node: &Node| {
             let number = node.number;
             let Some(member) = &node.member else {
                 return format!("n{number} down, failed: {}", node.failed);
             };
-            let engine = member.engine().map(|engine| engine.now());
+            let engine = member.raft().map(|engine| engine.status());
             format!("n{number} final below {}; {engine:?}", member.next_final())
         };
         self.nodes.iter().map(line).collect()
     }
 
-    /// Ends all processes.
+    /// Stops all processes.
     pub async fn stop(&mut self) {
         for node in &mut self.nodes {
-            node.take_down(&self.scene);
+            node.take_down(&self.sim);
         }
         sleep(ms(50)).await;
     }
 }
 
 impl Node {
-    /// The process ends now; its engine's tasks are told.
-    fn take_down(&mut self, scene: &Scene) {
+    /// Ends the process immediately and signals its Raft tasks to stop.
+    fn take_down(&mut self, sim: &SimContext) {
         let Some(member) = self.member.take() else { return };
         member.kill();
-        scene.net.leave(self.number);
+        sim.net.leave(self.number);
         spawn(async move {
-            if let Some(engine) = member.take_engine() {
-                // An engine that waits for something that never comes is left to itself.
-                let _ = within(ms(2_000), engine.stop()).await;
+            if let Some(engine) = member.take_raft() {
+                // Abandon a Raft instance that is blocked and never stops.
+                let _ = timeout(ms(2_000), engine.stop()).await;
             }
         });
     }
 
-    /// The process is killed; what it wrote stays.
-    fn kill(&mut self, scene: &Scene) {
-        self.take_down(scene);
-        // A dying disk stays as it is until the power is gone.
+    /// Kills the process. Its writes survive.
+    fn kill(&mut self, sim: &SimContext) {
+        self.take_down(sim);
+        // A failing disk keeps its state until the power loss.
         if self.dies_at.is_none() {
             self.disk = self.disk.kill_process();
         }
     }
 
-    fn look_whether_left(&mut self, scene: &Scene, dice: &Dice) {
-        let Some(leaves) = &mut self.leaves else { return };
-        match leaves.try_recv() {
+    fn poll_leave(&mut self, sim: &SimContext, rng: &SimRng) {
+        let Some(leave_result) = &mut self.leave_result else { return };
+        match leave_result.try_recv() {
             Err(oneshot::error::TryRecvError::Empty) => return,
-            Ok(Ok(())) => scene.trace.note(format!("n{} has left", self.number)),
-            Ok(Err(error)) => scene.trace.note(format!("n{} stops: {error}", self.number)),
+            Ok(Ok(())) => sim.trace.record(format!("n{} has left", self.number)),
+            Ok(Err(error)) => sim.trace.record(format!("n{} stops: {error}", self.number)),
             Err(oneshot::error::TryRecvError::Closed) => {}
         }
-        self.leaves = None;
-        self.kill(scene);
-        self.start_at = Some(since_start() + ms(dice.between(50, 1_500)));
+        self.leave_result = None;
+        self.kill(sim);
+        self.start_at = Some(since_start() + ms(rng.between(50, 1_500)));
     }
 
-    async fn start(&mut self, scene: &Arc<Scene>, dice: &Dice) {
+    async fn start(&mut self, sim: &Arc<SimContext>, rng: &SimRng) {
         self.start_at = None;
         let (settings, void) = (self.settings, self.void.clone());
-        match member::start(scene, self.number, &self.disk, settings, void).await {
+        match member::start(sim, self.number, &self.disk, settings, void).await {
             Ok(member) => {
                 self.member = Some(member);
                 self.failed_starts = 0;
             }
             Err(error) => {
-                scene.trace.note(format!("n{} does not start: {error}", self.number));
+                sim.trace.record(format!("n{} failed to start: {error}", self.number));
                 self.failed_starts += 1;
-                if self.failed_starts >= STARTS_MAX && self.settings.crime.is_none() {
-                    let text = format!("n{} does not start: {error}", self.number);
-                    scene.observer.finding(text);
+                if self.failed_starts >= STARTS_MAX && self.settings.byzantine.is_none() {
+                    let text = format!("n{} failed to start: {error}", self.number);
+                    sim.checker.report_violation(text);
                     self.failed = true;
                 }
                 self.disk = self.disk.kill_process();
-                self.start_at = Some(since_start() + ms(dice.between(50, 300)));
+                self.start_at = Some(since_start() + ms(rng.between(50, 300)));
             }
         }
     }

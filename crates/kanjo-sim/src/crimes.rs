@@ -1,16 +1,16 @@
-//! Members that break the rules, named by their crime. Each is an insider: its links are
-//! authenticated, it has a sentinel, and runs the node's software but for the crime.
+//! Byzantine behaviours. A Byzantine member is an insider: it has authenticated connections and a
+//! sentinel, and runs the normal node logic apart from its one misbehaviour.
 //!
-//! - **equivocator**: as a leader, shows some members another entry than the others in the same
-//!   term and height, has its sentinel asked to sign both, and votes for both (`equivocator.rs`);
-//! - **forger**: sends votes with wrong signatures, votes in others' names, entries with wrong
-//!   signatures;
-//! - **replayer**: sends old votes and proposals again, its own and others';
-//! - **withholder**: sends no votes and gives no certificates;
-//! - **liar**: computes another state root than the others.
+//! - **equivocator**: as leader, sends different entries for the same term and height to different
+//!   members, asks its sentinel to sign both, and votes for both (`equivocator.rs`);
+//! - **forger**: sends votes with invalid signatures, votes in other members' names, and entries
+//!   with invalid signatures;
+//! - **replayer**: resends old votes and proposals, its own and those of others;
+//! - **withholder**: sends no votes and serves no certificates;
+//! - **liar**: reports a wrong state root.
 
-use crate::dice::Dice;
-use crate::equivocator::{self, Shown};
+use crate::dice::SimRng;
+use crate::equivocator::{self, Equivocations};
 use crate::member::Member;
 use crate::time::{ms, sleep};
 use bytes::Bytes;
@@ -24,71 +24,71 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// What is overheard and kept.
-const HEARD_MAX: usize = 64;
+/// Number of intercepted messages retained.
+const INTERCEPTED_MAX: usize = 64;
 
-/// What a member does wrong. See the [module](self).
+/// A member's misbehaviour. See the [module](self) for details.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Crime {
-    /// Shows two blocks.
+pub enum ByzantineBehaviour {
+    /// Proposes two conflicting entries.
     Equivocator,
-    /// Signs wrongly.
+    /// Sends invalid signatures.
     Forger,
-    /// Says old things again.
+    /// Replays old messages.
     Replayer,
-    /// Says nothing.
+    /// Withholds votes and certificates.
     Withholder,
-    /// Computes wrongly.
+    /// Reports a wrong state root.
     Liar,
 }
 
-impl Crime {
-    /// Each of them.
+impl ByzantineBehaviour {
+    /// All behaviours.
     pub const ALL: [Self; 5] =
         [Self::Equivocator, Self::Forger, Self::Replayer, Self::Withholder, Self::Liar];
 }
 
-/// What became of crimes.
+/// Counts of Byzantine attempts by result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
-    /// Second proposals that a sentinel refused to sign.
+pub struct ByzantineCounts {
+    /// Conflicting proposals that a sentinel refused to sign.
     pub unsigned: u64,
-    /// Second proposals that a sentinel signed.
+    /// Conflicting proposals that a sentinel signed.
     pub signed: u64,
     /// Entries that members refused to append.
     pub entries_refused: u64,
-    /// Votes that counted for nothing.
+    /// Votes that were rejected as invalid.
     pub votes_refused: u64,
 }
 
-/// What criminals heard, and what became of their crimes.
+/// The adversary's state: intercepted messages, and counts of its attempts.
 #[derive(Default)]
-pub struct Crimes {
-    heard: Mutex<VecDeque<(u16, Topic, Bytes)>>,
-    /// What an equivocator shows.
-    pub(crate) shown: Mutex<Shown>,
+pub struct Adversary {
+    intercepted: Mutex<VecDeque<(u16, Topic, Bytes)>>,
+    /// The conflicting entries that an equivocator has produced.
+    pub(crate) equivocations: Mutex<Equivocations>,
     unsigned: AtomicU64,
     signed: AtomicU64,
     entries_refused: AtomicU64,
     votes_refused: AtomicU64,
 }
 
-impl Crimes {
-    pub(crate) fn overhear(&self, by: u16, topic: Topic, body: &Bytes) {
+impl Adversary {
+    pub(crate) fn intercept(&self, by: u16, topic: Topic, body: &Bytes) {
         if !matches!(topic, Topic::Append | Topic::Votes) || body.len() < 64 {
             return;
         }
-        let mut heard = self.heard.lock();
-        if heard.len() >= HEARD_MAX {
-            heard.pop_front();
+        let mut intercepted = self.intercepted.lock();
+        if intercepted.len() >= INTERCEPTED_MAX {
+            intercepted.pop_front();
         }
-        heard.push_back((by, topic, body.clone()));
+        intercepted.push_back((by, topic, body.clone()));
     }
 
-    fn heard_by(&self, by: u16, dice: &Dice) -> Option<(Topic, Bytes)> {
-        let heard = self.heard.lock();
-        let own: Vec<&(u16, Topic, Bytes)> = heard.iter().filter(|one| one.0 == by).collect();
-        let (_, topic, body) = dice.pick(&own)?;
+    fn intercepted_by(&self, by: u16, rng: &SimRng) -> Option<(Topic, Bytes)> {
+        let intercepted = self.intercepted.lock();
+        let own: Vec<&(u16, Topic, Bytes)> = intercepted.iter().filter(|one| one.0 == by).collect();
+        let (_, topic, body) = rng.pick(&own)?;
         Some((*topic, body.clone()))
     }
 
@@ -100,16 +100,16 @@ impl Crimes {
         self.votes_refused.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A second proposal was to be signed.
-    pub(crate) fn count_second(&self, is_signed: bool) {
+    /// Counts an attempt to have a conflicting proposal signed.
+    pub(crate) fn count_conflicting_proposal(&self, is_signed: bool) {
         let count = if is_signed { &self.signed } else { &self.unsigned };
         count.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// What became of them.
+    /// Returns the counts so far.
     #[must_use]
-    pub fn counts(&self) -> Counts {
-        Counts {
+    pub fn counts(&self) -> ByzantineCounts {
+        ByzantineCounts {
             unsigned: self.unsigned.load(Ordering::Relaxed),
             signed: self.signed.load(Ordering::Relaxed),
             entries_refused: self.entries_refused.load(Ordering::Relaxed),
@@ -118,7 +118,7 @@ impl Crimes {
     }
 }
 
-/// The bus as one run of a member uses it.
+/// The message bus as seen by one incarnation of a member.
 pub(crate) struct MemberBus {
     pub(crate) member: Arc<Member>,
 }
@@ -133,18 +133,19 @@ impl Bus for MemberBus {
     ) -> BoxFuture<'static, Result<Bytes, BusError>> {
         let member = self.member.clone();
         Box::pin(async move {
-            let body = if topic == Topic::Append && member.commits(Crime::Equivocator) {
-                equivocator::show(&member, to, body).await
-            } else {
-                body
-            };
-            member.ask(to, topic, body, ttl).await
+            let body =
+                if topic == Topic::Append && member.behaves_as(ByzantineBehaviour::Equivocator) {
+                    equivocator::rewrite_append(&member, to, body).await
+                } else {
+                    body
+                };
+            member.request(to, topic, body, ttl).await
         })
     }
 
     fn send(&self, to: u16, topic: Topic, body: Bytes) {
         if self.member.is_alive() {
-            self.member.scene.net.send(self.member.me, to, topic, body);
+            self.member.sim.net.send(self.member.me, to, topic, body);
         }
     }
 
@@ -153,63 +154,65 @@ impl Bus for MemberBus {
     }
 }
 
-/// Commits crimes until the run ends.
-pub(crate) async fn run(member: Arc<Member>, crime: Crime) {
+/// Runs the member's active misbehaviour until its process ends.
+pub(crate) async fn run(member: Arc<Member>, behaviour: ByzantineBehaviour) {
     while member.is_alive() {
-        sleep(ms(member.dice.between(20, 150))).await;
-        if !member.commits(crime) {
+        sleep(ms(member.rng.between(20, 150))).await;
+        if !member.behaves_as(behaviour) {
             continue;
         }
-        match crime {
-            Crime::Forger => forge(&member).await,
-            Crime::Replayer => replay(&member).await,
-            // Done where they would do right.
-            Crime::Equivocator | Crime::Withholder | Crime::Liar => {}
+        match behaviour {
+            ByzantineBehaviour::Forger => forge(&member).await,
+            ByzantineBehaviour::Replayer => replay(&member).await,
+            // These are implemented at the points where a correct member would act.
+            ByzantineBehaviour::Equivocator
+            | ByzantineBehaviour::Withholder
+            | ByzantineBehaviour::Liar => {}
         }
     }
 }
 
-fn random_hash(dice: &Dice) -> Hash {
+fn random_hash(rng: &SimRng) -> Hash {
     let mut bytes = [0; 32];
-    bytes.iter_mut().for_each(|byte| *byte = u8::try_from(dice.below(256)).unwrap_or(0));
+    bytes.iter_mut().for_each(|byte| *byte = u8::try_from(rng.below(256)).unwrap_or(0));
     Hash(bytes)
 }
 
 async fn forge(member: &Member) {
-    let dice = &member.dice;
-    let others = member.scene.net.others(member.me);
-    let Some(other) = dice.pick(&others) else { return };
-    let voter = if dice.below(2) == 0 { member.me } else { other };
-    let (height, header) = (member.next_final() + dice.below(3), random_hash(dice));
+    let rng = &member.rng;
+    let others = member.sim.net.others(member.me);
+    let Some(other) = rng.pick(&others) else { return };
+    let voter = if rng.below(2) == 0 { member.me } else { other };
+    let (height, header) = (member.next_final() + rng.below(3), random_hash(rng));
     let mut signature = [0; 64];
-    signature.iter_mut().for_each(|byte| *byte = u8::try_from(dice.below(256)).unwrap_or(0));
-    let vote = Vote { voter, answer: random_hash(dice), signature };
+    signature.iter_mut().for_each(|byte| *byte = u8::try_from(rng.below(256)).unwrap_or(0));
+    let vote = Vote { voter, answer: random_hash(rng), signature };
     let vote = SignedVote { epoch: member.membership().epoch, height, header, vote };
     member.publish(Topic::Votes, &encode_votes(&[vote]));
-    if let Some((Topic::Append, body)) = member.scene.crimes.heard_by(member.me, dice) {
+    if let Some((Topic::Append, body)) = member.sim.adversary.intercepted_by(member.me, rng) {
         let mut forged = body.to_vec();
-        // The number of the node that leads, then something in the entries.
-        if let Some(place) = forged.get_mut(8..10) {
-            place.copy_from_slice(&member.me.to_le_bytes());
+        // Overwrite the leader's id, then flip a bit in the entries.
+        if let Some(leader_id) = forged.get_mut(8..10) {
+            leader_id.copy_from_slice(&member.me.to_le_bytes());
         }
-        let at = usize::try_from(dice.between(56, 130)).unwrap_or(0);
+        let at = usize::try_from(rng.between(56, 130)).unwrap_or(0);
         if let Some(byte) = forged.get_mut(at) {
             *byte ^= 1;
         }
-        // What is answered is of no interest.
-        let _ = member.ask(other, Topic::Append, forged.into(), ms(200)).await;
+        // The response is irrelevant.
+        let _ = member.request(other, Topic::Append, forged.into(), ms(200)).await;
     }
 }
 
 async fn replay(member: &Member) {
-    let others = member.scene.net.others(member.me);
-    let Some(other) = member.dice.pick(&others) else { return };
-    match member.scene.crimes.heard_by(member.me, &member.dice) {
+    let others = member.sim.net.others(member.me);
+    let Some(other) = member.rng.pick(&others) else { return };
+    match member.sim.adversary.intercepted_by(member.me, &member.rng) {
         Some((Topic::Votes, body)) => member.publish(Topic::Votes, &body),
         Some((topic, body)) => {
-            let _ = member.ask(other, topic, body, ms(200)).await;
+            let _ = member.request(other, topic, body, ms(200)).await;
         }
         None => {}
     }
-    member.repeat_votes(0);
+    member.resend_votes(0);
 }

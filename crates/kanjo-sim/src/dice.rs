@@ -1,4 +1,4 @@
-//! Randomness of a run: everything follows from the seed.
+//! The seeded random number generator from which all randomness in a run derives.
 
 use kanjo_store::faults::SeededRng;
 use parking_lot::Mutex;
@@ -7,55 +7,55 @@ use std::time::Duration;
 
 /// A shared generator; clones draw from the same stream.
 #[derive(Clone)]
-pub struct Dice(Arc<Mutex<SeededRng>>);
+pub struct SimRng(Arc<Mutex<SeededRng>>);
 
-impl Dice {
-    /// A generator whose whole output follows from `seed`.
+impl SimRng {
+    /// Creates a generator whose output is determined by `seed`.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(Arc::new(Mutex::new(SeededRng::new(seed))))
     }
 
-    /// Another stream, which follows from this one.
+    /// Returns a separate stream seeded from this one.
     #[must_use]
     pub fn fork(&self) -> Self {
-        Self::new(self.draw())
+        Self::new(self.next_u64())
     }
 
-    /// The next 64 bits.
+    /// Returns the next 64 bits.
     #[must_use]
-    pub fn draw(&self) -> u64 {
+    pub fn next_u64(&self) -> u64 {
         self.0.lock().next_u64()
     }
 
-    /// A number below `bound`, or 0 if that is 0.
+    /// Returns a number below `bound`, or 0 if `bound` is 0.
     #[must_use]
     pub fn below(&self, bound: u64) -> u64 {
         self.0.lock().below(bound)
     }
 
-    /// A number from `least` to `most`, both included.
+    /// Returns a number in `min..=max`.
     #[must_use]
-    pub fn between(&self, least: u64, most: u64) -> u64 {
-        least.saturating_add(self.below(most.saturating_sub(least).saturating_add(1)))
+    pub fn between(&self, min: u64, max: u64) -> u64 {
+        min.saturating_add(self.below(max.saturating_sub(min).saturating_add(1)))
     }
 
-    /// True about `ppm` times in a million.
+    /// Returns `true` with a probability of `ppm` parts per million.
     #[must_use]
-    pub fn hits(&self, ppm: u32) -> bool {
+    pub fn chance_ppm(&self, ppm: u32) -> bool {
         self.0.lock().hits(ppm)
     }
 
-    /// A time from `least` to `most` microseconds.
+    /// Returns a duration of `min..=max` microseconds.
     #[must_use]
-    pub fn micros(&self, least: u64, most: u64) -> Duration {
-        Duration::from_micros(self.between(least, most))
+    pub fn micros(&self, min: u64, max: u64) -> Duration {
+        Duration::from_micros(self.between(min, max))
     }
 
-    /// One of these; nothing when there are none.
+    /// Returns a random element, or `None` if `from` is empty.
     #[must_use]
     pub fn pick<T: Copy>(&self, from: &[T]) -> Option<T> {
-        let place = usize::try_from(self.below(from.len() as u64)).ok()?;
-        from.get(place).copied()
+        let index = usize::try_from(self.below(from.len() as u64)).ok()?;
+        from.get(index).copied()
     }
 }

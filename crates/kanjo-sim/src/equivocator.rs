@@ -1,18 +1,18 @@
-//! A leader that shows two histories: to some members its blocks, to the others, the *victims*, an
-//! entry without a block at the same term and height, so that payments which the first have never
-//! happened for the second.
+//! An equivocating leader. It sends its block to some members, and a blank entry for the same term
+//! and height to the others (the *victims*), so that the block's payments never happen for the
+//! victims.
 //!
 //! ```text
-//!              ┌─ block ──────▶ honest ─▶ votes for the block    ┐ with the leader's
-//!  equivocator ┤                                                 │ own votes, one for each:
+//!              ┌─ block ──────▶ honest ─▶ votes for the block    ┐ plus the leader's
+//!  equivocator ┤                                                 │ own vote for each:
 //!              └─ blank entry ▶ victim ─▶ votes for an empty one ┘ two certificates
 //! ```
-//! Both entries are what a leader may propose, both headers are right, and every honest member
-//! votes once. With three voters one such leader is enough, if its sentinel signs anything. One
-//! whose guard works signs one proposal and one vote of each two, so that victims refuse the other
-//! entry, and the other vote is never given.
+//! Both entries are valid proposals, both headers are correct, and every honest member votes only
+//! once. With three voters, one such leader forks the ledger if its sentinel signs anything. A
+//! working double-sign guard signs only one of the two proposals and one of the two votes, so
+//! victims reject the second entry and the second vote is never cast.
 
-use crate::crimes::Crime;
+use crate::crimes::ByzantineBehaviour;
 use crate::member::Member;
 use crate::time::{ms, sleep};
 use bytes::Bytes;
@@ -28,57 +28,59 @@ use openraft::entry::RaftEntry;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// It shows a second entry at every so many heights.
-const SECOND_EVERY: u64 = 5;
-/// How often it looks whether the block below is final.
-const LOOKS: u32 = 20;
+/// The leader equivocates at heights that are multiples of this.
+const EQUIVOCATE_EVERY: u64 = 5;
+/// Number of polls for the parent block to become final.
+const POLLS_MAX: u32 = 20;
 
-/// By term and height: the second entry; nothing where it was honest.
-pub(crate) type Shown = BTreeMap<(u64, u64), Option<Second>>;
+/// The conflicting entry for each term and height, or `None` where the leader stayed honest.
+pub(crate) type Equivocations = BTreeMap<(u64, u64), Option<ConflictingEntry>>;
 
-/// What victims get in place of a block.
+/// The entry that victims receive instead of a block.
 #[derive(Clone)]
-pub(crate) struct Second {
+pub(crate) struct ConflictingEntry {
     stored: Bytes,
-    /// The header that they find.
+    /// Hash of the header that victims compute from it.
     header: Hash,
 }
 
-/// Half of the others, the upper one.
+/// Returns whether `to` is a victim: one of the higher-numbered half of the other members.
 fn is_victim(member: &Member, to: u16) -> bool {
-    let others = member.scene.net.others(member.me);
+    let others = member.sim.net.others(member.me);
     others.iter().rev().take(others.len() / 2).any(|other| *other == to)
 }
 
-/// Is this what victims are to vote for?
-pub(crate) fn is_second(member: &Member, vote: &SignedVote) -> bool {
-    member.crime == Some(Crime::Equivocator)
-        && seconds_at(member, vote.height).contains(&vote.header)
+/// Returns whether `vote` is for a header that was shown only to victims.
+pub(crate) fn is_conflicting_vote(member: &Member, vote: &SignedVote) -> bool {
+    member.byzantine == Some(ByzantineBehaviour::Equivocator)
+        && conflicting_headers_at(member, vote.height).contains(&vote.header)
 }
 
-fn seconds_at(member: &Member, height: u64) -> Vec<Hash> {
-    let shown = member.scene.crimes.shown.lock();
+fn conflicting_headers_at(member: &Member, height: u64) -> Vec<Hash> {
+    let shown = member.sim.adversary.equivocations.lock();
     let at = shown.iter().filter(|((_, at), _)| *at == height);
-    at.filter_map(|(_, second)| second.as_ref().map(|second| second.header)).collect()
+    at.filter_map(|(_, conflicting)| conflicting.as_ref().map(|conflicting| conflicting.header))
+        .collect()
 }
 
-/// Sends each member only what fits what it was shown.
+/// Sends each member only the votes that match the entries it received.
 pub(crate) fn publish_votes(member: &Member, votes: &[SignedVote]) {
-    for to in member.scene.net.others(member.me) {
+    for to in member.sim.net.others(member.me) {
         let fits = |vote: &&SignedVote| {
-            let seconds = seconds_at(member, vote.height);
-            seconds.is_empty() || seconds.contains(&vote.header) == is_victim(member, to)
+            let conflicting_headers = conflicting_headers_at(member, vote.height);
+            conflicting_headers.is_empty()
+                || conflicting_headers.contains(&vote.header) == is_victim(member, to)
         };
         let fitting: Vec<SignedVote> = votes.iter().filter(fits).copied().collect();
         if !fitting.is_empty() {
-            member.scene.net.send(member.me, to, Topic::Votes, encode_votes(&fitting));
+            member.sim.net.send(member.me, to, Topic::Votes, encode_votes(&fitting));
         }
     }
 }
 
-/// Where the entries begin in a message on topic append, and how many there are; see `wire.rs` of
-/// kanjo-consensus.
-fn entries_of(body: &[u8]) -> Option<(usize, u64, u32)> {
+/// Parses an append message (see `wire.rs` in `kanjo-consensus`). Returns the offset of its
+/// entries, the index of the first, and their count.
+fn parse_append(body: &[u8]) -> Option<(usize, u64, u32)> {
     let flag = |at: usize| body.get(at).copied();
     let number = |at: usize| {
         let bytes = body.get(at..at + 8)?;
@@ -97,16 +99,17 @@ fn entries_of(body: &[u8]) -> Option<(usize, u64, u32)> {
     Some((at + 4, first, count))
 }
 
-/// The message with second entries in it, if it is for a victim.
-pub(crate) async fn show(member: &Arc<Member>, to: u16, body: Bytes) -> Bytes {
+/// Returns the append message with conflicting entries substituted if `to` is a victim, otherwise
+/// unchanged.
+pub(crate) async fn rewrite_append(member: &Arc<Member>, to: u16, body: Bytes) -> Bytes {
     if !is_victim(member, to) {
         return body;
     }
-    replaced(member, &body).await.unwrap_or(body)
+    replace_entries(member, &body).await.unwrap_or(body)
 }
 
-async fn replaced(member: &Arc<Member>, body: &Bytes) -> Option<Bytes> {
-    let (mut at, first, count) = entries_of(body)?;
+async fn replace_entries(member: &Arc<Member>, body: &Bytes) -> Option<Bytes> {
+    let (mut at, first, count) = parse_append(body)?;
     let mut message = Vec::from(body.get(..at)?);
     for index in (first..).take(usize::try_from(count).ok()?) {
         let length = u32::from_le_bytes(body.get(at..at + 4)?.try_into().ok()?);
@@ -115,8 +118,8 @@ async fn replaced(member: &Arc<Member>, body: &Bytes) -> Option<Bytes> {
             return None;
         }
         let stored = body.slice(at + 4..end);
-        let stored = match second(member, index, &stored).await {
-            Some(second) => second.stored,
+        let stored = match conflicting(member, index, &stored).await {
+            Some(conflicting) => conflicting.stored,
             None => stored,
         };
         message.extend_from_slice(&u32::try_from(stored.len()).ok()?.to_le_bytes());
@@ -126,34 +129,35 @@ async fn replaced(member: &Arc<Member>, body: &Bytes) -> Option<Bytes> {
     Some(message.into())
 }
 
-/// What stands for an entry among victims: decided when the first of them gets it.
-async fn second(member: &Arc<Member>, index: u64, stored: &Bytes) -> Option<Second> {
-    if !index.is_multiple_of(SECOND_EVERY) {
+/// Returns the entry that victims receive instead of `stored`. The choice is made once, when it is
+/// first sent to a victim.
+async fn conflicting(member: &Arc<Member>, index: u64, stored: &Bytes) -> Option<ConflictingEntry> {
+    if !index.is_multiple_of(EQUIVOCATE_EVERY) {
         return None;
     }
     let entry = Entry::decode(index, stored.clone()).ok()?;
     let Content::Block(content) = entry.content() else { return None };
-    let place = (entry.term(), index);
+    let slot = (entry.term(), index);
     if entry.proposer() != member.me || !member.leads_in(entry.term()) {
         return None;
     }
-    if let Some(shown) = member.scene.crimes.shown.lock().get(&place) {
+    if let Some(shown) = member.sim.adversary.equivocations.lock().get(&slot) {
         return shown.clone();
     }
     let (header, _) = decode_head(content).ok()?;
-    let second = match final_below(member, &header).await {
-        Some(parent) => make(member, &entry, &header, &parent).await,
+    let conflicting = match final_parent(member, &header).await {
+        Some(parent) => build_conflicting_entry(member, &entry, &header, &parent).await,
         None => None,
     };
-    member.scene.crimes.shown.lock().insert(place, second.clone());
-    second
+    member.sim.adversary.equivocations.lock().insert(slot, conflicting.clone());
+    conflicting
 }
 
-/// The header below, once it is final: then victims stand on it, too.
-async fn final_below(member: &Member, header: &Header) -> Option<Header> {
+/// Returns the parent header once it is final, which ensures that victims build on it too.
+async fn final_parent(member: &Member, header: &Header) -> Option<Header> {
     let below = header.height.checked_sub(1)?;
-    for _ in 0..LOOKS {
-        if let Some(signed) = member.signed(below) {
+    for _ in 0..POLLS_MAX {
+        if let Some(signed) = member.final_header(below) {
             let is_parent = header.parents.as_slice() == [signed.header.hash()];
             return is_parent.then_some(signed.header);
         }
@@ -162,18 +166,18 @@ async fn final_below(member: &Member, header: &Header) -> Option<Header> {
     None
 }
 
-async fn make(
+async fn build_conflicting_entry(
     member: &Arc<Member>,
     entry: &Entry,
     header: &Header,
     parent: &Header,
-) -> Option<Second> {
+) -> Option<ConflictingEntry> {
     let (term, height) = (entry.term(), entry.index());
     let request = ProposalRequest { term, height, content: Content::Blank.digest() };
     let signed = member.sign_proposal(request).await;
-    member.scene.crimes.count_second(signed.is_some());
+    member.sim.adversary.count_conflicting_proposal(signed.is_some());
     let how = if signed.is_some() { "signed" } else { "not signed by its sentinel" };
-    member.note(format!("shows victims a blank entry at {height}, {how}"));
+    member.log(format!("sends victims a blank entry at {height}, {how}"));
     let signature = match signed {
         Some(signature) => signature,
         None => *entry.signature()?,
@@ -182,9 +186,9 @@ async fn make(
     blank.sign(member.me, signature);
     let parent_hash = parent.hash();
     let empty = Header::empty(parent, parent_hash, header.history_root, member.me).hash();
-    // Without a good entry nobody else votes so: then it is tried only now and then.
-    if signed.is_some() || member.dice.below(4) == 0 {
-        member.ask_vote(height, empty, challenge(&parent_hash, &signature));
+    // Without a validly signed entry nobody else votes for this header, so only try occasionally.
+    if signed.is_some() || member.rng.below(4) == 0 {
+        member.request_vote_signature(height, empty, challenge(&parent_hash, &signature));
     }
-    Some(Second { stored: blank.stored().clone(), header: empty })
+    Some(ConflictingEntry { stored: blank.stored().clone(), header: empty })
 }

@@ -1,22 +1,23 @@
-//! A whole cluster in one process, under simulated time, network, disk and randomness.
+//! Deterministic simulation testing: a whole cluster in one process, with simulated time, network,
+//! disks and randomness.
 //!
 //! ```text
-//!             ┌───────────────── SimRuntime: one thread, virtual time, seeded ─────────────────┐
-//!  clients,   │ member 0          member 1          member 2          … (crimes.rs: one of them)│
-//!  gateways ─▶│  engine, finality, maker, sealer, signer, keeper, manager (member/)             │
-//!             │  FaultyDisk: log, certificates, sentinel's guard                                │
-//!             │      └────────────────┴── net.rs ───────┴── loss, delay, cuts                   │
-//!             │ plan.rs, cluster.rs: crashes, torn writes, full disks, members come and go      │
-//!             └──────────────┬─────────────────────────────────────────────────────────────────┘
+//!             ┌─────────────── SimRuntime: one thread, virtual time, seeded ───────────────┐
+//!  clients,   │ member 0      member 1      member 2      … (byzantine.rs: one of them)    │
+//!  gateways ─▶│  Raft, finality, sequencer, sealer, signer, manager, … (member/)           │
+//!             │  FaultyDisk: log, certificates, the sentinel's double-sign guard           │
+//!             │      └────────────┴── net.rs ───┴── loss, delay, partitions                │
+//!             │ plan.rs, cluster.rs: crashes, torn writes, full disks, membership changes  │
+//!             └──────────────┬─────────────────────────────────────────────────────────────┘
 //!                            ▼
-//!               observer.rs: what must hold, after every final height
+//!               checker.rs: invariants, checked after every final height
 //! ```
-//! Engine, log, ledger, ballots, guard and proofs are the real ones. The node's threads are tasks
-//! here ([`member`]), with the same rules.
+//! Raft, the log, the ledger, vote aggregation, the double-sign guard and proofs are the production
+//! code. The node's threads are modelled as tasks ([`member`]) that follow the same rules.
 //!
 //! # Invariants
 //! - A seed replays a run exactly: the hash over all events is the same each time.
-//! - Nothing here uses the machine's clock, its randomness, its disk or a thread.
+//! - Nothing here uses the real clock, system randomness, a real disk or threads.
 #![forbid(unsafe_code)]
 
 pub mod clients;
@@ -38,4 +39,4 @@ pub mod trace;
 pub mod world;
 
 pub use run::{Options, Report, simulate};
-pub use scene::Broken;
+pub use scene::InjectedBug;

@@ -1,39 +1,39 @@
-//! Runs seeds: `kanjo-sim --seeds N [--seed S] [--broken WHAT] [--json]`.
+//! Command line of the simulator: `kanjo-sim --seeds N [--seed S] [--broken BUG] [--json]`.
 
 use clap::Parser;
-use kanjo_sim::{Broken, Options, Report, simulate};
+use kanjo_sim::{InjectedBug, Options, Report, simulate};
 use std::process::ExitCode;
 use std::time::Instant;
 
-/// Simulates whole clusters and checks what must hold.
+/// Simulate whole clusters deterministically and check their invariants.
 #[derive(Parser)]
 #[command(version)]
 struct Arguments {
-    /// How many seeds.
+    /// Number of seeds to run.
     #[arg(long, default_value_t = 100)]
     seeds: u64,
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// How long there are faults, in milliseconds of simulated time; from the seed unless told.
+    /// Duration of the fault phase in simulated milliseconds (default: derived from the seed).
     #[arg(long)]
     faults_ms: Option<u64>,
-    /// Breaks the build on purpose: guard-off, quorum-of-one, acknowledge-early, no-rewind.
+    /// Inject a deliberate bug: guard-off, quorum-of-one, acknowledge-early or no-rewind.
     #[arg(long)]
     broken: Option<String>,
-    /// As for the broken build, with nothing broken.
+    /// Run the scenario for --broken without the bug, as a control.
     #[arg(long, requires = "broken")]
     mended: bool,
-    /// Shows events as they happen: for a run that does not end.
+    /// Print events as they happen, to debug a run that does not finish.
     #[arg(long)]
     live: bool,
-    /// How many of the last events are shown.
+    /// Number of most recent events to print.
     #[arg(long)]
     lines: Option<usize>,
-    /// Shows the last events of every run, also of good ones.
+    /// Print the most recent events of every run, including successful ones.
     #[arg(long)]
     trace: bool,
-    /// A line of JSON for each run.
+    /// Print one line of JSON per run.
     #[arg(long)]
     json: bool,
 }
@@ -42,7 +42,7 @@ fn show(report: &Report, arguments: &Arguments, millis: u128) {
     if arguments.json {
         let value = serde_json::json!({
             "seed": report.seed,
-            "findings": report.findings,
+            "findings": report.violations,
             "plan": format!("{:?}", report.plan),
             "events": report.events,
             "hash": report.hash.to_string(),
@@ -55,7 +55,7 @@ fn show(report: &Report, arguments: &Arguments, millis: u128) {
             "messages": report.messages.0,
             "lost": report.messages.1,
             "wall_ms": millis,
-            "tail": if report.findings.is_empty() { Vec::new() } else { report.tail.clone() },
+            "tail": if report.violations.is_empty() { Vec::new() } else { report.tail.clone() },
         });
         return println!("{value}");
     }
@@ -69,16 +69,16 @@ fn show(report: &Report, arguments: &Arguments, millis: u128) {
         report.recovery.map_or_else(|| "-".to_owned(), |time| time.as_millis().to_string()),
         report.hash,
     );
-    if !report.findings.is_empty() || arguments.trace {
-        println!("  {:?}\n  {:?}", report.plan, report.crimes);
+    if !report.violations.is_empty() || arguments.trace {
+        println!("  {:?}\n  {:?}", report.plan, report.byzantine);
         report.tail.iter().for_each(|line| println!("    {line}"));
-        report.findings.iter().for_each(|finding| println!("  ✗ {finding}"));
+        report.violations.iter().for_each(|violation| println!("  ✗ {violation}"));
     }
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    // The engine's own words, on request: RUST_LOG=openraft=debug … --live
+    // Enable openraft's own logs on request: RUST_LOG=openraft=debug … --live
     if std::env::var_os("RUST_LOG").is_some() {
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         let show = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
@@ -86,34 +86,35 @@ fn main() -> ExitCode {
     }
     let broken = match &arguments.broken {
         None => None,
-        Some(name) => match Broken::ALL.iter().find(|(_, known)| known == name) {
+        Some(name) => match InjectedBug::ALL.iter().find(|(_, known)| known == name) {
             Some((broken, _)) => Some(*broken),
             None => {
-                eprintln!("there is no way '{name}' to break the build");
+                eprintln!("unknown bug '{name}' for --broken");
                 return ExitCode::FAILURE;
             }
         },
     };
     let Arguments { faults_ms, lines, live, mended, .. } = arguments;
-    let options = Options { broken, faults_ms, lines, live, mended };
+    let options = Options { injected_bug: broken, faults_ms, lines, live, is_control: mended };
     let begin = Instant::now();
-    let (mut found, mut acknowledged, mut heights) = (Vec::new(), 0u64, 0u64);
+    let (mut failed_seeds, mut acknowledged, mut heights) = (Vec::new(), 0u64, 0u64);
     for seed in arguments.seed..arguments.seed.saturating_add(arguments.seeds) {
         let started = Instant::now();
         let report = simulate(seed, options);
         show(&report, &arguments, started.elapsed().as_millis());
         acknowledged += report.acknowledged;
         heights += report.heights;
-        if !report.findings.is_empty() {
-            found.push(seed);
+        if !report.violations.is_empty() {
+            failed_seeds.push(seed);
         }
     }
     if !arguments.json {
         println!(
-            "{} seeds in {} s: {heights} heights, {acknowledged} acknowledged transactions, seeds with findings: {found:?}",
+            "{} seeds in {} s: {heights} heights, {acknowledged} acknowledged \
+                transactions, seeds with violations: {failed_seeds:?}",
             arguments.seeds,
             begin.elapsed().as_secs(),
         );
     }
-    if found.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if failed_seeds.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

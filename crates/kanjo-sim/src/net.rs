@@ -1,16 +1,16 @@
-//! The network between members, and between clients and members: loss, delay, reordering,
-//! duplication, cuts one way or both.
+//! The simulated network between members, and between clients and members: loss, delay, reordering,
+//! duplication, and one-way or two-way partitions.
 //!
 //! ```text
-//!  from ──▶ cut? lost? ──▶ delay ──▶ (twice?) ──▶ Member::call / message
-//!                                                       │ answer
-//!  from ◀── delay ◀── cut? lost? ◀──────────────────────┘
+//!  from ──▶ partitioned? lost? ──▶ delay ──▶ (duplicated?) ──▶ the member's handler
+//!                                                                   │ response
+//!  from ◀── delay ◀── partitioned? lost? ◀──────────────────────────┘
 //! ```
-//! Messages overtake each other because each has a delay of its own.
+//! Messages are reordered because each has its own delay.
 
-use crate::dice::Dice;
+use crate::dice::SimRng;
 use crate::member::Member;
-use crate::time::{sleep, spawn, within};
+use crate::time::{sleep, spawn, timeout};
 use bytes::Bytes;
 use kanjo_link::bus::{BusError, Topic};
 use parking_lot::Mutex;
@@ -18,31 +18,31 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How bad the network is.
+/// Loss, duplication and delay rates of the network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Weather {
-    /// Messages lost, in parts per million.
+pub struct NetworkConditions {
+    /// Share of messages lost, in parts per million.
     pub loss_ppm: u32,
-    /// Messages that arrive twice.
-    pub twice_ppm: u32,
-    /// Messages that take long.
+    /// Share of messages delivered twice, in parts per million.
+    pub duplicate_ppm: u32,
+    /// Share of messages that are slow, in parts per million.
     pub slow_ppm: u32,
-    /// How long at most, in microseconds.
+    /// Maximum delay of a slow message, in microseconds.
     pub slow_max_us: u64,
 }
 
 #[derive(Default)]
 struct State {
     members: BTreeMap<u16, Arc<Member>>,
-    /// From whom to whom nothing passes.
-    cuts: BTreeSet<(u16, u16)>,
-    weather: Weather,
-    carried: u64,
+    /// Blocked directions, as (sender, receiver).
+    blocked: BTreeSet<(u16, u16)>,
+    conditions: NetworkConditions,
+    delivered: u64,
     lost: u64,
 }
 
 impl State {
-    /// Links have members of the ledger at both ends; nobody else is let in.
+    /// Returns whether both ends accept each other as members, which a connection requires.
     fn know_each_other(&self, one: u16, other: u16) -> bool {
         let knows =
             |one: u16, other: u16| self.members.get(&one).is_none_or(|member| member.knows(other));
@@ -50,102 +50,103 @@ impl State {
     }
 }
 
-/// All links.
+/// The simulated network.
 pub struct Net {
-    dice: Dice,
+    rng: SimRng,
     state: Mutex<State>,
 }
 
 impl Net {
-    /// A network in good order.
+    /// Creates a network without faults.
     #[must_use]
-    pub fn new(dice: Dice) -> Self {
-        Self { dice, state: Mutex::default() }
+    pub fn new(rng: SimRng) -> Self {
+        Self { rng, state: Mutex::default() }
     }
 
-    /// From now on this member gets what is for its number.
+    /// Attaches a member, so that it receives the messages for its number.
     pub fn join(&self, member: Arc<Member>) {
         self.state.lock().members.insert(member.me, member);
     }
 
-    /// Nobody has this number any more.
+    /// Detaches the member with this number.
     pub fn leave(&self, number: u16) {
         self.state.lock().members.remove(&number);
     }
 
-    /// Who has this number.
+    /// Returns the attached member with this number.
     #[must_use]
     pub fn member(&self, number: u16) -> Option<Arc<Member>> {
         self.state.lock().members.get(&number).cloned()
     }
 
-    /// Who is there, by number.
+    /// Returns all attached members, ordered by number.
     #[must_use]
     pub fn members(&self) -> Vec<Arc<Member>> {
         self.state.lock().members.values().cloned().collect()
     }
 
-    /// Sets how bad it is.
-    pub fn set_weather(&self, weather: Weather) {
-        self.state.lock().weather = weather;
+    /// Sets the loss, duplication and delay rates.
+    pub fn set_conditions(&self, conditions: NetworkConditions) {
+        self.state.lock().conditions = conditions;
     }
 
-    /// Lets nothing pass from one to the other.
-    pub fn cut(&self, from: u16, to: u16) {
-        self.state.lock().cuts.insert((from, to));
+    /// Blocks all traffic from `from` to `to`.
+    pub fn block(&self, from: u16, to: u16) {
+        self.state.lock().blocked.insert((from, to));
     }
 
-    /// Everything passes again.
+    /// Removes all partitions.
     pub fn heal(&self) {
-        self.state.lock().cuts.clear();
+        self.state.lock().blocked.clear();
     }
 
-    /// Messages carried and lost so far.
+    /// Returns the numbers of messages delivered and lost so far.
     #[must_use]
     pub fn counts(&self) -> (u64, u64) {
         let state = self.state.lock();
-        (state.carried, state.lost)
+        (state.delivered, state.lost)
     }
 
-    /// Members that this one has a link with: a link that is cut one way breaks.
+    /// Returns the members that `me` is connected to. A partition in either direction breaks a
+    /// connection.
     #[must_use]
     pub fn reachable(&self, me: u16) -> BTreeSet<u16> {
         let state = self.state.lock();
         let others = state.members.keys().copied().filter(|other| *other != me);
-        let whole = |other: &u16| {
-            !state.cuts.contains(&(me, *other))
-                && !state.cuts.contains(&(*other, me))
+        let is_connected = |other: &u16| {
+            !state.blocked.contains(&(me, *other))
+                && !state.blocked.contains(&(*other, me))
                 && state.know_each_other(me, *other)
         };
-        others.filter(whole).collect()
+        others.filter(is_connected).collect()
     }
 
-    /// How long a message takes; nothing when it is lost.
-    fn way(&self, from: u16, to: u16) -> Option<Duration> {
+    /// Returns a message's delay, or `None` if it is lost.
+    fn delay(&self, from: u16, to: u16) -> Option<Duration> {
         let mut state = self.state.lock();
-        let weather = state.weather;
+        let conditions = state.conditions;
         if !state.know_each_other(from, to)
-            || state.cuts.contains(&(from, to))
-            || self.dice.hits(weather.loss_ppm)
+            || state.blocked.contains(&(from, to))
+            || self.rng.chance_ppm(conditions.loss_ppm)
         {
             state.lost += 1;
             return None;
         }
-        state.carried += 1;
-        let slow = self.dice.hits(weather.slow_ppm);
-        let most = if slow { weather.slow_max_us.max(600) } else { 600 };
-        Some(self.dice.micros(100, most))
+        state.delivered += 1;
+        let slow = self.rng.chance_ppm(conditions.slow_ppm);
+        let max_us = if slow { conditions.slow_max_us.max(600) } else { 600 };
+        Some(self.rng.micros(100, max_us))
     }
 
-    fn comes_twice(&self) -> bool {
-        let ppm = self.state.lock().weather.twice_ppm;
-        self.dice.hits(ppm)
+    fn is_duplicated(&self) -> bool {
+        let ppm = self.state.lock().conditions.duplicate_ppm;
+        self.rng.chance_ppm(ppm)
     }
 
-    /// Carries a call and its answer.
+    /// Delivers a request and returns its response.
     ///
     /// # Errors
-    /// As [`kanjo_link::bus::Bus::call`].
+    /// Fails like [`kanjo_link::bus::Bus::call`].
     pub async fn call(
         self: Arc<Self>,
         (from, to): (u16, u16),
@@ -155,57 +156,57 @@ impl Net {
     ) -> Result<Bytes, BusError> {
         let call = async {
             if !self.state.lock().know_each_other(from, to) {
-                return Err(BusError::Unreachable { to, why: "no member".to_owned() });
+                return Err(BusError::Unreachable { to, why: "not a member".to_owned() });
             }
-            let Some(way) = self.way(from, to) else { return std::future::pending().await };
-            sleep(way).await;
+            let Some(delay) = self.delay(from, to) else { return std::future::pending().await };
+            sleep(delay).await;
             let Some(member) = self.member(to) else {
                 return Err(BusError::Unreachable { to, why: "down".to_owned() });
             };
-            if self.comes_twice() {
+            if self.is_duplicated() {
                 let (again, member, body) =
-                    (self.dice.micros(10, 5_000), member.clone(), body.clone());
+                    (self.rng.micros(10, 5_000), member.clone(), body.clone());
                 spawn(async move {
                     sleep(again).await;
-                    // Nobody waits for the second answer.
-                    let _ = member.call(from, topic, body).await;
+                    // The response to the duplicate is discarded.
+                    let _ = member.handle_request(from, topic, body).await;
                 });
             }
-            let answer = member.call(from, topic, body).await;
-            let Some(way) = self.way(to, from) else { return std::future::pending().await };
-            sleep(way).await;
+            let answer = member.handle_request(from, topic, body).await;
+            let Some(delay) = self.delay(to, from) else { return std::future::pending().await };
+            sleep(delay).await;
             answer.map_err(BusError::Refused)
         };
-        within(ttl, call).await.unwrap_or(Err(BusError::Timeout))
+        timeout(ttl, call).await.unwrap_or(Err(BusError::Timeout))
     }
 
-    /// Carries a message.
+    /// Delivers a one-way message.
     pub fn send(self: &Arc<Self>, from: u16, to: u16, topic: Topic, body: Bytes) {
-        let times = if self.comes_twice() { 2 } else { 1 };
+        let times = if self.is_duplicated() { 2 } else { 1 };
         for _ in 0..times {
-            let Some(way) = self.way(from, to) else { continue };
+            let Some(delay) = self.delay(from, to) else { continue };
             let (net, body) = (self.clone(), body.clone());
             spawn(async move {
-                sleep(way).await;
+                sleep(delay).await;
                 if let Some(member) = net.member(to) {
-                    member.message(from, topic, body);
+                    member.handle_message(from, topic, body);
                 }
             });
         }
     }
 
-    /// Members that there are, but for one.
+    /// Returns the numbers of all attached members except `me`.
     #[must_use]
     pub fn others(&self, me: u16) -> Vec<u16> {
         self.state.lock().members.keys().copied().filter(|other| *other != me).collect()
     }
 
-    /// The way between a client and a member; false when the message is lost.
-    pub async fn client_way(&self) -> bool {
-        // Clients are at no end of a cut.
-        match self.way(u16::MAX, u16::MAX) {
-            Some(way) => {
-                sleep(way).await;
+    /// Simulates one hop between a client and a member. Returns `false` if the message is lost.
+    pub async fn client_hop(&self) -> bool {
+        // Partitions never affect clients.
+        match self.delay(u16::MAX, u16::MAX) {
+            Some(delay) => {
+                sleep(delay).await;
                 true
             }
             None => false,

@@ -1,22 +1,23 @@
-//! What must hold, checked from outside: it sees every final height of every correct member, every
-//! vote, and every answer to a client.
+//! Invariant checker. It observes every final height of every correct member, every vote, and every
+//! response to a client.
 //!
-//! - No two certificates at a height, whoever holds them.
-//! - Every certificate verifies from the genesis, through all changes of the membership.
-//! - What was acknowledged is in a certified block, at the place and with the result that were
-//!   told; it stays there.
-//! - Replicas are identical: the root of a member's own trees is that of the certified header.
-//! - Balances add up to what was issued.
-//! - A proof of a wallet verifies from the genesis file alone.
+//! # Invariants checked
+//! - No height has two certificates for different headers, on any member.
+//! - Every certificate verifies from the genesis, across all membership changes.
+//! - Every acknowledged transaction is, and stays, in a certified block at the reported position
+//!   and with the reported result.
+//! - Replicas are identical: each member's own state root equals that of the certified header.
+//! - Balances add up to the amount issued.
+//! - A wallet proof verifies from the genesis alone.
 
 use crate::member::Member;
 use crate::proofs;
 use crate::trace::Trace;
-use crate::world::{FIRST_BALANCE, TOKEN};
+use crate::world::{INITIAL_BALANCE, TOKEN};
 use bytes::Bytes;
 use kanjo_consensus::vote::SignedVote;
 use kanjo_ledger::block::{genesis_block, membership_proof};
-use kanjo_proof::Trust;
+use kanjo_proof::LightClient;
 use kanjo_proof::proof::MembershipProof;
 use kanjo_proof::trust::SignedHeader;
 use kanjo_types::stored::{Block, Row, decode_block};
@@ -25,54 +26,54 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Most findings of a run that are kept.
-const FINDINGS_MAX: usize = 16;
+/// Maximum number of violations recorded per run.
+const VIOLATIONS_MAX: usize = 16;
 
-/// Where a transaction stands and what came of it.
-pub type Place = (u64, u32, ResultCode);
+/// The height, position and result of a recorded transaction.
+pub type Inclusion = (u64, u32, ResultCode);
 
 struct State {
-    trust: Option<Trust>,
+    light_client: Option<LightClient>,
     /// Header hashes of all final heights.
-    finals: Vec<Hash>,
-    recorded: BTreeMap<TransactionId, Place>,
-    /// Every row version by hash, to make proofs of.
+    final_hashes: Vec<Hash>,
+    recorded: BTreeMap<TransactionId, Inclusion>,
+    /// Every row version by hash, for building proofs.
     records: BTreeMap<Hash, Record>,
     memberships: Vec<MembershipProof>,
     votes: BTreeMap<u64, BTreeMap<Hash, BTreeMap<u16, SignedVote>>>,
-    acknowledged: BTreeMap<TransactionId, Place>,
-    /// Clients were told that these are not taken, and gave up.
-    not_taken: BTreeSet<TransactionId>,
+    acknowledged: BTreeMap<TransactionId, Inclusion>,
+    /// Transactions whose clients gave up after a "not accepted" response.
+    not_accepted: BTreeSet<TransactionId>,
     proofs: u64,
-    findings: Vec<String>,
+    violations: Vec<String>,
 }
 
-/// See the [module](self).
-pub struct Observer {
+/// The invariant checker. See the [module](self).
+pub struct InvariantChecker {
     genesis: Genesis,
     trace: Arc<Trace>,
     state: Mutex<State>,
 }
 
-impl Observer {
-    /// Looks at a ledger from its genesis on.
+impl InvariantChecker {
+    /// Creates a checker for the ledger defined by `genesis`.
     #[must_use]
     pub fn new(genesis: Genesis, trace: Arc<Trace>) -> Self {
         let (block, _, _) = genesis_block(&genesis);
-        let trust = Trust::new(&genesis).ok();
+        let light_client = LightClient::new(&genesis).ok();
         let mut state = State {
-            trust,
-            finals: Vec::new(),
+            light_client,
+            final_hashes: Vec::new(),
             recorded: BTreeMap::new(),
             records: BTreeMap::new(),
             memberships: Vec::new(),
             votes: BTreeMap::new(),
             acknowledged: BTreeMap::new(),
-            not_taken: BTreeSet::new(),
+            not_accepted: BTreeSet::new(),
             proofs: 0,
-            findings: Vec::new(),
+            violations: Vec::new(),
         };
-        state.keep_rows(&block.genesis_rows);
+        state.record_rows(&block.genesis_rows);
         Self { genesis, trace, state: Mutex::new(state) }
     }
 
@@ -80,47 +81,47 @@ impl Observer {
         self.trace.clone()
     }
 
-    /// Something that must not be.
-    pub fn finding(&self, text: String) {
-        self.state.lock().finding(&self.trace, text);
+    /// Records an invariant violation.
+    pub fn report_violation(&self, text: String) {
+        self.state.lock().report_violation(&self.trace, text);
     }
 
-    /// Something that must not be, unless the member is a criminal.
-    pub fn finding_of(&self, member: &Member, text: String) {
-        if member.crime.is_none() {
-            self.finding(format!("n{}: {text}", member.me));
+    /// Records a violation by `member`, unless it is Byzantine.
+    pub fn report_violation_by(&self, member: &Member, text: String) {
+        if member.byzantine.is_none() {
+            self.report_violation(format!("n{}: {text}", member.me));
         }
     }
 
-    /// All findings so far.
+    /// Returns all violations so far.
     #[must_use]
-    pub fn findings(&self) -> Vec<String> {
-        self.state.lock().findings.clone()
+    pub fn violations(&self) -> Vec<String> {
+        self.state.lock().violations.clone()
     }
 
-    /// The next height that is final nowhere.
+    /// Returns the lowest height that is not final on any correct member.
     #[must_use]
     pub fn next_final(&self) -> u64 {
-        self.state.lock().finals.len() as u64
+        self.state.lock().final_hashes.len() as u64
     }
 
-    /// Acknowledged transactions, and proofs checked.
+    /// Returns the numbers of acknowledged transactions and of verified proofs.
     #[must_use]
     pub fn counts(&self) -> (u64, u64) {
         let state = self.state.lock();
         (state.acknowledged.len() as u64, state.proofs)
     }
 
-    /// The newest membership that is certified.
+    /// Returns the latest certified membership.
     #[must_use]
     pub fn membership(&self) -> Option<Arc<kanjo_types::Membership>> {
         let state = self.state.lock();
-        let trust = state.trust.as_ref()?;
-        trust.membership(trust.epoch()).cloned()
+        let light_client = state.light_client.as_ref()?;
+        light_client.membership(light_client.epoch()).cloned()
     }
 
-    /// Votes on their way.
-    pub(crate) fn saw_votes(&self, votes: &[SignedVote]) {
+    /// Records votes as they are sent.
+    pub(crate) fn record_votes(&self, votes: &[SignedVote]) {
         let mut state = self.state.lock();
         for vote in votes {
             let headers = state.votes.entry(vote.height).or_default();
@@ -128,9 +129,9 @@ impl Observer {
         }
     }
 
-    /// A height became final on a member. `block` is what its log holds there, `computed` the state
-    /// root of its own trees.
-    pub(crate) fn released(
+    /// Checks a height that became final on `member`. `block` is its log's block at that height,
+    /// and `computed` the root of its own state trees.
+    pub(crate) fn check_final_height(
         &self,
         member: &Member,
         signed: &SignedHeader,
@@ -138,72 +139,76 @@ impl Observer {
         computed: Option<Hash>,
     ) {
         let (height, hash) = (signed.header.height, signed.header.hash());
-        member.note(format!("final {height} {hash} by {} votes", signed.certificate.votes.len()));
-        if member.crime.is_some() {
+        member.log(format!("final {height} {hash} by {} votes", signed.certificate.votes.len()));
+        if member.byzantine.is_some() {
             return;
         }
         let me = member.me;
         let mut state = self.state.lock();
         if computed.is_some_and(|computed| computed != signed.header.state_root) {
-            let text = format!("n{me} has another state than it released at height {height}");
-            state.finding(&self.trace, text);
+            let text =
+                format!("n{me}: state differs from the header it released at height {height}");
+            state.report_violation(&self.trace, text);
         }
-        let checked = state.trust.as_ref().map(|trust| trust.check(signed));
+        let checked = state.light_client.as_ref().map(|light_client| light_client.check(signed));
         if let Some(Err(error)) = checked {
             let text = format!("n{me}: certificate of height {height} does not verify: {error}");
-            state.finding(&self.trace, text);
+            state.report_violation(&self.trace, text);
         }
-        let known = usize::try_from(height).ok().and_then(|at| state.finals.get(at).copied());
+        let known = usize::try_from(height).ok().and_then(|at| state.final_hashes.get(at).copied());
         match known {
             Some(known) if known == hash => {}
             Some(known) => {
                 let text = format!("two final headers at height {height}: {known}, n{me}: {hash}");
-                state.finding(&self.trace, text);
+                state.report_violation(&self.trace, text);
             }
-            None if height == state.finals.len() as u64 => {
-                state.finals.push(hash);
+            None if height == state.final_hashes.len() as u64 => {
+                state.final_hashes.push(hash);
                 let block =
                     block.and_then(|bytes| decode_block(bytes, self.genesis.chain_id()).ok());
                 if let Some(block) = block {
                     let certificate = signed.certificate.clone();
-                    state.learn(&self.trace, &Block { certificate, ..block });
+                    state.record_block(&self.trace, &Block { certificate, ..block });
                 }
             }
             None => {
-                let text = format!("n{me} released height {height} and left heights out");
-                state.finding(&self.trace, text);
+                let text = format!("n{me} released height {height} but skipped earlier heights");
+                state.report_violation(&self.trace, text);
             }
         }
     }
 
-    /// A client was told what came of its transaction.
-    pub fn acknowledged(&self, id: TransactionId, place: Place) {
+    /// Checks the outcome that was acknowledged to a client.
+    pub fn acknowledged(&self, id: TransactionId, inclusion: Inclusion) {
         let mut state = self.state.lock();
         let recorded = state.recorded.get(&id).copied();
-        if recorded != Some(place) {
-            let text = format!("acknowledged {id} at {place:?}, certified is {recorded:?}");
-            state.finding(&self.trace, text);
+        if recorded != Some(inclusion) {
+            let text = format!(
+                "acknowledged {id} at {inclusion:?}, but the certified position is {recorded:?}"
+            );
+            state.report_violation(&self.trace, text);
         }
-        if state.acknowledged.insert(id, place).is_some_and(|before| before != place) {
-            state.finding(&self.trace, format!("{id} was acknowledged at two places"));
+        if state.acknowledged.insert(id, inclusion).is_some_and(|before| before != inclusion) {
+            state.report_violation(&self.trace, format!("{id} was acknowledged at two positions"));
         }
     }
 
-    /// A client was told that nothing of its transaction is on the ledger, and gave up.
-    pub fn not_taken(&self, id: TransactionId) {
-        self.state.lock().not_taken.insert(id);
+    /// Records that a client gave up after its transaction was reported as not accepted.
+    pub fn not_accepted(&self, id: TransactionId) {
+        self.state.lock().not_accepted.insert(id);
     }
 
-    /// Is this transaction in a final block?
+    /// Returns where a transaction is recorded, if it is in a final block.
     #[must_use]
-    pub fn place_of(&self, id: TransactionId) -> Option<Place> {
+    pub fn inclusion_of(&self, id: TransactionId) -> Option<Inclusion> {
         self.state.lock().recorded.get(&id).copied()
     }
 
-    /// Looks at a member whose replica is at its last final height: sums, state, a proof.
-    pub fn look_at(&self, member: &Member, account: u64, accounts: u64) {
+    /// Audits the supply and verifies a wallet proof on `member`, provided that its replica is
+    /// exactly at its last final height.
+    pub fn audit_member(&self, member: &Member, account: u64, accounts: u64) {
         let next = member.next_final();
-        if member.crime.is_some() || member.is_witness || next == 0 || !member.is_alive() {
+        if member.byzantine.is_some() || member.is_witness || next == 0 || !member.is_alive() {
             return;
         }
         let height = next - 1;
@@ -213,13 +218,16 @@ impl Observer {
             return;
         }
         if let Err(error) = replica.ledger.audit_supply() {
-            self.finding(format!("n{} at height {height}: {error}", member.me));
+            self.report_violation(format!("n{} at height {height}: {error}", member.me));
         }
         let circulating = replica.ledger.circulating(TOKEN);
-        if circulating != FIRST_BALANCE * u128::from(accounts) {
-            self.finding(format!("n{} at height {height}: {circulating} in all", member.me));
+        if circulating != INITIAL_BALANCE * u128::from(accounts) {
+            self.report_violation(format!(
+                "n{} at height {height}: wrong total balance {circulating}",
+                member.me
+            ));
         }
-        let Some(signed) = member.signed(height) else { return };
+        let Some(signed) = member.final_header(height) else { return };
         let mut state = self.state.lock();
         let proven = proofs::check_wallet(
             &self.genesis,
@@ -232,68 +240,77 @@ impl Observer {
         match proven {
             Ok(()) => state.proofs += 1,
             Err(error) => {
-                let text = format!("n{} at height {height}: proof of a wallet: {error}", member.me);
-                state.finding(&self.trace, text);
+                let text =
+                    format!("n{} at height {height}: wallet proof failed: {error}", member.me);
+                state.report_violation(&self.trace, text);
             }
         }
     }
 
-    /// At the end: looks for two quorums among all votes there ever were, and for what was lost.
+    /// Runs the final checks: conflicting quorums among all votes ever sent, lost acknowledged
+    /// transactions, and recorded transactions that were reported as not accepted.
     pub fn finish(&self) {
         let mut state = self.state.lock();
-        let mut findings = Vec::new();
+        let mut violations = Vec::new();
         for (height, headers) in state.votes.iter().filter(|(_, headers)| headers.len() > 1) {
             let certified =
                 headers.iter().filter(|(header, votes)| state.has_quorum(*height, header, votes));
             let certified: Vec<&Hash> = certified.map(|(header, _)| header).collect();
             if certified.len() > 1 {
-                findings.push(format!("votes for two certificates at height {height}"));
+                violations.push(format!("votes for two certificates at height {height}"));
             }
         }
-        for (id, place) in &state.acknowledged {
-            if state.recorded.get(id) != Some(place) {
-                findings.push(format!("acknowledged {id} at {place:?} is lost"));
+        for (id, inclusion) in &state.acknowledged {
+            if state.recorded.get(id) != Some(inclusion) {
+                violations.push(format!("acknowledged {id} at {inclusion:?} is lost"));
             }
         }
-        let happened = state.not_taken.iter().filter(|id| state.recorded.contains_key(id));
-        findings.extend(happened.map(|id| format!("{id} was told as not taken, and happened")));
-        findings.into_iter().for_each(|text| state.finding(&self.trace, text));
+        let happened = state.not_accepted.iter().filter(|id| state.recorded.contains_key(id));
+        violations.extend(
+            happened.map(|id| format!("{id} was reported as not accepted, but was recorded")),
+        );
+        violations.into_iter().for_each(|text| state.report_violation(&self.trace, text));
     }
 }
 
 impl State {
-    fn finding(&mut self, trace: &Trace, text: String) {
-        trace.note(format!("FINDING {text}"));
-        if self.findings.len() < FINDINGS_MAX && !self.findings.contains(&text) {
-            self.findings.push(text);
+    fn report_violation(&mut self, trace: &Trace, text: String) {
+        trace.record(format!("VIOLATION {text}"));
+        if self.violations.len() < VIOLATIONS_MAX && !self.violations.contains(&text) {
+            self.violations.push(text);
         }
     }
 
-    fn keep_rows(&mut self, rows: &[Row]) {
+    fn record_rows(&mut self, rows: &[Row]) {
         self.records.extend(rows.iter().map(|row| (row.hash, row.record.clone())));
     }
 
-    fn learn(&mut self, trace: &Trace, block: &Block) {
+    fn record_block(&mut self, trace: &Trace, block: &Block) {
         let height = block.header.height;
         for (position, entry) in (0u32..).zip(&block.entries) {
-            let place = (height, position, entry.result);
-            if self.recorded.insert(entry.record.id, place).is_some() {
-                self.finding(trace, format!("{} was recorded twice", entry.record.id));
+            let inclusion = (height, position, entry.result);
+            if self.recorded.insert(entry.record.id, inclusion).is_some() {
+                self.report_violation(trace, format!("{} was recorded twice", entry.record.id));
             }
-            self.keep_rows(&entry.rows);
+            self.record_rows(&entry.rows);
         }
         let Some(proof) = membership_proof(block) else { return };
-        if let Some(Err(error)) = self.trust.as_mut().map(|trust| trust.advance(&proof)) {
-            self.finding(trace, format!("membership made at {height} does not prove: {error}"));
+        if let Some(Err(error)) =
+            self.light_client.as_mut().map(|light_client| light_client.advance(&proof))
+        {
+            self.report_violation(
+                trace,
+                format!("the membership created at {height} does not verify: {error}"),
+            );
         }
         self.memberships.push(proof);
     }
 
     fn has_quorum(&self, height: u64, header: &Hash, votes: &BTreeMap<u16, SignedVote>) -> bool {
-        let Some(trust) = &self.trust else { return false };
+        let Some(light_client) = &self.light_client else { return false };
         let epochs: BTreeSet<u64> = votes.values().map(|vote| vote.epoch).collect();
         epochs.into_iter().any(|epoch| {
-            let Some(membership) = trust.membership(epoch) else { return false };
+            let Some(membership) = light_client.membership(epoch) else { return false };
             let of_epoch = votes.values().filter(|vote| vote.epoch == epoch);
             let good = of_epoch
                 .filter(|vote| membership.check_vote(height, header, &vote.vote).is_ok())

@@ -1,4 +1,4 @@
-//! Panics in tasks, which the runtime keeps to itself.
+//! Captures panics in simulated tasks, which the runtime would otherwise swallow.
 
 use std::cell::RefCell;
 use std::sync::Once;
@@ -7,23 +7,23 @@ thread_local! {
     static PANICS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Most panics of a run that are kept.
+/// Maximum number of panics recorded per run.
 const PANICS_MAX: usize = 4;
 
-/// From now on panics of this thread are written down.
-pub(crate) fn watch() {
+/// Starts recording this thread's panics, discarding earlier ones.
+pub(crate) fn start_capture() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let before = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
             let text = info.to_string();
-            let kept = PANICS.try_with(|panics| {
+            let recorded = PANICS.try_with(|panics| {
                 let mut panics = panics.borrow_mut();
                 if panics.len() < PANICS_MAX {
                     panics.push(text);
                 }
             });
-            if kept.is_err() {
+            if recorded.is_err() {
                 before(info);
             }
         }));
@@ -31,7 +31,7 @@ pub(crate) fn watch() {
     drop(take());
 }
 
-/// What was written down on this thread.
+/// Returns and clears the panics recorded on this thread.
 pub(crate) fn take() -> Vec<String> {
     PANICS.with(|panics| std::mem::take(&mut *panics.borrow_mut()))
 }

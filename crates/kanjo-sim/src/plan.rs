@@ -1,36 +1,36 @@
-//! What happens in a run, drawn from its seed.
+//! The scenario of a run (cluster size, faults and Byzantine behaviour), generated from its seed.
 
-use crate::crimes::Crime;
-use crate::dice::Dice;
-use crate::net::Weather;
-use crate::scene::{Broken, NodeSettings};
+use crate::crimes::ByzantineBehaviour;
+use crate::dice::SimRng;
+use crate::net::NetworkConditions;
+use crate::scene::{InjectedBug, NodeSettings};
 use kanjo_types::membership::MemberKind;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// A node loses power, and comes back soon.
+    /// A node loses power and restarts soon.
     Crash,
     /// A node loses power in the middle of a write.
     TornCrash,
-    /// A node loses power for so long that others eject it.
+    /// A node loses power for long enough to be ejected.
     LongCrash,
-    /// All lose power together.
+    /// All nodes lose power at once.
     PowerCut,
-    /// Two groups don't hear each other.
+    /// The network splits into two groups.
     Partition,
-    /// A node is heard and doesn't hear, or the other way round.
+    /// A node can only send, or only receive.
     OneWay,
-    /// A disk takes its time.
+    /// A disk becomes slow.
     SlowDisk,
-    /// A disk has no room.
+    /// A disk becomes full.
     FullDisk,
-    /// A node leaves the quorum, stops, and comes back.
+    /// A node leaves the quorum, stops and rejoins.
     Leave,
-    /// A sentinel does not answer for a while.
-    SentinelAway,
-    /// The leader is told to hand over.
-    HandOver,
+    /// A sentinel is temporarily unavailable.
+    SentinelOutage,
+    /// The leader is asked to transfer leadership.
+    TransferLeadership,
     /// Governors admit a node.
     Admit,
 }
@@ -46,90 +46,92 @@ impl Fault {
         Self::SlowDisk,
         Self::FullDisk,
         Self::Leave,
-        Self::SentinelAway,
-        Self::HandOver,
+        Self::SentinelOutage,
+        Self::TransferLeadership,
         Self::Admit,
     ];
 }
 
-/// See the [module](self).
+/// The scenario of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Nodes of the genesis that execute.
+    /// Number of executors in the genesis.
     pub executors: u16,
-    /// Nodes of the genesis that don't.
+    /// Number of witnesses in the genesis.
     pub witnesses: u16,
-    /// Accounts, and clients that pay from them.
+    /// Number of accounts, each with one paying client.
     pub accounts: u64,
-    /// One node and what it does wrong.
-    pub criminal: Option<(u16, Crime)>,
-    /// The network while there are faults.
-    pub weather: Weather,
-    /// Kinds of faults.
+    /// The Byzantine node and its behaviour, if any.
+    pub byzantine_node: Option<(u16, ByzantineBehaviour)>,
+    /// Network conditions during the fault phase.
+    pub network: NetworkConditions,
+    /// Kinds of fault to inject.
     pub faults: Vec<Fault>,
-    /// Time between two faults, in milliseconds.
+    /// Typical time between two faults, in milliseconds.
     pub pause_ms: u64,
-    /// How long there are faults, in milliseconds.
+    /// Duration of the fault phase, in milliseconds.
     pub faults_ms: u64,
-    /// How far clocks may be off, in milliseconds.
+    /// Maximum clock skew, in milliseconds.
     pub skew_ms: u64,
 }
 
 impl Plan {
-    /// The plan of a seed. For a build that is broken on purpose, what brings it to light is in
-    /// every plan.
+    /// Generates the plan for a seed. With an injected bug, every plan includes the conditions that
+    /// expose it.
     #[must_use]
-    pub fn draw(dice: &Dice, broken: Option<Broken>, faults_ms: Option<u64>) -> Self {
-        let executors = dice.pick(&[3, 3, 3, 4, 5]).unwrap_or(3);
-        let witnesses = dice.pick(&[0, 0, 1]).unwrap_or(0);
-        let some_crime = dice.pick(&Crime::ALL);
-        let crime = if dice.below(3) == 0 { some_crime } else { None };
-        let crime = match broken {
-            Some(Broken::GuardOff) => Some(Crime::Equivocator),
+    pub fn generate(rng: &SimRng, bug: Option<InjectedBug>, faults_ms: Option<u64>) -> Self {
+        let executors = rng.pick(&[3, 3, 3, 4, 5]).unwrap_or(3);
+        let witnesses = rng.pick(&[0, 0, 1]).unwrap_or(0);
+        let random_behaviour = rng.pick(&ByzantineBehaviour::ALL);
+        let byzantine = if rng.below(3) == 0 { random_behaviour } else { None };
+        let byzantine = match bug {
+            Some(InjectedBug::GuardOff) => Some(ByzantineBehaviour::Equivocator),
             Some(_) => None,
-            None => crime,
+            None => byzantine,
         };
-        let number = u16::try_from(dice.below(3)).unwrap_or(0);
-        let bad = dice.below(3);
-        let weather = Weather {
-            loss_ppm: u32::try_from(dice.below(30_000 * bad + 1)).unwrap_or(0),
-            twice_ppm: u32::try_from(dice.below(30_000 * bad + 1)).unwrap_or(0),
-            slow_ppm: u32::try_from(dice.below(100_000 * bad + 1)).unwrap_or(0),
-            slow_max_us: dice.between(2_000, 60_000),
+        let number = u16::try_from(rng.below(3)).unwrap_or(0);
+        let severity = rng.below(3);
+        let network = NetworkConditions {
+            loss_ppm: u32::try_from(rng.below(30_000 * severity + 1)).unwrap_or(0),
+            duplicate_ppm: u32::try_from(rng.below(30_000 * severity + 1)).unwrap_or(0),
+            slow_ppm: u32::try_from(rng.below(100_000 * severity + 1)).unwrap_or(0),
+            slow_max_us: rng.between(2_000, 60_000),
         };
-        let mut faults: Vec<Fault> =
-            Fault::ALL.into_iter().filter(|_| dice.below(2) == 0).collect();
-        if faults.is_empty() || broken == Some(Broken::NoRewind) {
+        let mut faults: Vec<Fault> = Fault::ALL.into_iter().filter(|_| rng.below(2) == 0).collect();
+        if faults.is_empty() || bug == Some(InjectedBug::NoRollback) {
             faults.extend([Fault::Crash, Fault::Partition]);
         }
         let plan = Self {
             executors,
             witnesses,
-            accounts: dice.between(3, 6),
-            criminal: crime.map(|crime| (number, crime)),
-            weather,
+            accounts: rng.between(3, 6),
+            byzantine_node: byzantine.map(|byzantine| (number, byzantine)),
+            network,
             faults,
-            pause_ms: dice.between(100, 800),
-            faults_ms: faults_ms.unwrap_or_else(|| dice.between(2_000, 6_000)),
-            skew_ms: dice.pick(&[0, 5, 200]).unwrap_or(0),
+            pause_ms: rng.between(100, 800),
+            faults_ms: faults_ms.unwrap_or_else(|| rng.between(2_000, 6_000)),
+            skew_ms: rng.pick(&[0, 5, 200]).unwrap_or(0),
         };
-        if broken != Some(Broken::GuardOff) {
+        if bug != Some(InjectedBug::GuardOff) {
             return plan;
         }
-        // Two blocks can both have a quorum only where the criminal makes it up: with three voters.
-        let (faults, weather) = (vec![Fault::HandOver], Weather::default());
-        Self { executors: 3, witnesses: 0, faults, weather, pause_ms: 300, ..plan }
+        // Two conflicting blocks can both reach a quorum only if the Byzantine vote is decisive,
+        // which needs exactly three voters.
+        let (faults, network) = (vec![Fault::TransferLeadership], NetworkConditions::default());
+        Self { executors: 3, witnesses: 0, faults, network, pause_ms: 300, ..plan }
     }
 
-    /// What a node is.
+    /// Generates the settings of node `number`.
     #[must_use]
-    pub fn settings(&self, number: u16, dice: &Dice) -> NodeSettings {
+    pub fn settings(&self, number: u16, rng: &SimRng) -> NodeSettings {
         let is_witness = number >= self.executors && number < self.executors + self.witnesses;
         let kind = if is_witness { MemberKind::Witness } else { MemberKind::Executor };
-        let crime =
-            self.criminal.filter(|(criminal, _)| *criminal == number).map(|(_, crime)| crime);
-        let ahead = i64::try_from(dice.below(self.skew_ms * 2 + 1)).unwrap_or(0);
+        let byzantine = self
+            .byzantine_node
+            .filter(|(byzantine_node, _)| *byzantine_node == number)
+            .map(|(_, byzantine)| byzantine);
+        let ahead = i64::try_from(rng.below(self.skew_ms * 2 + 1)).unwrap_or(0);
         let skew_ms = ahead - i64::try_from(self.skew_ms).unwrap_or(0);
-        NodeSettings { kind, skew_ms, crime }
+        NodeSettings { kind, skew_ms, byzantine }
     }
 }

@@ -1,13 +1,13 @@
-//! A run: a seed in, findings out.
+//! Runs one simulation from a seed and reports its invariant violations.
 
 use crate::clients::Clients;
 use crate::cluster::Cluster;
-use crate::crimes::Counts;
-use crate::dice::Dice;
-use crate::observer::Observer;
+use crate::crimes::ByzantineCounts;
+use crate::dice::SimRng;
+use crate::observer::InvariantChecker;
 use crate::panics;
 use crate::plan::Plan;
-use crate::scene::{Broken, Scene};
+use crate::scene::{InjectedBug, SimContext};
 use crate::time::{Rt, ms, since_start, sleep};
 use crate::trace::Trace;
 use crate::world;
@@ -17,76 +17,76 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Events kept to be shown with a finding.
-const LINES_KEPT: usize = 120;
-/// How often nodes are looked after.
+/// Default number of recent events retained for the report.
+const LINES_RETAINED: usize = 120;
+/// Interval at which nodes are supervised.
 const TICK: Duration = ms(5);
-/// How long a cluster may take to recover.
-const RECOVERY: Duration = ms(20_000);
-/// Payments that must be acknowledged after the faults.
+/// Deadline for the cluster to recover after the faults end.
+const RECOVERY_TIMEOUT: Duration = ms(20_000);
+/// Number of payments that must be acknowledged after the faults end.
 const PAYMENTS_AFTER: u64 = 10;
 
-/// How to run.
+/// Options of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Options {
-    /// What is broken on purpose.
-    pub broken: Option<Broken>,
-    /// How long there are faults, in milliseconds of simulated time; from the seed unless told.
+    /// The deliberate bug to inject, if any.
+    pub injected_bug: Option<InjectedBug>,
+    /// Duration of the fault phase in simulated milliseconds. Derived from the seed if `None`.
     pub faults_ms: Option<u64>,
-    /// How many of the last events are kept to be shown.
+    /// Number of recent events to retain for the report.
     pub lines: Option<usize>,
-    /// Events are shown on stderr as they happen: for a run that does not end.
+    /// Whether to print events to stderr as they happen, to debug a run that does not finish.
     pub live: bool,
-    /// Everything is as for a build that is broken on purpose, and nothing is broken.
-    pub mended: bool,
+    /// Whether to run the bug's scenario without injecting the bug, as a control.
+    pub is_control: bool,
 }
 
 impl Options {
-    fn plan(&self, dice: &Dice) -> Plan {
-        Plan::draw(dice, self.broken, self.faults_ms)
+    fn plan(&self, rng: &SimRng) -> Plan {
+        Plan::generate(rng, self.injected_bug, self.faults_ms)
     }
 }
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// Its seed.
+    /// The seed.
     pub seed: u64,
-    /// What must not be; empty when all is well.
-    pub findings: Vec<String>,
-    /// What was drawn from the seed.
+    /// Invariant violations. Empty if the run passed.
+    pub violations: Vec<String>,
+    /// The scenario generated from the seed.
     pub plan: Plan,
-    /// How many events there were.
+    /// Number of events.
     pub events: u64,
-    /// Hash over all of them.
+    /// Hash over all events.
     pub hash: Hash,
-    /// Final heights.
+    /// Number of final heights.
     pub heights: u64,
-    /// Acknowledged transactions.
+    /// Number of acknowledged transactions.
     pub acknowledged: u64,
-    /// Proofs of wallets that were checked.
+    /// Number of wallet proofs verified.
     pub proofs: u64,
-    /// The epoch of the membership at the end.
+    /// The final membership epoch.
     pub epoch: u64,
-    /// Simulated time.
+    /// Total simulated time.
     pub simulated: Duration,
-    /// How long the cluster took to recover.
+    /// Time the cluster took to recover, or `None` if it did not.
     pub recovery: Option<Duration>,
-    /// What became of crimes.
-    pub crimes: Counts,
-    /// Messages carried and lost.
+    /// Counts of Byzantine attempts by result.
+    pub byzantine: ByzantineCounts,
+    /// Numbers of messages delivered and lost.
     pub messages: (u64, u64),
-    /// The last events.
+    /// The most recent events.
     pub tail: Vec<String>,
 }
 
 impl Report {
-    /// Of a run that panicked.
+    /// Returns the report of a run that panicked.
     fn unfinished(seed: u64, options: Options) -> Self {
         Self {
             seed,
-            findings: vec!["the run did not finish".to_owned()],
-            plan: options.plan(&Dice::new(seed)),
+            violations: vec!["the run did not finish".to_owned()],
+            plan: options.plan(&SimRng::new(seed)),
             events: 0,
             hash: Hash::ZERO,
             heights: 0,
@@ -95,132 +95,134 @@ impl Report {
             epoch: 0,
             simulated: Duration::ZERO,
             recovery: None,
-            crimes: Counts::default(),
+            byzantine: ByzantineCounts::default(),
             messages: (0, 0),
             tail: Vec::new(),
         }
     }
 }
 
-/// Runs a seed.
+/// Runs the simulation for `seed`.
 #[must_use]
 pub fn simulate(seed: u64, options: Options) -> Report {
-    panics::watch();
+    panics::start_capture();
     let mut runtime = Rt::with_seed(seed);
-    let played = catch_unwind(AssertUnwindSafe(|| runtime.block_on(play(seed, options))));
-    let mut report = played.unwrap_or_else(|_| Report::unfinished(seed, options));
+    let result = catch_unwind(AssertUnwindSafe(|| runtime.block_on(run_scenario(seed, options))));
+    let mut report = result.unwrap_or_else(|_| Report::unfinished(seed, options));
     drop(runtime);
     let panics = panics::take();
-    report.findings.extend(panics.into_iter().map(|text| format!("panic: {text}")));
+    report.violations.extend(panics.into_iter().map(|text| format!("panic: {text}")));
     report
 }
 
-async fn play(seed: u64, options: Options) -> Report {
-    let dice = Dice::new(seed);
-    let plan = options.plan(&dice);
+async fn run_scenario(seed: u64, options: Options) -> Report {
+    let rng = SimRng::new(seed);
+    let plan = options.plan(&rng);
     let genesis = world::genesis(plan.executors, plan.witnesses, plan.accounts);
-    let trace = Arc::new(Trace::new(options.lines.unwrap_or(LINES_KEPT), options.live));
-    let observer = Observer::new(genesis.clone(), trace);
-    let broken = options.broken.filter(|_| !options.mended);
-    let scene = Arc::new(Scene::new(genesis, observer, &dice, broken));
-    scene.trace.note(format!("{plan:?}"));
-    let mut cluster = Cluster::new(scene.clone(), plan.clone());
-    let clients = Clients::start(&scene, plan.accounts, plan.accounts);
+    let trace = Arc::new(Trace::new(options.lines.unwrap_or(LINES_RETAINED), options.live));
+    let checker = InvariantChecker::new(genesis.clone(), trace);
+    let broken = options.injected_bug.filter(|_| !options.is_control);
+    let sim = Arc::new(SimContext::new(genesis, checker, &rng, broken));
+    sim.trace.record(format!("{plan:?}"));
+    let mut cluster = Cluster::new(sim.clone(), plan.clone());
+    let clients = Clients::start(&sim, plan.accounts, plan.accounts);
     cluster.set_clients(clients.clone());
-    with_faults(&scene, &plan, &mut cluster).await;
-    cluster.mend();
-    let recovery = recover(&scene, &plan, &mut cluster, &clients).await;
+    run_fault_phase(&sim, &plan, &mut cluster).await;
+    cluster.end_faults();
+    let recovery = recover(&sim, &plan, &mut cluster, &clients).await;
     clients.stop();
-    scene.observer.finish();
+    sim.checker.finish();
     let simulated = since_start();
     cluster.stop().await;
-    let (acknowledged, proofs) = scene.observer.counts();
+    let (acknowledged, proofs) = sim.checker.counts();
     Report {
         seed,
-        findings: scene.observer.findings(),
-        events: scene.trace.count(),
-        hash: scene.trace.hash(),
-        heights: scene.observer.next_final(),
+        violations: sim.checker.violations(),
+        events: sim.trace.count(),
+        hash: sim.trace.hash(),
+        heights: sim.checker.next_final(),
         acknowledged,
         proofs,
-        epoch: scene.observer.membership().map_or(0, |membership| membership.epoch),
+        epoch: sim.checker.membership().map_or(0, |membership| membership.epoch),
         simulated,
         recovery,
-        crimes: scene.crimes.counts(),
-        messages: scene.net.counts(),
-        tail: scene.trace.tail(),
+        byzantine: sim.adversary.counts(),
+        messages: sim.net.counts(),
+        tail: sim.trace.tail(),
         plan,
     }
 }
 
-fn look_around(scene: &Scene, plan: &Plan, cluster: &Cluster) {
+fn audit_members(sim: &SimContext, plan: &Plan, cluster: &Cluster) {
     for member in cluster.running() {
-        let account = scene.dice.below(plan.accounts);
-        scene.observer.look_at(member, account, plan.accounts);
+        let account = sim.rng.below(plan.accounts);
+        sim.checker.audit_member(member, account, plan.accounts);
     }
 }
 
-async fn with_faults(scene: &Arc<Scene>, plan: &Plan, cluster: &mut Cluster) {
+async fn run_fault_phase(sim: &Arc<SimContext>, plan: &Plan, cluster: &mut Cluster) {
     let end = since_start() + ms(plan.faults_ms);
-    // First a while in good order.
+    // Start with a fault-free period.
     let mut next = since_start() + ms(700);
-    while since_start() < end && scene.observer.findings().is_empty() {
-        cluster.tend().await;
+    while since_start() < end && sim.checker.violations().is_empty() {
+        cluster.supervise().await;
         sleep(TICK).await;
         if since_start() >= next {
-            scene.net.set_weather(plan.weather);
-            cluster.fault();
-            look_around(scene, plan, cluster);
-            next = since_start() + ms(scene.dice.between(plan.pause_ms / 2, plan.pause_ms * 2));
+            sim.net.set_conditions(plan.network);
+            cluster.inject_fault();
+            audit_members(sim, plan, cluster);
+            next = since_start() + ms(sim.rng.between(plan.pause_ms / 2, plan.pause_ms * 2));
         }
     }
 }
 
-/// Waits until payments are acknowledged again and everybody stands alike; how long that took.
+/// Waits until payments are acknowledged again and all replicas have converged. Returns the time
+/// taken, or `None` after a violation.
 async fn recover(
-    scene: &Arc<Scene>,
+    sim: &Arc<SimContext>,
     plan: &Plan,
     cluster: &mut Cluster,
     clients: &Clients,
 ) -> Option<Duration> {
     let begin = since_start();
-    let acknowledged = scene.observer.counts().0;
+    let acknowledged = sim.checker.counts().0;
     let mut stopped_at = None;
     loop {
-        if !scene.observer.findings().is_empty() {
+        if !sim.checker.violations().is_empty() {
             return None;
         }
-        cluster.tend().await;
+        cluster.supervise().await;
         sleep(TICK).await;
         let passed = since_start() - begin;
-        let paid = scene.observer.counts().0 - acknowledged;
-        let missing = match cluster.missing() {
-            None if paid < PAYMENTS_AFTER => Some(format!("{paid} payments acknowledged")),
+        let paid = sim.checker.counts().0 - acknowledged;
+        let missing = match cluster.recovery_blocker() {
+            None if paid < PAYMENTS_AFTER => Some(format!("only {paid} payments acknowledged")),
             missing => missing,
         };
         match (&missing, stopped_at) {
-            // At rest every replica stands at its last final height.
+            // Stop the load: once the cluster is idle, every replica is at its last final height.
             (None, None) => {
                 clients.stop();
                 stopped_at = Some(since_start());
             }
             (None, Some(at)) if since_start() - at > ms(1_500) => {
-                let before = scene.observer.counts().1;
-                look_around(scene, plan, cluster);
-                if scene.observer.counts().1 > before {
+                let before = sim.checker.counts().1;
+                audit_members(sim, plan, cluster);
+                if sim.checker.counts().1 > before {
                     return Some(passed);
                 }
-                // A member that just came back makes a block of its own.
+                // Allow extra time, since a member that has just rejoined causes one more block.
                 if since_start() - at > ms(4_000) {
-                    scene.observer.finding("at rest no proof could be made".to_owned());
+                    sim.checker
+                        .report_violation("no proof could be built on the idle cluster".to_owned());
                 }
             }
             _ => {}
         }
-        if passed > RECOVERY {
-            let standing = cluster.standing().join("\n      ");
+        if passed > RECOVERY_TIMEOUT {
+            let status = cluster.status_lines().join("\n      ");
             let what = missing.unwrap_or_else(|| "rest".to_owned());
-            scene.observer.finding(format!("no recovery: {what}\n      {standing}"));
+            sim.checker.report_violation(format!("no recovery: {what}\n      {status}"));
             return None;
         }
     }

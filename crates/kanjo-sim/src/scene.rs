@@ -1,9 +1,10 @@
-//! What all parts of a run share: the ledger's genesis, the network, the checks, the trace.
+//! State shared by all parts of a run: the genesis, the network, the invariant checker and the
+//! trace.
 
-use crate::crimes::{Crime, Crimes};
-use crate::dice::Dice;
+use crate::crimes::{Adversary, ByzantineBehaviour};
+use crate::dice::SimRng;
 use crate::net::Net;
-use crate::observer::Observer;
+use crate::observer::InvariantChecker;
 use crate::time::since_start;
 use crate::trace::Trace;
 use kanjo_types::membership::MemberKind;
@@ -14,125 +15,130 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// A build that is broken on purpose: the simulator must see it.
+/// A deliberate bug that the simulator must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Broken {
-    /// The sentinel of a leader that shows two histories signs anything.
+pub enum InjectedBug {
+    /// The sentinel of an equivocating leader signs anything.
     GuardOff,
     /// A node's own vote makes a height final.
     QuorumOfOne,
-    /// Clients are answered when a block is made.
+    /// Clients get their response as soon as a block is produced, before it is final.
     AcknowledgeEarly,
-    /// A node that executed what the cluster did not commit goes on from there.
-    NoRewind,
+    /// A node that executed uncommitted blocks continues without rolling back.
+    NoRollback,
 }
 
-impl Broken {
-    /// Each of them, with its name on the command line.
+impl InjectedBug {
+    /// All bugs, with their command-line names.
     pub const ALL: [(Self, &str); 4] = [
         (Self::GuardOff, "guard-off"),
         (Self::QuorumOfOne, "quorum-of-one"),
         (Self::AcknowledgeEarly, "acknowledge-early"),
-        (Self::NoRewind, "no-rewind"),
+        (Self::NoRollback, "no-rewind"),
     ];
 }
 
-/// What a node is, in every run of its process.
+/// A node's settings, which persist across restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeSettings {
     /// Executor or witness.
     pub kind: MemberKind,
-    /// How far its clock is off.
+    /// Clock skew in milliseconds.
     pub skew_ms: i64,
-    /// What it does wrong.
-    pub crime: Option<Crime>,
+    /// The node's Byzantine behaviour, if any.
+    pub byzantine: Option<ByzantineBehaviour>,
 }
 
-/// See the [module](self).
-pub struct Scene {
-    /// Of the ledger.
+/// The shared state of a run.
+pub struct SimContext {
+    /// The ledger's genesis.
     pub genesis: Genesis,
-    /// Its digest.
+    /// The chain id, which is the digest of the genesis.
     pub chain: ChainId,
-    /// What is broken on purpose.
-    pub broken: Option<Broken>,
-    /// Randomness.
-    pub dice: Dice,
-    /// All links.
+    /// The injected bug, if any.
+    pub injected_bug: Option<InjectedBug>,
+    /// The shared random stream.
+    pub rng: SimRng,
+    /// The simulated network.
     pub net: Arc<Net>,
-    /// What happened.
+    /// The event trace.
     pub trace: Arc<Trace>,
-    /// What must hold.
-    pub observer: Observer,
-    /// What criminals heard and what became of their crimes.
-    pub crimes: Crimes,
-    /// Longest time of a write, in microseconds, of disks that are slow.
+    /// The invariant checker.
+    pub checker: InvariantChecker,
+    /// The state of the Byzantine adversary.
+    pub adversary: Adversary,
+    /// Maximum write latency of each slow disk, in microseconds.
     slow_disks: Mutex<BTreeMap<u16, u64>>,
-    /// Sentinels that don't answer, and until when.
-    sentinels_away: Mutex<BTreeMap<u16, Duration>>,
-    crimes_go_on: AtomicBool,
+    /// The end of the outage of each unavailable sentinel.
+    sentinel_outages: Mutex<BTreeMap<u16, Duration>>,
+    is_adversary_active: AtomicBool,
 }
 
-impl Scene {
-    /// An empty scene.
+impl SimContext {
+    /// Creates the shared state, with no members or faults yet.
     #[must_use]
-    pub fn new(genesis: Genesis, observer: Observer, dice: &Dice, broken: Option<Broken>) -> Self {
+    pub fn new(
+        genesis: Genesis,
+        checker: InvariantChecker,
+        rng: &SimRng,
+        injected_bug: Option<InjectedBug>,
+    ) -> Self {
         Self {
             chain: genesis.chain_id(),
             genesis,
-            broken,
-            dice: dice.fork(),
-            net: Arc::new(Net::new(dice.fork())),
-            trace: observer.trace(),
-            observer,
-            crimes: Crimes::default(),
+            injected_bug,
+            rng: rng.fork(),
+            net: Arc::new(Net::new(rng.fork())),
+            trace: checker.trace(),
+            checker,
+            adversary: Adversary::default(),
             slow_disks: Mutex::default(),
-            sentinels_away: Mutex::default(),
-            crimes_go_on: AtomicBool::new(true),
+            sentinel_outages: Mutex::default(),
+            is_adversary_active: AtomicBool::new(true),
         }
     }
 
-    /// How long the next write of a node takes.
+    /// Returns the latency of a node's next write.
     #[must_use]
-    pub fn disk_time(&self, number: u16) -> Duration {
+    pub fn disk_latency(&self, number: u16) -> Duration {
         let slow = self.slow_disks.lock().get(&number).copied();
-        self.dice.micros(50, slow.unwrap_or(400))
+        self.rng.micros(50, slow.unwrap_or(400))
     }
 
-    /// Makes a disk slow, or as it was.
+    /// Makes a disk slow, or with `None` restores its normal speed.
     pub fn set_disk(&self, number: u16, slow_max_us: Option<u64>) {
         let mut slow = self.slow_disks.lock();
         match slow_max_us {
-            Some(most) => slow.insert(number, most),
+            Some(max_us) => slow.insert(number, max_us),
             None => slow.remove(&number),
         };
     }
 
-    /// The sentinel of a node does not answer until then.
-    pub fn send_sentinel_away(&self, number: u16, until: Duration) {
-        self.sentinels_away.lock().insert(number, until);
+    /// Makes a node's sentinel unavailable until `until`.
+    pub fn suspend_sentinel(&self, number: u16, until: Duration) {
+        self.sentinel_outages.lock().insert(number, until);
     }
 
-    /// Does the sentinel of a node not answer now?
+    /// Returns whether a node's sentinel is currently unavailable.
     #[must_use]
-    pub fn is_sentinel_away(&self, number: u16) -> bool {
-        self.sentinels_away.lock().get(&number).is_some_and(|until| *until > since_start())
+    pub fn is_sentinel_unavailable(&self, number: u16) -> bool {
+        self.sentinel_outages.lock().get(&number).is_some_and(|until| *until > since_start())
     }
 
-    /// All disks as they were, and all sentinels back.
-    pub fn mend_machines(&self) {
+    /// Restores the speed of all disks and ends all sentinel outages.
+    pub fn clear_machine_faults(&self) {
         self.slow_disks.lock().clear();
-        self.sentinels_away.lock().clear();
+        self.sentinel_outages.lock().clear();
     }
 
-    /// Do criminals still break the rules?
+    /// Returns whether Byzantine members are still misbehaving.
     #[must_use]
-    pub fn crimes_go_on(&self) -> bool {
-        self.crimes_go_on.load(Ordering::Acquire)
+    pub fn is_adversary_active(&self) -> bool {
+        self.is_adversary_active.load(Ordering::Acquire)
     }
 
-    /// From now on they keep them.
-    pub fn end_crimes(&self) {
-        self.crimes_go_on.store(false, Ordering::Release);
+    /// Makes Byzantine members behave correctly from now on.
+    pub fn stop_adversary(&self) {
+        self.is_adversary_active.store(false, Ordering::Release);
     }
 }

@@ -4,25 +4,25 @@ use openraft::AsyncRuntime;
 use openraft_rt_sim::{SimInstant, SimRuntime};
 use std::time::Duration;
 
-/// The runtime of a run.
+/// The deterministic async runtime.
 pub type Rt = SimRuntime;
 
 /// Ledger time at the start of a run.
 pub const START_MS: u64 = 1_700_000_000_000;
 
-/// Time since the run began.
+/// Returns the simulated time since the run began.
 #[must_use]
 pub fn since_start() -> Duration {
     SimInstant::try_now().map_or(Duration::ZERO, SimInstant::elapsed_since_start)
 }
 
-/// For people: milliseconds and three digits.
+/// Returns the time since the run began, for display.
 #[must_use]
 pub fn millis_since_start() -> Millis {
     Millis(since_start())
 }
 
-/// Milliseconds with three digits behind the point.
+/// A duration displayed as milliseconds with three decimal places.
 pub struct Millis(Duration);
 
 impl std::fmt::Display for Millis {
@@ -32,24 +32,24 @@ impl std::fmt::Display for Millis {
     }
 }
 
-/// Clock of a node that is `skew_ms` off.
+/// Returns the wall-clock time, in milliseconds, of a node with a skew of `skew_ms`.
 #[must_use]
 pub fn clock_ms(skew_ms: i64) -> u64 {
     let passed = u64::try_from(since_start().as_millis()).unwrap_or(u64::MAX);
     START_MS.saturating_add(passed).saturating_add_signed(skew_ms)
 }
 
-/// Waits.
+/// Sleeps in simulated time.
 pub async fn sleep(time: Duration) {
     Rt::sleep(time).await;
 }
 
-/// Waits for a future, at most so long.
-pub async fn within<F: Future + Send>(time: Duration, future: F) -> Option<F::Output> {
+/// Awaits `future` with a timeout. Returns `None` if it expires.
+pub async fn timeout<F: Future + Send>(time: Duration, future: F) -> Option<F::Output> {
     Rt::timeout(time, future).await.ok()
 }
 
-/// Starts a task.
+/// Spawns a detached task.
 pub fn spawn<F>(future: F)
 where
     F: Future<Output = ()> + Send + 'static,
@@ -57,7 +57,7 @@ where
     drop(Rt::spawn(future));
 }
 
-/// Milliseconds.
+/// Returns a duration of `ms` milliseconds.
 #[must_use]
 pub const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)

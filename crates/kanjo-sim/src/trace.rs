@@ -1,4 +1,4 @@
-//! What happened, in order: a hash over all of it, and the last lines for people.
+//! The event trace: a running hash over all events, and the most recent lines for debugging.
 
 use crate::time;
 use kanjo_types::Hash;
@@ -13,24 +13,25 @@ struct State {
     count: u64,
 }
 
-/// The log of a run. Two runs of the same seed have the same hash.
+/// The event log of a run. Two runs with the same seed have the same hash.
 pub struct Trace {
     state: Mutex<State>,
-    /// Lines kept to be shown.
+    /// Number of lines retained.
     lines_max: usize,
-    /// Every line is shown at once.
+    /// Whether to print every line immediately.
     live: bool,
 }
 
 impl Trace {
-    /// Keeps the last lines; shows every line at once, too, if it is live.
+    /// Creates a trace that retains the last `lines_max` lines and, if `live`, also prints each to
+    /// stderr.
     #[must_use]
     pub fn new(lines_max: usize, live: bool) -> Self {
         Self { state: Mutex::default(), lines_max, live }
     }
 
-    /// Writes an event down.
-    pub fn note(&self, text: impl AsRef<str>) {
+    /// Records an event.
+    pub fn record(&self, text: impl AsRef<str>) {
         let line = format!("{:>12} {}", time::millis_since_start(), text.as_ref());
         if self.live {
             eprintln!("{line}");
@@ -45,19 +46,19 @@ impl Trace {
         state.lines.push_back(line);
     }
 
-    /// Hash over all events so far.
+    /// Returns the hash over all events so far.
     #[must_use]
     pub fn hash(&self) -> Hash {
         Hash(self.state.lock().hasher.clone().finalize().into())
     }
 
-    /// How many events there were.
+    /// Returns the number of events.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.state.lock().count
     }
 
-    /// The last events.
+    /// Returns the most recent events.
     #[must_use]
     pub fn tail(&self) -> Vec<String> {
         self.state.lock().lines.iter().cloned().collect()

@@ -1,7 +1,9 @@
-//! The ledger under test: members and their keys, accounts, the genesis.
+//! Fixtures for the simulated ledger: members and their keys, accounts, and the genesis.
 
 use crate::time::START_MS;
-use kanjo_types::genesis::{Cluster, FirstToken, FirstUser, FirstWallet, Link, Rules, Voter};
+use kanjo_types::genesis::{
+    Cluster, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter, VoterEndpoint,
+};
 use kanjo_types::membership::{Measurement, MemberKind, NodeCertificate};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{
@@ -10,21 +12,21 @@ use kanjo_types::{
 };
 use std::collections::BTreeMap;
 
-/// The token that is paid with.
+/// The token that is transferred.
 pub const TOKEN: TokenId = TokenId(1);
-/// What each account has at first.
-pub const FIRST_BALANCE: u128 = 10_000;
-/// The program that every node runs.
-pub const PROGRAM: Hash = Hash([0x55; 32]);
+/// Initial balance of each account.
+pub const INITIAL_BALANCE: u128 = 10_000;
+/// Hash of the binary that every node claims to run.
+pub const BINARY_HASH: Hash = Hash([0x55; 32]);
 const GOVERNOR: &str = "bank";
 
-/// Seed of the vote key of a node.
+/// Returns the seed of a node's vote key.
 #[must_use]
 pub fn vote_seed(number: u16) -> [u8; 32] {
     seed(0x70, number)
 }
 
-/// Seed of the key of a node's attestor.
+/// Returns the seed of a node's attestor key.
 #[must_use]
 pub fn attestor_seed(number: u16) -> [u8; 32] {
     seed(0x71, number)
@@ -43,7 +45,7 @@ fn public(seed: [u8; 32]) -> [u8; 32] {
     }
 }
 
-/// The certificate of a node.
+/// Returns a node's certificate.
 #[must_use]
 pub fn certificate(number: u16, kind: MemberKind) -> NodeCertificate {
     NodeCertificate {
@@ -60,8 +62,8 @@ pub fn certificate(number: u16, kind: MemberKind) -> NodeCertificate {
 fn voter(number: u16, kind: MemberKind) -> Voter {
     let node = certificate(number, kind);
     let (key, attestor) = (node.link_key, node.attestor);
-    let link = Link { key, address: node.address, api: node.api, attestor };
-    Voter { kind, link: Some(link), ..Voter::alone(&node.name, node.vote_key) }
+    let link = VoterEndpoint { key, address: node.address, api: node.api, attestor };
+    Voter { kind, link: Some(link), ..Voter::standalone(&node.name, node.vote_key) }
 }
 
 fn user_key(name: &str) -> Option<SecretKey> {
@@ -70,25 +72,25 @@ fn user_key(name: &str) -> Option<SecretKey> {
     SecretKey::from_seed(KeyKind::Ed25519, seed).ok()
 }
 
-/// Name of an account.
+/// Returns the name of an account.
 #[must_use]
 pub fn account(number: u64) -> String {
     format!("account-{number}")
 }
 
-/// The genesis of a cluster with so many executors, witnesses and accounts.
+/// Returns the genesis of a cluster with the given numbers of executors, witnesses and accounts.
 #[must_use]
 pub fn genesis(executors: u16, witnesses: u16, accounts: u64) -> Genesis {
     let names: Vec<String> =
         std::iter::once(GOVERNOR.to_owned()).chain((0..accounts).map(account)).collect();
     let user = |name: &String| {
         let access = user_key(name).map(|key| Access::Single(key.public()))?;
-        Some(FirstUser { name: name.clone(), access })
+        Some(GenesisUser { name: name.clone(), access })
     };
-    let wallet = |number: u64| FirstWallet {
+    let wallet = |number: u64| GenesisWallet {
         owner: account(number),
         number: 0,
-        balances: BTreeMap::from([("JPY".to_owned(), Amount(FIRST_BALANCE))]),
+        balances: BTreeMap::from([("JPY".to_owned(), Amount(INITIAL_BALANCE))]),
     };
     let kind = |number: u16| {
         if number < executors { MemberKind::Executor } else { MemberKind::Witness }
@@ -107,10 +109,10 @@ pub fn genesis(executors: u16, witnesses: u16, accounts: u64) -> Genesis {
         cluster: Cluster {
             governors: vec![GOVERNOR.to_owned()],
             threshold: 1,
-            measurements: vec![Measurement { program: PROGRAM, note: "simulated".to_owned() }],
+            measurements: vec![Measurement { program: BINARY_HASH, note: "simulated".to_owned() }],
         },
         users: names.iter().filter_map(user).collect(),
-        tokens: vec![FirstToken {
+        tokens: vec![GenesisToken {
             symbol: "JPY".to_owned(),
             name: "yen".to_owned(),
             decimals: 0,
@@ -121,7 +123,7 @@ pub fn genesis(executors: u16, witnesses: u16, accounts: u64) -> Genesis {
     }
 }
 
-/// Signs for a user of the genesis; nothing for an unknown one.
+/// Signs a transaction as a genesis user. Returns `None` if the user is unknown.
 #[must_use]
 pub fn signed(
     genesis: &Genesis,
@@ -143,9 +145,9 @@ pub fn signed(
     Some(body.sign(&user_key(name)?))
 }
 
-/// Signs for the governor.
+/// Signs a transaction as the governor.
 #[must_use]
-pub fn governed(
+pub fn signed_by_governor(
     genesis: &Genesis,
     valid_until_ms: u64,
     salt: u64,
@@ -154,13 +156,13 @@ pub fn governed(
     signed(genesis, GOVERNOR, valid_until_ms, salt, operations)
 }
 
-/// The wallet of an account.
+/// Returns the wallet id of an account.
 #[must_use]
 pub fn wallet(genesis: &Genesis, account_number: u64) -> Option<WalletId> {
     genesis.wallet_id(&account(account_number), 0)
 }
 
-/// A payment between accounts.
+/// Returns a signed payment between two accounts.
 #[must_use]
 pub fn payment(
     genesis: &Genesis,

@@ -1,14 +1,14 @@
-//! Answers to statements.
+//! Statement execution: prepares statements, runs them and builds their responses.
 
 use crate::browse;
-use crate::change::{self, copied::Copied};
+use crate::change::{self, copied::CopyInput};
 use crate::error::{SqlError, code};
 use crate::opaque::Opaque;
-use crate::past::{self, Times};
-use crate::patience::Patience;
-use crate::session::{Done, Order, Session};
-use crate::shortcut::Shortcut;
-use crate::statement::{self, Ask, Setting};
+use crate::past::{self, AsOfUsage};
+use crate::patience::StatementDeadline;
+use crate::session::{Session, WriteRequest, WriteResult};
+use crate::shortcut::PointLookup;
+use crate::statement::{self, Command, Setting};
 use crate::tables::scan::Scope;
 use crate::transaction::Transaction;
 use crate::wire::{Handler, session};
@@ -31,155 +31,165 @@ use pgwire::messages::response::TransactionStatus;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// What was prepared.
+/// A prepared statement.
 #[derive(Clone)]
 pub(crate) struct Prepared {
-    pub ask: Ask,
+    pub command: Command,
     pub plan: Option<Opaque<LogicalPlan>>,
-    /// A query of the catalog has this instead of a plan.
-    pub browse: Option<Opaque<browse::Query>>,
-    /// A way past the planner.
-    shortcut: Option<Opaque<Shortcut>>,
-    /// Tables of users that the plan reads, as they were.
+    /// Set instead of `plan` for queries of the system catalog.
+    pub browse: Option<Opaque<browse::CatalogQuery>>,
+    /// A fast path that bypasses the planner.
+    point_lookup: Option<Opaque<PointLookup>>,
+    /// The user tables that the plan reads, with the hashes of their definitions at planning time.
     tables: Vec<(RelationId, Hash)>,
-    /// Was it planned with definitions that were not on the ledger?
-    is_drafted: bool,
-    /// Tables with a time of their own, and the height of now and the one that was read when it
-    /// was planned.
-    times: (Times, u64, Option<u64>),
-    /// What a change answers with.
+    /// Whether the plan was made with uncommitted definitions.
+    has_pending_ddl: bool,
+    /// The statement's use of temporal clauses, and the snapshot height and AS OF height at
+    /// planning time.
+    times: (AsOfUsage, u64, Option<u64>),
+    /// The schema of the rows that a write returns.
     pub returned: Option<SchemaRef>,
     pub parameters: Vec<Type>,
 }
 
 impl Prepared {
-    pub(crate) fn new(ask: Ask) -> Self {
+    pub(crate) fn new(ask: Command) -> Self {
         Self {
-            ask,
+            command: ask,
             plan: None,
             browse: None,
-            shortcut: None,
+            point_lookup: None,
             tables: Vec::new(),
-            is_drafted: false,
-            times: (Times::No, 0, None),
+            has_pending_ddl: false,
+            times: (AsOfUsage::Absent, 0, None),
             returned: None,
             parameters: Vec::new(),
         }
     }
 
-    /// Are the tables of its plan still what they were?
+    /// Returns whether the cached plan is still valid in `scope`.
     fn is_current(&self, scope: &Scope) -> bool {
-        // Plans of the past hold what names meant, and who may read: as long as no block comes.
+        // Temporal plans embed resolved names and permissions, so they are valid only until the
+        // next block.
         let (times, planned_at, as_of) = self.times;
-        if times != Times::No || as_of.is_some() || scope.as_of.is_some() {
+        if times != AsOfUsage::Absent || as_of.is_some() || scope.as_of.is_some() {
             let same = planned_at == scope.snapshot.height() && as_of == scope.as_of;
-            return same && times != Times::Computed;
+            return same && times != AsOfUsage::Computed;
         }
         let same = |(number, hash): &(RelationId, Hash)| {
             scope.catalog.get(*number).is_some_and(|relation| relation.hash == *hash)
         };
-        let drafted = self.is_drafted || !scope.drafts.relations.is_empty();
-        // A plan that is used again has read its definitions again.
+        let pending_ddl = self.has_pending_ddl || !scope.writes.relations.is_empty();
+        // Reusing a plan counts as reading its table definitions again.
         if let Some(reads) = &scope.reads {
             let mut reads = reads.lock();
             self.tables.iter().for_each(|(number, _)| reads.relation(*number));
         }
-        !drafted && self.tables.iter().all(same)
+        !pending_ddl && self.tables.iter().all(same)
     }
 }
 
 impl Handler {
-    /// Does what a statement asks for.
-    pub(crate) fn answer<'a>(
+    /// Executes a prepared statement.
+    pub(crate) fn execute<'a>(
         &'a self,
         client: &impl ClientInfo,
-        patience: &'a mut Patience,
+        deadline: &'a mut StatementDeadline,
         prepared: &'a Prepared,
         parameters: Vec<ScalarValue>,
         format: Option<&'a Format>,
     ) -> BoxFuture<'a, Result<Response, SqlError>> {
         let failed = matches!(client.transaction_status(), TransactionStatus::Error);
         let session = session(client);
-        session.number.store(client.pid_and_secret_key().0, Ordering::Relaxed);
-        self.answer_in(session, failed, patience, prepared, parameters, format)
+        session.process_id.store(client.pid_and_secret_key().0, Ordering::Relaxed);
+        self.execute_in_session(session, failed, deadline, prepared, parameters, format)
     }
 
-    fn answer_in<'a>(
+    fn execute_in_session<'a>(
         &'a self,
         session: Arc<Opaque<Session>>,
         failed: bool,
-        patience: &'a mut Patience,
+        deadline: &'a mut StatementDeadline,
         prepared: &'a Prepared,
         parameters: Vec<ScalarValue>,
         format: Option<&'a Format>,
     ) -> BoxFuture<'a, Result<Response, SqlError>> {
-        async move { self.done(&session, failed, patience, prepared, parameters, format).await }
+        async move { self.dispatch(&session, failed, deadline, prepared, parameters, format).await }
             .boxed()
     }
 
-    async fn done(
+    async fn dispatch(
         &self,
         session: &Session,
         failed: bool,
-        patience: &mut Patience,
+        deadline: &mut StatementDeadline,
         prepared: &Prepared,
         parameters: Vec<ScalarValue>,
         format: Option<&Format>,
     ) -> Result<Response, SqlError> {
-        if failed && !matches!(prepared.ask, Ask::Commit | Ask::Rollback | Ask::RollbackTo(_)) {
+        if failed
+            && !matches!(
+                prepared.command,
+                Command::Commit | Command::Rollback | Command::RollbackTo(_)
+            )
+        {
             let message =
                 "current transaction is aborted, commands ignored until end of transaction block";
             return Err(SqlError::new(code::IN_FAILED_TRANSACTION, message));
         }
-        match &prepared.ask {
-            Ask::Query(_) => match &prepared.browse {
-                Some(query) => self.browse(session, patience, query, parameters, format).await,
-                None => self.query(session, patience, prepared, parameters, format).await,
+        match &prepared.command {
+            Command::Query(_) => match &prepared.browse {
+                Some(query) => {
+                    self.query_catalog(session, deadline, query, parameters, format).await
+                }
+                None => self.query(session, deadline, prepared, parameters, format).await,
             },
-            Ask::Change(statement) => {
+            Command::Write(statement) => {
                 let mut statement = statement.as_ref().clone();
-                params::fill(&mut statement, &parameters)?;
-                let order = Order::Statement(&statement);
-                let respond = |done| changed(done, prepared.returned.as_ref(), format);
-                session.write(&self.engine, patience, order, respond).await
+                params::substitute(&mut statement, &parameters)?;
+                let order = WriteRequest::Statement(&statement);
+                let respond = |done| write_response(done, prepared.returned.as_ref(), format);
+                session.write(&self.engine, deadline, order, respond).await
             }
-            Ask::Copy(plan) if plan.out => self.copy_out(session, patience, plan).await,
-            Ask::Copy(plan) => self.copy_in(session, plan).await,
-            Ask::Show(name) => show(name, session, format),
-            Ask::Set(setting) => set(session, *setting),
-            Ask::AsOf { text, local } => {
+            Command::Copy(plan) if plan.is_to_client => {
+                self.copy_out(session, deadline, plan).await
+            }
+            Command::Copy(plan) => self.copy_in(session, plan).await,
+            Command::Show(name) => show(name, session, format),
+            Command::Set(setting) => set(session, *setting),
+            Command::AsOf { text, local } => {
                 let work = past::set(&self.engine, session, text.as_deref(), *local);
-                patience.within(work).await?;
+                deadline.run(work).await?;
                 Ok(Response::Execution(Tag::new("SET")))
             }
-            Ask::Begin { read_only } => {
+            Command::Begin { read_only } => {
                 session.begin_explicit(*read_only);
                 Ok(Response::TransactionStart(Tag::new("BEGIN")))
             }
-            Ask::Commit if !failed => {
+            Command::Commit if !failed => {
                 let open = session.transaction.lock().take();
                 if let Some(open) = open {
                     session.commit(&self.engine, open).await?;
                 }
                 Ok(Response::TransactionEnd(Tag::new("COMMIT")))
             }
-            Ask::Commit | Ask::Rollback => {
+            Command::Commit | Command::Rollback => {
                 *session.transaction.lock() = None;
                 Ok(Response::TransactionEnd(Tag::new("ROLLBACK")))
             }
-            Ask::Savepoint(name) => {
+            Command::Savepoint(name) => {
                 in_transaction(session, "SAVEPOINT", |open| open.save(name))?;
                 Ok(Response::Execution(Tag::new("SAVEPOINT")))
             }
-            Ask::RollbackTo(name) => {
+            Command::RollbackTo(name) => {
                 in_transaction(session, "ROLLBACK TO SAVEPOINT", |open| open.roll_back_to(name))?;
                 Ok(Response::TransactionStart(Tag::new("ROLLBACK")))
             }
-            Ask::Release(name) => {
+            Command::Release(name) => {
                 in_transaction(session, "RELEASE SAVEPOINT", |open| open.release(name))?;
                 Ok(Response::Execution(Tag::new("RELEASE")))
             }
-            Ask::Discard(tag) => {
+            Command::Discard(tag) => {
                 if matches!(*tag, "DISCARD ALL" | "RESET") {
                     session.reset();
                 }
@@ -191,18 +201,18 @@ impl Handler {
     async fn query(
         &self,
         session: &Session,
-        patience: &mut Patience,
+        deadline: &mut StatementDeadline,
         prepared: &Prepared,
         parameters: Vec<ScalarValue>,
         format: Option<&Format>,
     ) -> Result<Response, SqlError> {
-        let (Some(plan), Ask::Query(statement)) = (&prepared.plan, &prepared.ask) else {
-            return Err(SqlError::new(code::INTERNAL, "a query without a plan"));
+        let (Some(plan), Command::Query(statement)) = (&prepared.plan, &prepared.command) else {
+            return Err(SqlError::new(code::INTERNAL, "query has no plan"));
         };
         let fields = Arc::new(encode::fields(plan.schema().as_arrow(), format)?);
-        let scope = patience.within(session.scope(&self.engine)).await?;
+        let scope = deadline.run(session.scope(&self.engine)).await?;
         let is_current = prepared.is_current(&scope);
-        if let Some(shortcut) = prepared.shortcut.as_ref().filter(|_| is_current)
+        if let Some(shortcut) = prepared.point_lookup.as_ref().filter(|_| is_current)
             && let Some(batch) = shortcut.read(&scope, &parameters)?
         {
             let rows = encode::rows(&batch, &fields)?;
@@ -216,24 +226,26 @@ impl Handler {
                     let new = self.engine.plan(&scope, statement.as_ref().clone()).await?;
                     if new.schema().as_arrow() != plan.schema().as_arrow() {
                         let message = "cached plan must not change result type";
-                        return Err(SqlError::not_supported(message).hint("prepare it again"));
+                        return Err(
+                            SqlError::not_supported(message).hint("prepare the statement again")
+                        );
                     }
                     new
                 }
             };
             self.engine.run(&scope, plan, parameters).await
         };
-        let batches = patience.within(work).await?;
-        let rows = rows(batches, Arc::clone(&fields), patience.take());
+        let batches = deadline.run(work).await?;
+        let rows = rows(batches, Arc::clone(&fields), deadline.take());
         Ok(Response::Query(QueryResponse::new(fields, rows)))
     }
 
-    /// Answers a query of the catalog.
-    async fn browse(
+    /// Runs a query of the system catalog.
+    async fn query_catalog(
         &self,
         session: &Session,
-        patience: &mut Patience,
-        query: &Opaque<browse::Query>,
+        deadline: &mut StatementDeadline,
+        query: &Opaque<browse::CatalogQuery>,
         parameters: Vec<ScalarValue>,
         format: Option<&Format>,
     ) -> Result<Response, SqlError> {
@@ -241,22 +253,23 @@ impl Handler {
         let work = async {
             let scope = session.scope(&self.engine).await?;
             let role = session.role.lock().clone();
-            let mut world = self.engine.world(&scope, role, browse::settings(session)).await?;
-            world.connection = session.number.load(Ordering::Relaxed);
+            let mut world =
+                self.engine.catalog_context(&scope, role, browse::settings(session)).await?;
+            world.connection = session.process_id.load(Ordering::Relaxed);
             let memory = self.engine.statement_memory();
-            browse::Query::run(query, world, parameters, Arc::clone(&fields), memory).await
+            browse::CatalogQuery::run(query, world, parameters, Arc::clone(&fields), memory).await
         };
-        let rows = patience.within(work).await?;
+        let rows = deadline.run(work).await?;
         let rows = stream::iter(rows.into_iter().map(Ok));
         Ok(Response::Query(QueryResponse::new(fields, rows)))
     }
 
-    /// Rows to the client.
+    /// Runs `COPY TO STDOUT`.
     async fn copy_out(
         &self,
         session: &Session,
-        patience: &mut Patience,
-        plan: &copy::Plan,
+        deadline: &mut StatementDeadline,
+        plan: &copy::CopyPlan,
     ) -> Result<Response, SqlError> {
         let work = async {
             let scope = session.scope(&self.engine).await?;
@@ -265,11 +278,11 @@ impl Handler {
             let batches = self.engine.run(&scope, planned, Vec::new()).await?;
             Ok((Arc::new(fields), batches))
         };
-        let (fields, batches) = patience.within(work).await?;
+        let (fields, batches) = deadline.run(work).await?;
         let names: Vec<&str> = fields.iter().map(FieldInfo::name).collect();
         let (columns, form) = (fields.len(), plan.form.clone());
         let header = form.header(&names).map(|line| Ok(CopyData::new(line.into())));
-        let lines = rows(batches, Arc::clone(&fields), patience.take()).map(move |row| {
+        let lines = rows(batches, Arc::clone(&fields), deadline.take()).map(move |row| {
             let line = form.line(&copy::fields(&row?)?);
             Ok(CopyData::new(line.into()))
         });
@@ -277,62 +290,66 @@ impl Handler {
         Ok(Response::CopyOut(CopyResponse::new(0, columns, lines)))
     }
 
-    /// Rows from the client: how many columns they have.
-    async fn copy_in(&self, session: &Session, plan: &copy::Plan) -> Result<Response, SqlError> {
-        let copy::Subject::Table(name, columns) = &plan.subject else {
+    /// Starts `COPY FROM STDIN` and responds with the expected number of columns.
+    async fn copy_in(
+        &self,
+        session: &Session,
+        plan: &copy::CopyPlan,
+    ) -> Result<Response, SqlError> {
+        let copy::CopySubject::Table(name, columns) = &plan.subject else {
             return Err(SqlError::new(code::SYNTAX, "COPY FROM needs a table"));
         };
         past::refuse_changes(session)?;
         let scope = session.scope(&self.engine).await?;
-        let (schema, table) = change::split(name)?;
+        let (schema, table) = change::split_name(name)?;
         let relation = scope.catalog.table(&schema, &table)?;
         let all = relation.record.table().map_or(0, |definition| definition.columns.len());
         let count = if columns.is_empty() { all } else { columns.len() };
         *session.copied.lock() =
-            Some(Copied { plan: plan.clone(), bytes: Vec::new(), is_too_long: false });
+            Some(CopyInput { plan: plan.clone(), bytes: Vec::new(), is_too_long: false });
         Ok(Response::CopyIn(CopyResponse::new(0, count, stream::empty())))
     }
 
-    /// Plans a query; other statements need none.
+    /// Prepares a statement: plans a query, or infers the parameter and result types of a write.
     pub(crate) fn prepare<'a>(
         &'a self,
         session: &'a Session,
-        patience: &'a mut Patience,
-        ask: Ask,
+        deadline: &'a mut StatementDeadline,
+        ask: Command,
     ) -> BoxFuture<'a, Result<Prepared, SqlError>> {
-        self.planned(session, patience, ask).boxed()
+        self.plan_statement(session, deadline, ask).boxed()
     }
 
-    async fn planned(
+    async fn plan_statement(
         &self,
         session: &Session,
-        patience: &mut Patience,
-        ask: Ask,
+        deadline: &mut StatementDeadline,
+        ask: Command,
     ) -> Result<Prepared, SqlError> {
         let mut prepared = Prepared::new(ask);
-        match &prepared.ask {
-            Ask::Query(statement) => {
+        match &prepared.command {
+            Command::Query(statement) => {
                 let mut statement = statement.as_ref().clone();
-                if browse::is_about_catalog(&statement) {
-                    if let Some(query) = browse::Query::of(&statement)? {
+                if browse::references_catalog(&statement) {
+                    if let Some(query) = browse::CatalogQuery::bind(&statement)? {
                         prepared.parameters.clone_from(&query.parameters);
                         prepared.browse = Some(Opaque::new(query));
                         return Ok(prepared);
                     }
-                    statement::name_session(&mut statement, &session.role.lock());
+                    statement::substitute_session_functions(&mut statement, &session.role.lock());
                 }
                 let scope = session.scope(&self.engine).await?;
                 prepared.times = (past::times(&statement), scope.snapshot.height(), scope.as_of);
-                let plan = patience.within(self.engine.plan(&scope, statement)).await?;
+                let plan = deadline.run(self.engine.plan(&scope, statement)).await?;
                 prepared.tables = scope.resolved.lock().iter().copied().collect();
-                prepared.is_drafted = !scope.drafts.relations.is_empty();
-                prepared.shortcut = Shortcut::of(&plan).map(Opaque::new);
+                prepared.has_pending_ddl = !scope.writes.relations.is_empty();
+                prepared.point_lookup = PointLookup::from_plan(&plan).map(Opaque::new);
                 prepared.plan = Some(Opaque::new(plan));
             }
-            Ask::Change(statement) => {
+            Command::Write(statement) => {
                 let scope = session.scope(&self.engine).await?;
                 let described = describe::change(&self.engine, &scope, statement);
-                let described = patience.within(described).await?;
+                let described = deadline.run(described).await?;
                 (prepared.parameters, prepared.returned) = described;
             }
             _ => {}
@@ -355,9 +372,9 @@ fn in_transaction<T>(
     }
 }
 
-/// The answer to a statement that changed something.
-fn changed(
-    done: Done,
+/// Builds the response to a write.
+fn write_response(
+    done: WriteResult,
     described: Option<&SchemaRef>,
     format: Option<&Format>,
 ) -> Result<Response, SqlError> {
@@ -374,7 +391,7 @@ fn changed(
     };
     if described.is_some_and(|described| described.fields() != returned.schema.fields()) {
         let message = "cached plan must not change result type";
-        return Err(SqlError::not_supported(message).hint("prepare it again"));
+        return Err(SqlError::not_supported(message).hint("prepare the statement again"));
     }
     let fields = Arc::new(encode::fields(&returned.schema, format)?);
     let mut rows = Vec::new();
@@ -386,29 +403,29 @@ fn changed(
     Ok(Response::Query(response))
 }
 
-/// Rows of a result, as long as there is time and nobody cancels.
+/// Streams the rows of a result until it ends, times out or is cancelled.
 fn rows(
     batches: SendableRecordBatchStream,
     fields: Arc<Vec<FieldInfo>>,
-    patience: Patience,
+    deadline: StatementDeadline,
 ) -> impl futures_util::Stream<Item = PgWireResult<DataRow>> + Send + 'static {
-    let state = (batches, fields, patience);
-    let chunks = stream::try_unfold(state, |(mut batches, fields, mut patience)| async move {
-        let batch = patience.within(async { Ok(batches.next().await) }).await?;
+    let state = (batches, fields, deadline);
+    let chunks = stream::try_unfold(state, |(mut batches, fields, mut deadline)| async move {
+        let batch = deadline.run(async { Ok(batches.next().await) }).await?;
         let Some(batch) = batch else { return Ok::<_, PgWireError>(None) };
         let rows = encode::rows(&batch.map_err(SqlError::from)?, &fields)?;
         let rows = stream::iter(rows.into_iter().map(Ok::<_, PgWireError>));
-        Ok(Some((rows, (batches, fields, patience))))
+        Ok(Some((rows, (batches, fields, deadline))))
     });
     chunks.try_flatten()
 }
 
-/// Changes a setting of the session, or of its transaction.
+/// Changes a session or transaction setting.
 fn set(session: &Session, setting: Setting) -> Result<Response, SqlError> {
     match setting {
-        Setting::Nothing => {}
+        Setting::Ignored => {}
         Setting::SessionReadOnly(read_only) => {
-            session.reads_only.store(read_only, Ordering::Relaxed);
+            session.default_read_only.store(read_only, Ordering::Relaxed);
         }
         Setting::TransactionReadOnly => {
             in_transaction(session, "SET TRANSACTION", |open| {
@@ -420,7 +437,7 @@ fn set(session: &Session, setting: Setting) -> Result<Response, SqlError> {
     Ok(Response::Execution(Tag::new("SET")))
 }
 
-/// The value of a setting, as a row.
+/// Returns the value of a setting as a single row.
 fn show(name: &str, session: &Session, format: Option<&Format>) -> Result<Response, SqlError> {
     let known = match name {
         "kanjo_last_transaction" => "kanjo.last_transaction",

@@ -1,9 +1,9 @@
-//! The tables and views of users, as a statement sees them.
+//! The catalog of user tables and views, as seen by one statement.
 
-use crate::define::{Names, Relation};
+use crate::define::{NameResolver, Relation};
 use crate::error::{SqlError, code};
 use crate::roles::Roles;
-use crate::transaction::Drafts;
+use crate::transaction::WriteSet;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::{RelationKind, RelationRecord};
 use kanjo_types::{RelationId, UserId};
@@ -13,26 +13,26 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Relations that are read at one time.
+/// Number of relations read per scan.
 const BATCH: usize = 512;
 
-/// The relations of a snapshot, with what a transaction has made of them.
+/// The relations of a snapshot, overlaid with a transaction's uncommitted DDL.
 #[derive(Default)]
 pub(crate) struct Catalog {
     by_name: BTreeMap<(String, String), Arc<Relation>>,
     by_number: BTreeMap<RelationId, Arc<Relation>>,
-    /// Dropped ones included.
+    /// The number of relations, including dropped ones.
     count: u32,
 }
 
 impl Catalog {
-    pub(crate) fn read(snapshot: &Snapshot, drafts: &Drafts) -> Result<Self, SqlError> {
+    pub(crate) fn read(snapshot: &Snapshot, drafts: &WriteSet) -> Result<Self, SqlError> {
         let mut catalog = Self::default();
         let mut next = Some(Bound::Unbounded);
         while let Some(from) = next {
             let (rows, on) = snapshot.scan(Table::Relations, from, RowKey::MAX, BATCH)?;
             next = on;
-            catalog.take(&rows, drafts);
+            catalog.add_rows(&rows, drafts);
         }
         for relation in drafts.relations.values() {
             catalog.count += u32::from(relation.hash.is_zero());
@@ -41,14 +41,14 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// The relations that these rows are.
-    pub(crate) fn of(rows: &[(RowKey, Version)]) -> Self {
+    /// Builds a catalog from rows of the relations table.
+    pub(crate) fn from_rows(rows: &[(RowKey, Version)]) -> Self {
         let mut catalog = Self::default();
-        catalog.take(rows, &Drafts::default());
+        catalog.add_rows(rows, &WriteSet::default());
         catalog
     }
 
-    fn take(&mut self, rows: &[(RowKey, Version)], drafts: &Drafts) {
+    fn add_rows(&mut self, rows: &[(RowKey, Version)], drafts: &WriteSet) {
         for (_, version) in rows {
             let Content::Record(record) = &version.content else { continue };
             let Record::Relation(record) = record.as_ref() else { continue };
@@ -60,7 +60,7 @@ impl Catalog {
         }
     }
 
-    /// For tests.
+    /// Builds a catalog from the given relations, for tests.
     #[cfg(test)]
     pub(crate) fn with(relations: Vec<Arc<Relation>>) -> Self {
         let mut catalog = Self::default();
@@ -89,7 +89,7 @@ impl Catalog {
         self.by_number.values()
     }
 
-    /// Schemas that hold a relation.
+    /// Returns the schemas that contain at least one relation.
     pub(crate) fn schemas(&self) -> Vec<String> {
         let mut names: Vec<String> =
             self.by_name.keys().map(|(schema, _)| schema.clone()).collect();
@@ -101,7 +101,7 @@ impl Catalog {
         RelationId(self.count.saturating_add(1))
     }
 
-    /// The table with a name, for somebody who wants to change its rows.
+    /// Looks up the target table of a write. Fails for views.
     pub(crate) fn table(&self, schema: &str, name: &str) -> Result<&Arc<Relation>, SqlError> {
         let found = self.named(schema, name).ok_or_else(|| {
             let message = format!("relation \"{name}\" does not exist");
@@ -110,58 +110,60 @@ impl Catalog {
         match found.record.kind {
             RelationKind::Table(_) => Ok(found),
             RelationKind::View(_) => {
-                let message = format!("\"{name}\" is a view: change the tables that it reads");
+                let message = format!("\"{name}\" is a view: modify its underlying tables instead");
                 Err(SqlError::new("42809", message))
             }
         }
     }
 }
 
-/// The relations of the height that was asked for last.
+/// A cache of the catalog at the most recently requested height.
 #[derive(Default)]
-pub(crate) struct Catalogs(Mutex<Option<(u64, Arc<Catalog>)>>);
+pub(crate) struct CatalogCache(Mutex<Option<(u64, Arc<Catalog>)>>);
 
-impl Catalogs {
+impl CatalogCache {
     pub(crate) fn at(&self, snapshot: &Snapshot) -> Result<Arc<Catalog>, SqlError> {
         let height = snapshot.height();
-        if let Some((of, known)) = self.0.lock().as_ref()
+        if let Some((of, cached)) = self.0.lock().as_ref()
             && *of == height
         {
-            return Ok(Arc::clone(known));
+            return Ok(Arc::clone(cached));
         }
-        let read = Arc::new(Catalog::read(snapshot, &Drafts::default())?);
+        let read = Arc::new(Catalog::read(snapshot, &WriteSet::default())?);
         *self.0.lock() = Some((height, Arc::clone(&read)));
         Ok(read)
     }
 }
 
-/// May `user` do this? Somebody without a user may do what everybody may.
-pub(crate) fn permit(
+/// Checks that `user` has a privilege on a relation. A role without a user has only the privileges
+/// granted to PUBLIC.
+pub(crate) fn check_privilege(
     record: &RelationRecord,
     user: Option<UserId>,
     right: u8,
 ) -> Result<(), SqlError> {
-    let everybody = record.grants.iter().filter(|grant| grant.to.is_none());
-    let everybody = everybody.fold(0, |all, grant| all | grant.rights);
-    let may = everybody & right == right || user.is_some_and(|user| record.permits(&user, right));
-    if may {
+    let public_rights = record.grants.iter().filter(|grant| grant.to.is_none());
+    let public_rights = public_rights.fold(0, |all, grant| all | grant.rights);
+    let is_permitted =
+        public_rights & right == right || user.is_some_and(|user| record.permits(&user, right));
+    if is_permitted {
         return Ok(());
     }
-    let message = format!("permission denied for {} {}", record.kind.word(), record.name);
+    let message = format!("permission denied for {} {}", record.kind.label(), record.name);
     let hint = match user {
-        Some(user) => format!("its owner can GRANT it to {user}"),
-        None => "this role has no user of the ledger; connect as one that has".to_owned(),
+        Some(user) => format!("the owner can GRANT the privilege to {user}"),
+        None => "this role has no ledger user; connect as a role that has one".to_owned(),
     };
     Err(SqlError::new(code::NOT_PERMITTED, message).hint(hint))
 }
 
-/// A catalog as definitions ask it, with the names of roles.
-pub(crate) struct Known<'a> {
+/// Resolves relation and role names for DDL statements.
+pub(crate) struct CatalogResolver<'a> {
     pub catalog: &'a Catalog,
     pub roles: &'a Roles,
 }
 
-impl Names for Known<'_> {
+impl NameResolver for CatalogResolver<'_> {
     fn find(&self, schema: &str, name: &str) -> Option<Arc<Relation>> {
         self.catalog.named(schema, name).cloned()
     }

@@ -1,9 +1,10 @@
-//! Arithmetic that never wraps: the engine's own kernels wrap whole numbers silently.
+//! Overflow-checked arithmetic. DataFusion's own integer kernels wrap silently.
 //!
-//! - `+`, `-`, `*` and the sign of whole numbers become functions over checked kernels. (Those of
-//!   decimals are checked already.)
-//! - `sum` and `avg` of whole numbers and decimals are widened first: a sum of `bigint` is
-//!   `numeric`, as in PostgreSQL, and one of `numeric` has room for more rows than there can be.
+//! - Integer `+`, `-`, `*` and negation are replaced by functions that use checked kernels.
+//!   (Decimal arithmetic is already checked.)
+//! - The inputs of `sum` and `avg` are widened first: the sum of a `bigint` is `numeric`, as in
+//!   PostgreSQL, and the sum of a `numeric` has enough spare digits for any feasible number of
+//!   rows.
 
 use crate::error::{SqlError, code};
 use crate::lengths;
@@ -26,33 +27,33 @@ use datafusion::optimizer::AnalyzerRule;
 use datafusion::physical_expr_common::datum::apply;
 use std::sync::Arc;
 
-/// Puts checked functions in the place of operators that wrap.
+/// An analyzer rule that replaces wrapping operators with checked functions.
 #[derive(Debug)]
 pub(crate) struct CheckedArithmetic {
     add: Arc<ScalarUDF>,
     sub: Arc<ScalarUDF>,
     mul: Arc<ScalarUDF>,
     neg: Arc<ScalarUDF>,
-    joined: Arc<ScalarUDF>,
+    concat: Arc<ScalarUDF>,
 }
 
 impl CheckedArithmetic {
-    /// Texts that are joined have a length, too.
+    /// Creates the rule, which also limits the result of string concatenation to `value_max` bytes.
     pub(crate) fn new(value_max: usize) -> Self {
-        let udf = |name| Arc::new(ScalarUDF::from(Checked::new(name)));
+        let udf = |name| Arc::new(ScalarUDF::from(CheckedOperator::new(name)));
         Self {
             add: udf("checked_add"),
             sub: udf("checked_subtract"),
             mul: udf("checked_multiply"),
             neg: udf("checked_negate"),
-            joined: Arc::new(lengths::joined(value_max)),
+            concat: Arc::new(lengths::size_check(value_max)),
         }
     }
 
     fn replace(&self, expr: Expr, schema: &dyn ExprSchema) -> Result<Transformed<Expr>> {
         match expr {
             Expr::BinaryExpr(BinaryExpr { op: Operator::StringConcat, .. }) => {
-                Ok(Transformed::yes(self.joined.call(vec![expr])))
+                Ok(Transformed::yes(self.concat.call(vec![expr])))
             }
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
                 let function = match op {
@@ -67,8 +68,8 @@ impl CheckedArithmetic {
                         })));
                     }
                 };
-                let (of_left, of_right) = (left.get_type(schema)?, right.get_type(schema)?);
-                if of_left != of_right || !of_left.is_integer() {
+                let (left_type, right_type) = (left.get_type(schema)?, right.get_type(schema)?);
+                if left_type != right_type || !left_type.is_integer() {
                     return Ok(Transformed::no(Expr::BinaryExpr(BinaryExpr { left, op, right })));
                 }
                 Ok(Transformed::yes(function.call(vec![*left, *right])))
@@ -103,20 +104,20 @@ impl AnalyzerRule for CheckedArithmetic {
     }
 }
 
-/// An operator on whole numbers of one type.
+/// A checked operator on integers of the same type.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Checked {
+struct CheckedOperator {
     name: &'static str,
     signature: Signature,
 }
 
-impl Checked {
+impl CheckedOperator {
     fn new(name: &'static str) -> Self {
         Self { name, signature: Signature::variadic_any(Volatility::Immutable) }
     }
 }
 
-impl ScalarUDFImpl for Checked {
+impl ScalarUDFImpl for CheckedOperator {
     fn name(&self) -> &str {
         self.name
     }
@@ -127,7 +128,9 @@ impl ScalarUDFImpl for Checked {
 
     fn return_type(&self, types: &[DataType]) -> Result<DataType> {
         let first = types.first().cloned();
-        first.ok_or_else(|| DataFusionError::Plan(format!("{} without operands", self.name)))
+        first.ok_or_else(|| {
+            DataFusionError::Plan(format!("{} was called without operands", self.name))
+        })
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
@@ -145,37 +148,40 @@ impl ScalarUDFImpl for Checked {
                 let value = datafusion::common::ScalarValue::try_from_array(&array, 0)?;
                 Ok(ColumnarValue::Scalar(value))
             }
-            _ => Err(DataFusionError::Internal(format!("{} got other operands", self.name))),
+            _ => Err(DataFusionError::Internal(format!(
+                "{} was called with unexpected operands",
+                self.name
+            ))),
         }
     }
 }
 
-/// `sum` or `avg` over wider values.
+/// `sum` or `avg` with its input widened.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Widened {
+struct WidenedAggregate {
     inner: Arc<AggregateUDF>,
     signature: Signature,
 }
 
-/// The aggregates that take the place of the engine's.
+/// Returns the aggregates that replace DataFusion's `sum` and `avg`.
 pub(crate) fn aggregates() -> Vec<AggregateUDF> {
     let widened = |inner| {
         let signature = Signature::user_defined(Volatility::Immutable);
-        AggregateUDF::from(Widened { inner, signature })
+        AggregateUDF::from(WidenedAggregate { inner, signature })
     };
     vec![widened(sum_udaf()), widened(avg_udaf())]
 }
 
-/// Digits that a decimal may have to be added up: 10 more always fit.
+/// Maximum precision of a decimal that can be summed, leaving spare digits for the total.
 const ADDENDS_DIGITS: u8 = 69;
 
-/// The same for decimals of 128 bits.
+/// Maximum precision of a decimal that can be summed in 128 bits.
 const SMALL_ADDENDS_DIGITS: u8 = 28;
 
-/// Places of what a mean is made of.
-const MEAN_PLACES: i8 = 12;
+/// Minimum scale of the input to `avg`.
+const AVG_SCALE: i8 = 12;
 
-impl AggregateUDFImpl for Widened {
+impl AggregateUDFImpl for WidenedAggregate {
     fn name(&self) -> &str {
         self.inner.name()
     }
@@ -192,21 +198,21 @@ impl AggregateUDFImpl for Widened {
         self.inner.return_type(types)
     }
 
-    /// What comes out goes in again when the planner asks for the type of a plan that it has
-    /// widened already: then it must stay as it is.
+    /// Widens the argument type. Must be idempotent, because the planner calls it again on plans
+    /// that are already widened.
     fn coerce_types(&self, types: &[DataType]) -> Result<Vec<DataType>> {
         let [given] = types else {
             return Err(DataFusionError::Plan(format!("{} takes one argument", self.name())));
         };
         let wide = match given {
             DataType::Null => DataType::Float64,
-            // The engine asks again with what it got: that must stay as it is.
+            // DataFusion calls this again with the result, which must then stay unchanged.
             given if given.is_integer() => DataType::Decimal256(20, 0),
-            DataType::Decimal32(digits, places)
-            | DataType::Decimal64(digits, places)
-            | DataType::Decimal128(digits, places) => match *digits <= SMALL_ADDENDS_DIGITS {
-                true => DataType::Decimal128(*digits, *places),
-                false => DataType::Decimal256(*digits, *places),
+            DataType::Decimal32(digits, scale)
+            | DataType::Decimal64(digits, scale)
+            | DataType::Decimal128(digits, scale) => match *digits <= SMALL_ADDENDS_DIGITS {
+                true => DataType::Decimal128(*digits, *scale),
+                false => DataType::Decimal256(*digits, *scale),
             },
             DataType::Decimal256(digits, _) if *digits > ADDENDS_DIGITS => {
                 let message =
@@ -225,13 +231,13 @@ impl AggregateUDFImpl for Widened {
                 return Err(SqlError::new(code::NO_FUNCTION, message).into());
             }
         };
-        // A mean has four places more.
+        // DataFusion adds four more decimal places to an average.
         let wide = match wide {
-            DataType::Decimal128(digits, places) | DataType::Decimal256(digits, places)
-                if self.name() == "avg" && places < MEAN_PLACES =>
+            DataType::Decimal128(digits, scale) | DataType::Decimal256(digits, scale)
+                if self.name() == "avg" && scale < AVG_SCALE =>
             {
-                let more = MEAN_PLACES.saturating_sub(places).unsigned_abs();
-                DataType::Decimal256(digits.saturating_add(more).min(76), MEAN_PLACES)
+                let more = AVG_SCALE.saturating_sub(scale).unsigned_abs();
+                DataType::Decimal256(digits.saturating_add(more).min(76), AVG_SCALE)
             }
             wide => wide,
         };
@@ -274,7 +280,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_widened_is_not_widened_again() {
+    fn widening_is_idempotent() {
         let given = [
             DataType::Int16,
             DataType::Int64,

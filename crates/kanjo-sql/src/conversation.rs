@@ -1,11 +1,11 @@
-//! The conversation with one client: its messages in order, each answered before the next one.
+//! The message loop of one client connection. Messages are handled strictly in order.
 //!
 //! ```text
-//!  Parse Bind Execute Sync                      by itself: planned again when it lost a race
+//!  Parse Bind Execute Sync                      single statement: replanned after a conflict
 //!  Parse Bind Execute  Bind Execute  …  Sync    one transaction, committed at the Sync
 //! ```
-//! Which of both it is, the message behind an Execute tells. To wait for it is safe: a client gets
-//! no answer before it has sent a Sync or a Flush.
+//! The message that follows an Execute distinguishes the two cases. Waiting for it cannot deadlock,
+//! because a client gets no response until it has sent a Sync or a Flush.
 
 use crate::answer::Prepared;
 use crate::opaque::Opaque;
@@ -13,7 +13,7 @@ use crate::session::Session;
 use crate::wire::{self, Handler};
 use bytes::BytesMut;
 use futures_util::SinkExt as _;
-use kanjo_access::door::{self, Arrival, Guest, Stream};
+use kanjo_access::door::{self, Connection, StartupOutcome, Stream};
 use kanjo_access::incoming::{Incoming, ReadError};
 use kanjo_access::message::BadMessage;
 use kanjo_access::outgoing::Outgoing;
@@ -35,46 +35,46 @@ use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
 use tokio_util::codec::Framed;
 
-/// What answers go to, with all that belongs to the connection.
+/// The sink for responses, which also holds pgwire's per-connection state.
 type Client = Framed<Outgoing<WriteHalf<Box<dyn Stream>>>, PgWireMessageServerCodec<Prepared>>;
 
-/// What was read.
-type Read = Result<Option<Message>, ReadError>;
+/// The result of reading one message.
+type ReadResult = Result<Option<Message>, ReadError>;
 
-/// Speaks with whoever has connected, until one of both ends it.
-pub(crate) async fn converse(socket: TcpStream, handler: &Handler) {
+/// Authenticates a client and serves it until either side closes the connection.
+pub(crate) async fn serve_connection(socket: TcpStream, handler: &Handler) {
     let engine = &handler.engine;
-    let signs = |name: &str| engine.roles.get(name).is_some_and(|role| role.key.is_some());
-    let guest = match engine.door.admit(socket, &engine.door_limits, signs).await {
-        Some(Arrival::Guest(guest)) => *guest,
-        Some(Arrival::Cancel(cancel)) => {
+    let has_key = |name: &str| engine.roles.get(name).is_some_and(|role| role.key.is_some());
+    let accepted = match engine.authenticator.admit(socket, &engine.client_limits, has_key).await {
+        Some(StartupOutcome::Connection(accepted)) => *accepted,
+        Some(StartupOutcome::Cancel(cancel)) => {
             handler.connections.cancel(cancel.pid, &cancel.secret_key).await;
             return;
         }
         None => return,
     };
-    match Talk::begin(handler, guest).await {
-        Ok(mut talk) => {
-            if let Err(error) = talk.go_on().await {
-                tracing::debug!(%error, "a SQL connection ended");
+    match ClientConnection::begin(handler, accepted).await {
+        Ok(mut connection) => {
+            if let Err(error) = connection.run().await {
+                tracing::debug!(%error, "SQL connection ended with an error");
             }
         }
-        Err(error) => tracing::debug!(%error, "a SQL session did not begin"),
+        Err(error) => tracing::debug!(%error, "SQL session failed to start"),
     }
 }
 
-struct Talk<'a> {
+struct ClientConnection<'a> {
     handler: &'a Handler,
     session: Arc<Opaque<Session>>,
     client: Client,
     incoming: Incoming<ReadHalf<Box<dyn Stream>>>,
-    /// Read already, to know what the message before it is a part of.
-    ahead: Option<Read>,
+    /// The message after an Execute, read early to see whether the statement stands alone.
+    lookahead: Option<ReadResult>,
 }
 
-impl<'a> Talk<'a> {
-    async fn begin(handler: &'a Handler, guest: Guest) -> PgWireResult<Self> {
-        let Guest { name, address, is_encrypted, startup, incoming, outgoing } = guest;
+impl<'a> ClientConnection<'a> {
+    async fn begin(handler: &'a Handler, accepted: Connection) -> PgWireResult<Self> {
+        let Connection { name, address, is_encrypted, startup, incoming, outgoing } = accepted;
         let info = DefaultClient::new(address, is_encrypted);
         let mut client = Framed::new(outgoing, PgWireMessageServerCodec::new(info));
         auth::protocol_negotiation(&mut client, &startup).await?;
@@ -88,15 +88,15 @@ impl<'a> Talk<'a> {
         *session.role.lock() = name;
         let parameters = DefaultServerParameterProvider::default();
         auth::finish_authentication(&mut client, &parameters).await?;
-        Ok(Self { handler, session, client, incoming, ahead: None })
+        Ok(Self { handler, session, client, incoming, lookahead: None })
     }
 
-    /// The next message. Who has a transaction open can't be silent for ever.
-    async fn read(&mut self) -> Read {
-        if let Some(read) = self.ahead.take() {
+    /// Reads the next message, applying the idle-in-transaction timeout.
+    async fn read(&mut self) -> ReadResult {
+        if let Some(read) = self.lookahead.take() {
             return read;
         }
-        if !self.session.holds_something() {
+        if !self.session.holds_resources() {
             return self.incoming.next().await;
         }
         let idle_max = self.handler.engine.limits.idle_transaction_timeout;
@@ -109,7 +109,7 @@ impl<'a> Talk<'a> {
         }
     }
 
-    async fn go_on(&mut self) -> PgWireResult<()> {
+    async fn run(&mut self) -> PgWireResult<()> {
         loop {
             let message = match self.read().await {
                 Ok(None | Some(Message::Terminate(_))) => return Ok(()),
@@ -123,31 +123,32 @@ impl<'a> Talk<'a> {
                     if !matches!(self.client.state(), State::AwaitingSync) {
                         let (code, message) = (bad.code.to_owned(), bad.message);
                         let info = ErrorInfo::new("ERROR".to_owned(), code, message);
-                        self.fail(PgWireError::UserError(Box::new(info)), bad.is_extended).await?;
+                        self.report_error(PgWireError::UserError(Box::new(info)), bad.is_extended)
+                            .await?;
                     }
                     continue;
                 }
             };
-            self.client.get_mut().begin();
+            self.client.get_mut().reset_timeout();
             let is_extended = match self.client.state() {
                 State::CopyInProgress(is_extended) => is_extended,
                 _ => message.is_extended_query() && !matches!(message, Message::Sync(_)),
             };
             if let Err(error) = self.handle(message).await {
                 if error.is_fatal() {
-                    // The connection ends; there is nothing to be ready for.
+                    // The connection is closing, so no ReadyForQuery follows.
                     let error = ErrorInfo::from(error);
                     self.client.send(Answer::ErrorResponse(error.into())).await?;
                     return Ok(());
                 }
-                self.fail(error, is_extended).await?;
+                self.report_error(error, is_extended).await?;
             }
         }
     }
 
-    /// Tells an error. Up to the next Sync all is skipped, where there will be one.
-    async fn fail(&mut self, error: PgWireError, is_extended: bool) -> PgWireResult<()> {
-        self.session.give_up_implicit();
+    /// Sends an error. In the extended protocol, messages are then discarded up to the next Sync.
+    async fn report_error(&mut self, error: PgWireError, is_extended: bool) -> PgWireResult<()> {
+        self.session.abort_implicit();
         let status = self.client.transaction_status().to_error_state();
         self.client.set_transaction_status(status);
         let error = ErrorInfo::from(error);
@@ -177,10 +178,10 @@ impl<'a> Talk<'a> {
                 let next = self.read().await;
                 let is_alone = matches!(next, Ok(Some(Message::Sync(_))));
                 self.session.is_alone.store(is_alone, Ordering::Relaxed);
-                self.ahead = Some(next);
+                self.lookahead = Some(next);
                 self.handler.on_execute(&mut self.client, execute).await
             }
-            // What is left of a COPY that has failed.
+            // Leftover messages of a failed COPY.
             (_, Message::CopyData(_) | Message::CopyDone(_) | Message::CopyFail(_)) => Ok(()),
             _ => {
                 let (code, message) = ("08P01".to_owned(), "unexpected message".to_owned());
@@ -190,12 +191,12 @@ impl<'a> Talk<'a> {
         }
     }
 
-    /// Rows on their way in.
+    /// Handles a message during `COPY FROM STDIN`.
     async fn copy(&mut self, is_extended: bool, message: Message) -> PgWireResult<()> {
         let Self { handler, client, .. } = self;
         let done = match message {
             Message::CopyData(data) => return handler.on_copy_data(client, data).await,
-            // Clients send them right behind the Execute, before any data.
+            // Clients send these right after the Execute, before any data.
             Message::Flush(_) | Message::Sync(_) => return Ok(()),
             Message::CopyDone(done) => handler.on_copy_done(client, done).await,
             Message::CopyFail(fail) => Err(handler.on_copy_fail(client, fail).await),
@@ -208,7 +209,7 @@ impl<'a> Talk<'a> {
         };
         done?;
         if is_extended {
-            // The Sync that ends it is still to come.
+            // The closing Sync is still to come.
             client.set_state(State::AwaitingSync);
             return Ok(());
         }
@@ -218,7 +219,7 @@ impl<'a> Talk<'a> {
     }
 }
 
-/// The bytes of an error for somebody who is not let in.
+/// Encodes the fatal error for a connection that is refused.
 pub(crate) fn refusal(code: &str, message: &str) -> BytesMut {
     let mut bytes = BytesMut::new();
     let _ = door::fatal(code, message).encode(&mut bytes);

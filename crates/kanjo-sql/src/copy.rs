@@ -1,27 +1,27 @@
-//! COPY: rows in and out as text or CSV, in PostgreSQL's forms.
+//! COPY: encodes and parses rows in PostgreSQL's text and CSV formats.
 
-use crate::change::{column_of, parsed, query};
+use crate::change::{column_ref, parse_select, query};
 use crate::error::{SqlError, code};
 use datafusion::sql::sqlparser::ast::{
     CopyOption, CopySource, CopyTarget, Ident, ObjectName, SelectItem, Statement,
 };
 use pgwire::messages::data::DataRow;
 
-/// Most bytes of a COPY FROM: more than a transaction can hold.
+/// Maximum input size of a COPY FROM, which is more than a transaction can hold.
 pub(crate) const BYTES_MAX: usize = 16 << 20;
 
-/// What a COPY is about.
+/// The table or query of a COPY.
 #[derive(Debug, Clone)]
-pub(crate) enum Subject {
-    /// Columns of a table; all when there are none.
+pub(crate) enum CopySubject {
+    /// A table and a column list, which is empty for all columns.
     Table(ObjectName, Vec<Ident>),
-    /// Rows of a query.
+    /// A query.
     Query(Box<Statement>),
 }
 
-/// How rows are written.
+/// The format options of a COPY.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Form {
+pub(crate) struct CopyFormat {
     csv: bool,
     delimiter: char,
     null: String,
@@ -30,55 +30,62 @@ pub(crate) struct Form {
     escape: char,
 }
 
-/// A COPY.
+/// A parsed COPY statement.
 #[derive(Debug, Clone)]
-pub(crate) struct Plan {
-    pub subject: Subject,
-    /// To the client?
-    pub out: bool,
-    pub form: Form,
+pub(crate) struct CopyPlan {
+    pub subject: CopySubject,
+    /// Whether this is a COPY TO rather than a COPY FROM.
+    pub is_to_client: bool,
+    pub form: CopyFormat,
 }
 
-/// A field of a row; nothing: NULL.
+/// A field of a row; `None` is NULL.
 pub(crate) type Field = Option<String>;
 
-impl Plan {
-    /// Of a statement that is a COPY.
-    pub(crate) fn of(statement: &Statement) -> Result<Self, SqlError> {
+impl CopyPlan {
+    /// Validates and converts a COPY statement.
+    pub(crate) fn from_statement(statement: &Statement) -> Result<Self, SqlError> {
         let Statement::Copy { source, to, target, options, legacy_options, .. } = statement else {
-            return Err(SqlError::new(code::INTERNAL, "no COPY"));
+            return Err(SqlError::new(code::INTERNAL, "expected a COPY statement"));
         };
         match (to, target) {
             (true, CopyTarget::Stdout) | (false, CopyTarget::Stdin) => {}
             _ => {
-                let error = SqlError::not_supported("COPY from and to files of the node");
-                return Err(error.hint("use STDIN and STDOUT, or \\copy of psql"));
+                let error =
+                    SqlError::not_supported("COPY from or to files on the server is not supported");
+                return Err(error.hint("use STDIN and STDOUT, or psql's \\copy"));
             }
         }
         if !legacy_options.is_empty() {
-            let error = SqlError::not_supported("COPY options without parentheses");
+            let error =
+                SqlError::not_supported("COPY options without parentheses are not supported");
             return Err(error.hint("write WITH (FORMAT csv, HEADER)"));
         }
         let subject = match source {
             CopySource::Table { table_name, columns } => {
-                Subject::Table(table_name.clone(), columns.clone())
+                CopySubject::Table(table_name.clone(), columns.clone())
             }
-            CopySource::Query(query) => Subject::Query(Box::new(Statement::Query(query.clone()))),
+            CopySource::Query(query) => {
+                CopySubject::Query(Box::new(Statement::Query(query.clone())))
+            }
         };
-        Ok(Self { subject, out: *to, form: Form::new(options)? })
+        Ok(Self { subject, is_to_client: *to, form: CopyFormat::new(options)? })
     }
 
-    /// The query of a COPY TO.
+    /// Returns the query that a COPY TO runs.
     pub(crate) fn query(&self) -> Result<Statement, SqlError> {
         match &self.subject {
-            Subject::Query(statement) => Ok(statement.as_ref().clone()),
-            Subject::Table(name, columns) => {
-                let (schema, table) = crate::change::split(name)?;
+            CopySubject::Query(statement) => Ok(statement.as_ref().clone()),
+            CopySubject::Table(name, columns) => {
+                let (schema, table) = crate::change::split_name(name)?;
                 let from = [&schema, &table].map(|name| crate::change::quoted(name)).join(".");
-                let mut select = parsed(&format!("SELECT * FROM {from}"))?;
+                let mut select = parse_select(&format!("SELECT * FROM {from}"))?;
                 if !columns.is_empty() {
                     let items = columns.iter().map(|name| {
-                        SelectItem::UnnamedExpr(column_of(&table, &crate::change::folded(name)))
+                        SelectItem::UnnamedExpr(column_ref(
+                            &table,
+                            &crate::change::fold_ident(name),
+                        ))
                     });
                     select.projection = items.collect();
                 }
@@ -88,7 +95,7 @@ impl Plan {
     }
 }
 
-impl Form {
+impl CopyFormat {
     fn new(options: &[CopyOption]) -> Result<Self, SqlError> {
         let csv = options.iter().find_map(|option| match option {
             CopyOption::Format(name) => Some(name.value.to_lowercase()),
@@ -121,26 +128,29 @@ impl Form {
                 CopyOption::Escape(given) if csv => escape = Some(*given),
                 CopyOption::Encoding(name) if name.to_lowercase().replace('-', "") == "utf8" => {}
                 other => {
-                    return Err(SqlError::not_supported(format!("COPY option {other}")));
+                    return Err(SqlError::not_supported(format!(
+                        "COPY option {other} is not supported"
+                    )));
                 }
             }
         }
         form.escape = escape.unwrap_or(form.quote);
         let wrong = [form.delimiter, form.quote].iter().any(|mark| "\r\n\\".contains(*mark));
         if wrong || csv && form.delimiter == form.quote || form.null.contains(['\r', '\n']) {
-            let message = "COPY delimiter, quote and null text must differ, without line breaks";
+            let message = "COPY delimiter and quote must differ and cannot be a backslash; neither they \
+                nor the null string may contain a line break";
             return Err(SqlError::new(code::BAD_VALUE, message));
         }
         Ok(form)
     }
 
-    /// The line of names, where one is wanted.
+    /// Returns the header line, if one was requested.
     pub(crate) fn header(&self, names: &[&str]) -> Option<String> {
         let names = names.iter().map(|name| Some((*name).to_owned())).collect::<Vec<Field>>();
         self.header.then(|| self.line(&names))
     }
 
-    /// A row as a line.
+    /// Encodes a row as a line.
     pub(crate) fn line(&self, fields: &[Field]) -> String {
         let mut line = String::new();
         for (at, field) in fields.iter().enumerate() {
@@ -159,24 +169,24 @@ impl Form {
 
     fn write_csv(&self, text: &str, fields: usize, line: &mut String) {
         let special = [self.delimiter, self.quote, '\n', '\r'];
-        // A line of "\." alone would end the data.
+        // A line consisting of "\." would be read as the end-of-data marker.
         if !text.contains(special) && text != self.null && !(fields == 1 && text == "\\.") {
             line.push_str(text);
             return;
         }
         line.push(self.quote);
-        for letter in text.chars() {
-            if letter == self.quote || letter == self.escape {
+        for ch in text.chars() {
+            if ch == self.quote || ch == self.escape {
                 line.push(self.escape);
             }
-            line.push(letter);
+            line.push(ch);
         }
         line.push(self.quote);
     }
 
     fn write_text(&self, text: &str, line: &mut String) {
-        for letter in text.chars() {
-            match letter {
+        for ch in text.chars() {
+            match ch {
                 '\\' => line.push_str("\\\\"),
                 '\u{8}' => line.push_str("\\b"),
                 '\u{c}' => line.push_str("\\f"),
@@ -184,49 +194,49 @@ impl Form {
                 '\r' => line.push_str("\\r"),
                 '\t' => line.push_str("\\t"),
                 '\u{b}' => line.push_str("\\v"),
-                letter => {
-                    if letter == self.delimiter {
+                ch => {
+                    if ch == self.delimiter {
                         line.push('\\');
                     }
-                    line.push(letter);
+                    line.push(ch);
                 }
             }
         }
     }
 
-    /// The rows of what a client sent, with the number of the line that each begins at.
+    /// Parses the data from a client into rows, each with its starting line number.
     pub(crate) fn rows(&self, bytes: &[u8]) -> Result<Vec<(usize, Vec<Field>)>, SqlError> {
         let text = std::str::from_utf8(bytes)
-            .map_err(|_| SqlError::new("22021", "the data of COPY is not UTF-8"))?;
-        let mut rows = if self.csv { self.rows_of_csv(text)? } else { self.rows_of_text(text) };
+            .map_err(|_| SqlError::new("22021", "COPY data is not valid UTF-8"))?;
+        let mut rows = if self.csv { self.parse_csv(text)? } else { self.parse_text(text) };
         if self.header && !rows.is_empty() {
             rows.remove(0);
         }
         Ok(rows)
     }
 
-    fn rows_of_text(&self, text: &str) -> Vec<(usize, Vec<Field>)> {
+    fn parse_text(&self, text: &str) -> Vec<(usize, Vec<Field>)> {
         let mut rows = Vec::new();
         for (at, line) in text.split_terminator('\n').enumerate() {
             let line = line.strip_suffix('\r').unwrap_or(line);
             if line == "\\." {
                 break;
             }
-            rows.push((at + 1, self.fields_of_text(line)));
+            rows.push((at + 1, self.parse_text_line(line)));
         }
         rows
     }
 
-    fn fields_of_text(&self, line: &str) -> Vec<Field> {
+    fn parse_text_line(&self, line: &str) -> Vec<Field> {
         let mut fields = Vec::new();
         let (mut raw, mut text) = (String::new(), String::new());
-        let mut letters = line.chars();
+        let mut chars = line.chars();
         loop {
-            let letter = letters.next();
-            match letter {
+            let ch = chars.next();
+            match ch {
                 Some('\\') => {
                     raw.push('\\');
-                    let Some(escaped) = letters.next() else {
+                    let Some(escaped) = chars.next() else {
                         text.push('\\');
                         continue;
                     };
@@ -241,15 +251,15 @@ impl Form {
                         other => other,
                     });
                 }
-                Some(letter) if letter != self.delimiter => {
-                    raw.push(letter);
-                    text.push(letter);
+                Some(ch) if ch != self.delimiter => {
+                    raw.push(ch);
+                    text.push(ch);
                 }
                 _ => {
                     let text = std::mem::take(&mut text);
                     fields.push((raw != self.null).then_some(text));
                     raw.clear();
-                    if letter.is_none() {
+                    if ch.is_none() {
                         return fields;
                     }
                 }
@@ -257,54 +267,52 @@ impl Form {
         }
     }
 
-    fn rows_of_csv(&self, text: &str) -> Result<Vec<(usize, Vec<Field>)>, SqlError> {
+    fn parse_csv(&self, text: &str) -> Result<Vec<(usize, Vec<Field>)>, SqlError> {
         let mut rows = Vec::new();
         let mut fields: Vec<Field> = Vec::new();
         let (mut field, mut was_quoted, mut quoted) = (String::new(), false, false);
-        let (mut line, mut began) = (1, 1);
-        let mut letters = text.chars().peekable();
+        let (mut line, mut start_line) = (1, 1);
+        let mut chars = text.chars().peekable();
         let mut is_open = false;
-        while let Some(letter) = letters.next() {
+        while let Some(ch) = chars.next() {
             is_open = true;
-            line += usize::from(letter == '\n');
+            line += usize::from(ch == '\n');
             if quoted {
-                let doubles = letter == self.escape
-                    && letters
-                        .peek()
-                        .is_some_and(|next| *next == self.quote || *next == self.escape);
+                let doubles = ch == self.escape
+                    && chars.peek().is_some_and(|next| *next == self.quote || *next == self.escape);
                 if doubles {
-                    field.extend(letters.next());
-                } else if letter == self.quote {
+                    field.extend(chars.next());
+                } else if ch == self.quote {
                     quoted = false;
                 } else {
-                    field.push(letter);
+                    field.push(ch);
                 }
                 continue;
             }
-            match letter {
-                '\r' if letters.peek() == Some(&'\n') => {}
+            match ch {
+                '\r' if chars.peek() == Some(&'\n') => {}
                 '\n' => {
                     if field == "\\." && fields.is_empty() && !was_quoted {
                         return Ok(rows);
                     }
                     self.finish(&mut fields, &mut field, &mut was_quoted);
-                    rows.push((began, std::mem::take(&mut fields)));
-                    (began, is_open) = (line, false);
+                    rows.push((start_line, std::mem::take(&mut fields)));
+                    (start_line, is_open) = (line, false);
                 }
-                letter if letter == self.quote => (quoted, was_quoted) = (true, true),
-                letter if letter == self.delimiter => {
+                ch if ch == self.quote => (quoted, was_quoted) = (true, true),
+                ch if ch == self.delimiter => {
                     self.finish(&mut fields, &mut field, &mut was_quoted);
                 }
-                letter => field.push(letter),
+                ch => field.push(ch),
             }
         }
         if quoted {
-            let message = format!("unterminated CSV quoted field, which begins in line {began}");
+            let message = format!("unterminated CSV quoted field, starting at line {start_line}");
             return Err(SqlError::new("22P04", message));
         }
         if is_open {
             self.finish(&mut fields, &mut field, &mut was_quoted);
-            rows.push((began, fields));
+            rows.push((start_line, fields));
         }
         Ok(rows)
     }
@@ -316,20 +324,20 @@ impl Form {
     }
 }
 
-/// The fields of a row as the wire carries it in text.
+/// Extracts the fields of a text-format `DataRow`.
 pub(crate) fn fields(row: &DataRow) -> Result<Vec<Field>, SqlError> {
-    let broken = || SqlError::new(code::INTERNAL, "a row that is none");
+    let broken = || SqlError::new(code::INTERNAL, "malformed data row");
     let mut rest: &[u8] = &row.data;
     let mut fields = Vec::new();
-    while let Some((length, behind)) = rest.split_first_chunk::<4>() {
-        rest = behind;
+    while let Some((length, tail)) = rest.split_first_chunk::<4>() {
+        rest = tail;
         let Ok(length) = usize::try_from(i32::from_be_bytes(*length)) else {
             fields.push(None);
             continue;
         };
-        let (text, behind) = rest.split_at_checked(length).ok_or_else(broken)?;
+        let (text, tail) = rest.split_at_checked(length).ok_or_else(broken)?;
         fields.push(Some(std::str::from_utf8(text).map_err(|_| broken())?.to_owned()));
-        rest = behind;
+        rest = tail;
     }
     Ok(fields)
 }
@@ -339,9 +347,9 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn form(csv: bool) -> Form {
+    fn form(csv: bool) -> CopyFormat {
         let format = CopyOption::Format(Ident::new(if csv { "csv" } else { "text" }));
-        Form::new(&[format]).unwrap()
+        CopyFormat::new(&[format]).unwrap()
     }
 
     #[test]
@@ -373,7 +381,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_goes_out_comes_in_again(
+        fn rows_round_trip(
             csv: bool,
             rows in prop::collection::vec(
                 prop::collection::vec(prop::option::of("[a-c,\"\\\\\t\n\r.N ]{0,6}"), 2..5), 0..6),

@@ -1,6 +1,6 @@
-//! What a prepared change takes and gives back: types of its parameters, columns of its answer.
+//! Type inference for prepared writes: parameter types and result columns.
 
-use crate::change::{folded, pay, returning, split};
+use crate::change::{fold_ident, pay, returning, split_name};
 use crate::define::Relation;
 use crate::engine::Engine;
 use crate::error::SqlError;
@@ -21,20 +21,20 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// Most parameters, as in PostgreSQL's protocol.
+/// Maximum number of parameters, as in the PostgreSQL protocol.
 const PARAMETERS_MAX: usize = 65_535;
 
-/// Types of parameters by their number, as far as columns tell.
-type Found = BTreeMap<usize, Type>;
+/// Inferred parameter types, by parameter number.
+type ParameterTypes = BTreeMap<usize, Type>;
 
-/// Types of the parameters of a change, and the columns that it answers with.
+/// Returns the parameter types of a write, and the schema of the rows that it returns, if any.
 pub(crate) async fn change(
     engine: &Engine,
     scope: &Arc<Scope>,
     statement: &Statement,
 ) -> Result<(Vec<Type>, Option<SchemaRef>), SqlError> {
     let target = target(scope, statement);
-    let mut found = Found::new();
+    let mut found = ParameterTypes::new();
     if let Some((relation, _)) = &target {
         found = from_columns(relation, statement);
     }
@@ -42,13 +42,13 @@ pub(crate) async fn change(
     if count > PARAMETERS_MAX {
         return Err(SqlError::new(crate::error::code::LIMIT_EXCEEDED, "too many parameters"));
     }
-    let fallback = planned(engine, scope, statement).await?;
+    let fallback = from_plan(engine, scope, statement).await?;
     let types = (1..=count).map(|number| {
         let known = found.remove(&number).or_else(|| fallback.get(&number).cloned());
         known.unwrap_or(Type::TEXT)
     });
     let types = types.collect();
-    if pay::pays(statement) {
+    if pay::is_payment(statement) {
         return Ok((types, Some(pay::schema())));
     }
     let returned = match (returning_of(statement), &target) {
@@ -60,16 +60,16 @@ pub(crate) async fn change(
     Ok((types, returned))
 }
 
-/// Types of the parameters of the query inside of a change: of the arguments of payments, or of
-/// what is inserted.
-async fn planned(
+/// Infers parameter types by planning the query inside a write: the arguments of a payment, or the
+/// source of an INSERT.
+async fn from_plan(
     engine: &Engine,
     scope: &Arc<Scope>,
     statement: &Statement,
-) -> Result<Found, SqlError> {
-    let mut found = Found::new();
+) -> Result<ParameterTypes, SqlError> {
+    let mut found = ParameterTypes::new();
     let query = match statement {
-        _ if pay::pays(statement) => {
+        _ if pay::is_payment(statement) => {
             let (query, arguments) = pay::arguments_of(statement)?;
             if let Some(number) = arguments.get(3).and_then(params::number) {
                 found.insert(number, Type::NUMERIC);
@@ -95,38 +95,38 @@ async fn planned(
     Ok(found)
 }
 
-/// The highest number of a parameter.
+/// Returns the highest parameter number.
 fn count(statement: &Statement) -> usize {
-    struct Highest(usize);
-    impl Visitor for Highest {
+    struct MaxParameter(usize);
+    impl Visitor for MaxParameter {
         type Break = ();
         fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
             self.0 = self.0.max(params::number(expr).unwrap_or(0));
             ControlFlow::Continue(())
         }
     }
-    let mut highest = Highest(0);
-    let _ = statement.show(&mut highest);
+    let mut highest = MaxParameter(0);
+    let _ = statement.walk(&mut highest);
     highest.0
 }
 
-/// The table that a change is of, and what it is called in the statement.
+/// Returns the target table of a write and its alias in the statement.
 fn target(scope: &Scope, statement: &Statement) -> Option<(Arc<Relation>, String)> {
     let find = |name: &ObjectName, alias: Option<String>| {
-        let (schema, name) = split(name).ok()?;
+        let (schema, name) = split_name(name).ok()?;
         let relation = scope.catalog.table(&schema, &name).ok()?;
         Some((Arc::clone(relation), alias.unwrap_or(name)))
     };
     let of_table = |table: &TableWithJoins| match &table.relation {
         TableFactor::Table { name, alias, .. } => {
-            find(name, alias.as_ref().map(|alias| folded(&alias.name)))
+            find(name, alias.as_ref().map(|alias| fold_ident(&alias.name)))
         }
         _ => None,
     };
     match statement {
         Statement::Insert(insert) => match &insert.table {
             TableObject::TableName(name) => {
-                find(name, insert.table_alias.as_ref().map(|alias| folded(&alias.alias)))
+                find(name, insert.table_alias.as_ref().map(|alias| fold_ident(&alias.alias)))
             }
             _ => None,
         },
@@ -158,34 +158,34 @@ async fn schema(
     let mut scope = scope.as_ref().clone();
     if let Some(definition) = relation.record.table() {
         let empty = MemTable::try_new(cells::schema(definition), vec![vec![]])?;
-        scope.brought.insert(returning::WRITTEN.to_owned(), Arc::new(empty));
+        scope.local_tables.insert(returning::WRITTEN.to_owned(), Arc::new(empty));
     }
     let plan = engine.plan(&Arc::new(scope), returning::query(alias, items)?).await?;
     Ok(Arc::new(plan.schema().as_arrow().clone()))
 }
 
-/// Parameters that stand for a column: values of INSERT, of SET, and what columns are compared
-/// with.
-fn from_columns(relation: &Relation, statement: &Statement) -> Found {
-    let Some(definition) = relation.record.table() else { return Found::new() };
+/// Infers parameter types from the target table's columns, for INSERT values, SET values and
+/// comparisons.
+fn from_columns(relation: &Relation, statement: &Statement) -> ParameterTypes {
+    let Some(definition) = relation.record.table() else { return ParameterTypes::new() };
     let kind = |name: &str| {
         definition.columns.iter().find(|column| column.name == name).map(|column| column.kind)
     };
-    let mut found = Found::new();
-    let mut note = |expr: &Expr, of: Option<ColumnType>| {
+    let mut found = ParameterTypes::new();
+    let mut infer = |expr: &Expr, of: Option<ColumnType>| {
         if let (Some(number), Some(of)) = (params::number(expr), of) {
             found.insert(number, encode::type_of_column(of));
         }
     };
-    let sets = |assignments: &[Assignment], note: &mut dyn FnMut(&Expr, Option<ColumnType>)| {
+    let sets = |assignments: &[Assignment], infer: &mut dyn FnMut(&Expr, Option<ColumnType>)| {
         for assignment in assignments {
             match (&assignment.target, &assignment.value) {
                 (AssignmentTarget::ColumnName(name), value) => {
-                    note(value, split(name).ok().and_then(|(_, name)| kind(&name)));
+                    infer(value, split_name(name).ok().and_then(|(_, name)| kind(&name)));
                 }
                 (AssignmentTarget::Tuple(names), Expr::Tuple(values)) => {
                     for (name, value) in names.iter().zip(values) {
-                        note(value, split(name).ok().and_then(|(_, name)| kind(&name)));
+                        infer(value, split_name(name).ok().and_then(|(_, name)| kind(&name)));
                     }
                 }
                 _ => {}
@@ -199,7 +199,7 @@ fn from_columns(relation: &Relation, statement: &Statement) -> Found {
                 false => insert
                     .columns
                     .iter()
-                    .map(|name| split(name).map_or_else(|_| String::new(), |(_, name)| name))
+                    .map(|name| split_name(name).map_or_else(|_| String::new(), |(_, name)| name))
                     .collect(),
             };
             let body = insert.source.as_ref().map(|query| query.body.as_ref());
@@ -210,77 +210,81 @@ fn from_columns(relation: &Relation, statement: &Statement) -> Found {
                 _ => Vec::new(),
             };
             for row in rows {
-                row.iter().zip(&names).for_each(|(expr, name)| note(expr, kind(name)));
+                row.iter().zip(&names).for_each(|(expr, name)| infer(expr, kind(name)));
             }
             if let Some(SetExpr::Select(select)) = body {
                 for (item, name) in select.projection.iter().zip(&names) {
                     if let SelectItem::UnnamedExpr(expr) = item {
-                        note(expr, kind(name));
+                        infer(expr, kind(name));
                     }
                 }
             }
             if let Some(OnInsert::OnConflict(on)) = &insert.on
                 && let OnConflictAction::DoUpdate(update) = &on.action
             {
-                sets(&update.assignments, &mut note);
+                sets(&update.assignments, &mut infer);
             }
         }
-        Statement::Update(update) => sets(&update.assignments, &mut note),
+        Statement::Update(update) => sets(&update.assignments, &mut infer),
         _ => {}
     }
-    compared(statement, &kind, &mut found);
+    from_comparisons(statement, &kind, &mut found);
     found
 }
 
-/// Parameters that columns are compared with.
-fn compared(statement: &Statement, kind: &dyn Fn(&str) -> Option<ColumnType>, found: &mut Found) {
-    struct Compared<'a> {
+/// Infers the types of parameters that are compared with columns.
+fn from_comparisons(
+    statement: &Statement,
+    kind: &dyn Fn(&str) -> Option<ColumnType>,
+    found: &mut ParameterTypes,
+) {
+    struct ComparisonVisitor<'a> {
         kind: &'a dyn Fn(&str) -> Option<ColumnType>,
-        found: &'a mut Found,
+        found: &'a mut ParameterTypes,
     }
-    impl Compared<'_> {
+    impl ComparisonVisitor<'_> {
         fn of(&self, expr: &Expr) -> Option<ColumnType> {
             match expr {
-                Expr::Identifier(ident) => (self.kind)(&folded(ident)),
-                Expr::CompoundIdentifier(parts) => (self.kind)(&folded(parts.last()?)),
+                Expr::Identifier(ident) => (self.kind)(&fold_ident(ident)),
+                Expr::CompoundIdentifier(parts) => (self.kind)(&fold_ident(parts.last()?)),
                 Expr::Nested(inner) => self.of(inner),
                 _ => None,
             }
         }
 
-        fn note(&mut self, expr: &Expr, of: Option<ColumnType>) {
+        fn infer(&mut self, expr: &Expr, of: Option<ColumnType>) {
             if let (Some(number), Some(of)) = (params::number(expr), of) {
                 self.found.entry(number).or_insert_with(|| encode::type_of_column(of));
             }
         }
     }
-    impl Visitor for Compared<'_> {
+    impl Visitor for ComparisonVisitor<'_> {
         type Break = ();
         fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
             match expr {
-                Expr::BinaryOp { left, op, right } if is_of_one_type(op) => {
-                    let (of_left, of_right) = (self.of(left), self.of(right));
-                    self.note(right, of_left);
-                    self.note(left, of_right);
+                Expr::BinaryOp { left, op, right } if has_same_type_operands(op) => {
+                    let (left_type, right_type) = (self.of(left), self.of(right));
+                    self.infer(right, left_type);
+                    self.infer(left, right_type);
                 }
                 Expr::InList { expr, list, .. } => {
                     let of = self.of(expr);
-                    list.iter().for_each(|item| self.note(item, of));
+                    list.iter().for_each(|item| self.infer(item, of));
                 }
                 Expr::Between { expr, low, high, .. } => {
                     let of = self.of(expr);
-                    self.note(low, of);
-                    self.note(high, of);
+                    self.infer(low, of);
+                    self.infer(high, of);
                 }
                 _ => {}
             }
             ControlFlow::Continue(())
         }
     }
-    let _ = statement.show(&mut Compared { kind, found });
+    let _ = statement.walk(&mut ComparisonVisitor { kind, found });
 }
 
-fn is_of_one_type(op: &BinaryOperator) -> bool {
+fn has_same_type_operands(op: &BinaryOperator) -> bool {
     use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, Minus, Multiply, NotEq, Plus};
     matches!(op, Eq | NotEq | Lt | LtEq | Gt | GtEq | Plus | Minus | Multiply)
 }

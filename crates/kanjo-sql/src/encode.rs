@@ -1,9 +1,9 @@
-//! Rows as the wire carries them, in text and in binary.
+//! Encodes result rows in the text and binary formats of the PostgreSQL wire protocol.
 
 use crate::dialect::{arrays, intervals, shown};
 use crate::error::{SqlError, code};
 use crate::tables::cells::WIRE_TYPE;
-use crate::tables::values::DISPLAY_PLACES;
+use crate::tables::values::DISPLAY_SCALE;
 use bytes::{BufMut, BytesMut};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
@@ -20,12 +20,12 @@ use pgwire::messages::data::DataRow;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-/// Microseconds from 1970 to 2000, where PostgreSQL begins to count.
+/// Microseconds from the Unix epoch to PostgreSQL's epoch (2000-01-01).
 const EPOCH_US: i64 = 946_684_800_000_000;
-/// The same in days.
+/// Days from the Unix epoch to PostgreSQL's epoch.
 const EPOCH_DAYS: i32 = 10_957;
 
-/// PostgreSQL's type for one of the engine's.
+/// Returns the PostgreSQL type for an Arrow type.
 pub(crate) fn wire_type(of: &DataType) -> Type {
     match of {
         DataType::Boolean => Type::BOOL,
@@ -55,7 +55,7 @@ pub(crate) fn wire_type(of: &DataType) -> Type {
     }
 }
 
-/// PostgreSQL's type for a column of a table of users.
+/// Returns the PostgreSQL type for a column of a user table.
 pub(crate) fn type_of_column(kind: ColumnType) -> Type {
     match kind {
         ColumnType::Boolean => Type::BOOL,
@@ -72,7 +72,7 @@ pub(crate) fn type_of_column(kind: ColumnType) -> Type {
     }
 }
 
-/// PostgreSQL's type for a field: the engine keeps some of them as texts and says so beside.
+/// Returns the PostgreSQL type for a field, honouring the wire type in its metadata.
 pub(crate) fn field_type(field: &Field) -> Type {
     match field.metadata().get(WIRE_TYPE).map(String::as_str) {
         Some("uuid") if field.data_type().is_string() => Type::UUID,
@@ -81,8 +81,8 @@ pub(crate) fn field_type(field: &Field) -> Type {
     }
 }
 
-/// The engine's type that values of a wire type are brought to before they are written.
-fn plain_type(of: &Type) -> DataType {
+/// Returns the Arrow type that values are cast to before they are encoded as a wire type.
+fn arrow_type(of: &Type) -> DataType {
     match *of {
         Type::BOOL => DataType::Boolean,
         Type::INT2 => DataType::Int16,
@@ -92,13 +92,13 @@ fn plain_type(of: &Type) -> DataType {
         Type::FLOAT8 => DataType::Float64,
         Type::BYTEA => DataType::Binary,
         Type::DATE => DataType::Date32,
-        // Always UTC: the zone is written behind it.
+        // Always UTC; the zone is appended when encoding.
         Type::TIMESTAMP | Type::TIMESTAMPTZ => DataType::Timestamp(TimeUnit::Microsecond, None),
         _ => DataType::Utf8,
     }
 }
 
-/// Columns of a result.
+/// Describes the columns of a result.
 pub(crate) fn fields(schema: &Schema, format: Option<&Format>) -> Result<Vec<FieldInfo>, SqlError> {
     if let Some(Format::Individual(codes)) = format
         && codes.len() != schema.fields().len()
@@ -112,12 +112,12 @@ pub(crate) fn fields(schema: &Schema, format: Option<&Format>) -> Result<Vec<Fie
     }
     let fields = schema.fields().iter().enumerate().map(|(at, field)| {
         let format = format.map_or(FieldFormat::Text, |format| format.format_for(at));
-        // Of columns of one name in a sub-query, the engine numbers all but the first one.
+        // DataFusion appends `:n` to duplicate column names in a subquery, except for the first.
         let name = shown(field.name());
         let name = match name.rsplit_once(':') {
             Some((plain, number))
                 if number.bytes().all(|digit| digit.is_ascii_digit())
-                    && before(schema, at).any(|name| name == plain) =>
+                    && preceding_names(schema, at).any(|name| name == plain) =>
             {
                 plain
             }
@@ -128,47 +128,47 @@ pub(crate) fn fields(schema: &Schema, format: Option<&Format>) -> Result<Vec<Fie
     Ok(fields.collect())
 }
 
-/// Names of the columns before one.
-fn before(schema: &Schema, at: usize) -> impl Iterator<Item = &str> {
+/// Returns the names of the columns before index `at`.
+fn preceding_names(schema: &Schema, at: usize) -> impl Iterator<Item = &str> {
     schema.fields().iter().take(at).map(|field| shown(field.name()))
 }
 
-/// The texts of values, as they are written on the wire; nothing for null.
+/// Returns the text encoding of each value; `None` is NULL.
 pub(crate) fn texts(array: &ArrayRef, field: &Field) -> Result<Vec<Option<String>>, SqlError> {
     let of = &field_type(field);
-    let column = Ready { array: ready(array, of)?, of, binary: false };
+    let column = WireColumn { array: cast_for_wire(array, of)?, of, binary: false };
     let text = |row| {
         let mut text = String::new();
-        let is_there = column.array.is_valid(row);
-        if is_there {
+        let is_present = column.array.is_valid(row);
+        if is_present {
             write_text(&column, row, &mut text)?;
         }
-        Ok(is_there.then_some(text))
+        Ok(is_present.then_some(text))
     };
     (0..array.len()).map(text).collect()
 }
 
-/// A column of a batch, ready to be written.
-struct Ready<'a> {
+/// A column of a batch, cast for encoding.
+struct WireColumn<'a> {
     array: ArrayRef,
     of: &'a Type,
     binary: bool,
 }
 
-/// The rows of a batch.
+/// Encodes the rows of a batch.
 pub(crate) fn rows(batch: &RecordBatch, fields: &[FieldInfo]) -> Result<Vec<DataRow>, SqlError> {
     if batch.num_columns() != fields.len() {
-        let message = "the result has other columns than were described";
+        let message = "the result columns differ from the described columns";
         return Err(SqlError::new(code::INTERNAL, message));
     }
-    let columns: Vec<Ready<'_>> = batch
+    let columns: Vec<WireColumn<'_>> = batch
         .columns()
         .iter()
         .zip(fields)
         .map(|(array, field)| {
             let of = field.datatype();
             let binary = field.format() == FieldFormat::Binary;
-            Ok(Ready { array: ready(array, of)?, of, binary })
+            Ok(WireColumn { array: cast_for_wire(array, of)?, of, binary })
         })
         .collect::<Result<_, SqlError>>()?;
     let count = i16::try_from(columns.len());
@@ -183,9 +183,9 @@ pub(crate) fn rows(batch: &RecordBatch, fields: &[FieldInfo]) -> Result<Vec<Data
     Ok(rows)
 }
 
-/// A value behind its length, or that it is null.
+/// Writes a length-prefixed value, or the NULL marker.
 fn value(
-    column: &Ready<'_>,
+    column: &WireColumn<'_>,
     row: usize,
     text: &mut String,
     out: &mut BytesMut,
@@ -211,22 +211,22 @@ fn value(
     Ok(())
 }
 
-fn ready(array: &ArrayRef, of: &Type) -> Result<ArrayRef, SqlError> {
+fn cast_for_wire(array: &ArrayRef, of: &Type) -> Result<ArrayRef, SqlError> {
     let decimal = matches!(array.data_type(), DataType::Decimal128(..) | DataType::Decimal256(..));
     if *of == Type::NUMERIC && decimal || arrays::element_of(of).is_some() {
         return Ok(Arc::clone(array));
     }
     if *of == Type::INTERVAL {
-        return intervals::ready(array);
+        return intervals::normalize(array);
     }
-    let plain = plain_type(of);
+    let plain = arrow_type(of);
     if *array.data_type() == plain {
         return Ok(Arc::clone(array));
     }
     let strict = CastOptions { safe: false, ..CastOptions::default() };
     if let DataType::Timestamp(unit, Some(_)) = array.data_type() {
         let naive = DataType::Timestamp(*unit, None);
-        // The number stays what it is: only the zone goes.
+        // Drop the time zone without changing the value.
         let data = array.to_data().into_builder().data_type(naive).build()?;
         let naive = datafusion::arrow::array::make_array(data);
         return Ok(cast_with_options(&naive, &plain, &strict)?);
@@ -234,7 +234,7 @@ fn ready(array: &ArrayRef, of: &Type) -> Result<ArrayRef, SqlError> {
     if plain != DataType::Utf8 {
         return Ok(cast_with_options(array, &plain, &strict)?);
     }
-    // Lists, intervals and the like: in words.
+    // Lists, intervals and similar types are sent as text.
     match cast_with_options(array, &plain, &strict) {
         Ok(text) => Ok(text),
         Err(_) => {
@@ -258,8 +258,9 @@ fn numeric_text(array: &ArrayRef, row: usize, text: &mut String) {
         DataType::Decimal256(_, places) => {
             let array = array.as_primitive::<datafusion::arrow::datatypes::Decimal256Type>();
             text.push_str(&array.value_as_string(row));
-            // Of the places that some token could have, those that this amount needs.
-            if *places == DISPLAY_PLACES && text.contains('.') {
+            // Display amounts have the largest scale that any token can have, so trim the trailing
+            // zeros.
+            if *places == DISPLAY_SCALE && text.contains('.') {
                 let kept = text.trim_end_matches('0').trim_end_matches('.').len();
                 text.truncate(kept);
             }
@@ -268,7 +269,7 @@ fn numeric_text(array: &ArrayRef, row: usize, text: &mut String) {
     }
 }
 
-fn write_text(column: &Ready<'_>, row: usize, text: &mut String) -> Result<(), SqlError> {
+fn write_text(column: &WireColumn<'_>, row: usize, text: &mut String) -> Result<(), SqlError> {
     let array = &column.array;
     if let Some(element) = arrays::element_of(column.of) {
         return array_text(array, row, element, text);
@@ -306,16 +307,16 @@ fn write_text(column: &Ready<'_>, row: usize, text: &mut String) -> Result<(), S
     Ok(())
 }
 
-/// The elements of an array, ready to be written.
+/// Returns the elements of an array value, cast for encoding.
 fn elements<'a>(
     array: &ArrayRef,
     row: usize,
     of: &'a Type,
     binary: bool,
-) -> Result<Ready<'a>, SqlError> {
+) -> Result<WireColumn<'a>, SqlError> {
     let list = array.as_list_opt::<i32>();
-    let list = list.ok_or_else(|| SqlError::new(code::INTERNAL, "an array that is none"))?;
-    Ok(Ready { array: ready(&list.value(row), of)?, of, binary })
+    let list = list.ok_or_else(|| SqlError::new(code::INTERNAL, "expected a list array"))?;
+    Ok(WireColumn { array: cast_for_wire(&list.value(row), of)?, of, binary })
 }
 
 fn array_text(array: &ArrayRef, row: usize, of: &Type, text: &mut String) -> Result<(), SqlError> {
@@ -325,11 +326,11 @@ fn array_text(array: &ArrayRef, row: usize, of: &Type, text: &mut String) -> Res
         if at > 0 {
             whole.push(',');
         }
-        let is_there = elements.array.is_valid(at);
-        if is_there {
+        let is_present = elements.array.is_valid(at);
+        if is_present {
             write_text(&elements, at, &mut element)?;
         }
-        arrays::push(&mut whole, is_there.then_some(&element));
+        arrays::push(&mut whole, is_present.then_some(&element));
     }
     whole.push('}');
     *text = whole;
@@ -345,12 +346,12 @@ fn array_binary(
 ) -> Result<(), SqlError> {
     let elements = elements(array, row, of, true)?;
     let count = elements.array.len();
-    arrays::begin(out, of, count, elements.array.null_count() > 0);
+    arrays::write_binary_header(out, of, count, elements.array.null_count() > 0);
     (0..count).try_for_each(|at| value(&elements, at, text, out))
 }
 
 fn push(text: &mut String, number: impl std::fmt::Display) {
-    // Writing into a string can't fail.
+    // Writing to a `String` cannot fail.
     let _ = write!(text, "{number}");
 }
 
@@ -373,7 +374,7 @@ fn write_value(
 }
 
 fn binary(
-    column: &Ready<'_>,
+    column: &WireColumn<'_>,
     row: usize,
     text: &mut String,
     out: &mut BytesMut,
@@ -406,11 +407,11 @@ fn binary(
         Type::UUID => {
             let text = array.as_string::<i32>().value(row).replace('-', "");
             let bytes = hex::decode(text);
-            let bytes = bytes.map_err(|_| SqlError::new(code::INTERNAL, "a uuid is none"))?;
+            let bytes = bytes.map_err(|_| SqlError::new(code::INTERNAL, "invalid uuid"))?;
             out.put_slice(&bytes);
         }
         Type::JSONB => {
-            // The version of the format.
+            // The jsonb format version.
             out.put_u8(1);
             out.put_slice(array.as_string::<i32>().value(row).as_bytes());
         }
@@ -419,7 +420,8 @@ fn binary(
     Ok(())
 }
 
-/// A decimal number in PostgreSQL's binary form: groups of four digits around the point.
+/// Writes a decimal number in PostgreSQL's binary format: base-10,000 digits aligned at the decimal
+/// point.
 pub(crate) fn numeric(text: &str, out: &mut BytesMut) -> Result<(), SqlError> {
     let wrong = || SqlError::new(code::INTERNAL, format!("'{text}' is not a decimal number"));
     let (negative, digits) = match text.strip_prefix('-') {

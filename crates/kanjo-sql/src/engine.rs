@@ -1,23 +1,24 @@
-//! Plans and runs queries, each on a snapshot of its own and within its limits.
+//! The query engine: plans and runs queries with DataFusion, each on its own snapshot and within
+//! its resource limits.
 
-use crate::browse::{Models, Setting, World, Worlds, settings};
-use crate::catalog::{Catalog, Catalogs};
-use crate::change::Numbers;
+use crate::browse::{CatalogContext, CatalogContextSource, SchemaCache, Setting, settings};
+use crate::catalog::{Catalog, CatalogCache};
+use crate::change::IdentityCounters;
 use crate::change::lookup::Indexes;
 use crate::checked::{self, CheckedArithmetic};
 use crate::dialect;
 use crate::error::{SqlError, code};
 use crate::lengths;
 use crate::limits::{Limits, StatementPool};
-use crate::past::{self, Past};
-use crate::patience::Yielding;
+use crate::past::{self, CachedLog};
+use crate::patience::CooperativeYieldRule;
 use crate::proofs;
 use crate::roles::Roles;
 use crate::session::Session;
-use crate::tables::names::{Database, OfStatement, Source};
+use crate::tables::names::{Database, ScopeSource, StatementSource};
 use crate::tables::scan::Scope;
 use crate::tables::{LogProvider, RowProvider, access, logs, rows};
-use crate::transaction::{Drafts, Reads};
+use crate::transaction::{ReadSet, WriteSet};
 use async_trait::async_trait;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::catalog::{
@@ -38,69 +39,69 @@ use datafusion::prelude::{SQLOptions, SessionConfig, SessionContext};
 use datafusion::sql::parser;
 use datafusion::sql::sqlparser::ast::Statement;
 use futures_util::TryStreamExt as _;
-use kanjo_access::door::{Door, DoorLimits};
+use kanjo_access::door::{Authenticator, ClientLimits};
 use kanjo_client::Client;
 use kanjo_types::UserId;
-use kanjo_view::{LogSource, Snapshot, View};
+use kanjo_view::{LogSource, MvccStore, Snapshot};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Name of the one database.
+/// The name of the only database.
 pub(crate) const DATABASE: &str = "kanjo";
 
-/// How long a statement waits for the view to reach the newest final block.
+/// Maximum time that a statement waits for the MVCC store to reach the newest final block.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
-/// Plans and runs queries.
+/// The query engine, shared by all sessions.
 pub(crate) struct Engine {
     base: Arc<SessionState>,
     fixed: Arc<MemoryCatalogProvider>,
-    view: Arc<View>,
+    store: Arc<MvccStore>,
     log: Arc<dyn LogSource>,
-    /// The log for readers of the past.
-    pub past: Arc<Past>,
-    catalogs: Catalogs,
-    described: Arc<Described>,
+    /// Block log access for temporal queries.
+    pub past: Arc<CachedLog>,
+    catalogs: CatalogCache,
+    metadata: Arc<CatalogMetadata>,
     memory: Arc<dyn MemoryPool>,
-    /// Where transactions are submitted.
+    /// The client through which transactions are submitted.
     pub client: Option<Arc<Client>>,
     pub chain: kanjo_types::ChainId,
     pub roles: Roles,
-    pub numbers: Numbers,
+    pub numbers: IdentityCounters,
     pub indexes: Indexes,
     pub limits: Limits,
-    /// Who comes in, and what is noted of it.
-    pub door: Arc<Door>,
-    pub door_limits: DoorLimits,
+    /// Authentication, signing policy and the audit log.
+    pub authenticator: Arc<Authenticator>,
+    pub client_limits: ClientLimits,
 }
 
-/// What an engine is made of.
-pub(crate) struct Parts {
-    pub view: Arc<View>,
+/// The inputs for constructing an engine.
+pub(crate) struct EngineConfig {
+    pub store: Arc<MvccStore>,
     pub log: Arc<dyn LogSource>,
     pub client: Option<Arc<Client>>,
     pub chain: kanjo_types::ChainId,
     pub roles: Roles,
     pub limits: Limits,
-    pub door: Arc<Door>,
+    pub authenticator: Arc<Authenticator>,
 }
 
 impl Engine {
-    pub(crate) fn new(parts: Parts) -> Result<Self, SqlError> {
-        let Parts { view, log, client, chain, roles, limits, door } = parts;
+    pub(crate) fn new(parts: EngineConfig) -> Result<Self, SqlError> {
+        let EngineConfig { store, log, client, chain, roles, limits, authenticator } = parts;
         let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let mut config = SessionConfig::new()
             .with_default_catalog_and_schema(DATABASE, "public")
             .with_create_default_catalog_and_schema(false)
-            // Its own: see `browse`.
+            // Kanjo implements its own system catalog.
             .with_information_schema(false)
             .with_target_partitions(threads.min(4))
             .with_batch_size(4_096);
         let options = config.options_mut();
         options.sql_parser.dialect = datafusion::common::config::Dialect::PostgreSQL;
-        // Money: 1.5 is a decimal.
+        // Literals such as 1.5 must be exact decimals, because they can be money.
         options.sql_parser.parse_float_as_decimal = true;
         options.execution.time_zone = Some("UTC".to_owned());
         let memory: Arc<dyn MemoryPool> = Arc::new(GreedyMemoryPool::new(limits.memory_bytes_max));
@@ -114,7 +115,7 @@ impl Engine {
         let public: Arc<dyn SchemaProvider> = Arc::new(MemorySchemaProvider::new());
         register(public.as_ref())?;
         datafusion::catalog::CatalogProvider::register_schema(fixed.as_ref(), "public", public)?;
-        let log_schema = access::log_schema(&door)?;
+        let log_schema = access::log_schema(&authenticator)?;
         datafusion::catalog::CatalogProvider::register_schema(
             fixed.as_ref(),
             "kanjo_log",
@@ -125,9 +126,9 @@ impl Engine {
             .with_runtime_env(runtime)
             .with_default_features();
         let value_max = limits.statement_memory_bytes_max;
-        let state = dialect::planned(builder)
+        let state = dialect::configure(builder)
             .with_analyzer_rule(Arc::new(CheckedArithmetic::new(value_max)))
-            .with_physical_optimizer_rule(Arc::new(Yielding))
+            .with_physical_optimizer_rule(Arc::new(CooperativeYieldRule))
             .build();
         let context = SessionContext::new_with_state(state);
         dialect::register(&context)?;
@@ -135,18 +136,19 @@ impl Engine {
         checked::aggregates().into_iter().for_each(|aggregate| context.register_udaf(aggregate));
         proofs::functions().for_each(|function| context.register_udf(function));
         let base = Arc::new(context.state());
-        let past = Arc::new(Past::new(Arc::clone(&log)));
-        let described = Arc::new(Described { models: Models::default(), roles: roles.clone() });
-        let numbers = Numbers::default();
-        let door_limits = limits.of_door();
+        let past = Arc::new(CachedLog::new(Arc::clone(&log)));
+        let metadata =
+            Arc::new(CatalogMetadata { models: SchemaCache::default(), roles: roles.clone() });
+        let numbers = IdentityCounters::default();
+        let client_limits = limits.client_limits();
         Ok(Self {
             base,
             fixed,
-            view,
+            store,
             log,
             past,
-            catalogs: Catalogs::default(),
-            described,
+            catalogs: CatalogCache::default(),
+            metadata,
             memory,
             client,
             chain,
@@ -154,31 +156,32 @@ impl Engine {
             numbers,
             indexes: Indexes::default(),
             limits,
-            door,
-            door_limits,
+            authenticator,
+            client_limits,
         })
     }
 
-    /// A snapshot that has every block that was final when it was asked for, and at least `height`.
+    /// Returns a snapshot that includes every block that was final at the time of the call, and at
+    /// least `height`.
     pub(crate) async fn snapshot(&self, height: u64) -> Result<Arc<Snapshot>, SqlError> {
         let newest = self.log.newest().max(height);
-        let give_up_at = tokio::time::Instant::now() + CATCH_UP_MAX;
-        while self.view.height() < newest {
-            if tokio::time::Instant::now() >= give_up_at {
-                let message = "the tables are behind the newest block; try again";
+        let deadline = tokio::time::Instant::now() + CATCH_UP_MAX;
+        while self.store.height() < newest {
+            if tokio::time::Instant::now() >= deadline {
+                let message = "the SQL tables have not caught up with the newest block; try again";
                 return Err(SqlError::new("55000", message));
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        Ok(Arc::new(self.view.snapshot()?))
+        Ok(Arc::new(self.store.snapshot()?))
     }
 
-    /// What a statement reads.
+    /// Creates the scope from which a statement reads.
     pub(crate) fn scope(
         &self,
         snapshot: Arc<Snapshot>,
-        drafts: Arc<Drafts>,
-        reads: Option<Arc<Mutex<Reads>>>,
+        drafts: Arc<WriteSet>,
+        reads: Option<Arc<Mutex<ReadSet>>>,
         user: Option<UserId>,
     ) -> Result<Scope, SqlError> {
         let catalog = self.catalog(&snapshot, &drafts)?;
@@ -189,36 +192,36 @@ impl Engine {
             log,
             past: Arc::clone(&self.past),
             as_of: None,
-            drafts,
+            writes: drafts,
             reads,
             catalog,
             user,
-            enforce: true,
-            brought,
+            enforce_privileges: true,
+            local_tables: brought,
             resolved,
-            views,
-            seen: None,
-            described: Arc::clone(&self.described),
+            view_expansions: views,
+            scanned: None,
+            metadata: Arc::clone(&self.metadata),
         })
     }
 
-    /// What queries of the catalog look at.
-    pub(crate) async fn world(
+    /// Builds the context for a query of the system catalog.
+    pub(crate) async fn catalog_context(
         &self,
         scope: &Arc<Scope>,
         role: String,
         settings: Vec<Setting>,
-    ) -> Result<World, SqlError> {
+    ) -> Result<CatalogContext, SqlError> {
         let database = |scope| database(&self.base, &self.fixed, &scope, 0);
-        let model = self.described.models.of(scope, database).await?;
-        Ok(World::new(model, &self.roles, role, settings))
+        let model = self.metadata.models.get(scope, database).await?;
+        Ok(CatalogContext::new(model, &self.roles, role, settings))
     }
 
-    /// The relations of a snapshot; those of a height are read once.
+    /// Returns the catalog of a snapshot. It is cached per height unless there is uncommitted DDL.
     pub(crate) fn catalog(
         &self,
         snapshot: &Snapshot,
-        drafts: &Drafts,
+        drafts: &WriteSet,
     ) -> Result<Arc<Catalog>, SqlError> {
         if !drafts.relations.is_empty() {
             return Ok(Arc::new(Catalog::read(snapshot, drafts)?));
@@ -226,13 +229,13 @@ impl Engine {
         self.catalogs.at(snapshot)
     }
 
-    /// One statement's share of the memory for all.
+    /// Returns a memory pool for one statement, which draws on the shared pool.
     pub(crate) fn statement_memory(&self) -> Arc<dyn MemoryPool> {
         let bytes_max = self.limits.statement_memory_bytes_max;
         Arc::new(StatementPool::new(Arc::clone(&self.memory), bytes_max))
     }
 
-    /// What the plan of one statement runs in: with memory of its own.
+    /// Creates the task context for one statement, with its own memory pool.
     fn task(&self, session: &SessionState) -> Result<Arc<TaskContext>, SqlError> {
         let runtime = RuntimeEnvBuilder::from_runtime_env(self.base.runtime_env())
             .with_memory_pool(self.statement_memory())
@@ -240,15 +243,15 @@ impl Engine {
         Ok(Arc::new(TaskContext::from(session).with_runtime(runtime)))
     }
 
-    /// What a name means in a scope.
+    /// Resolves a table name in a scope.
     pub(crate) async fn table(
         &self,
         scope: &Arc<Scope>,
         schema: &str,
         name: &str,
     ) -> Result<Option<Arc<dyn TableProvider>>, SqlError> {
-        let source: Arc<dyn Source> =
-            Arc::new(OfStatement { scope: Arc::clone(scope), base: Arc::clone(&self.base) });
+        let source: Arc<dyn ScopeSource> =
+            Arc::new(StatementSource { scope: Arc::clone(scope), base: Arc::clone(&self.base) });
         let database = Database { fixed: Arc::clone(&self.fixed), source, depth: 0 };
         let schema = datafusion::catalog::CatalogProvider::schema(&database, schema);
         match schema {
@@ -257,15 +260,15 @@ impl Engine {
         }
     }
 
-    /// The plan of a query, parameters still open.
+    /// Plans a query, leaving its parameters unbound.
     pub(crate) async fn plan(
         &self,
         scope: &Arc<Scope>,
         mut statement: Statement,
     ) -> Result<LogicalPlan, SqlError> {
         let scope = &past::resolve(self, scope, &mut statement).await?;
-        dialect::mend(&mut statement);
-        let state = begun(session_state(&self.base, &self.fixed, scope, 0));
+        dialect::normalize(&mut statement);
+        let state = with_start_time(session_state(&self.base, &self.fixed, scope, 0));
         let statement = parser::Statement::Statement(Box::new(statement));
         let plan = state.statement_to_plan(statement).await?;
         let options = SQLOptions::new()
@@ -275,11 +278,11 @@ impl Engine {
         options
             .verify_plan(&plan)
             .map_err(|error| SqlError::not_supported(error.strip_backtrace()))?;
-        bound(&plan)?;
+        check_plan_size(&plan)?;
         Ok(plan)
     }
 
-    /// Runs a plan.
+    /// Binds the parameters and executes a plan.
     pub(crate) async fn run(
         &self,
         scope: &Arc<Scope>,
@@ -291,13 +294,13 @@ impl Engine {
             false => plan.with_param_values(ParamValues::from(parameters))?,
         };
         let plan = proofs::bind(plan, scope, self.client.as_ref())?;
-        let session = begun(session_state(&self.base, &self.fixed, scope, 0));
+        let session = with_start_time(session_state(&self.base, &self.fixed, scope, 0));
         let plan = session.create_physical_plan(&plan).await?;
         Ok(execute_stream(plan, self.task(&session)?)?)
     }
 
-    /// All rows of a query.
-    pub(crate) async fn gather(
+    /// Plans and runs a query, and returns all its rows.
+    pub(crate) async fn query_all(
         &self,
         scope: &Arc<Scope>,
         statement: Statement,
@@ -307,19 +310,20 @@ impl Engine {
         self.collect(batches).await
     }
 
-    /// All rows of a stream, within the memory of a statement.
+    /// Collects a stream, failing if it exceeds `COLLECTED_BYTES_MAX`.
     pub(crate) async fn collect(
         &self,
         mut batches: SendableRecordBatchStream,
     ) -> Result<Vec<RecordBatch>, SqlError> {
-        let mut left = GATHERED_BYTES_MAX;
+        let mut left = COLLECTED_BYTES_MAX;
         let mut all = Vec::new();
         while let Some(batch) = batches.try_next().await? {
             left = left.checked_sub(batch.get_array_memory_size()).ok_or_else(|| {
                 let message = format!(
-                    "the statement changes or returns more than {GATHERED_BYTES_MAX} bytes"
+                    "the statement changes or returns more than {COLLECTED_BYTES_MAX} bytes"
                 );
-                SqlError::new(code::LIMIT_EXCEEDED, message).hint("do it in smaller pieces")
+                SqlError::new(code::LIMIT_EXCEEDED, message)
+                    .hint("split it into smaller statements")
             })?;
             all.push(batch);
         }
@@ -327,14 +331,15 @@ impl Engine {
     }
 }
 
-/// A plan has no more nodes than this: names that stand for queries multiply when they are used
-/// twice.
+/// Maximum number of plan nodes. CTEs and views are expanded at every use, so plans can grow
+/// exponentially.
 const NODES_MAX: usize = 4_000;
-/// Bytes of rows that a change works with at one time: many times what a transaction holds.
-const GATHERED_BYTES_MAX: usize = 64 << 20;
+/// Maximum size of the rows that a write holds in memory, which is many times the size of a
+/// transaction.
+const COLLECTED_BYTES_MAX: usize = 64 << 20;
 
-/// Refuses plans that would take the optimizer too long: it can't be interrupted.
-fn bound(plan: &LogicalPlan) -> Result<(), SqlError> {
+/// Rejects plans that would take too long to optimize, because the optimizer cannot be interrupted.
+fn check_plan_size(plan: &LogicalPlan) -> Result<(), SqlError> {
     let mut nodes = 0usize;
     plan.apply_with_subqueries(|_| {
         nodes += 1;
@@ -344,58 +349,59 @@ fn bound(plan: &LogicalPlan) -> Result<(), SqlError> {
         })
     })?;
     if nodes > NODES_MAX {
-        let message = format!("the plan of the statement has more than {NODES_MAX} steps");
+        let message = format!("the query plan has more than {NODES_MAX} nodes");
         let error = SqlError::new(code::TOO_COMPLEX, message);
-        return Err(error.hint("queries of WITH and views count each time that they are used"));
+        return Err(error.hint("WITH queries and views count once for each use"));
     }
     Ok(())
 }
 
-/// The database as a statement sees it.
+/// Returns the database as seen by one statement.
 fn database(
     base: &Arc<SessionState>,
     fixed: &Arc<MemoryCatalogProvider>,
     scope: &Arc<Scope>,
     depth: usize,
 ) -> Database {
-    let source: Arc<dyn Source> =
-        Arc::new(OfStatement { scope: Arc::clone(scope), base: Arc::clone(base) });
+    let source: Arc<dyn ScopeSource> =
+        Arc::new(StatementSource { scope: Arc::clone(scope), base: Arc::clone(base) });
     Database { fixed: Arc::clone(fixed), source, depth }
 }
 
-/// What describes the database to those who browse it.
-pub(crate) struct Described {
-    models: Models,
+/// The state from which the system catalog is built.
+pub(crate) struct CatalogMetadata {
+    models: SchemaCache,
     roles: Roles,
 }
 
-/// Tables of the catalog among others.
-pub(crate) struct OfScope {
+/// Provides system catalog tables to queries that also read other tables.
+pub(crate) struct ScopeCatalog {
     pub scope: Arc<Scope>,
     pub base: Arc<SessionState>,
     pub fixed: Arc<MemoryCatalogProvider>,
 }
 
 #[async_trait]
-impl Worlds for OfScope {
-    async fn world(&self) -> Result<World, SqlError> {
-        let described = &self.scope.described;
-        // A view over the catalog is described without looking into the catalog again.
-        let model = match self.scope.enforce {
+impl CatalogContextSource for ScopeCatalog {
+    async fn context(&self) -> Result<CatalogContext, SqlError> {
+        let metadata = &self.scope.metadata;
+        // Avoid recursion: describing a view over the system catalog must not build the catalog
+        // again.
+        let model = match self.scope.enforce_privileges {
             true => {
                 let database = |scope| database(&self.base, &self.fixed, &scope, 0);
-                described.models.of(&self.scope, database).await?
+                metadata.models.get(&self.scope, database).await?
             }
             false => Arc::default(),
         };
-        let role = self.scope.user.and_then(|user| described.roles.name_of(user));
+        let role = self.scope.user.and_then(|user| metadata.roles.name_of(user));
         let role = role.unwrap_or_default().to_owned();
-        Ok(World::new(model, &described.roles, role, settings(&Session::default())))
+        Ok(CatalogContext::new(model, &metadata.roles, role, settings(&Session::default())))
     }
 }
 
-/// The engine's state with a statement's tables. A copy: to build one anew takes longer than a
-/// small statement, because every function is registered again.
+/// Returns DataFusion's session state with a statement's tables. It clones the base state, because
+/// building a new one registers every function again and takes longer than a small statement.
 pub(crate) fn session_state(
     base: &Arc<SessionState>,
     fixed: &Arc<MemoryCatalogProvider>,
@@ -411,8 +417,8 @@ pub(crate) fn session_state(
     state
 }
 
-/// A state whose `now()` is now.
-pub(crate) fn begun(mut state: SessionState) -> SessionState {
+/// Sets the state's `now()` to the current time.
+pub(crate) fn with_start_time(mut state: SessionState) -> SessionState {
     state.mark_start_execution();
     state
 }

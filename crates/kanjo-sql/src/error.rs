@@ -1,4 +1,4 @@
-//! Errors with PostgreSQL's codes.
+//! SQL errors with PostgreSQL's SQLSTATE codes.
 
 use crate::define::Relation;
 use datafusion::arrow::error::ArrowError;
@@ -8,7 +8,7 @@ use kanjo_view::{LogError, SnapshotError};
 use pgwire::error::{ErrorInfo, PgWireError};
 use std::borrow::Cow;
 
-/// SQLSTATE codes that are used here.
+/// The SQLSTATE codes used in this crate.
 pub(crate) mod code {
     pub(crate) const NOT_SUPPORTED: &str = "0A000";
     pub(crate) const PROTOCOL: &str = "08P01";
@@ -37,34 +37,34 @@ pub(crate) mod code {
     pub(crate) const INTERNAL: &str = "XX000";
 }
 
-/// A statement failed.
+/// An error from an SQL statement.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message} (SQLSTATE {code})")]
 pub struct SqlError {
-    /// SQLSTATE, as in PostgreSQL's appendix A.
+    /// The SQLSTATE, as listed in appendix A of the PostgreSQL manual.
     pub code: Cow<'static, str>,
-    /// What went wrong.
+    /// The primary error message.
     pub message: String,
-    /// Which values it was about.
+    /// Details, such as the offending values.
     pub detail: Option<String>,
-    /// What to do about it.
+    /// A suggestion for fixing the problem.
     pub hint: Option<String>,
-    /// Where in the statement, counted in characters from 1.
+    /// The position in the statement, in characters, starting at 1.
     pub position: Option<usize>,
-    /// What a constraint is of.
-    pub about: Option<Box<About>>,
+    /// The table, and the constraint or column, of a constraint violation.
+    pub subject: Option<Box<ErrorSubject>>,
 }
 
-/// What an error is about, for programs.
+/// The machine-readable fields that identify the object of an error.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct About {
-    /// Schema of the table.
+pub struct ErrorSubject {
+    /// The table's schema.
     pub schema: String,
-    /// Name of the table.
+    /// The table's name.
     pub table: String,
-    /// Name of the constraint.
+    /// The constraint's name.
     pub constraint: Option<String>,
-    /// Name of the column.
+    /// The column's name.
     pub column: Option<String>,
 }
 
@@ -76,18 +76,18 @@ impl SqlError {
             detail: None,
             hint: None,
             position: None,
-            about: None,
+            subject: None,
         }
     }
 
-    /// Names the table, and the constraint or column that a change of its rows does not fit.
-    pub(crate) fn about(
+    /// Attaches the table, and the constraint or column, that a write violated.
+    pub(crate) fn subject(
         mut self,
         relation: &Relation,
         constraint: Option<&str>,
         column: Option<&str>,
     ) -> Self {
-        self.about = Some(Box::new(About {
+        self.subject = Some(Box::new(ErrorSubject {
             schema: relation.record.schema.clone(),
             table: relation.record.name.clone(),
             constraint: constraint.map(str::to_owned),
@@ -148,16 +148,16 @@ impl From<SqlError> for PgWireError {
     }
 }
 
-/// As the wire carries it.
+/// Converts an error to its wire representation.
 fn info(error: SqlError) -> ErrorInfo {
-    let SqlError { code, message, detail, hint, position, about } = error;
+    let SqlError { code, message, detail, hint, position, subject } = error;
     let mut info = ErrorInfo::new("ERROR".to_owned(), code.into_owned(), message);
     info.detail = detail;
     info.severity_nonlocalized = Some("ERROR".to_owned());
     info.hint = hint;
     info.position = position.map(|position| position.to_string());
-    if let Some(about) = about {
-        let About { schema, table, constraint, column } = *about;
+    if let Some(subject) = subject {
+        let ErrorSubject { schema, table, constraint, column } = *subject;
         (info.schema, info.table) = (Some(schema), Some(table));
         (info.constraint, info.column) = (constraint, column);
     }
@@ -197,7 +197,7 @@ fn is_too_large(message: &str) -> bool {
     words.iter().any(|words| message.contains(words))
 }
 
-/// Of a text that is no value of a type, or a number that does not fit.
+/// Classifies a failed cast as invalid text or an out-of-range number.
 fn cast(message: String) -> SqlError {
     if is_too_large(&message) || message.contains("Can't cast value") {
         return SqlError::new(code::OUT_OF_RANGE, message);
@@ -218,7 +218,7 @@ impl From<DataFusionError> for SqlError {
             }
             DataFusionError::Collection(mut errors) => match errors.pop() {
                 Some(error) => Self::from(error),
-                None => Self::new(code::INTERNAL, "no error"),
+                None => Self::new(code::INTERNAL, "empty error collection"),
             },
             DataFusionError::Shared(inner) => shared(&inner),
             DataFusionError::SQL(error, _) => Self::new(code::SYNTAX, error.to_string()),
@@ -235,7 +235,7 @@ impl From<DataFusionError> for SqlError {
     }
 }
 
-/// An error that several readers wait for.
+/// Converts an error that DataFusion shares between several consumers.
 fn shared(error: &DataFusionError) -> SqlError {
     match error.find_root() {
         DataFusionError::ArrowError(error, _) => match error.as_ref() {
@@ -265,7 +265,7 @@ fn schema(error: &SchemaError) -> SqlError {
             if known.is_empty() {
                 error
             } else {
-                error.hint(format!("there are: {}", known.join(", ")))
+                error.hint(format!("available columns: {}", known.join(", ")))
             }
         }
         SchemaError::AmbiguousReference { field } => SqlError::new(
@@ -279,7 +279,8 @@ fn schema(error: &SchemaError) -> SqlError {
     }
 }
 
-/// The planner has one kind of error for many things; its words tell them apart.
+/// Derives the SQLSTATE from the message, because DataFusion has a single variant for all planning
+/// errors.
 fn plan(text: String) -> SqlError {
     let lower = text.to_lowercase();
     let has = |words: &str| lower.contains(words);

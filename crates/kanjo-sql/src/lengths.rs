@@ -1,8 +1,9 @@
-//! Functions that make much of little: `repeat('x', 2000000000)`. The engine counts the memory of
-//! sorts and joins, but not that of the values which functions make. So their length is reckoned
-//! before they run, and what grows by joining is looked at when it is made.
+//! Output limits for functions whose result can be far larger than their input, such as
+//! `repeat('x', 2000000000)`.
 //!
-//! The bound holds for each call and the rows that it gets at one time.
+//! DataFusion accounts for the memory of sorts and joins, but not for the values that functions
+//! produce. So the output size is estimated before such a function runs, and the result of a
+//! concatenation is checked afterwards. The limit applies per call, to the whole batch of rows.
 
 use crate::error::{SqlError, code};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int64Array};
@@ -20,8 +21,8 @@ use datafusion::logical_expr::{
 use datafusion::prelude::SessionContext;
 use std::sync::Arc;
 
-/// Functions whose values can be much longer than what they are given.
-const GROWING: [&str; 8] = [
+/// Functions whose output can be much larger than their input.
+const EXPANDING_FUNCTIONS: [&str; 8] = [
     "concat",
     "concat_ws",
     "generate_series",
@@ -31,40 +32,42 @@ const GROWING: [&str; 8] = [
     "replace",
     "rpad",
 ];
-/// The engine's own ways to make long arrays, which PostgreSQL does not have.
-const FOREIGN: [&str; 5] = ["array_repeat", "array_resize", "list_repeat", "list_resize", "range"];
+/// DataFusion functions that build long arrays and do not exist in PostgreSQL.
+const REMOVED_FUNCTIONS: [&str; 5] =
+    ["array_repeat", "array_resize", "list_repeat", "list_resize", "range"];
 const DAY_MICROS: i64 = 86_400_000_000;
 
-/// Puts bounded functions in the place of those that grow.
+/// Replaces the expanding functions with bounded ones.
 pub(crate) fn register(context: &SessionContext, bytes_max: usize) -> Result<()> {
-    for name in GROWING {
+    for name in EXPANDING_FUNCTIONS {
         let inner = context.udf(name)?;
         let signature = inner.signature().clone();
-        context.register_udf(Bounded { inner: Some(inner), signature, bytes_max }.into());
+        context.register_udf(BoundedFunction { inner: Some(inner), signature, bytes_max }.into());
     }
-    FOREIGN.iter().for_each(|name| context.deregister_udf(name));
+    REMOVED_FUNCTIONS.iter().for_each(|name| context.deregister_udf(name));
     Ok(())
 }
 
-/// Gives back what it gets, unless that is too long.
-pub(crate) fn joined(bytes_max: usize) -> ScalarUDF {
-    Bounded { inner: None, signature: Signature::any(1, Volatility::Immutable), bytes_max }.into()
+/// Returns an identity function that fails if its input exceeds `bytes_max`.
+pub(crate) fn size_check(bytes_max: usize) -> ScalarUDF {
+    BoundedFunction { inner: None, signature: Signature::any(1, Volatility::Immutable), bytes_max }
+        .into()
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Bounded {
+struct BoundedFunction {
     inner: Option<Arc<ScalarUDF>>,
     signature: Signature,
     bytes_max: usize,
 }
 
-impl Bounded {
+impl BoundedFunction {
     fn check(&self, bytes: u64) -> Result<()> {
         if usize::try_from(bytes).is_ok_and(|bytes| bytes <= self.bytes_max) {
             return Ok(());
         }
         let message = format!(
-            "{} would make {bytes} bytes at one time; at most {} are made",
+            "{} would produce {bytes} bytes in one call; the limit is {} bytes",
             self.name(),
             self.bytes_max
         );
@@ -72,7 +75,7 @@ impl Bounded {
     }
 }
 
-impl ScalarUDFImpl for Bounded {
+impl ScalarUDFImpl for BoundedFunction {
     fn name(&self) -> &str {
         self.inner.as_ref().map_or("joined", |inner| inner.name())
     }
@@ -93,7 +96,7 @@ impl ScalarUDFImpl for Bounded {
         match (&self.inner, types) {
             (Some(inner), types) => inner.return_type(types),
             (None, [one]) => Ok(one.clone()),
-            (None, _) => datafusion::common::plan_err!("one text is bounded at one time"),
+            (None, _) => datafusion::common::plan_err!("the size check takes exactly one argument"),
         }
     }
 
@@ -101,26 +104,26 @@ impl ScalarUDFImpl for Bounded {
         match (&self.inner, args.arg_fields) {
             (Some(inner), _) => inner.return_field_from_args(args),
             (None, [one]) => Ok(Arc::clone(one)),
-            (None, _) => datafusion::common::plan_err!("one text is bounded at one time"),
+            (None, _) => datafusion::common::plan_err!("the size check takes exactly one argument"),
         }
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let made =
+        let output =
             match &self.inner {
                 Some(inner) => {
-                    self.check(reckoned(inner.name(), &args.args, args.number_rows)?)?;
+                    self.check(estimate_bytes(inner.name(), &args.args, args.number_rows)?)?;
                     inner.invoke_with_args(args)?
                 }
                 None => args.args.into_iter().next().unwrap_or_else(|| {
                     ColumnarValue::Scalar(datafusion::common::ScalarValue::Null)
                 }),
             };
-        let bytes = match &made {
+        let bytes = match &output {
             ColumnarValue::Array(array) => text_bytes(array)?,
             ColumnarValue::Scalar(value) => value.size() as u64,
         };
-        self.check(bytes).map(|()| made)
+        self.check(bytes).map(|()| output)
     }
 }
 
@@ -130,22 +133,22 @@ fn text_bytes(array: &ArrayRef) -> Result<u64> {
     if !is_text {
         return Ok(0);
     }
-    let lengths = whole(&length(array.as_ref())?)?;
+    let lengths = to_int64(&length(array.as_ref())?)?;
     Ok(lengths.iter().flatten().map(i64::unsigned_abs).fold(0, u64::saturating_add))
 }
 
-fn whole(array: &dyn Array) -> Result<Int64Array> {
+fn to_int64(array: &dyn Array) -> Result<Int64Array> {
     Ok(cast(array, &DataType::Int64)?.as_primitive::<Int64Type>().clone())
 }
 
-/// Bytes that a call will make, at most.
-fn reckoned(name: &str, args: &[ColumnarValue], rows: usize) -> Result<u64> {
+/// Returns an upper bound on the bytes that a call produces.
+fn estimate_bytes(name: &str, args: &[ColumnarValue], rows: usize) -> Result<u64> {
     let column = |at: usize| args.get(at).map(|value| value.to_array(rows)).transpose();
     let lengths = |at: usize| match column(at)? {
-        Some(texts) if !texts.data_type().is_null() => whole(&length(texts.as_ref())?).map(Some),
+        Some(texts) if !texts.data_type().is_null() => to_int64(&length(texts.as_ref())?).map(Some),
         _ => Ok(None),
     };
-    let numbers = |at: usize| column(at)?.map(|numbers| whole(&numbers)).transpose();
+    let numbers = |at: usize| column(at)?.map(|numbers| to_int64(&numbers)).transpose();
     let (first, second, third) = match name {
         "repeat" => (lengths(0)?, numbers(1)?, None),
         "lpad" | "rpad" => (None, numbers(1)?, None),
@@ -162,10 +165,10 @@ fn reckoned(name: &str, args: &[ColumnarValue], rows: usize) -> Result<u64> {
         match name {
             "repeat" => first.saturating_mul(second),
             "replace" => {
-                let places = first.checked_div(second).unwrap_or(first.saturating_add(1));
-                first.saturating_add(places.saturating_mul(third))
+                let matches = first.checked_div(second).unwrap_or(first.saturating_add(1));
+                first.saturating_add(matches.saturating_mul(third))
             }
-            // Matches can be empty, and all of a text can be put in for two letters.
+            // Matches can be empty, and a two-character backreference can insert the whole input.
             "regexp_replace" => first.saturating_add(1).saturating_mul(third.saturating_add(1)),
             _ => second,
         }
@@ -173,12 +176,12 @@ fn reckoned(name: &str, args: &[ColumnarValue], rows: usize) -> Result<u64> {
     Ok(each.fold(0, u64::saturating_add))
 }
 
-/// Bytes of arrays that begin, end and go on so.
+/// Returns the size in bytes of the arrays that `generate_series` produces.
 fn series(from: &Option<ArrayRef>, to: &Option<ArrayRef>, step: &Option<ArrayRef>) -> Result<u64> {
     let (Some(from), Some(to)) = (from, to) else { return Ok(0) };
     let point = |array: &ArrayRef| match array.data_type().is_temporal() {
-        true => whole(&cast(array, &DataType::Timestamp(TimeUnit::Microsecond, None))?),
-        false => whole(array),
+        true => to_int64(&cast(array, &DataType::Timestamp(TimeUnit::Microsecond, None))?),
+        false => to_int64(array),
     };
     let (from, to) = (point(from)?, point(to)?);
     let steps = match step {
@@ -191,7 +194,7 @@ fn series(from: &Option<ArrayRef>, to: &Option<ArrayRef>, step: &Option<ArrayRef
             });
             Some(micros.collect::<Int64Array>())
         }
-        Some(step) if !step.data_type().is_null() => Some(whole(step)?),
+        Some(step) if !step.data_type().is_null() => Some(to_int64(step)?),
         _ => None,
     };
     let each = from.iter().zip(&to).enumerate().map(|(row, (from, to))| {
@@ -208,7 +211,7 @@ mod tests {
 
     const BYTES_MAX: usize = 10_000;
 
-    async fn ask(sql: &str) -> Result<String> {
+    async fn query(sql: &str) -> Result<String> {
         let context = SessionContext::new();
         register(&context, BYTES_MAX)?;
         context.add_analyzer_rule(Arc::new(crate::checked::CheckedArithmetic::new(BYTES_MAX)));
@@ -219,7 +222,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn long_values_are_refused_before_they_are_made() {
+    async fn long_values_are_refused_before_allocation() {
         let doubled = (0..20).fold("SELECT 'x' || column1 AS a FROM (VALUES ('y'))".to_owned(), {
             |inner, _| format!("SELECT a || a AS a FROM ({inner}) t")
         });
@@ -235,14 +238,14 @@ mod tests {
             "SELECT generate_series(TIMESTAMP '2026-01-01', TIMESTAMP '2027-01-01', INTERVAL '1 second')",
             &doubled,
         ] {
-            let error = ask(sql).await.unwrap_err().to_string();
-            assert!(error.contains("at most 10000 are made"), "{sql}: {error}");
+            let error = query(sql).await.unwrap_err().to_string();
+            assert!(error.contains("the limit is 10000 bytes"), "{sql}: {error}");
         }
     }
 
     #[tokio::test]
-    async fn what_is_short_is_made_as_ever() {
-        for (sql, made) in [
+    async fn short_values_are_unaffected() {
+        for (sql, output) in [
             ("SELECT repeat('ab', 3)", "ababab"),
             ("SELECT repeat('ab', -3)", ""),
             ("SELECT lpad('7', 3, '0')", "007"),
@@ -254,7 +257,7 @@ mod tests {
             ("SELECT column1 || 'b' FROM (VALUES ('a'))", "ab"),
             ("SELECT array_to_string(generate_series(1, 5, 2), ',')", "1,3,5"),
         ] {
-            assert_eq!(ask(sql).await.unwrap(), made, "{sql}");
+            assert_eq!(query(sql).await.unwrap(), output, "{sql}");
         }
     }
 }

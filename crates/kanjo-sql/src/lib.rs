@@ -1,18 +1,18 @@
-//! SQL over the rows and the log of a Kanjo ledger, spoken over the PostgreSQL wire.
+//! SQL over the rows and the block log of a Kanjo ledger, served over the PostgreSQL wire protocol.
 //!
 //! ```text
-//!  client ──▶ wire ──▶ statement ──▶ engine ──▶ tables ──▶ Snapshot of the view, at a height
-//!         ◀── encode ◀───────────────────────────────┘ └─▶ log of final blocks, up to it
+//!  client ──▶ wire ──▶ statement ──▶ engine ──▶ tables ──▶ MVCC snapshot at a height
+//!         ◀── encode ◀───────────────────────────────┘ └─▶ final blocks up to that height
 //! ```
-//! A query reads a snapshot at the newest final block and never holds up who writes. What changes
-//! something is planned here into one ledger transaction, signed with the role's key, submitted as
-//! any client does, and final when the statement (or COMMIT) returns; replicas run no SQL. See
+//! A query reads a snapshot at the newest final block and never blocks writers. Writes are planned
+//! here into one ledger transaction, which is signed with the role's key and submitted like any
+//! client's. It is final when the statement (or COMMIT) returns. Replicas do not execute SQL. See
 //! `docs/sql.md`.
 //!
 //! Invariants:
-//! - Everything that a transaction has read of tables of users is a condition of the ledger
-//!   transaction that it becomes: transactions are serializable.
-//! - A query never changes anything; nothing is half done.
+//! - Transactions are serializable: everything that an SQL transaction reads from user tables
+//!   becomes a precondition of its ledger transaction.
+//! - Queries have no side effects, and writes are atomic.
 
 mod answer;
 mod browse;
@@ -50,7 +50,7 @@ mod words;
 pub use error::SqlError;
 pub use limits::Limits;
 pub use planner::{Plan, Planner};
-pub use proofs::{Range, Recheck, RecheckError, Rechecked, Rows};
+pub use proofs::{Range, Recheck, RecheckError, RecheckResult, Rows};
 pub use roles::{Role, Roles};
-pub use server::{ServeError, Service, SqlServer, serve, serve_behind};
-pub use words::{NotShown, words};
+pub use server::{ServeError, Service, SqlServer, serve, serve_with_auth};
+pub use words::{MissingRecord, summarize};

@@ -1,12 +1,12 @@
-//! What one client, one statement and all of them together may take.
+//! Resource limits per client, per statement and for the whole SQL server.
 
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::execution::memory_pool::{
     MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
 };
-use kanjo_access::door::DoorLimits;
-use kanjo_access::incoming::Room;
+use kanjo_access::door::ClientLimits;
+use kanjo_access::incoming::MemoryBudget;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,32 +15,33 @@ use std::time::Duration;
 /// Limits of the SQL service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// Most connections at the same time; more are told so and closed.
+    /// Maximum number of concurrent connections. Further ones get an error and are closed.
     pub connections_max: usize,
-    /// Longest statement, in bytes.
+    /// Maximum length of a statement, in bytes.
     pub statement_bytes_max: usize,
-    /// Most operators that can nest in each other: those between two commas of a list, and around
-    /// it.
+    /// Maximum number of operators that could nest: those within one list item plus those around
+    /// the list.
     pub operators_max: usize,
-    /// Deepest nesting of parentheses, sub-queries and expressions in the statement's text.
+    /// Maximum nesting depth of parentheses, subqueries and expressions in a statement.
     pub nesting_max: usize,
-    /// Memory that one statement may take for sorting, joining and grouping.
+    /// Memory limit per statement for sorting, joining and grouping.
     pub statement_memory_bytes_max: usize,
-    /// Memory that all statements together may take.
+    /// Memory limit for all statements together.
     pub memory_bytes_max: usize,
-    /// A statement that takes longer ends with an error.
+    /// The time after which a statement is cancelled.
     pub statement_timeout: Duration,
-    /// Prepared statements that a connection may hold.
+    /// Maximum number of prepared statements per connection.
     pub prepared_max: usize,
-    /// Who has not logged in after this time is not let in.
+    /// The time within which a client must complete its login.
     pub login_timeout: Duration,
-    /// Who has a transaction open and says nothing for so long loses it, with the connection.
+    /// The idle time after which a connection with an open transaction is closed.
     pub idle_transaction_timeout: Duration,
-    /// Answers wait so long for a client that does not read them, all waits taken together.
-    pub answer_timeout: Duration,
-    /// Longest message.
+    /// Maximum total time that a response waits for a client that is not reading.
+    pub response_timeout: Duration,
+    /// Maximum size of a client message, in bytes.
     pub message_bytes_max: usize,
-    /// Memory for longer messages, and for what clients leave here: prepared statements and values.
+    /// Memory limit, for all clients together, for large messages, prepared statements and bound
+    /// values.
     pub client_memory_bytes_max: usize,
 }
 
@@ -57,7 +58,7 @@ impl Default for Limits {
             prepared_max: 1_000,
             login_timeout: Duration::from_secs(20),
             idle_transaction_timeout: Duration::from_mins(5),
-            answer_timeout: Duration::from_mins(1),
+            response_timeout: Duration::from_mins(1),
             message_bytes_max: 8 << 20,
             client_memory_bytes_max: 512 << 20,
         }
@@ -65,28 +66,28 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Those that hold for connections.
-    pub(crate) fn of_door(&self) -> DoorLimits {
-        DoorLimits {
+    /// Returns the limits that the connection layer enforces.
+    pub(crate) fn client_limits(&self) -> ClientLimits {
+        ClientLimits {
             login_time_max: self.login_timeout,
-            answer_wait_max: self.answer_timeout,
+            response_wait_max: self.response_timeout,
             message_bytes_max: self.message_bytes_max,
-            room: Room::new(self.client_memory_bytes_max),
+            memory: MemoryBudget::new(self.client_memory_bytes_max),
         }
     }
 }
 
-/// A statement's share of the memory for all.
+/// A per-statement memory pool that draws on the shared pool.
 #[derive(Debug)]
 pub(crate) struct StatementPool {
-    all: Arc<dyn MemoryPool>,
+    shared: Arc<dyn MemoryPool>,
     used: AtomicUsize,
     bytes_max: usize,
 }
 
 impl StatementPool {
-    pub(crate) fn new(all: Arc<dyn MemoryPool>, bytes_max: usize) -> Self {
-        Self { all, used: AtomicUsize::new(0), bytes_max }
+    pub(crate) fn new(shared: Arc<dyn MemoryPool>, bytes_max: usize) -> Self {
+        Self { shared, used: AtomicUsize::new(0), bytes_max }
     }
 }
 
@@ -102,31 +103,31 @@ impl MemoryPool for StatementPool {
     }
 
     fn register(&self, consumer: &MemoryConsumer) {
-        self.all.register(consumer);
+        self.shared.register(consumer);
     }
 
     fn unregister(&self, consumer: &MemoryConsumer) {
-        self.all.unregister(consumer);
+        self.shared.unregister(consumer);
     }
 
     fn grow(&self, reservation: &MemoryReservation, additional: usize) {
         self.used.fetch_add(additional, Ordering::Relaxed);
-        self.all.grow(reservation, additional);
+        self.shared.grow(reservation, additional);
     }
 
     fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
         self.used.fetch_sub(shrink, Ordering::Relaxed);
-        self.all.shrink(reservation, shrink);
+        self.shared.shrink(reservation, shrink);
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
         let fits = |used: usize| used.checked_add(additional).filter(|sum| *sum <= self.bytes_max);
         let grown = self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits);
         if grown.is_err() {
-            let text = format!("a statement may take {} bytes", self.bytes_max);
+            let text = format!("the limit per statement is {} bytes", self.bytes_max);
             return Err(DataFusionError::ResourcesExhausted(text));
         }
-        self.all.try_grow(reservation, additional).inspect_err(|_| {
+        self.shared.try_grow(reservation, additional).inspect_err(|_| {
             self.used.fetch_sub(additional, Ordering::Relaxed);
         })
     }

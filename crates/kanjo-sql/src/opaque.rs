@@ -1,10 +1,9 @@
-//! Values that the compiler need not look into.
+//! Type erasure that reduces compile time.
 //!
-//! Whether a future may move to another thread is found out anew in every generic function that
-//! awaits it, field by field, through all the types of a syntax tree and of a plan. That was nine
-//! tenths of this crate's compile time. Behind a trait object it is found out once, where the
-//! value is made. For the same reason what those functions await is boxed by functions without
-//! type parameters.
+//! The compiler proves that a future is `Send` separately in every generic function that awaits it,
+//! field by field, through all the types of a syntax tree and a plan. That used to be 90% of this
+//! crate's compile time. Behind a trait object, the proof is done once, where the value is created.
+//! For the same reason, the futures that those functions await are boxed by non-generic functions.
 
 use std::fmt;
 use std::ops::Deref;
@@ -20,7 +19,7 @@ impl<T: Send + Sync> Holds<T> for T {
     }
 }
 
-/// A shared value of a type with very many parts.
+/// A shared value whose large type is hidden behind a trait object.
 pub(crate) struct Opaque<T>(Arc<dyn Holds<T>>);
 
 impl<T: Send + Sync + 'static> Opaque<T> {

@@ -1,6 +1,6 @@
-//! Parameters as the wire carries them.
+//! Decodes statement parameters from the text and binary formats of the wire protocol.
 
-use crate::define::{text_of, value_of};
+use crate::define::{format_value, parse_value};
 use crate::dialect::arrays;
 use crate::error::{SqlError, code};
 use crate::walk::Walk as _;
@@ -16,18 +16,18 @@ use kanjo_types::row::Value;
 use pgwire::api::Type;
 use std::ops::ControlFlow;
 
-/// Microseconds from 1970 to 2000, where PostgreSQL begins to count.
+/// Microseconds from the Unix epoch to PostgreSQL's epoch (2000-01-01).
 const EPOCH_US: i64 = 946_684_800_000_000;
 const EPOCH_DAYS: i32 = 10_957;
 
-fn bad(of: &Type, what: &str) -> SqlError {
+fn invalid_input(of: &Type, what: &str) -> SqlError {
     SqlError::new(
         code::BAD_TEXT,
         format!("invalid input syntax for type {}: \"{what}\"", of.name()),
     )
 }
 
-/// The value of a parameter of a type; `None` is SQL's null.
+/// Decodes a parameter of the given type. `None` is NULL.
 pub(crate) fn value(
     of: &Type,
     bytes: Option<&[u8]>,
@@ -43,17 +43,20 @@ pub(crate) fn value(
     if binary { from_binary(of, bytes) } else { from_text(of, bytes) }
 }
 
-/// Puts values in the place of a statement's parameters.
-pub(crate) fn fill(statement: &mut Statement, values: &[ScalarValue]) -> Result<(), SqlError> {
-    struct Fill<'a>(&'a [ScalarValue], Option<SqlError>);
-    impl Fill<'_> {
+/// Replaces a statement's placeholders with literal values.
+pub(crate) fn substitute(
+    statement: &mut Statement,
+    values: &[ScalarValue],
+) -> Result<(), SqlError> {
+    struct Substitute<'a>(&'a [ScalarValue], Option<SqlError>);
+    impl Substitute<'_> {
         fn value(&self, number: usize) -> Result<Expr, SqlError> {
             let value = self.0.get(number.wrapping_sub(1));
             let missing = || SqlError::new("42P02", format!("there is no parameter ${number}"));
             literal(value.ok_or_else(missing)?)
         }
     }
-    impl VisitorMut for Fill<'_> {
+    impl VisitorMut for Substitute<'_> {
         type Break = ();
         fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
             let Some(number) = number(expr) else { return ControlFlow::Continue(()) };
@@ -67,12 +70,12 @@ pub(crate) fn fill(statement: &mut Statement, values: &[ScalarValue]) -> Result<
             ControlFlow::Continue(())
         }
     }
-    let mut fill = Fill(values, None);
-    let _ = statement.rework(&mut fill);
-    fill.1.map_or(Ok(()), Err)
+    let mut substitute = Substitute(values, None);
+    let _ = statement.walk_mut(&mut substitute);
+    substitute.1.map_or(Ok(()), Err)
 }
 
-/// The number of a parameter, `$1` and so on.
+/// Returns the number of a placeholder such as `$1`.
 pub(crate) fn number(expr: &Expr) -> Option<usize> {
     match expr {
         Expr::Value(value) => match &value.value {
@@ -83,7 +86,7 @@ pub(crate) fn number(expr: &Expr) -> Option<usize> {
     }
 }
 
-/// A value as it would be written in a statement.
+/// Converts a value to a literal expression.
 fn literal(value: &ScalarValue) -> Result<Expr, SqlError> {
     let plain = |literal: Literal| Ok(Expr::Value(literal.into()));
     let cast = |text: String, of: SqlType| {
@@ -114,7 +117,7 @@ fn literal(value: &ScalarValue) -> Result<Expr, SqlError> {
         ScalarValue::Utf8(Some(text)) => plain(Literal::SingleQuotedString(text.clone())),
         ScalarValue::Date32(Some(_)) => cast(value.to_string(), SqlType::Date),
         ScalarValue::TimestampMicrosecond(Some(time), _) => {
-            let text = text_of(&Value::Timestamp(*time), ColumnType::Timestamptz);
+            let text = format_value(&Value::Timestamp(*time), ColumnType::Timestamptz);
             let text = text.ok_or_else(|| SqlError::new("22008", "timestamp out of range"))?;
             cast(text, SqlType::Timestamp(None, TimezoneInfo::Tz))
         }
@@ -142,11 +145,14 @@ fn literal(value: &ScalarValue) -> Result<Expr, SqlError> {
             };
             cast(text, SqlType::Array(ArrayElemTypeDef::SquareBracket(Box::new(element), None)))
         }
-        other => Err(SqlError::not_supported(format!("a parameter of type {}", other.data_type()))),
+        other => Err(SqlError::not_supported(format!(
+            "parameters of type {} are not supported",
+            other.data_type()
+        ))),
     }
 }
 
-/// A number, with its sign as an operator.
+/// Builds a numeric literal, with its sign as a unary operator.
 fn signed(text: &str) -> Expr {
     let number = |text: &str| Expr::Value(Literal::Number(text.to_owned(), false).into());
     match text.strip_prefix('-') {
@@ -158,7 +164,7 @@ fn signed(text: &str) -> Expr {
     }
 }
 
-/// A decimal with its point.
+/// Formats a decimal value with its decimal point.
 fn decimal_text(value: &ScalarValue) -> Option<String> {
     let (digits, places) = match value {
         ScalarValue::Decimal128(Some(digits), _, places) => (digits.to_string(), *places),
@@ -192,33 +198,33 @@ fn null(of: &Type) -> ScalarValue {
 
 fn from_text(of: &Type, bytes: &[u8]) -> Result<ScalarValue, SqlError> {
     let text = std::str::from_utf8(bytes)
-        .map_err(|_| SqlError::new("22021", "a parameter is not UTF-8"))?;
+        .map_err(|_| SqlError::new("22021", "parameter is not valid UTF-8"))?;
     Ok(match *of {
         Type::BOOL => ScalarValue::Boolean(Some(match text.trim().to_lowercase().as_str() {
             "t" | "true" | "on" | "yes" | "1" => true,
             "f" | "false" | "off" | "no" | "0" => false,
-            _ => return Err(bad(of, text)),
+            _ => return Err(invalid_input(of, text)),
         })),
         Type::INT2 | Type::INT4 | Type::INT8 | Type::OID => {
-            ScalarValue::Int64(Some(text.trim().parse().map_err(|_| bad(of, text))?))
+            ScalarValue::Int64(Some(text.trim().parse().map_err(|_| invalid_input(of, text))?))
         }
         Type::FLOAT4 | Type::FLOAT8 => {
-            ScalarValue::Float64(Some(text.trim().parse().map_err(|_| bad(of, text))?))
+            ScalarValue::Float64(Some(text.trim().parse().map_err(|_| invalid_input(of, text))?))
         }
-        Type::NUMERIC => decimal(text.trim()).ok_or_else(|| bad(of, text))?,
+        Type::NUMERIC => decimal(text.trim()).ok_or_else(|| invalid_input(of, text))?,
         Type::UUID => {
-            ScalarValue::Utf8(text_of(&value_of(ColumnType::Uuid, text)?, ColumnType::Uuid))
+            ScalarValue::Utf8(format_value(&parse_value(ColumnType::Uuid, text)?, ColumnType::Uuid))
         }
         Type::BYTEA => {
-            let digits = text.strip_prefix("\\x").ok_or_else(|| bad(of, text))?;
-            ScalarValue::Binary(Some(hex::decode(digits).map_err(|_| bad(of, text))?))
+            let digits = text.strip_prefix("\\x").ok_or_else(|| invalid_input(of, text))?;
+            ScalarValue::Binary(Some(hex::decode(digits).map_err(|_| invalid_input(of, text))?))
         }
-        // Dates, times and what is not known: the planner casts the text.
+        // Dates, times and unknown types stay text for the planner to cast.
         _ => ScalarValue::Utf8(Some(text.to_owned())),
     })
 }
 
-/// A decimal number with as many places as its text has, an exponent brought into it.
+/// Parses a decimal number, applying any exponent and preserving its scale.
 fn decimal(text: &str) -> Option<ScalarValue> {
     let (text, exponent) = match text.split_once(['e', 'E']) {
         Some((text, exponent)) => (text, exponent.parse::<i16>().ok()?),
@@ -285,25 +291,28 @@ fn from_binary(of: &Type, bytes: &[u8]) -> Result<ScalarValue, SqlError> {
             let days = days.ok_or_else(|| SqlError::new("22008", "date out of range"))?;
             ScalarValue::Date32(Some(days))
         }
-        Type::UUID => ScalarValue::Utf8(text_of(&Value::Uuid(exact(of, bytes)?), ColumnType::Uuid)),
+        Type::UUID => {
+            ScalarValue::Utf8(format_value(&Value::Uuid(exact(of, bytes)?), ColumnType::Uuid))
+        }
         Type::JSONB => match bytes {
             [1, text @ ..] => from_text(&Type::TEXT, text)?,
-            _ => return Err(bad(of, "another version of jsonb")),
+            _ => return Err(invalid_input(of, "unsupported jsonb version")),
         },
         Type::NUMERIC => numeric(of, bytes)?,
         Type::TEXT | Type::VARCHAR | Type::BPCHAR | Type::NAME | Type::JSON | Type::UNKNOWN => {
             return from_text(&Type::TEXT, bytes);
         }
         _ => {
-            let message = format!("parameters of type {} are not taken in binary", of.name());
+            let message =
+                format!("binary format is not supported for parameters of type {}", of.name());
             return Err(SqlError::not_supported(message));
         }
     })
 }
 
-/// PostgreSQL's binary form of a decimal number.
+/// Decodes a decimal number from PostgreSQL's binary format.
 fn numeric(of: &Type, bytes: &[u8]) -> Result<ScalarValue, SqlError> {
-    let wrong = || SqlError::new("22P03", "a numeric parameter is not well formed");
+    let wrong = || SqlError::new("22P03", "malformed numeric parameter");
     let words: Vec<u16> =
         bytes.as_chunks::<2>().0.iter().map(|word| u16::from_be_bytes(*word)).collect();
     let [count, weight, sign, places, groups @ ..] = words.as_slice() else { return Err(wrong()) };
@@ -314,7 +323,7 @@ fn numeric(of: &Type, bytes: &[u8]) -> Result<ScalarValue, SqlError> {
     let negative = match sign {
         0 => false,
         0x4000 => true,
-        _ => return Err(SqlError::not_supported("numeric NaN and infinity are not taken")),
+        _ => return Err(SqlError::not_supported("numeric NaN and infinity are not supported")),
     };
     let weight = i32::from(weight.cast_signed());
     if !(-32..=32).contains(&weight) {
@@ -338,7 +347,7 @@ fn numeric(of: &Type, bytes: &[u8]) -> Result<ScalarValue, SqlError> {
         true => format!("{minus}{whole}"),
         false => format!("{minus}{whole}.{fraction}"),
     };
-    decimal(&text).ok_or_else(|| bad(of, &text))
+    decimal(&text).ok_or_else(|| invalid_input(of, &text))
 }
 
 #[cfg(test)]
@@ -347,7 +356,7 @@ mod tests {
     use bytes::BytesMut;
 
     #[test]
-    fn a_binary_numeric_is_read_as_it_was_written() {
+    fn binary_numerics_round_trip() {
         let texts = [
             "0",
             "1",
@@ -377,12 +386,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_value_is_refused() {
+    fn invalid_values_are_refused() {
         assert_eq!(value(&Type::INT8, Some(b"12x"), false).unwrap_err().code, code::BAD_TEXT);
         assert_eq!(value(&Type::INT8, Some(b"12"), true).unwrap_err().code, "22P03");
-        for bad in ["", "-", "1-2", "1.-2", "abc", ".", "NaN", "1e", "1e99999", "1.2.3", "--1"] {
-            let read = value(&Type::NUMERIC, Some(bad.as_bytes()), false);
-            assert!(read.is_err(), "{bad}: {read:?}");
+        for invalid_input in
+            ["", "-", "1-2", "1.-2", "abc", ".", "NaN", "1e", "1e99999", "1.2.3", "--1"]
+        {
+            let read = value(&Type::NUMERIC, Some(invalid_input.as_bytes()), false);
+            assert!(read.is_err(), "{invalid_input}: {read:?}");
         }
     }
 }

@@ -1,7 +1,7 @@
-//! How long a statement may go on: until its time is over or its client cancels it.
+//! Statement timeout and cancellation.
 //!
-//! Operators that can work for hours on one batch give way between batches, so that this is noticed
-//! and others go on.
+//! Operators that could run for hours on a single input batch yield between output batches, so that
+//! timeouts take effect and other tasks can run.
 
 use crate::error::{SqlError, code};
 use datafusion::common::Result;
@@ -18,44 +18,50 @@ use std::pin::pin;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// When the statements of a session have had their time.
-pub(crate) type Deadline = Arc<Mutex<Option<Instant>>>;
+/// The deadline for the statements of a session.
+pub(crate) type SharedDeadline = Arc<Mutex<Option<Instant>>>;
 
-/// The patience with a statement. What must not be given up half-way is not done under it.
-pub(crate) struct Patience {
-    deadline: Deadline,
-    /// True: cancelled. False: it can't be any more.
+/// The timeout and cancellation signal of a statement. Work that must not be interrupted halfway
+/// runs outside it.
+pub(crate) struct StatementDeadline {
+    deadline: SharedDeadline,
+    /// Resolves to `true` on cancellation, or to `false` once the statement can no longer be
+    /// cancelled.
     canceled: Option<BoxFuture<'static, bool>>,
 }
 
-impl Patience {
-    pub(crate) fn new(deadline: Deadline, canceled: Option<BoxFuture<'static, bool>>) -> Self {
+impl StatementDeadline {
+    pub(crate) fn new(
+        deadline: SharedDeadline,
+        canceled: Option<BoxFuture<'static, bool>>,
+    ) -> Self {
         Self { deadline, canceled }
     }
 
-    /// For what goes on after the statement has been begun.
+    /// Moves the cancellation signal into a new value, for work that outlives the call, such as
+    /// streaming rows.
     pub(crate) fn take(&mut self) -> Self {
         Self { deadline: Arc::clone(&self.deadline), canceled: self.canceled.take() }
     }
 
-    /// Works, as long as there is patience. A panic inside of the engine ends the statement, not
-    /// the node.
-    pub(crate) async fn within<T>(
+    /// Runs `work` until it completes, times out or is cancelled. A panic in DataFusion fails the
+    /// statement, not the node.
+    pub(crate) async fn run<T>(
         &mut self,
         work: impl Future<Output = std::result::Result<T, SqlError>>,
     ) -> std::result::Result<T, SqlError> {
         let deadline = self.deadline.lock().unwrap_or_else(Instant::now);
-        let mut work = pin!(tokio::time::timeout_at(deadline, guarded(work)));
+        let mut work = pin!(tokio::time::timeout_at(deadline, catch_panic(work)));
         while let Some(canceled) = &mut self.canceled {
             tokio::select! {
                 biased;
                 canceled = canceled => match canceled {
                     true => return Err(SqlError::canceled("user request")),
-                    // A newer statement is the one that can be cancelled now.
+                    // Cancellation now targets a newer statement.
                     false => self.canceled = None,
                 },
-                done = &mut work => {
-                    return done.map_err(|_| SqlError::canceled("statement timeout"))?;
+                result = &mut work => {
+                    return result.map_err(|_| SqlError::canceled("statement timeout"))?;
                 }
             }
         }
@@ -63,31 +69,32 @@ impl Patience {
     }
 }
 
-async fn guarded<T>(
+async fn catch_panic<T>(
     work: impl Future<Output = std::result::Result<T, SqlError>>,
 ) -> std::result::Result<T, SqlError> {
     match AssertUnwindSafe(work).catch_unwind().await {
-        Ok(done) => done,
+        Ok(result) => result,
         Err(_) => {
-            tracing::error!("the SQL engine panicked; the statement was given up");
-            Err(SqlError::new(code::INTERNAL, "the engine failed at this statement"))
+            tracing::error!("the SQL engine panicked; the statement was aborted");
+            Err(SqlError::new(code::INTERNAL, "internal error in the SQL engine"))
         }
     }
 }
 
-/// Wraps operators that make many rows of few. The engine does so for sources only.
+/// An optimizer rule that makes row-multiplying operators yield. DataFusion does this only for
+/// sources.
 #[derive(Debug)]
-pub(crate) struct Yielding;
+pub(crate) struct CooperativeYieldRule;
 
-impl PhysicalOptimizerRule for Yielding {
+impl PhysicalOptimizerRule for CooperativeYieldRule {
     fn optimize(
         &self,
         plan: Arc<dyn ExecutionPlan>,
         _: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let wrapped = plan.transform_up(|plan| {
-            let many = plan.name().contains("Join") || plan.name() == "UnnestExec";
-            Ok(match many {
+            let multiplies_rows = plan.name().contains("Join") || plan.name() == "UnnestExec";
+            Ok(match multiplies_rows {
                 true => {
                     Transformed::yes(Arc::new(CooperativeExec::new(plan)) as Arc<dyn ExecutionPlan>)
                 }

@@ -1,12 +1,12 @@
-//! Planning for those who sign themselves: statements become one unsigned transaction (mission M1,
-//! D4). No key of this node takes part.
+//! Planning for client-side signing: turns SQL statements into one unsigned transaction. None of
+//! the node's keys is used.
 
 use crate::engine::Engine;
 use crate::error::{SqlError, code};
-use crate::patience::Patience;
-use crate::session::{Order, Session};
-use crate::statement::{self, Ask};
-use kanjo_client::{Draft, DraftError};
+use crate::patience::StatementDeadline;
+use crate::session::{Session, WriteRequest};
+use crate::statement::{self, Command};
+use kanjo_client::{BuildError, TransactionBuilder};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::row::RowChange;
 use kanjo_types::transaction::Operation;
@@ -18,27 +18,27 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-/// Plans under way at the same time; more are refused.
-const TOGETHER_MAX: usize = 16;
+/// Maximum number of concurrent plans. Further requests are refused.
+const CONCURRENT_PLANS_MAX: usize = 16;
 
-/// A transaction that is not signed yet.
+/// An unsigned transaction planned from SQL.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// What is to be signed.
+    /// The transaction body to sign.
     pub body: TransactionBody,
-    /// The tables and rows that it changes, as the body's hashes name them.
+    /// The records of the tables and rows that it changes, which the body references by hash.
     pub records: Vec<Record>,
-    /// What each statement answers.
+    /// The command tag of each statement.
     pub results: Vec<String>,
 }
 
-/// Plans SQL beside a service.
+/// A handle for planning SQL on a running SQL server.
 #[derive(Clone)]
 pub struct Planner {
     pub(crate) engine: Arc<Engine>,
-    /// Planning goes deep: its threads have the stacks for that.
+    /// The server's runtime, whose threads have the large stacks that planning needs.
     pub(crate) runtime: Handle,
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl std::fmt::Debug for Planner {
@@ -49,16 +49,18 @@ impl std::fmt::Debug for Planner {
 
 impl Planner {
     pub(crate) fn new(engine: Arc<Engine>, runtime: Handle) -> Self {
-        Self { engine, runtime, room: Arc::new(Semaphore::new(TOGETHER_MAX)) }
+        Self { engine, runtime, permits: Arc::new(Semaphore::new(CONCURRENT_PLANS_MAX)) }
     }
 
-    /// Plans statements that change something, all of one transaction, for a user who will sign it.
+    /// Plans write statements as one transaction, for `user` to sign.
     ///
     /// # Errors
-    /// [`SqlError`]
+    /// Returns [`SqlError`] if a statement fails or is not a write, if nothing would change, or if
+    /// too many plans are in progress.
     pub async fn plan(&self, user: UserId, sql: String) -> Result<Plan, SqlError> {
-        let Ok(permit) = Arc::clone(&self.room).try_acquire_owned() else {
-            let message = format!("{TOGETHER_MAX} plans are being made already; try again");
+        let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
+            let message =
+                format!("{CONCURRENT_PLANS_MAX} plans are already in progress; try again");
             return Err(SqlError::new(code::TOO_MANY_CONNECTIONS, message));
         };
         let engine = Arc::clone(&self.engine);
@@ -67,52 +69,58 @@ impl Planner {
             drop(permit);
             planned
         });
-        let stopped = |_| SqlError::new(code::UNAVAILABLE, "SQL has stopped");
+        let stopped = |_| SqlError::new(code::UNAVAILABLE, "the SQL server has stopped");
         planned.await.map_err(stopped)?
     }
 }
 
 async fn plan(engine: &Arc<Engine>, user: UserId, sql: &str) -> Result<Plan, SqlError> {
-    let session = Session::of(user);
-    let asks = statement::parse(sql, &engine.limits, "")?;
+    let session = Session::for_signer(user);
+    let commands = statement::parse(sql, &engine.limits, "")?;
     session.begin_explicit(None);
     *session.deadline.lock() = Some(Instant::now() + engine.limits.statement_timeout);
-    let mut patience = Patience::new(Arc::clone(&session.deadline), None);
+    let mut deadline = StatementDeadline::new(Arc::clone(&session.deadline), None);
     let mut results = Vec::new();
-    for ask in asks {
-        match ask {
-            Ask::Change(statement) => {
-                let order = Order::Statement(&statement);
-                let result = session.write(engine, &mut patience, order, |done| Ok(done.words()));
+    for command in commands {
+        match command {
+            Command::Write(statement) => {
+                let request = WriteRequest::Statement(&statement);
+                let result =
+                    session.write(engine, &mut deadline, request, |done| Ok(done.command_tag()));
                 results.push(result.await?);
             }
-            Ask::Begin { .. } | Ask::Commit => {}
+            Command::Begin { .. } | Command::Commit => {}
             _ => {
-                let message = "only statements that change something can be planned";
-                return Err(SqlError::not_supported(message).hint("ask over a SQL connection"));
+                let message = "only write statements can be planned";
+                return Err(
+                    SqlError::not_supported(message).hint("run queries over a SQL connection")
+                );
             }
         }
     }
     let open = session.transaction.lock().take();
     let open = open.ok_or_else(|| SqlError::new(code::INTERNAL, "no transaction"))?;
-    let Some(made) = Session::made(engine, open)? else {
+    let Some(assembled) = Session::assemble(engine, open)? else {
         let message = "the statements change nothing: there is nothing to sign";
         return Err(SqlError::new("02000", message));
     };
-    let records = named(&made.operations, &made.snapshot)?;
-    let draft = Draft::new(engine.chain, user).operations(made.operations);
-    let body = draft.body().map_err(|error| match error {
-        DraftError::Refused(refused) => {
-            let message = format!("the transaction can't be made: {refused}");
+    let records = referenced_records(&assembled.operations, &assembled.snapshot)?;
+    let builder = TransactionBuilder::new(engine.chain, user).operations(assembled.operations);
+    let body = builder.body().map_err(|error| match error {
+        BuildError::Refused(refused) => {
+            let message = format!("cannot build the transaction: {refused}");
             SqlError::new(code::LIMIT_EXCEEDED, message)
         }
-        DraftError::NoRandomness(_) => SqlError::new(code::IO, error.to_string()),
+        BuildError::NoRandomness(_) => SqlError::new(code::IO, error.to_string()),
     })?;
     Ok(Plan { body, records, results })
 }
 
-/// The records that operations name by their hashes.
-fn named(operations: &[Operation], snapshot: &Snapshot) -> Result<Vec<Record>, SqlError> {
+/// Returns the records that the operations reference by hash.
+fn referenced_records(
+    operations: &[Operation],
+    snapshot: &Snapshot,
+) -> Result<Vec<Record>, SqlError> {
     let mut keys = BTreeSet::new();
     for operation in operations {
         match operation {

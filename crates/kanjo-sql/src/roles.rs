@@ -1,16 +1,16 @@
-//! SQL roles: names of the ledger's users, and the keys that a node keeps for them (mission D4).
+//! SQL roles: names for ledger users, with the custodial keys that the node holds for them.
 
 use kanjo_types::UserId;
 use kanjo_types::signature::SecretKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A role: whoever connects under its name acts as a user of the ledger.
+/// A role. A client that connects under its name acts as the given ledger user.
 #[derive(Clone)]
 pub struct Role {
-    /// Which user.
+    /// The ledger user.
     pub user: UserId,
-    /// Signs the user's transactions; without it the role only reads.
+    /// The key that signs the user's transactions. Without one, the role is read-only.
     pub key: Option<Arc<SecretKey>>,
 }
 
@@ -21,35 +21,35 @@ impl std::fmt::Debug for Role {
     }
 }
 
-/// The roles of a SQL service. Under any other name one reads what everybody may read.
+/// The roles of an SQL service. A client with any other name can read only public data.
 #[derive(Debug, Clone, Default)]
 pub struct Roles(BTreeMap<String, Role>);
 
 impl Roles {
-    /// Adds a role; of a name that comes twice the last one counts.
+    /// Adds a role, replacing any role of the same name.
     pub fn add(&mut self, name: impl Into<String>, role: Role) {
         self.0.insert(name.into(), role);
     }
 
-    /// The role with a name.
+    /// Returns the role with the given name.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Role> {
         self.0.get(name)
     }
 
-    /// The user behind a name.
+    /// Returns the ledger user of a role.
     #[must_use]
     pub fn user(&self, name: &str) -> Option<UserId> {
         self.get(name).map(|role| role.user)
     }
 
-    /// All names.
+    /// Returns the names of all roles.
     #[must_use]
     pub fn names(&self) -> Vec<&str> {
         self.0.keys().map(String::as_str).collect()
     }
 
-    /// The name of a user, if it has one here.
+    /// Returns the name of a role that acts as `user`, if there is one.
     #[must_use]
     pub fn name_of(&self, user: UserId) -> Option<&str> {
         self.0.iter().find(|(_, role)| role.user == user).map(|(name, _)| name.as_str())

@@ -1,16 +1,16 @@
-//! Listening for clients.
+//! The SQL server: its runtime and accept loop.
 
-use crate::conversation::{converse, refusal};
-use crate::engine::{Engine, Parts};
+use crate::conversation::{refusal, serve_connection};
+use crate::engine::{Engine, EngineConfig};
 use crate::error::SqlError;
 use crate::limits::Limits;
 use crate::planner::Planner;
 use crate::roles::Roles;
 use crate::wire::Handler;
-use kanjo_access::door::Door;
+use kanjo_access::door::Authenticator;
 use kanjo_client::Client;
 use kanjo_types::ChainId;
-use kanjo_view::{LogSource, View};
+use kanjo_view::{LogSource, MvccStore};
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -21,21 +21,21 @@ use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 
-/// Stack of the threads that plan: expressions nest, and planning goes down with them.
+/// Stack size of the worker threads. Planning recurses as deeply as expressions nest.
 const STACK_BYTES: usize = 32 << 20;
-/// A connection that is silent for so long is asked whether it is there.
-const ALIVE: Duration = Duration::from_mins(1);
-/// How long statements may go on when the service stops.
-const STOP_MAX: Duration = Duration::from_secs(1);
+/// The idle time after which TCP keepalive probes start.
+const KEEPALIVE_IDLE: Duration = Duration::from_mins(1);
+/// The time that running statements get to finish at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// SQL could not be served.
+/// The SQL server failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// Threads or the listener.
-    #[error("SQL can't be served: {0}")]
+    /// Setting up the runtime or the listener failed.
+    #[error("cannot start the SQL server: {0}")]
     Io(#[from] io::Error),
-    /// The engine.
-    #[error("the SQL engine can't be set up: {0}")]
+    /// Setting up the query engine failed.
+    #[error("cannot set up the SQL engine: {0}")]
     Engine(#[from] SqlError),
 }
 
@@ -53,61 +53,61 @@ impl std::fmt::Debug for SqlServer {
 }
 
 impl SqlServer {
-    /// Where it listens.
+    /// Returns the listening address.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Plans for those who sign themselves.
+    /// Returns a planner for clients that sign their own transactions.
     #[must_use]
     pub fn planner(&self) -> Planner {
         self.planner.clone()
     }
 
-    /// Ends all connections.
+    /// Stops the server and closes all connections.
     pub fn stop(self) {
-        // On a thread of its own: whoever calls may itself be part of a runtime, which must not
-        // wait.
-        let _ = std::thread::spawn(move || self.runtime.shutdown_timeout(STOP_MAX)).join();
+        // Use a separate thread, because the caller may be inside an async runtime, which must not
+        // block.
+        let _ = std::thread::spawn(move || self.runtime.shutdown_timeout(SHUTDOWN_TIMEOUT)).join();
     }
 }
 
-/// What a SQL service works with.
+/// The data sources and configuration of an SQL service.
 pub struct Service {
-    /// The rows.
-    pub view: Arc<View>,
-    /// The blocks.
+    /// The MVCC store of rows.
+    pub store: Arc<MvccStore>,
+    /// The log of final blocks.
     pub log: Arc<dyn LogSource>,
-    /// Which ledger.
+    /// The ledger's chain id.
     pub chain: ChainId,
-    /// Where transactions are submitted; without it the service only reads.
+    /// The client that submits transactions. Without one, the service is read-only.
     pub client: Option<Arc<Client>>,
-    /// Who may change what, as which user.
+    /// The roles, with their ledger users and keys.
     pub roles: Roles,
-    /// Limits.
+    /// The resource limits.
     pub limits: Limits,
 }
 
-/// Serves SQL on `listener`. Whoever can connect may read the ledger, and do what the roles may
-/// whose names it gives.
+/// Serves SQL on `listener` without authentication. Anyone who can connect may read the ledger and
+/// act as any role.
 ///
 /// # Errors
-/// [`ServeError`]; nothing is left running.
+/// Returns [`ServeError`] if the server cannot start. Nothing is left running.
 pub fn serve(listener: TcpListener, service: Service) -> Result<SqlServer, ServeError> {
-    serve_behind(listener, service, Arc::default())
+    serve_with_auth(listener, service, Arc::default())
 }
 
-/// As [`serve`], for those whom the door lets in.
+/// Like [`serve`], but only for the clients that `authenticator` admits.
 ///
 /// # Errors
-/// [`ServeError`]; nothing is left running.
-pub fn serve_behind(
+/// Returns [`ServeError`] if the server cannot start. Nothing is left running.
+pub fn serve_with_auth(
     listener: TcpListener,
     service: Service,
-    door: Arc<Door>,
+    authenticator: Arc<Authenticator>,
 ) -> Result<SqlServer, ServeError> {
-    let Service { view, log, chain, client, roles, limits } = service;
+    let Service { store, log, chain, client, roles, limits } = service;
     let address = listener.local_addr()?;
     listener.set_nonblocking(true)?;
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
@@ -118,9 +118,9 @@ pub fn serve_behind(
         .enable_all()
         .build()?;
     let connections = Arc::new(Semaphore::new(limits.connections_max));
-    let with_passwords = door.has_passwords();
-    let parts = Parts { view, log, client, chain, roles, limits, door };
-    let engine = Arc::new(Engine::new(parts)?);
+    let with_passwords = authenticator.has_passwords();
+    let config = EngineConfig { store, log, client, chain, roles, limits, authenticator };
+    let engine = Arc::new(Engine::new(config)?);
     let listener = {
         let _inside = runtime.enter();
         tokio::net::TcpListener::from_std(listener)?
@@ -128,8 +128,10 @@ pub fn serve_behind(
     let planner = Planner::new(Arc::clone(&engine), runtime.handle().clone());
     runtime.spawn(accept(listener, engine, connections));
     match with_passwords {
-        true => tracing::info!(%address, "SQL for those who have a password"),
-        false => tracing::info!(%address, "SQL for whoever connects: keep it on loopback"),
+        true => tracing::info!(%address, "serving SQL with password authentication"),
+        false => {
+            tracing::info!(%address, "serving SQL without authentication: keep it on loopback")
+        }
     }
     Ok(SqlServer { address, runtime, planner })
 }
@@ -144,7 +146,7 @@ async fn accept(
         let socket = match listener.accept().await {
             Ok((socket, _)) => socket,
             Err(error) => {
-                tracing::warn!(%error, "a SQL connection could not be taken");
+                tracing::warn!(%error, "cannot accept a SQL connection");
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             }
@@ -154,17 +156,18 @@ async fn accept(
             continue;
         };
         let _ = socket.set_nodelay(true);
-        // A client that has vanished without a word does not keep its place for ever.
-        let _ = SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(ALIVE));
+        // Keepalive frees the connection slot of a client that vanished without closing.
+        let _ = SockRef::from(&socket)
+            .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE));
         let handler = handler.clone();
         tokio::spawn(async move {
-            converse(socket, &handler).await;
+            serve_connection(socket, &handler).await;
             drop(permit);
         });
     }
 }
 
-/// Says that there are too many, as PostgreSQL does.
+/// Refuses a connection with PostgreSQL's "too many clients" error.
 async fn refuse(mut socket: TcpStream) {
     let message = refusal("53300", "sorry, too many clients already");
     let _ = socket.write_all(&message).await;

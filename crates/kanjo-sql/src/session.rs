@@ -1,22 +1,22 @@
-//! A session: its role, its open transaction, and how that becomes one ledger transaction.
+//! Session state, and the conversion of an SQL transaction into one signed ledger transaction.
 
-use crate::catalog::{Catalog, Known};
-use crate::change::copied::{self, Copied};
-use crate::change::row::failed;
-use crate::change::{self, Author, Outcome, Returned, Work, pay};
-use crate::custody::{self, Signed};
+use crate::catalog::{Catalog, CatalogResolver};
+use crate::change::copied::{self, CopyInput};
+use crate::change::row::result_error;
+use crate::change::{self, Author, DmlContext, Outcome, ReturningRows, pay};
+use crate::custody::{self, CustodialTransaction};
 use crate::define;
 use crate::engine::Engine;
 use crate::error::{SqlError, code};
 use crate::past;
-use crate::patience::{Deadline, Patience};
+use crate::patience::{SharedDeadline, StatementDeadline};
 use crate::roles::Role;
 use crate::tables::scan::Scope;
-use crate::transaction::{Drafts, Transaction};
+use crate::transaction::{Transaction, WriteSet};
 use datafusion::sql::sqlparser::ast::Statement;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, TryFutureExt as _};
-use kanjo_access::incoming::Part;
+use kanjo_access::incoming::MemoryPermit;
 use kanjo_api::SubmitOutcome;
 use kanjo_client::{ClientError, now_ms};
 use kanjo_types::outcome::ResultCode;
@@ -30,71 +30,75 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 
-/// How often a statement of its own is planned again when others were faster.
+/// Maximum number of attempts for an autocommit statement that conflicts with other transactions.
 const ATTEMPTS_MAX: u32 = 20;
 
-/// What is to be changed.
+/// A write to execute.
 #[derive(Clone, Copy)]
-pub(crate) enum Order<'a> {
+pub(crate) enum WriteRequest<'a> {
     Statement(&'a Statement),
-    Copied(&'a Copied),
+    Copied(&'a CopyInput),
 }
 
-/// What a connection holds beside its statements.
+/// The state of one connection's session.
 #[derive(Default)]
 pub(crate) struct Session {
     pub transaction: Mutex<Option<Transaction>>,
-    /// Is it one that the client did not begin itself: all up to the next Sync?
+    /// Whether the open transaction is implicit, and so ends at the next Sync.
     is_implicit: AtomicBool,
-    /// Is the execution under way all that there is up to the next Sync?
+    /// Whether the current execution is the only one before the next Sync.
     pub is_alone: AtomicBool,
-    /// Prepared statements, and the room that they take.
-    pub prepared: Mutex<BTreeMap<String, Part>>,
-    /// Its name of role.
+    /// The prepared statements, with their memory reservations.
+    pub prepared: Mutex<BTreeMap<String, MemoryPermit>>,
+    /// The role name.
     pub role: Mutex<String>,
-    /// Who signs by itself, where statements are only planned.
+    /// The user who signs on the client side, if the session only plans statements.
     signer: Option<UserId>,
-    /// The newest block that it has a transaction in: what comes after sees it.
+    /// The height of the session's last committed transaction. Later statements read at least this
+    /// height (read-your-writes).
     height: AtomicU64,
-    last: Mutex<Option<TransactionId>>,
-    /// Height that its statements read, when it is not the newest: `SET kanjo.as_of`.
+    last_transaction: Mutex<Option<TransactionId>>,
+    /// The height set by `SET kanjo.as_of`, if any.
     pub as_of: Mutex<Option<u64>>,
-    /// What the client is to be told beside the answer.
+    /// Notices to send with the next response.
     pub notices: Mutex<Vec<String>>,
-    /// Do its transactions only read, unless they say otherwise?
-    pub reads_only: AtomicBool,
-    /// Its connection's number, by which it is cancelled.
-    pub number: AtomicI32,
-    /// Portals that are open, and the room that they take.
-    pub portals: Mutex<BTreeMap<String, Part>>,
-    /// When its statements have had their time.
-    pub deadline: Deadline,
-    /// A COPY FROM under way.
-    pub copied: Mutex<Option<Copied>>,
+    /// Whether transactions are read-only by default.
+    pub default_read_only: AtomicBool,
+    /// The connection's process id, which cancel requests refer to.
+    pub process_id: AtomicI32,
+    /// The open portals, with their memory reservations.
+    pub portals: Mutex<BTreeMap<String, MemoryPermit>>,
+    /// The deadline for the current statements.
+    pub deadline: SharedDeadline,
+    /// The COPY FROM in progress.
+    pub copied: Mutex<Option<CopyInput>>,
 }
 
 impl Session {
-    /// Of a user who signs by itself.
-    pub(crate) fn of(signer: UserId) -> Self {
+    /// Creates a planning-only session for a user who signs on the client side.
+    pub(crate) fn for_signer(signer: UserId) -> Self {
         Self { signer: Some(signer), ..Self::default() }
     }
 
-    /// Id of its newest ledger transaction.
-    pub(crate) fn last(&self) -> Option<TransactionId> {
-        *self.last.lock()
+    /// Returns the id of the session's last ledger transaction.
+    pub(crate) fn last_transaction(&self) -> Option<TransactionId> {
+        *self.last_transaction.lock()
     }
 
-    /// A transaction that begins, reading only where that is said or holds for the session.
+    /// Creates a transaction. `read_only` overrides the session's default.
     pub(crate) fn begin(&self, read_only: Option<bool>) -> Transaction {
-        Transaction::new(read_only.unwrap_or_else(|| self.reads_only.load(Ordering::Relaxed)))
+        Transaction::new(
+            read_only.unwrap_or_else(|| self.default_read_only.load(Ordering::Relaxed)),
+        )
     }
 
-    /// Does it hold a snapshot, changes, or rows on their way in?
-    pub(crate) fn holds_something(&self) -> bool {
+    /// Returns whether a transaction or a COPY FROM is in progress.
+    pub(crate) fn holds_resources(&self) -> bool {
         self.transaction.lock().is_some() || self.copied.lock().is_some()
     }
 
-    /// An execution that has others beside it before the next Sync makes one transaction with them.
+    /// Opens an implicit transaction if none is open and more executions follow before the next
+    /// Sync.
     pub(crate) fn join_implicit(&self, status: TransactionStatus) {
         let mut open = self.transaction.lock();
         let outside = matches!(status, TransactionStatus::Idle) && open.is_none();
@@ -104,26 +108,26 @@ impl Session {
         }
     }
 
-    /// Does its transaction end with the next Sync?
+    /// Returns whether the open transaction ends at the next Sync.
     pub(crate) fn is_implicit(&self) -> bool {
         self.is_implicit.load(Ordering::Relaxed)
     }
 
-    /// From now on the client says when the transaction ends.
+    /// Starts an explicit transaction, or makes the implicit one explicit.
     pub(crate) fn begin_explicit(&self, read_only: Option<bool>) {
         self.is_implicit.store(false, Ordering::Relaxed);
         self.transaction.lock().get_or_insert_with(|| self.begin(read_only));
     }
 
-    /// Forgets a transaction that the client did not begin itself.
-    pub(crate) fn give_up_implicit(&self) {
+    /// Discards the implicit transaction, if there is one.
+    pub(crate) fn abort_implicit(&self) {
         if self.is_implicit.swap(false, Ordering::Relaxed) {
             *self.transaction.lock() = None;
         }
     }
 
-    /// Commits a transaction that the client did not begin itself.
-    pub(crate) fn settle<'a>(
+    /// Commits the implicit transaction, if there is one.
+    pub(crate) fn autocommit<'a>(
         &'a self,
         engine: &'a Arc<Engine>,
     ) -> BoxFuture<'a, Result<(), SqlError>> {
@@ -143,19 +147,19 @@ impl Session {
         self.signer.or_else(|| self.role(engine).map(|role| role.user))
     }
 
-    /// The height that its statements read, when it is not the newest.
+    /// Returns the AS OF height of the transaction or session, if one is set.
     pub(crate) fn as_of(&self) -> Option<u64> {
         let local = self.transaction.lock().as_ref().and_then(|open| open.as_of);
         local.or_else(|| *self.as_of.lock())
     }
 
-    /// Its settings are what they were at the start.
+    /// Resets the session's settings to their defaults.
     pub(crate) fn reset(&self) {
         *self.as_of.lock() = None;
-        self.reads_only.store(false, Ordering::Relaxed);
+        self.default_read_only.store(false, Ordering::Relaxed);
     }
 
-    /// The snapshot that a statement reads: its own, or that of its transaction.
+    /// Returns the open transaction's snapshot, or takes a new one.
     pub(crate) async fn snapshot(&self, engine: &Engine) -> Result<Arc<Snapshot>, SqlError> {
         let known = self.transaction.lock().as_ref().and_then(|open| open.snapshot.clone());
         if let Some(snapshot) = known {
@@ -168,29 +172,29 @@ impl Session {
         Ok(snapshot)
     }
 
-    /// What a query reads.
+    /// Returns the scope from which a query reads.
     pub(crate) async fn scope(&self, engine: &Engine) -> Result<Arc<Scope>, SqlError> {
         let snapshot = self.snapshot(engine).await?;
-        let (drafts, reads) = match self.transaction.lock().as_ref() {
-            Some(open) => (Arc::clone(&open.drafts), Some(Arc::clone(&open.reads))),
+        let (writes, reads) = match self.transaction.lock().as_ref() {
+            Some(open) => (Arc::clone(&open.writes), Some(Arc::clone(&open.reads))),
             None => (Arc::default(), None),
         };
-        let scope = engine.scope(snapshot, drafts, reads, self.user(engine))?;
+        let scope = engine.scope(snapshot, writes, reads, self.user(engine))?;
         match self.as_of() {
             Some(height) => Ok(Arc::new(past::at(&scope, height).await?)),
             None => Ok(Arc::new(scope)),
         }
     }
 
-    /// Does a statement that changes something, in the open transaction or in one of its own.
+    /// Executes a write in the open transaction, or else in its own, which is retried on conflicts.
     ///
-    /// `respond` makes the answer; what it refuses is not committed.
+    /// `respond` builds the response. If it fails, the write is not committed.
     pub(crate) async fn write<T>(
         &self,
         engine: &Arc<Engine>,
-        patience: &mut Patience,
-        order: Order<'_>,
-        respond: impl Fn(Done) -> Result<T, SqlError>,
+        deadline: &mut StatementDeadline,
+        request: WriteRequest<'_>,
+        respond: impl Fn(WriteResult) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
         past::refuse_changes(self)?;
         let open = self.transaction.lock().take();
@@ -200,10 +204,10 @@ impl Session {
                     let height = self.height.load(Ordering::Relaxed);
                     open.snapshot = Some(engine.snapshot(height).await?);
                 }
-                self.apply(engine, &mut open, order).await
+                self.apply(engine, &mut open, request).await
             };
-            // What fails here, or is given up, leaves a transaction that can only be rolled back.
-            let done = patience.within(work).await;
+            // After an error or cancellation here, the transaction can only be rolled back.
+            let done = deadline.run(work).await;
             *self.transaction.lock() = Some(open);
             return respond(done?);
         }
@@ -214,15 +218,15 @@ impl Session {
             let work = async {
                 let height = self.height.load(Ordering::Relaxed);
                 own.snapshot = Some(engine.snapshot(height).await?);
-                self.apply(engine, &mut own, order).await
+                self.apply(engine, &mut own, request).await
             };
-            let done = patience.within(work).await?;
+            let done = deadline.run(work).await?;
             let numbered = done.numbered;
-            let answer = respond(done)?;
-            // Not given up any more: it may be final already.
+            let response = respond(done)?;
+            // Not cancellable from here on, because the transaction may already be final.
             match self.submit(engine, own).await {
-                Ok(()) => return Ok(answer),
-                Err(failed) if attempt < ATTEMPTS_MAX && failed.may_repeat(numbered) => {
+                Ok(()) => return Ok(response),
+                Err(failed) if attempt < ATTEMPTS_MAX && failed.is_retryable(numbered) => {
                     self.notices.lock().clear();
                 }
                 Err(failed) => return Err(*failed.error),
@@ -230,25 +234,24 @@ impl Session {
         }
     }
 
-    /// Drafts what a statement does.
+    /// Adds a statement's effects to the transaction's pending writes.
     async fn apply(
         &self,
         engine: &Arc<Engine>,
         open: &mut Transaction,
-        order: Order<'_>,
-    ) -> Result<Done, SqlError> {
+        request: WriteRequest<'_>,
+    ) -> Result<WriteResult, SqlError> {
         if open.read_only {
-            let message =
-                "cannot execute a statement that changes something in a read-only transaction";
+            let message = "cannot execute a write statement in a read-only transaction";
             return Err(SqlError::new("25006", message));
         }
         let user = self.user(engine).ok_or_else(|| self.no_user(engine))?;
         let snapshot = open.snapshot.clone();
         let snapshot = snapshot.ok_or_else(|| SqlError::new(code::INTERNAL, "no snapshot"))?;
         let reads = Some(Arc::clone(&open.reads));
-        let scope = engine.scope(snapshot, Arc::clone(&open.drafts), reads, Some(user))?;
-        let known = Known { catalog: &scope.catalog, roles: &engine.roles };
-        if let Order::Statement(statement) = order
+        let scope = engine.scope(snapshot, Arc::clone(&open.writes), reads, Some(user))?;
+        let known = CatalogResolver { catalog: &scope.catalog, roles: &engine.roles };
+        if let WriteRequest::Statement(statement) = request
             && let Some(defined) = define::plan(statement, &known)
         {
             let defined = defined?;
@@ -256,41 +259,43 @@ impl Session {
                 if let RelationChange::Create { kind: RelationKind::View(query), .. } =
                     &change.change
                 {
-                    self.check_view(engine, &scope, query).await?;
+                    self.validate_view(engine, &scope, query).await?;
                 }
             }
-            let drafts = Arc::make_mut(&mut open.drafts);
+            let writes = Arc::make_mut(&mut open.writes);
             for change in defined.changes {
-                drafts.define(&scope.catalog, user, change)?;
+                writes.define(&scope.catalog, user, change)?;
             }
             self.notices.lock().extend(defined.notices);
-            return Ok(Done { tag: defined.tag, ..Done::default() });
+            return Ok(WriteResult { tag: defined.tag, ..WriteResult::default() });
         }
         let now = i64::try_from(now_ms()).unwrap_or(i64::MAX).saturating_mul(1_000);
         let author = Author { user, now: *open.now.get_or_insert(now) };
-        let drafts = std::mem::take(&mut open.drafts);
-        let mut work = Work::new(engine.as_ref(), Arc::new(scope), &author, drafts);
-        let done = match order {
-            Order::Copied(copied) => copied::copy(&mut work, copied).await.map(Done::of),
-            Order::Statement(statement) if pay::pays(statement) => {
+        let writes = std::mem::take(&mut open.writes);
+        let mut work = DmlContext::new(engine.as_ref(), Arc::new(scope), &author, writes);
+        let done = match request {
+            WriteRequest::Copied(copied) => {
+                copied::copy(&mut work, copied).await.map(WriteResult::from_outcome)
+            }
+            WriteRequest::Statement(statement) if pay::is_payment(statement) => {
                 let paid = pay::pay(&mut work, statement).await;
-                paid.map(|(returned, rows)| Done {
+                paid.map(|(returned, rows)| WriteResult {
                     tag: "SELECT",
                     rows: Some(rows),
                     returned: Some(returned),
-                    ..Done::default()
+                    ..WriteResult::default()
                 })
             }
-            Order::Statement(statement) => {
-                change::change(&mut work, statement.clone()).await.map(Done::of)
+            WriteRequest::Statement(statement) => {
+                change::change(&mut work, statement.clone()).await.map(WriteResult::from_outcome)
             }
         };
-        open.drafts = work.drafts;
+        open.writes = work.drafts;
         done
     }
 
-    /// A view that can't be planned is not made.
-    async fn check_view(
+    /// Checks that a view's query can be planned before the view is created.
+    async fn validate_view(
         &self,
         engine: &Engine,
         scope: &Scope,
@@ -302,17 +307,18 @@ impl Session {
 
     fn no_user(&self, engine: &Engine) -> SqlError {
         let role = self.role.lock();
-        let message =
-            format!("role \"{role}\" can't change anything: it has no user of the ledger");
+        let message = format!("role \"{role}\" is read-only: it has no ledger user");
         let names = engine.roles.names();
         let hint = match names.is_empty() {
-            true => "this node keeps no keys for SQL; see docs/sql.md, \"Roles\"".to_owned(),
+            true => {
+                "this node holds no signing keys for SQL; see docs/sql.md, \"Roles\"".to_owned()
+            }
             false => format!("connect as one of: {}", names.join(", ")),
         };
         SqlError::new(code::NOT_PERMITTED, message).hint(hint)
     }
 
-    /// Makes the transaction a final one of the ledger.
+    /// Submits the transaction to the ledger and waits until it is final.
     pub(crate) fn commit<'a>(
         &'a self,
         engine: &'a Arc<Engine>,
@@ -321,59 +327,63 @@ impl Session {
         self.submit(engine, open).map_err(|failed| *failed.error).boxed()
     }
 
-    /// What a transaction comes to; nothing when it changes nothing.
-    pub(crate) fn made(engine: &Engine, open: Transaction) -> Result<Option<Made>, SqlError> {
-        let Transaction { snapshot, drafts, reads, .. } = open;
-        let Some(snapshot) = snapshot.filter(|_| !drafts.is_empty()) else { return Ok(None) };
-        let catalog = engine.catalog(&snapshot, &drafts)?;
-        let conditions = reads.lock().conditions(&snapshot, &drafts, &catalog)?;
+    /// Converts a transaction into ledger operations, preconditions first. Returns `None` if it
+    /// changes nothing.
+    pub(crate) fn assemble(
+        engine: &Engine,
+        open: Transaction,
+    ) -> Result<Option<AssembledTransaction>, SqlError> {
+        let Transaction { snapshot, writes, reads, .. } = open;
+        let Some(snapshot) = snapshot.filter(|_| !writes.is_empty()) else { return Ok(None) };
+        let catalog = engine.catalog(&snapshot, &writes)?;
+        let conditions = reads.lock().conditions(&snapshot, &writes, &catalog)?;
         let mut operations: Vec<Operation> =
             conditions.into_iter().map(|condition| Operation::Require { condition }).collect();
         let checked = operations.len();
-        operations.extend(drafts.operations(&catalog));
+        operations.extend(writes.operations(&catalog));
         let is_empty = operations.len() == checked;
-        Ok((!is_empty).then_some(Made { operations, snapshot, drafts, catalog }))
+        Ok((!is_empty).then_some(AssembledTransaction { operations, snapshot, writes, catalog }))
     }
 
-    async fn submit(&self, engine: &Arc<Engine>, open: Transaction) -> Result<(), Failed> {
-        let Some(made) = Self::made(engine, open)? else { return Ok(()) };
-        let Made { operations, snapshot, drafts, catalog } = made;
+    async fn submit(&self, engine: &Arc<Engine>, open: Transaction) -> Result<(), SubmitFailure> {
+        let Some(made) = Self::assemble(engine, open)? else { return Ok(()) };
+        let AssembledTransaction { operations, snapshot, writes, catalog } = made;
         let role = self.role(engine).ok_or_else(|| self.no_user(engine))?;
         let name = self.role.lock().clone();
         let signed = custody::sign(engine, (&name, role), operations, &snapshot)?;
         drop(snapshot);
-        let (height, id) = submit(engine, signed, &drafts, &catalog).await?;
+        let (height, id) = submit(engine, signed, &writes, &catalog).await?;
         self.height.fetch_max(height, Ordering::Relaxed);
-        *self.last.lock() = Some(id);
+        *self.last_transaction.lock() = Some(id);
         Ok(())
     }
 }
 
-/// A transaction before it is signed.
-pub(crate) struct Made {
+/// A transaction that is ready to be signed.
+pub(crate) struct AssembledTransaction {
     pub operations: Vec<Operation>,
     pub snapshot: Arc<Snapshot>,
-    drafts: Arc<Drafts>,
+    writes: Arc<WriteSet>,
     catalog: Arc<Catalog>,
 }
 
-/// A transaction that is not on the ledger, or is there as a failed one.
-struct Failed {
+/// A transaction that was not recorded, or was recorded as failed.
+struct SubmitFailure {
     error: Box<SqlError>,
-    /// What the ledger said.
+    /// The ledger's result, if it recorded the transaction.
     result: Option<ResultCode>,
 }
 
-impl From<SqlError> for Failed {
+impl From<SqlError> for SubmitFailure {
     fn from(error: SqlError) -> Self {
         Self { error: error.into(), result: None }
     }
 }
 
-impl Failed {
-    /// May a statement of its own be planned again after this? A row with a number that another
-    /// node has taken gets another number.
-    fn may_repeat(&self, numbered: bool) -> bool {
+impl SubmitFailure {
+    /// Returns whether an autocommit statement may be retried: after a serialization failure, or if
+    /// another node took the same generated number.
+    fn is_retryable(&self, numbered: bool) -> bool {
         let is_taken = matches!(self.result, Some(ResultCode::RowExists | ResultCode::NotUnique));
         self.error.code == "40001" || numbered && is_taken
     }
@@ -381,57 +391,60 @@ impl Failed {
 
 async fn submit(
     engine: &Arc<Engine>,
-    signed: Signed,
-    drafts: &Drafts,
+    signed: CustodialTransaction,
+    writes: &WriteSet,
     catalog: &Catalog,
-) -> Result<(u64, TransactionId), Failed> {
-    let Signed { transaction, traces } = signed;
+) -> Result<(u64, TransactionId), SubmitFailure> {
+    let CustodialTransaction { transaction, spending } = signed;
     let id = transaction.body.id();
     let submitted = send(engine, transaction).await;
     let done = submitted.and_then(|(height, result)| match result {
         ResultCode::Ok => Ok((height, id)),
-        _ => Err(Failed { error: refused(result, drafts, catalog).into(), result: Some(result) }),
+        _ => Err(SubmitFailure {
+            error: refused(result, writes, catalog).into(),
+            result: Some(result),
+        }),
     });
     if done.as_ref().is_err_and(|failed| failed.error.code != code::OUTCOME_UNKNOWN) {
-        traces.undone(engine);
+        spending.refund(engine);
     }
     done
 }
 
-/// Has a transaction recorded: at which height, and with which result.
+/// Submits a transaction, and returns the height and result with which it was recorded.
 async fn send(
     engine: &Arc<Engine>,
     signed: SignedTransaction,
-) -> Result<(u64, ResultCode), Failed> {
+) -> Result<(u64, ResultCode), SubmitFailure> {
     let client = engine
         .client
         .clone()
-        .ok_or_else(|| SqlError::new(code::NOT_PERMITTED, "this SQL service only reads"))?;
-    // On a thread of its own, to its end: whoever cancels here would not know what became of it.
+        .ok_or_else(|| SqlError::new(code::NOT_PERMITTED, "this SQL service is read-only"))?;
+    // Runs to completion on a blocking thread: cancelling it would leave the outcome unknown.
     let id = signed.body.id();
     let submitted = tokio::task::spawn_blocking(move || client.submit_binary(&signed)).await;
     let unknown = |why: String| {
-        let message = format!("what became of the transaction is not known: {why}");
-        let hint = format!("look for it: SELECT * FROM transactions WHERE id = '{id}'");
-        Failed::from(SqlError::new(code::OUTCOME_UNKNOWN, message).hint(hint))
+        let message = format!("the outcome of the transaction is unknown: {why}");
+        let hint = format!("check with: SELECT * FROM transactions WHERE id = '{id}'");
+        SubmitFailure::from(SqlError::new(code::OUTCOME_UNKNOWN, message).hint(hint))
     };
     let refused = |why: String| {
-        let message = format!("the ledger did not take the transaction: {why}");
-        Failed::from(SqlError::new(code::UNAVAILABLE, message))
+        let message = format!("the ledger refused the transaction: {why}");
+        SubmitFailure::from(SqlError::new(code::UNAVAILABLE, message))
     };
     match submitted.map_err(|error| unknown(error.to_string()))? {
         Ok(SubmitOutcome::Recorded { height, result, .. }) => Ok((height, result)),
         Ok(SubmitOutcome::Refused { refusal, field }) => {
             Err(refused(format!("{refusal} ({field})")))
         }
-        Err(error) if was_not_taken(&error) => Err(refused(error.to_string())),
+        Err(error) if is_definite_refusal(&error) => Err(refused(error.to_string())),
         Err(error) => Err(unknown(error.to_string())),
     }
 }
 
-/// Is it certain that nothing was taken? A node that said no, and not that it can't tell any more,
-/// or can't find what it has taken before.
-fn was_not_taken(error: &ClientError) -> bool {
+/// Returns whether the transaction was certainly not accepted: the node refused it, rather than
+/// reporting an unknown outcome or failing to find a transaction that it accepted earlier.
+fn is_definite_refusal(error: &ClientError) -> bool {
     match error {
         ClientError::Refused { status, body } => *status != 404 && body.code != "outcome_unknown",
         ClientError::BadUrl { .. } => true,
@@ -439,44 +452,44 @@ fn was_not_taken(error: &ClientError) -> bool {
     }
 }
 
-/// The error of a transaction that the ledger has recorded as failed.
-fn refused(result: ResultCode, drafts: &Drafts, catalog: &Catalog) -> SqlError {
+/// Builds the error for a transaction that the ledger recorded as failed.
+fn refused(result: ResultCode, writes: &WriteSet, catalog: &Catalog) -> SqlError {
     if result.sqlstate() == "40001" {
         let message =
-            "could not serialize access: what the transaction has read was changed by another one";
+            "could not serialize access: data read by this transaction was changed by another one";
         return SqlError::new("40001", message).hint("run the transaction again");
     }
-    let tables: Vec<&str> = drafts
+    let tables: Vec<&str> = writes
         .tables()
         .into_iter()
         .filter_map(|number| catalog.get(number))
         .map(|relation| relation.record.name.as_str())
         .collect();
-    let error = failed(result, "");
+    let error = result_error(result, "");
     match tables.is_empty() {
         true => error,
         false => error.detail(format!("The transaction changes: {}.", tables.join(", "))),
     }
 }
 
-/// What a statement did.
+/// The result of a write statement.
 #[derive(Default)]
-pub(crate) struct Done {
+pub(crate) struct WriteResult {
     pub tag: &'static str,
     pub rows: Option<usize>,
-    pub returned: Option<Returned>,
+    pub returned: Option<ReturningRows>,
     numbered: bool,
 }
 
-impl Done {
-    /// As a client is told, without what it returns.
-    pub(crate) fn words(&self) -> String {
+impl WriteResult {
+    /// Returns the command tag, including the row count.
+    pub(crate) fn command_tag(&self) -> String {
         let tag = if self.tag == "INSERT" { "INSERT 0" } else { self.tag };
         self.rows.map_or_else(|| tag.to_owned(), |rows| format!("{tag} {rows}"))
     }
 
-    fn of(outcome: Outcome) -> Self {
-        let Outcome { tag, rows, returned, numbered } = outcome;
+    fn from_outcome(outcome: Outcome) -> Self {
+        let Outcome { tag, rows, returned, retry_on_duplicate: numbered } = outcome;
         let rows = (tag != "TRUNCATE TABLE").then_some(rows);
         Self { tag, rows, returned, numbered }
     }

@@ -1,13 +1,13 @@
-//! Rows by primary key, past the planner: `SELECT columns FROM table WHERE key = value` (design
-//! section 7).
+//! Point lookup: reads a row by primary key without the query planner, for `SELECT columns FROM
+//! table WHERE key = value`.
 //!
-//! A shortcut is taken when it is known to give what the engine would: every column of the key is
-//! compared with one value of exactly its type, and nothing is computed.
+//! The fast path applies only where it provably gives the same result as DataFusion: every key
+//! column is compared with one value of the same type, and nothing is computed.
 
 use crate::error::SqlError;
 use crate::tables::RowProvider;
 use crate::tables::cells::value_of_scalar;
-use crate::tables::relation::{RelationProvider, batch, row_of};
+use crate::tables::relation::{RelationProvider, batch, read_row};
 use crate::tables::scan::Scope;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
@@ -21,19 +21,19 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A query for one row by its key.
-pub(crate) struct Shortcut {
+/// A query for one row by its primary key.
+pub(crate) struct PointLookup {
     provider: Arc<dyn TableProvider>,
-    /// Columns of the key, and what they are compared with.
+    /// The key columns and the values that they are compared with.
     key: BTreeMap<String, Expr>,
-    /// Columns that are asked for.
+    /// The indexes of the selected columns.
     columns: Vec<usize>,
     schema: SchemaRef,
 }
 
-impl Shortcut {
-    /// The shortcut for a plan that is one.
-    pub(crate) fn of(plan: &LogicalPlan) -> Option<Self> {
+impl PointLookup {
+    /// Returns a point lookup if the plan qualifies.
+    pub(crate) fn from_plan(plan: &LogicalPlan) -> Option<Self> {
         let LogicalPlan::Projection(projection) = plan else { return None };
         let LogicalPlan::Filter(filter) = projection.input.as_ref() else { return None };
         let mut input = filter.input.as_ref();
@@ -57,18 +57,19 @@ impl Shortcut {
         let columns = columns.collect::<Option<Vec<usize>>>()?;
         let mut key = BTreeMap::new();
         for condition in split_conjunction(&filter.predicate) {
-            let (column, value) = compared(condition)?;
+            let (column, value) = as_equality(condition)?;
             if key.insert(column, value).is_some() {
                 return None;
             }
         }
         let schema = Arc::new(names.project(&columns).ok()?);
-        let of_key = key_columns(provider.as_ref())?;
-        let whole = of_key.len() == key.len() && of_key.iter().all(|name| key.contains_key(name));
-        whole.then_some(Self { provider, key, columns, schema })
+        let key_names = key_columns(provider.as_ref())?;
+        let covers_key =
+            key_names.len() == key.len() && key_names.iter().all(|name| key.contains_key(name));
+        covers_key.then_some(Self { provider, key, columns, schema })
     }
 
-    /// The row, or none. `None`: ask the engine.
+    /// Returns a batch of zero or one rows, or `None` if the query must go through DataFusion.
     pub(crate) fn read(
         &self,
         scope: &Arc<Scope>,
@@ -78,9 +79,9 @@ impl Shortcut {
         let mut key = BTreeMap::new();
         for (name, value) in &self.key {
             let Some(value) = literal(value, parameters) else { return Ok(None) };
-            let of_column = self.provider.schema();
-            let Ok(field) = of_column.field_with_name(name) else { return Ok(None) };
-            if !agree(&value.data_type(), field.data_type()) {
+            let table_schema = self.provider.schema();
+            let Ok(field) = table_schema.field_with_name(name) else { return Ok(None) };
+            if !is_compatible(&value.data_type(), field.data_type()) {
                 return Ok(None);
             }
             if value.is_null() {
@@ -104,24 +105,24 @@ impl Shortcut {
             let Some(value) = value else { return Ok(None) };
             values.push(value);
         }
-        let Some(place) = row_key(record.number, values.iter()) else { return empty() };
+        let Some(tree_key) = row_key(record.number, values.iter()) else { return empty() };
         if let Some(reads) = &scope.reads {
-            reads.lock().range(record.number, place, place);
+            reads.lock().range(record.number, tree_key, tree_key);
         }
-        let (_, found) = row_of(&scope.snapshot, &scope.drafts, place)?;
+        let (_, found) = read_row(&scope.snapshot, &scope.writes, tree_key)?;
         let found = found.iter().map(|values| values.as_slice());
         batch(&self.schema, definition, &self.columns, found).map(Some)
     }
 }
 
-/// Does a value of one type mean the same in a column of the other? Drivers send all integers in
-/// one.
-fn agree(value: &DataType, column: &DataType) -> bool {
+/// Returns whether a value's type is comparable with a column's without a cast. Any signed integers
+/// are, because drivers send all integers as one type.
+fn is_compatible(value: &DataType, column: &DataType) -> bool {
     value == column || value.is_signed_integer() && column.is_signed_integer()
 }
 
-/// A column and a value that it is equal to.
-fn compared(condition: &Expr) -> Option<(String, Expr)> {
+/// Matches `column = value`, where the value is a literal or a placeholder.
+fn as_equality(condition: &Expr) -> Option<(String, Expr)> {
     let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else {
         return None;
     };

@@ -1,12 +1,12 @@
-//! From text to statements: bounds first, then the parser, then what of it is done here.
+//! Statement parsing: checks size limits, parses the text, and classifies each statement.
 
 use crate::browse;
-use crate::change::{folded, pay};
+use crate::change::{fold_ident, pay};
 use crate::engine::DATABASE;
 use crate::error::{SqlError, code};
 use crate::limits::Limits;
 use crate::opaque::Opaque;
-use crate::past::{self, Times};
+use crate::past::{self, AsOfUsage};
 use crate::walk::Walk as _;
 use crate::{copy, define, dialect};
 use datafusion::sql::sqlparser::ast::{
@@ -21,34 +21,34 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// A setting that means something here.
+/// The effect of a SET statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Setting {
-    Nothing,
+    Ignored,
     SessionReadOnly(bool),
     TransactionReadOnly,
 }
 
-/// What a statement asks for.
+/// A parsed and classified statement.
 #[derive(Debug, Clone)]
-pub(crate) enum Ask {
-    /// Rows.
+pub(crate) enum Command {
+    /// A query that returns rows.
     Query(Opaque<Statement>),
-    /// The value of a setting.
+    /// SHOW: the value of a setting.
     Show(String),
     Set(Setting),
-    /// Which height is read from now on; nothing: the newest.
+    /// Sets the height that later statements read; `None` means the newest.
     AsOf {
         text: Option<String>,
-        /// In this transaction only.
+        /// Whether it applies to the current transaction only.
         local: bool,
     },
-    /// Changes rows, defines something, or pays.
-    Change(Opaque<Statement>),
-    /// Rows from the client, or to it.
-    Copy(Opaque<copy::Plan>),
+    /// DML, DDL or a payment.
+    Write(Opaque<Statement>),
+    /// COPY from or to the client.
+    Copy(Opaque<copy::CopyPlan>),
     Begin {
-        /// What the statement says; nothing: what holds for the session.
+        /// The requested access mode; `None` means the session's default.
         read_only: Option<bool>,
     },
     Commit,
@@ -56,14 +56,14 @@ pub(crate) enum Ask {
     Savepoint(String),
     RollbackTo(String),
     Release(String),
-    /// Forgets what was prepared.
+    /// DISCARD, DEALLOCATE or RESET ALL, with its command tag.
     Discard(&'static str),
 }
 
-/// Reads the statements of a text.
-pub(crate) fn parse(text: &str, limits: &Limits, role: &str) -> Result<Vec<Ask>, SqlError> {
-    bound(text, limits)?;
-    let parsed = match past::is_dated(text) {
+/// Parses a query string into commands.
+pub(crate) fn parse(text: &str, limits: &Limits, role: &str) -> Result<Vec<Command>, SqlError> {
+    check_limits(text, limits)?;
+    let parsed = match past::may_have_as_of(text) {
         true => past::parse(text, limits.nesting_max),
         false => dialect::tokens(text).map_err(ParserError::from).and_then(|tokens| {
             Parser::new(&PostgreSqlDialect {})
@@ -72,7 +72,7 @@ pub(crate) fn parse(text: &str, limits: &Limits, role: &str) -> Result<Vec<Ask>,
                 .parse_statements()
         }),
     };
-    // A text that is wrong in other ways, too, keeps its first error.
+    // If the retry fails too, the original error is reported.
     let plain = || {
         let tokens = browse::with_plain_operators(text)?;
         let parser = Parser::new(&PostgreSqlDialect {}).with_recursion_limit(limits.nesting_max);
@@ -81,44 +81,52 @@ pub(crate) fn parse(text: &str, limits: &Limits, role: &str) -> Result<Vec<Ask>,
     let parsed = parsed.or_else(|error| plain().ok_or(error));
     let statements = match parsed {
         Ok(mut statements) => {
-            // Queries of the catalog ask the session itself.
-            let is_asked = |of: &Statement| browse::is_about_catalog(of) && !pay::pays(of);
-            if statements.iter().any(|one| is_asked(one) && past::times(one) != Times::No) {
-                let message = "FOR SYSTEM_TIME AS OF in a statement that asks the catalog";
+            // Catalog queries evaluate session functions themselves.
+            let is_catalog_query =
+                |of: &Statement| browse::references_catalog(of) && !pay::is_payment(of);
+            if statements
+                .iter()
+                .any(|one| is_catalog_query(one) && past::times(one) != AsOfUsage::Absent)
+            {
+                let message = "FOR SYSTEM_TIME AS OF is not supported in a statement that reads the \
+                    system catalog";
                 let error = SqlError::not_supported(message);
-                return Err(error.hint("ask for one, then for the other"));
+                return Err(error.hint(
+                    "use separate statements for the system catalog and the historical data",
+                ));
             }
-            let others = statements.iter_mut().filter(|of| !is_asked(of));
-            others.for_each(|statement| name_session(statement, role));
+            let others = statements.iter_mut().filter(|of| !is_catalog_query(of));
+            others.for_each(|statement| substitute_session_functions(statement, role));
             statements
         }
         Err(ParserError::RecursionLimitExceeded) => return Err(too_deep()),
-        // What this parser does not know.
-        Err(error) => match define::set_schema(text) {
+        // Syntax that the parser does not support.
+        Err(error) => match define::parse_set_schema(text) {
             Some(statement) => vec![statement],
             None => return Err(syntax(&error, text)),
         },
     };
-    statements.iter().try_for_each(bound_names)?;
-    statements.into_iter().map(ask).collect()
+    statements.iter().try_for_each(check_cte_expansion)?;
+    statements.into_iter().map(command).collect()
 }
 
-/// Most tables that a statement reads when the queries of WITH are put in wherever they are named.
-const READS_MAX: u64 = 1_000;
+/// Maximum number of table references in a statement after inlining its CTEs.
+const TABLE_READS_MAX: u64 = 1_000;
 
-/// Refuses queries of WITH that multiply: the planner puts each in wherever it is named, and can't
+/// Rejects CTEs that expand exponentially. The planner inlines a CTE at every reference and cannot
 /// be interrupted.
-fn bound_names(statement: &Statement) -> Result<(), SqlError> {
-    /// Names of queries, and what each of them reads; what all of the statement reads.
+fn check_cte_expansion(statement: &Statement) -> Result<(), SqlError> {
+    /// Each CTE's name with the relations that it references, and all relations that the statement
+    /// references.
     #[derive(Default)]
-    struct Named(Vec<(String, Vec<String>)>, Vec<String>);
-    impl Visitor for Named {
+    struct CteReferences(Vec<(String, Vec<String>)>, Vec<String>);
+    impl Visitor for CteReferences {
         type Break = ();
         fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
             for cte in query.with.iter().flat_map(|with| &with.cte_tables) {
                 let mut inside = Self::default();
-                let _ = cte.query.show(&mut inside);
-                self.0.push((folded(&cte.alias.name), inside.1));
+                let _ = cte.query.walk(&mut inside);
+                self.0.push((fold_ident(&cte.alias.name), inside.1));
             }
             ControlFlow::Continue(())
         }
@@ -127,8 +135,8 @@ fn bound_names(statement: &Statement) -> Result<(), SqlError> {
             ControlFlow::Continue(())
         }
     }
-    let mut named = Named::default();
-    let _ = statement.show(&mut named);
+    let mut named = CteReferences::default();
+    let _ = statement.walk(&mut named);
     let mut costs: BTreeMap<&str, u64> = BTreeMap::new();
     for (name, reads) in &named.0 {
         let cost = reads.iter().map(|read| costs.get(read.as_str()).copied().unwrap_or(1));
@@ -137,9 +145,10 @@ fn bound_names(statement: &Statement) -> Result<(), SqlError> {
         *known = known.saturating_add(cost);
     }
     let all = named.1.iter().map(|read| costs.get(read.as_str()).copied().unwrap_or(1));
-    if all.fold(0, u64::saturating_add) > READS_MAX {
+    if all.fold(0, u64::saturating_add) > TABLE_READS_MAX {
         let message = format!(
-            "the statement reads more than {READS_MAX} tables, queries of WITH counted each time"
+            "the statement reads more than {TABLE_READS_MAX} tables, counting each use of \
+                a WITH query"
         );
         return Err(SqlError::new(code::TOO_COMPLEX, message));
     }
@@ -150,11 +159,11 @@ fn too_deep() -> SqlError {
     SqlError::new(code::TOO_COMPLEX, "the statement is nested too deeply")
 }
 
-/// Refuses what would take the parser or the planner too much, before either sees it.
-pub(crate) fn bound(text: &str, limits: &Limits) -> Result<(), SqlError> {
+/// Rejects text that is too long or complex for the parser or the planner, before either runs.
+pub(crate) fn check_limits(text: &str, limits: &Limits) -> Result<(), SqlError> {
     if text.len() > limits.statement_bytes_max {
         let message = format!(
-            "the statement has {} bytes; at most {} are taken",
+            "statement of {} bytes exceeds the limit of {} bytes",
             text.len(),
             limits.statement_bytes_max
         );
@@ -162,7 +171,7 @@ pub(crate) fn bound(text: &str, limits: &Limits) -> Result<(), SqlError> {
     }
     let tokens = Tokenizer::new(&PostgreSqlDialect {}, text).tokenize();
     let tokens = tokens.map_err(|error| syntax(&ParserError::from(error), text))?;
-    // Operators of the expression that is being read, by level of parentheses.
+    // The operator count of the current expression at each level of parentheses.
     let mut levels = vec![0usize];
     let mut operators = 0usize;
     for token in &tokens {
@@ -172,7 +181,7 @@ pub(crate) fn bound(text: &str, limits: &Limits) -> Result<(), SqlError> {
             Token::RParen | Token::RBracket if levels.len() > 1 => {
                 operators -= levels.pop().unwrap_or(0);
             }
-            // What comes behind a comma does not nest in what is before it.
+            // An expression after a comma does not nest in the one before it.
             Token::Comma | Token::SemiColon => {
                 operators -= levels.last_mut().map(std::mem::take).unwrap_or(0);
             }
@@ -196,8 +205,8 @@ pub(crate) fn bound(text: &str, limits: &Limits) -> Result<(), SqlError> {
             return Err(too_deep());
         }
         if operators > limits.operators_max {
-            let most = limits.operators_max;
-            let message = format!("more than {most} operators in one expression");
+            let max = limits.operators_max;
+            let message = format!("more than {max} operators in one expression");
             return Err(SqlError::new(code::TOO_COMPLEX, message));
         }
     }
@@ -216,7 +225,7 @@ fn syntax(error: &ParserError, text: &str) -> SqlError {
     SqlError::new(code::SYNTAX, format!("syntax error: {message}")).at(position)
 }
 
-/// The parser names line and column; PostgreSQL counts characters.
+/// Converts the parser's line and column into PostgreSQL's character position.
 fn position(message: &str, text: &str) -> Option<usize> {
     let rest = message.split(" at Line: ").nth(1)?;
     let (line, column) = rest.split_once(", Column: ")?;
@@ -230,15 +239,15 @@ fn is_session_name(name: &str) -> bool {
     matches!(name, "current_user" | "session_user" | "current_role")
 }
 
-/// Puts the role's name where a statement asks who it is, and the version where it asks for that.
-/// In definitions they stay what they are.
-pub(crate) fn name_session(statement: &mut Statement, role: &str) {
-    // Columns are named by what was written.
-    if matches!(statement, Statement::Query(_)) && !pay::pays(statement) {
+/// Replaces `current_user`, `version()` and similar functions with their values. DDL is left
+/// unchanged.
+pub(crate) fn substitute_session_functions(statement: &mut Statement, role: &str) {
+    // Name the columns first, so that they are named after the original expressions.
+    if matches!(statement, Statement::Query(_)) && !pay::is_payment(statement) {
         dialect::name(statement);
     }
-    struct Names<'a>(&'a str);
-    impl VisitorMut for Names<'_> {
+    struct SubstituteSession<'a>(&'a str);
+    impl VisitorMut for SubstituteSession<'_> {
         type Break = ();
         fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
             let name = match expr {
@@ -263,109 +272,111 @@ pub(crate) fn name_session(statement: &mut Statement, role: &str) {
         }
     }
     if define::plan(statement, &Nothing).is_none() {
-        let _ = statement.rework(&mut Names(role));
+        let _ = statement.walk_mut(&mut SubstituteSession(role));
     }
 }
 
-/// Looks for what can't be done here, inside of a query.
-struct Refusals(Option<SqlError>);
+/// A visitor that finds unsupported constructs in queries.
+struct UnsupportedFinder(Option<SqlError>);
 
-impl Refusals {
+impl UnsupportedFinder {
     fn refuse(&mut self, error: SqlError) -> ControlFlow<()> {
         self.0 = Some(error);
         ControlFlow::Break(())
     }
 }
 
-impl Visitor for Refusals {
+impl Visitor for UnsupportedFinder {
     type Break = ();
 
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
         if !query.locks.is_empty() {
             let error = SqlError::not_supported("FOR UPDATE and FOR SHARE are not supported")
-                .hint("a statement reads from a snapshot, nothing needs to be locked");
+                .hint("statements read from a snapshot, so no locks are needed");
             return self.refuse(error);
         }
         match query.body.as_ref() {
-            SetExpr::Select(select) if select.into.is_some() => {
-                self.refuse(refused("SELECT INTO").hint("CREATE TABLE, then INSERT … SELECT"))
-            }
+            SetExpr::Select(select) if select.into.is_some() => self
+                .refuse(unsupported("SELECT INTO").hint("use CREATE TABLE, then INSERT … SELECT")),
             SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_) => {
-                self.refuse(refused("a change inside of a query"))
+                self.refuse(unsupported("a data-modifying statement inside a query"))
             }
             _ => ControlFlow::Continue(()),
         }
     }
 }
 
-fn refused(what: &str) -> SqlError {
+fn unsupported(what: &str) -> SqlError {
     SqlError::not_supported(format!("{what} is not supported"))
 }
 
-fn ask(statement: Statement) -> Result<Ask, SqlError> {
+fn command(statement: Statement) -> Result<Command, SqlError> {
     past::refuse_targets(&statement)?;
-    if let Some(ask) = past::setting(&statement)? {
-        return Ok(ask);
+    if let Some(command) = past::setting(&statement)? {
+        return Ok(command);
     }
-    if pay::pays(&statement) {
+    if pay::is_payment(&statement) {
         return change(statement);
     }
     match &statement {
         Statement::Query(_) | Statement::Explain { .. } => {
-            only_reads(&statement)?;
-            explained(statement)
+            check_supported(&statement)?;
+            query_command(statement)
         }
         Statement::ShowVariable { variable } => {
             let names: Vec<String> =
                 variable.iter().map(|part| part.value.to_lowercase()).collect();
-            Ok(Ask::Show(names.join("_")))
+            Ok(Command::Show(names.join("_")))
         }
-        Statement::Set(_) => setting(&statement.to_string()).map(Ask::Set),
+        Statement::Set(_) => setting(&statement.to_string()).map(Command::Set),
         Statement::StartTransaction { modes, .. } => {
             let read_only = modes.iter().rev().find_map(|mode| match mode {
                 TransactionMode::AccessMode(mode) => Some(*mode == TransactionAccessMode::ReadOnly),
                 TransactionMode::IsolationLevel(_) => None,
             });
-            Ok(Ask::Begin { read_only })
+            Ok(Command::Begin { read_only })
         }
-        Statement::Commit { .. } => Ok(Ask::Commit),
-        Statement::Rollback { savepoint: None, .. } => Ok(Ask::Rollback),
-        Statement::Rollback { savepoint: Some(name), .. } => Ok(Ask::RollbackTo(folded(name))),
-        Statement::Savepoint { name } => Ok(Ask::Savepoint(folded(name))),
-        Statement::ReleaseSavepoint { name } => Ok(Ask::Release(folded(name))),
+        Statement::Commit { .. } => Ok(Command::Commit),
+        Statement::Rollback { savepoint: None, .. } => Ok(Command::Rollback),
+        Statement::Rollback { savepoint: Some(name), .. } => {
+            Ok(Command::RollbackTo(fold_ident(name)))
+        }
+        Statement::Savepoint { name } => Ok(Command::Savepoint(fold_ident(name))),
+        Statement::ReleaseSavepoint { name } => Ok(Command::Release(fold_ident(name))),
         Statement::Insert(_)
         | Statement::Update(_)
         | Statement::Delete(_)
         | Statement::Truncate(_) => change(statement),
         Statement::Copy { .. } => {
-            only_reads(&statement)?;
-            Ok(Ask::Copy(Opaque::new(copy::Plan::of(&statement)?)))
+            check_supported(&statement)?;
+            Ok(Command::Copy(Opaque::new(copy::CopyPlan::from_statement(&statement)?)))
         }
-        other if define::plan(other, &Nothing).is_some() => Ok(Ask::Change(Opaque::new(statement))),
-        Statement::Discard { .. } => Ok(Ask::Discard("DISCARD ALL")),
-        Statement::Deallocate { .. } => Ok(Ask::Discard("DEALLOCATE")),
-        other => Err(refused(&verb(other))),
+        other if define::plan(other, &Nothing).is_some() => {
+            Ok(Command::Write(Opaque::new(statement)))
+        }
+        Statement::Discard { .. } => Ok(Command::Discard("DISCARD ALL")),
+        Statement::Deallocate { .. } => Ok(Command::Discard("DEALLOCATE")),
+        other => Err(unsupported(&leading_keywords(other))),
     }
 }
 
-/// What SET says. Most settings mean nothing here and are taken without effect, because drivers
-/// send them; what would make a difference is done, or refused.
+/// Interprets a SET statement. Most settings are accepted and ignored, because drivers send them.
+/// Those that would change behaviour are either applied or rejected.
 fn setting(text: &str) -> Result<Setting, SqlError> {
     let text = text.to_lowercase();
     let words: Vec<&str> = text
-        .split(|letter: char| letter.is_whitespace() || letter == '=' || letter == ',')
+        .split(|ch: char| ch.is_whitespace() || ch == '=' || ch == ',')
         .filter(|word| !word.is_empty())
         .collect();
     let has = |pair: [&str; 2]| words.windows(2).any(|found| found == pair);
     let refuse = |what: &str, hint: &str| Err(SqlError::not_supported(what).hint(hint));
     match words.as_slice() {
         ["set", "role", ..] | ["set", "session" | "local", "role", ..] => {
-            refuse("SET ROLE is not supported", "connect under the name of the role")
+            refuse("SET ROLE is not supported", "connect as that role instead")
         }
-        ["set", "session", "authorization", ..] => refuse(
-            "SET SESSION AUTHORIZATION is not supported",
-            "connect under the name of the role",
-        ),
+        ["set", "session", "authorization", ..] => {
+            refuse("SET SESSION AUTHORIZATION is not supported", "connect as that role instead")
+        }
         ["set", "transaction", ..] if has(["read", "only"]) => Ok(Setting::TransactionReadOnly),
         ["set", "session", "characteristics", ..] if has(["read", "only"]) => {
             Ok(Setting::SessionReadOnly(true))
@@ -391,34 +402,34 @@ fn setting(text: &str) -> Result<Setting, SqlError> {
             ];
             let plain = |word: &&str| known.contains(&word.trim_matches(['\'', '"']));
             match rest.iter().all(plain) {
-                true => Ok(Setting::Nothing),
+                true => Ok(Setting::Ignored),
                 false => refuse(
                     "a search_path other than public is not supported",
-                    "write the schema in front of names: shop.orders",
+                    "qualify names with their schema: shop.orders",
                 ),
             }
         }
-        _ => Ok(Setting::Nothing),
+        _ => Ok(Setting::Ignored),
     }
 }
 
-/// What changes rows; the queries inside of it only read.
-fn change(statement: Statement) -> Result<Ask, SqlError> {
-    only_reads(&statement)?;
-    Ok(Ask::Change(Opaque::new(statement)))
+/// Classifies a statement as a write, after checking that its subqueries only read.
+fn change(statement: Statement) -> Result<Command, SqlError> {
+    check_supported(&statement)?;
+    Ok(Command::Write(Opaque::new(statement)))
 }
 
-/// Refuses what queries can't do here, wherever they stand in a statement.
-fn only_reads(statement: &Statement) -> Result<(), SqlError> {
-    let mut refusals = Refusals(None);
-    let _ = statement.show(&mut refusals);
+/// Rejects unsupported query constructs anywhere in a statement.
+fn check_supported(statement: &Statement) -> Result<(), SqlError> {
+    let mut refusals = UnsupportedFinder(None);
+    let _ = statement.walk(&mut refusals);
     refusals.0.map_or(Ok(()), Err)
 }
 
-/// No relations: to tell what is a definition.
+/// An empty catalog, used to test whether a statement is DDL.
 struct Nothing;
 
-impl define::Names for Nothing {
+impl define::NameResolver for Nothing {
     fn find(&self, _: &str, _: &str) -> Option<Arc<define::Relation>> {
         None
     }
@@ -436,21 +447,20 @@ impl define::Names for Nothing {
     }
 }
 
-/// Only queries are explained.
-fn explained(statement: Statement) -> Result<Ask, SqlError> {
+/// Classifies a query or an EXPLAIN. Only queries can be explained.
+fn query_command(statement: Statement) -> Result<Command, SqlError> {
     if let Statement::Explain { statement: inner, .. } = &statement
         && !matches!(inner.as_ref(), Statement::Query(_))
     {
-        return Err(refused(&format!("EXPLAIN of {}", verb(inner))));
+        return Err(unsupported(&format!("EXPLAIN of {}", leading_keywords(inner))));
     }
-    Ok(Ask::Query(Opaque::new(statement)))
+    Ok(Command::Query(Opaque::new(statement)))
 }
 
-/// The words that a statement begins with.
-fn verb(statement: &Statement) -> String {
+/// Returns the leading keywords of a statement, for error messages.
+fn leading_keywords(statement: &Statement) -> String {
     let text = statement.to_string();
-    let upper =
-        |word: &str| !word.is_empty() && word.chars().all(|letter| letter.is_ascii_uppercase());
+    let upper = |word: &str| !word.is_empty() && word.chars().all(|ch| ch.is_ascii_uppercase());
     let words: Vec<&str> = text.split_whitespace().take_while(|word| upper(word)).take(3).collect();
     match words.first() {
         Some(&("INSERT" | "UPDATE" | "DELETE" | "MERGE" | "COPY" | "GRANT" | "REVOKE")) => {
@@ -468,8 +478,8 @@ mod tests {
     #[test]
     fn settings_that_would_make_a_difference_are_not_ignored() {
         let of = |text: &str| setting(text).map_err(|error| error.code.into_owned());
-        assert_eq!(of("SET client_min_messages = warning"), Ok(Setting::Nothing));
-        assert_eq!(of("SET search_path = public, \"$user\""), Ok(Setting::Nothing));
+        assert_eq!(of("SET client_min_messages = warning"), Ok(Setting::Ignored));
+        assert_eq!(of("SET search_path = public, \"$user\""), Ok(Setting::Ignored));
         assert_eq!(of("SET TRANSACTION READ ONLY"), Ok(Setting::TransactionReadOnly));
         let session = "SET SESSION CHARACTERISTICS AS TRANSACTION READ ONLY";
         assert_eq!(of(session), Ok(Setting::SessionReadOnly(true)));
@@ -477,8 +487,10 @@ mod tests {
             of("SET default_transaction_read_only = on"),
             Ok(Setting::SessionReadOnly(true))
         );
-        for refused in ["SET ROLE bob", "SET SESSION AUTHORIZATION bob", "SET search_path = shop"] {
-            assert_eq!(of(refused), Err("0A000".to_owned()), "{refused}");
+        for unsupported in
+            ["SET ROLE bob", "SET SESSION AUTHORIZATION bob", "SET search_path = shop"]
+        {
+            assert_eq!(of(unsupported), Err("0A000".to_owned()), "{unsupported}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! SQL tables: which there are, what their columns hold, and how they are read.
+//! Table providers: the tables that SQL exposes, their columns and their scans.
 
 pub(crate) mod access;
 pub(crate) mod cells;
@@ -20,7 +20,7 @@ use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use std::sync::Arc;
 use values::Kind;
 
-/// The schema of columns by name, kind, and whether they can be empty.
+/// Builds a schema from each column's name, kind and nullability.
 fn schema(columns: impl Iterator<Item = (&'static str, Kind, bool)>) -> SchemaRef {
     let fields: Vec<Field> = columns
         .map(|(name, kind, nullable)| Field::new(name, kind.data_type(), nullable))

@@ -1,7 +1,7 @@
-//! Walks through trees of SQL for visitors behind a trait object.
+//! Syntax tree traversal with dynamically dispatched visitors, to reduce compile time.
 //!
-//! The parser's walk is some hundred functions for each type of visitor. With all visitors behind
-//! one type they are compiled once rather than twenty times.
+//! The parser's traversal is monomorphized into hundreds of functions per visitor type. With all
+//! visitors behind one type, they are compiled once rather than twenty times.
 
 use datafusion::sql::sqlparser::ast::{
     Expr, ObjectName, Query, Select, Statement, TableFactor, ValueWithSpan, Visit, VisitMut,
@@ -9,22 +9,22 @@ use datafusion::sql::sqlparser::ast::{
 };
 use std::ops::ControlFlow;
 
-/// A visitor that reads.
-struct Reader<'a>(&'a mut dyn Visitor<Break = ()>);
-/// A visitor that changes what it sees.
-struct Changer<'a>(&'a mut dyn VisitorMut<Break = ()>);
+/// A type-erased read-only visitor.
+struct DynVisitor<'a>(&'a mut dyn Visitor<Break = ()>);
+/// A type-erased mutating visitor.
+struct DynVisitorMut<'a>(&'a mut dyn VisitorMut<Break = ()>);
 
-/// Hands every call on: one that were left out would never reach a visitor.
+/// Forwards each listed callback. A callback missing from the list never reaches any visitor.
 macro_rules! hand_on {
     ($($call:ident: $node:ty),+ $(,)?) => {
-        impl Visitor for Reader<'_> {
+        impl Visitor for DynVisitor<'_> {
             type Break = ();
             $(fn $call(&mut self, node: &$node) -> ControlFlow<()> {
                 self.0.$call(node)
             })+
         }
 
-        impl VisitorMut for Changer<'_> {
+        impl VisitorMut for DynVisitorMut<'_> {
             type Break = ();
             $(fn $call(&mut self, node: &mut $node) -> ControlFlow<()> {
                 self.0.$call(node)
@@ -50,16 +50,16 @@ hand_on! {
     post_visit_value: ValueWithSpan,
 }
 
-/// What a visitor is shown.
+/// A syntax tree node that can be traversed.
 pub(crate) trait Walk: Visit + VisitMut {
-    /// Shows it to a visitor that reads.
-    fn show(&self, visitor: &mut dyn Visitor<Break = ()>) -> ControlFlow<()> {
-        self.visit(&mut Reader(visitor))
+    /// Traverses the node with a read-only visitor.
+    fn walk(&self, visitor: &mut dyn Visitor<Break = ()>) -> ControlFlow<()> {
+        self.visit(&mut DynVisitor(visitor))
     }
 
-    /// Gives it to a visitor that changes it.
-    fn rework(&mut self, visitor: &mut dyn VisitorMut<Break = ()>) -> ControlFlow<()> {
-        VisitMut::visit(self, &mut Changer(visitor))
+    /// Traverses the node with a mutating visitor.
+    fn walk_mut(&mut self, visitor: &mut dyn VisitorMut<Break = ()>) -> ControlFlow<()> {
+        VisitMut::visit(self, &mut DynVisitorMut(visitor))
     }
 }
 

@@ -1,15 +1,15 @@
-//! What the messages of a client ask for.
+//! Handlers for the simple query, extended query and COPY messages of the PostgreSQL protocol.
 
 use crate::answer::Prepared;
-use crate::change::copied::Copied;
+use crate::change::copied::CopyInput;
 use crate::copy::BYTES_MAX;
 use crate::engine::Engine;
 use crate::error::{SqlError, code};
 use crate::opaque::Opaque;
 use crate::params;
-use crate::patience::{Deadline, Patience};
-use crate::session::{Done, Order, Session};
-use crate::statement::{self, Ask};
+use crate::patience::{SharedDeadline, StatementDeadline};
+use crate::session::{Session, WriteRequest, WriteResult};
+use crate::statement::{self, Command};
 use crate::{dialect, encode};
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
@@ -17,7 +17,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, Sink, StreamExt as _};
-use kanjo_access::incoming::Part;
+use kanjo_access::incoming::MemoryPermit;
 use pgwire::api::copy::{self, CopyHandler};
 use pgwire::api::portal::{Format, Portal, PortalExecutionState};
 use pgwire::api::query::{
@@ -47,12 +47,12 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Answers clients.
+/// The message handler, shared by all connections.
 #[derive(Clone)]
 pub(crate) struct Handler {
     pub engine: Opaque<Arc<Engine>>,
     pub connections: Arc<ConnectionManager>,
-    /// Draws what a client can cancel with.
+    /// Generates the process ids and secret keys for cancel requests.
     pub keys: Arc<RandomPidSecretKeyGenerator>,
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn session(client: &impl ClientInfo) -> Arc<Opaque<Session>> {
     client.session_extensions().get_or_insert_with(Opaque::<Session>::default)
 }
 
-/// What cancels a connection's statements.
+/// Returns the handle through which a connection's statements are cancelled.
 fn handle(client: &impl ClientInfo) -> Option<Arc<ConnectionHandle>> {
     client
         .session_extensions()
@@ -75,39 +75,40 @@ fn handle(client: &impl ClientInfo) -> Option<Arc<ConnectionHandle>> {
 }
 
 impl Handler {
-    /// From now on statements of this session have the full time again, also for rows that they
-    /// still have to give.
-    fn renew(&self, session: &Session) -> Deadline {
+    /// Restarts the session's statement timeout, including for portals that still have rows to
+    /// send.
+    fn reset_deadline(&self, session: &Session) -> SharedDeadline {
         let until = Instant::now() + self.engine.limits.statement_timeout;
         *session.deadline.lock() = Some(until);
         Arc::clone(&session.deadline)
     }
 
-    /// From now on the client's next request to cancel is about this statement.
-    async fn patience(&self, client: &impl ClientInfo) -> Patience {
-        let deadline = self.renew(&session(client));
+    /// Restarts the timeout and makes this statement the target of the client's next cancel
+    /// request.
+    async fn deadline(&self, client: &impl ClientInfo) -> StatementDeadline {
+        let deadline = self.reset_deadline(&session(client));
         let canceled = match handle(client) {
             Some(handle) => Some(handle.start_query().await.map(|sent| sent.is_ok()).boxed()),
             None => None,
         };
-        Patience::new(deadline, canceled)
+        StatementDeadline::new(deadline, canceled)
     }
 
-    fn parse(&self, text: &str, session: &Session) -> Result<Vec<Ask>, SqlError> {
+    fn parse(&self, text: &str, session: &Session) -> Result<Vec<Command>, SqlError> {
         let role = session.role.lock().clone();
         let parsed = std::panic::catch_unwind(AssertUnwindSafe(|| {
             statement::parse(text, &self.engine.limits, &role)
         }));
         parsed.unwrap_or_else(|_| {
-            Err(SqlError::new(code::INTERNAL, "the parser failed at this text"))
+            Err(SqlError::new(code::INTERNAL, "internal error in the SQL parser"))
         })
     }
 }
 
 #[async_trait]
 impl SimpleQueryHandler for Handler {
-    /// Statement by statement, each answered before the next one begins. Several that come
-    /// together, without BEGIN, are one transaction, as in PostgreSQL.
+    /// Runs the statements in order, sending each response before the next one starts. As in
+    /// PostgreSQL, several statements without BEGIN form one transaction.
     async fn on_query<C>(&self, client: &mut C, query: Query) -> PgWireResult<()>
     where
         C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
@@ -120,30 +121,33 @@ impl SimpleQueryHandler for Handler {
         }
         client.set_state(PgWireConnectionState::QueryInProgress);
         let session = session(client);
-        // What came before without a Sync ends here.
-        session.settle(&self.engine).await?;
-        let asks = self.parse(&query.query, &session)?;
-        if asks.is_empty() {
+        // Commit any implicit transaction that was left open without a Sync.
+        session.autocommit(&self.engine).await?;
+        let commands = self.parse(&query.query, &session)?;
+        if commands.is_empty() {
             let empty = PgWireBackendMessage::EmptyQueryResponse(EmptyQueryResponse::new());
             futures_util::SinkExt::feed(client, empty).await?;
         }
-        if asks.len() > 1 && asks.iter().any(|ask| matches!(ask, Ask::Copy(_))) {
-            let message = "COPY among other statements of one message";
-            return Err(SqlError::not_supported(message).hint("send it by itself").into());
+        if commands.len() > 1 && commands.iter().any(|command| matches!(command, Command::Copy(_)))
+        {
+            let message = "COPY is not supported in a multi-statement query";
+            return Err(SqlError::not_supported(message)
+                .hint("send it as a separate query")
+                .into());
         }
-        let together = is_one_transaction(&asks) && session.transaction.lock().is_none();
-        if together {
+        let is_implicit = is_one_transaction(&commands) && session.transaction.lock().is_none();
+        if is_implicit {
             *session.transaction.lock() = Some(session.begin(None));
         }
-        for ask in asks {
-            if let Err(error) = self.one(client, &session, ask).await {
-                if together {
+        for command in commands {
+            if let Err(error) = self.run_simple(client, &session, command).await {
+                if is_implicit {
                     *session.transaction.lock() = None;
                 }
                 return Err(error);
             }
         }
-        if together {
+        if is_implicit {
             self.commit(&session).await?;
         }
         if matches!(client.state(), PgWireConnectionState::CopyInProgress(_)) {
@@ -161,24 +165,29 @@ impl SimpleQueryHandler for Handler {
         C::Error: Debug,
         PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
     {
-        Err(SqlError::new(code::INTERNAL, "queries are answered by on_query").into())
+        Err(SqlError::new(code::INTERNAL, "simple queries are handled by on_query").into())
     }
 }
 
-/// Several statements that change something, and none that begins or ends a transaction.
-fn is_one_transaction(asks: &[Ask]) -> bool {
-    asks.len() > 1
-        && asks.iter().any(|ask| matches!(ask, Ask::Change(_)))
-        && asks.iter().all(|ask| {
+/// Returns whether several statements need an implicit transaction: at least one writes, and none
+/// controls transactions.
+fn is_one_transaction(commands: &[Command]) -> bool {
+    commands.len() > 1
+        && commands.iter().any(|command| matches!(command, Command::Write(_)))
+        && commands.iter().all(|command| {
             matches!(
-                ask,
-                Ask::Change(_) | Ask::Query(_) | Ask::Show(_) | Ask::Set(_) | Ask::Discard(_)
+                command,
+                Command::Write(_)
+                    | Command::Query(_)
+                    | Command::Show(_)
+                    | Command::Set(_)
+                    | Command::Discard(_)
             )
         })
 }
 
 impl Handler {
-    /// Commits what is open.
+    /// Commits the open transaction, if there is one.
     fn commit<'a>(&'a self, session: &'a Session) -> BoxFuture<'a, Result<(), SqlError>> {
         let open = session.transaction.lock().take();
         match open {
@@ -187,48 +196,53 @@ impl Handler {
         }
     }
 
-    /// Drafts, and commits, the rows of a COPY.
-    fn copied<'a>(
+    /// Writes the rows of a COPY FROM, and commits them unless a transaction is open.
+    fn write_copied<'a>(
         &'a self,
         session: &'a Session,
-        patience: &'a mut Patience,
-        copied: Copied,
+        deadline: &'a mut StatementDeadline,
+        copied: CopyInput,
     ) -> BoxFuture<'a, Result<Tag, SqlError>> {
-        let respond = |done: Done| Ok(Tag::new("COPY").with_rows(done.rows.unwrap_or(0)));
+        let respond = |done: WriteResult| Ok(Tag::new("COPY").with_rows(done.rows.unwrap_or(0)));
         let work = async move {
-            session.write(&self.engine, patience, Order::Copied(&copied), respond).await
+            session.write(&self.engine, deadline, WriteRequest::Copied(&copied), respond).await
         };
         work.boxed()
     }
 
-    /// Answers one statement of a simple query.
-    async fn one<C>(&self, client: &mut C, session: &Opaque<Session>, ask: Ask) -> PgWireResult<()>
+    /// Runs one statement of a simple query.
+    async fn run_simple<C>(
+        &self,
+        client: &mut C,
+        session: &Opaque<Session>,
+        command: Command,
+    ) -> PgWireResult<()>
     where
         C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
         C::Error: Debug,
         PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
     {
-        let mut patience = self.patience(client).await;
+        let mut deadline = self.deadline(client).await;
         let failed = matches!(client.transaction_status(), TransactionStatus::Error);
-        let is_commit = matches!(ask, Ask::Commit);
-        let prepared = match ask {
-            // After a failure it is not looked at any more.
-            Ask::Query(_) if !failed => self.prepare(session, &mut patience, ask).await?,
-            // Nobody asks beforehand what others take and answer.
-            _ => Prepared::new(ask),
+        let is_commit = matches!(command, Command::Commit);
+        let prepared = match command {
+            // In an aborted transaction, the query is not planned.
+            Command::Query(_) if !failed => self.prepare(session, &mut deadline, command).await?,
+            // Other statements need no type inference in the simple protocol.
+            _ => Prepared::new(command),
         };
-        let answer = self.answer(client, &mut patience, &prepared, Vec::new(), None).await;
-        tell(client, session).await?;
-        if answer.is_err() && is_commit {
-            // What a failed COMMIT leaves is over.
+        let outcome = self.execute(client, &mut deadline, &prepared, Vec::new(), None).await;
+        send_notices(client, session).await?;
+        if outcome.is_err() && is_commit {
+            // A failed COMMIT still ends the transaction.
             client.set_transaction_status(TransactionStatus::Idle);
         }
-        respond(client, answer?, true).await
+        respond(client, outcome?, true).await
     }
 }
 
-/// Sends an answer, with its columns or without, and takes note of what it means for the
-/// transaction.
+/// Sends a response, with a row description if `describe` is set, and updates the transaction
+/// status.
 async fn respond<C>(client: &mut C, response: Response, describe: bool) -> PgWireResult<()>
 where
     C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send,
@@ -248,11 +262,11 @@ where
         }
         Response::CopyOut(response) => copy::send_copy_out_response(client, response).await,
         Response::CopyIn(response) => {
-            // What comes next is data; `true` where a Sync ends it.
+            // COPY data follows. The flag is `true` in the extended protocol, where a Sync ends it.
             client.set_state(PgWireConnectionState::CopyInProgress(!describe));
             copy::send_copy_in_response(client, response).await
         }
-        _ => Err(SqlError::new(code::INTERNAL, "an answer of another kind").into()),
+        _ => Err(SqlError::new(code::INTERNAL, "unexpected kind of response").into()),
     }
 }
 
@@ -268,7 +282,7 @@ impl CopyHandler for Handler {
         let mut copied = session.copied.lock();
         let Some(open) = copied.as_mut() else { return Ok(()) };
         if open.bytes.len() + data.data.len() > BYTES_MAX {
-            // The rest is not kept; the end says so.
+            // Discard the data; the error is reported at CopyDone.
             open.is_too_long = true;
             open.bytes = Vec::new();
         }
@@ -286,15 +300,18 @@ impl CopyHandler for Handler {
     {
         let session = session(client);
         let copied = session.copied.lock().take();
-        let copied = copied.ok_or_else(|| SqlError::new(code::PROTOCOL, "no COPY is under way"))?;
+        let copied =
+            copied.ok_or_else(|| SqlError::new(code::PROTOCOL, "no COPY is in progress"))?;
         if copied.is_too_long {
-            let message =
-                format!("COPY sent more than {BYTES_MAX} bytes, more than one transaction holds");
+            let message = format!(
+                "COPY data exceeds {BYTES_MAX} bytes, which is more than one transaction \
+                    can hold"
+            );
             let error = SqlError::new(code::LIMIT_EXCEEDED, message);
-            return Err(error.hint("copy in smaller pieces").into());
+            return Err(error.hint("split the data into several COPY statements").into());
         }
-        let mut patience = self.patience(client).await;
-        let tag = self.copied(&session, &mut patience, copied).await?;
+        let mut deadline = self.deadline(client).await;
+        let tag = self.write_copied(&session, &mut deadline, copied).await?;
         send_execution_response(client, tag).await
     }
 
@@ -305,12 +322,12 @@ impl CopyHandler for Handler {
         PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
     {
         *session(client).copied.lock() = None;
-        SqlError::canceled(&format!("the client's end of COPY: {}", fail.message)).into()
+        SqlError::canceled(&format!("the client aborting COPY: {}", fail.message)).into()
     }
 }
 
-/// Sends the notices of a statement.
-async fn tell<C>(client: &mut C, session: &Opaque<Session>) -> PgWireResult<()>
+/// Sends the pending notices of a statement.
+async fn send_notices<C>(client: &mut C, session: &Opaque<Session>) -> PgWireResult<()>
 where
     C: Sink<PgWireBackendMessage> + Unpin + Send,
     PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
@@ -338,20 +355,21 @@ impl QueryParser for Handler {
         C: ClientInfo + Unpin + Send + Sync,
     {
         let session = session(client);
-        let mut asks = self.parse(sql, &session)?;
-        let Some(ask) = asks.pop() else { return Ok(None) };
-        if !asks.is_empty() {
+        let mut commands = self.parse(sql, &session)?;
+        let Some(command) = commands.pop() else { return Ok(None) };
+        if !commands.is_empty() {
             let message = "cannot insert multiple commands into a prepared statement";
             return Err(SqlError::new(code::SYNTAX, message).into());
         }
-        let mut patience = self.patience(client).await;
-        let mut prepared = self.prepare(&session, &mut patience, ask).await?;
+        let mut deadline = self.deadline(client).await;
+        let mut prepared = self.prepare(&session, &mut deadline, command).await?;
         if let Some(plan) = &prepared.plan {
             prepared.parameters = parameters(plan, types)?;
         }
-        for (said, found) in types.iter().zip(&mut prepared.parameters) {
-            if let Some(said) = said.as_ref().filter(|said| **said != Type::UNKNOWN) {
-                found.clone_from(said);
+        for (declared, found) in types.iter().zip(&mut prepared.parameters) {
+            if let Some(declared) = declared.as_ref().filter(|declared| **declared != Type::UNKNOWN)
+            {
+                found.clone_from(declared);
             }
         }
         Ok(Some(prepared))
@@ -366,7 +384,7 @@ impl QueryParser for Handler {
         statement: &Prepared,
         format: Option<&Format>,
     ) -> PgWireResult<Vec<FieldInfo>> {
-        if let Ask::Show(name) = &statement.ask {
+        if let Command::Show(name) = &statement.command {
             let schema = Schema::new(vec![Field::new(name, DataType::Utf8, false)]);
             return Ok(encode::fields(&schema, format)?);
         }
@@ -382,27 +400,28 @@ impl QueryParser for Handler {
 }
 
 impl Handler {
-    /// Room for something that a client leaves here.
-    fn keep(&self, bytes: usize) -> Result<Part, SqlError> {
-        let part = self.engine.door_limits.room.take(KEPT_BYTES + bytes);
+    /// Reserves memory for a prepared statement or a portal.
+    fn reserve_memory(&self, bytes: usize) -> Result<MemoryPermit, SqlError> {
+        let part = self.engine.client_limits.memory.try_reserve(OVERHEAD_BYTES + bytes);
         part.ok_or_else(|| {
-            let message = "clients keep more statements and values than there is memory for";
-            SqlError::new(code::OUT_OF_MEMORY, message).hint("close what is not needed any more")
+            let message = "out of memory for prepared statements and bound values";
+            SqlError::new(code::OUT_OF_MEMORY, message)
+                .hint("close prepared statements and portals that are no longer needed")
         })
     }
 }
 
-/// What a statement or a portal takes beside its text and values.
-const KEPT_BYTES: usize = 1 << 10;
+/// The memory charged for a statement or portal in addition to its text and values.
+const OVERHEAD_BYTES: usize = 1 << 10;
 
-/// Most portals of a connection.
+/// Maximum number of portals per connection.
 const PORTALS_MAX: usize = 64;
 
-/// Most parameters, as in PostgreSQL's protocol.
+/// Maximum number of parameters, as in the PostgreSQL protocol.
 const PARAMETERS_MAX: usize = 65_535;
 
-/// Parameters that stand for a count of rows.
-fn limits_of(plan: &LogicalPlan) -> Result<BTreeSet<String>, SqlError> {
+/// Returns the parameters that are used as a LIMIT or OFFSET.
+fn limit_parameters(plan: &LogicalPlan) -> Result<BTreeSet<String>, SqlError> {
     let mut names = BTreeSet::new();
     plan.apply_with_subqueries(|node| {
         if let LogicalPlan::Limit(limit) = node {
@@ -417,19 +436,20 @@ fn limits_of(plan: &LogicalPlan) -> Result<BTreeSet<String>, SqlError> {
     Ok(names)
 }
 
-/// Types of a plan's parameters: what the client says, else what the planner found, else text.
+/// Returns a plan's parameter types: as declared by the client, else as inferred by the planner,
+/// else text.
 fn parameters(plan: &LogicalPlan, given: &[Option<Type>]) -> Result<Vec<Type>, SqlError> {
     let (found, more) = (plan.get_parameter_fields()?, dialect::types::parameters(plan)?);
     let number = |name: &String| name.strip_prefix('$').and_then(|rest| rest.parse::<usize>().ok());
-    let limits = limits_of(plan)?;
+    let limits = limit_parameters(plan)?;
     let count = found.keys().filter_map(number).max().unwrap_or(0);
     if count > PARAMETERS_MAX {
         return Err(SqlError::new(code::LIMIT_EXCEEDED, "too many parameters"));
     }
     let of = |at: usize| {
-        let said = given.get(at).cloned().flatten().filter(|of| *of != Type::UNKNOWN);
+        let declared = given.get(at).cloned().flatten().filter(|of| *of != Type::UNKNOWN);
         let name = format!("${}", at + 1);
-        said.or_else(|| limits.contains(&name).then_some(Type::INT8)).or_else(|| {
+        declared.or_else(|| limits.contains(&name).then_some(Type::INT8)).or_else(|| {
             found.get(&name)?.as_ref().or_else(|| more.get(&name)).map(|of| encode::field_type(of))
         })
     };
@@ -445,7 +465,7 @@ impl ExtendedQueryHandler for Handler {
         Arc::new(self.clone())
     }
 
-    /// As the trait's, and no more statements than allowed.
+    /// Like the default implementation, but limits the number and memory of prepared statements.
     async fn on_parse<C>(&self, client: &mut C, message: Parse) -> PgWireResult<()>
     where
         C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
@@ -455,7 +475,7 @@ impl ExtendedQueryHandler for Handler {
     {
         let name = message.name.clone().unwrap_or_else(|| DEFAULT_NAME.to_owned());
         let prepared_max = self.engine.limits.prepared_max;
-        let part = self.keep(message.query.len())?;
+        let part = self.reserve_memory(message.query.len())?;
         let full = {
             let session = session(client);
             let mut prepared = session.prepared.lock();
@@ -465,7 +485,8 @@ impl ExtendedQueryHandler for Handler {
             }
         };
         if full {
-            let message = format!("a connection may hold {prepared_max} prepared statements");
+            let message =
+                format!("a connection may hold at most {prepared_max} prepared statements");
             return Err(SqlError::new(code::LIMIT_EXCEEDED, message).into());
         }
         match StoredStatement::parse(client, &message, self.query_parser()).await {
@@ -485,8 +506,8 @@ impl ExtendedQueryHandler for Handler {
         Ok(())
     }
 
-    /// All that came since the last one, without BEGIN, was one transaction: it ends here. Portals
-    /// end with their transaction.
+    /// Commits the implicit transaction, which spans all messages since the last Sync. Portals are
+    /// closed when their transaction ends.
     async fn on_sync<C>(&self, client: &mut C, _: SyncMessage) -> PgWireResult<()>
     where
         C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
@@ -496,7 +517,7 @@ impl ExtendedQueryHandler for Handler {
     {
         let session = session(client);
         client.set_state(PgWireConnectionState::ReadyForQuery);
-        let settled = session.settle(&self.engine).await;
+        let committed = session.autocommit(&self.engine).await;
         match session.transaction.lock().is_some() {
             true => {
                 client.portal_store().rm_portal(DEFAULT_NAME);
@@ -507,12 +528,12 @@ impl ExtendedQueryHandler for Handler {
                 session.portals.lock().clear();
             }
         }
-        settled?;
+        committed?;
         let status = client.transaction_status();
         send_ready_for_query(client, status).await
     }
 
-    /// As the trait's, and there is room for another one.
+    /// Like the default implementation, but also releases the memory reservation.
     async fn on_close<C>(&self, client: &mut C, message: Close) -> PgWireResult<()>
     where
         C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
@@ -536,7 +557,8 @@ impl ExtendedQueryHandler for Handler {
         Ok(())
     }
 
-    /// As the trait's, and "no data" where a statement has parameters and no columns.
+    /// Like the default implementation, but sends NoData for a statement that has parameters and no
+    /// result columns.
     async fn on_describe<C>(&self, client: &mut C, message: Describe) -> PgWireResult<()>
     where
         C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
@@ -564,7 +586,7 @@ impl ExtendedQueryHandler for Handler {
         Ok(())
     }
 
-    /// As the trait's, and no more portals than allowed.
+    /// Like the default implementation, but limits the number and memory of portals.
     async fn on_bind<C>(&self, client: &mut C, message: Bind) -> PgWireResult<()>
     where
         C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
@@ -576,12 +598,12 @@ impl ExtendedQueryHandler for Handler {
         let statement_name = message.statement_name.as_deref().unwrap_or(DEFAULT_NAME);
         let portal_name = message.portal_name.as_deref().unwrap_or(DEFAULT_NAME).to_owned();
         let values = message.parameters.iter().flatten().map(bytes::Bytes::len).sum();
-        let part = self.keep(values)?;
+        let part = self.reserve_memory(values)?;
         {
             let session = session(client);
             let mut portals = session.portals.lock();
             if portals.len() >= PORTALS_MAX && !portals.contains_key(&portal_name) {
-                let message = format!("a connection may hold {PORTALS_MAX} portals");
+                let message = format!("a connection may hold at most {PORTALS_MAX} portals");
                 return Err(SqlError::new(code::LIMIT_EXCEEDED, message).into());
             }
             portals.insert(portal_name.clone(), part);
@@ -612,10 +634,10 @@ impl ExtendedQueryHandler for Handler {
         C::Error: Debug,
         PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
     {
-        Err(SqlError::new(code::INTERNAL, "portals are answered by on_execute").into())
+        Err(SqlError::new(code::INTERNAL, "portals are handled by on_execute").into())
     }
 
-    /// Rows go out as they come: the trait's own way gathers all of them first.
+    /// Streams rows as they are produced; the default implementation buffers them all first.
     async fn on_execute<C>(&self, client: &mut C, message: Execute) -> PgWireResult<()>
     where
         C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
@@ -634,14 +656,14 @@ impl ExtendedQueryHandler for Handler {
         client.set_state(PgWireConnectionState::QueryInProgress);
         let state = portal.state();
         let mut state = state.lock().await;
-        self.renew(&session(client));
+        self.reset_deadline(&session(client));
         if matches!(*state, PortalExecutionState::Initial) {
-            match self.begin(client, &portal).await? {
+            match self.start_portal(client, &portal).await? {
                 Response::Query(response) => *state = PortalExecutionState::Suspended(response),
                 response => {
                     *state = PortalExecutionState::Finished;
                     if matches!(response, Response::TransactionEnd(_)) {
-                        // Portals end with their transaction.
+                        // Portals are closed when their transaction ends.
                         client.portal_store().clear_portals();
                         session(client).portals.lock().clear();
                     }
@@ -681,8 +703,12 @@ impl ExtendedQueryHandler for Handler {
 }
 
 impl Handler {
-    /// Begins to answer a portal.
-    async fn begin<C>(&self, client: &mut C, portal: &Portal<Prepared>) -> PgWireResult<Response>
+    /// Decodes a portal's parameters and starts executing it.
+    async fn start_portal<C>(
+        &self,
+        client: &mut C,
+        portal: &Portal<Prepared>,
+    ) -> PgWireResult<Response>
     where
         C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
         PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
@@ -707,17 +733,18 @@ impl Handler {
         });
         let values = values.collect::<Result<Vec<_>, SqlError>>()?;
         let format = Some(&portal.result_column_format);
-        let is_work = matches!(prepared.ask, Ask::Query(_) | Ask::Change(_) | Ask::Copy(_));
-        if is_work {
+        let accesses_data =
+            matches!(prepared.command, Command::Query(_) | Command::Write(_) | Command::Copy(_));
+        if accesses_data {
             session(client).join_implicit(client.transaction_status());
         }
-        let mut patience = self.patience(client).await;
-        let answer = self.answer(client, &mut patience, prepared, values, format).await;
+        let mut deadline = self.deadline(client).await;
+        let outcome = self.execute(client, &mut deadline, prepared, values, format).await;
         let session = session(client);
-        tell(client, &session).await?;
-        if answer.is_err() && matches!(prepared.ask, Ask::Commit) {
+        send_notices(client, &session).await?;
+        if outcome.is_err() && matches!(prepared.command, Command::Commit) {
             client.set_transaction_status(TransactionStatus::Idle);
         }
-        Ok(answer?)
+        Ok(outcome?)
     }
 }

@@ -1,9 +1,9 @@
-//! What a transaction does, in words, for whoever signs it.
+//! Clear signing: a human-readable summary of a transaction, for the user who signs it.
 //!
-//! The words are made from the body and from records that the body names by their hashes, so a node
-//! that planned it can't say one thing and have another one signed.
+//! The summary is derived only from the body and from records that the body references by hash, so
+//! the node that planned the transaction cannot describe one thing and have another signed.
 
-use crate::define::{expression_text, text_of, type_text};
+use crate::define::{expression_text, format_value, type_text};
 use kanjo_types::record::Record;
 use kanjo_types::relation::{Column, Constraint, Definition, RelationChange, RelationKind};
 use kanjo_types::row::{RowChange, Value};
@@ -11,24 +11,24 @@ use kanjo_types::{Hash, Operation, RelationId, TransactionBody};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// A body names a record that is not there.
+/// A record that the transaction references was not supplied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the plan does not show {0}, so nobody can tell what would be signed")]
-pub struct NotShown(String);
+#[error("the plan does not include {0}, so the transaction cannot be reviewed before signing")]
+pub struct MissingRecord(String);
 
-/// A table as the transaction finds it, or makes it.
-struct Known {
+/// The name and columns of a table that the transaction uses or creates.
+struct TableInfo {
     name: String,
     columns: Vec<Column>,
 }
 
-impl Known {
-    /// Values by column.
+impl TableInfo {
+    /// Formats a row as `column = value` pairs.
     fn row(&self, values: &[Value]) -> String {
         let value = |(at, value): (usize, &Value)| {
             let column = self.columns.get(at);
-            let name = column.map_or_else(|| format!("column {at}"), |of| shown(&of.name));
-            let text = match column.and_then(|of| text_of(value, of.kind)) {
+            let name = column.map_or_else(|| format!("column {at}"), |of| quote_name(&of.name));
+            let text = match column.and_then(|of| format_value(value, of.kind)) {
                 Some(text) if matches!(value, Value::Integer(_) | Value::Numeric(_)) => text,
                 Some(text) => format!("{text:?}"),
                 None if value.is_null() => "NULL".to_owned(),
@@ -41,23 +41,23 @@ impl Known {
     }
 }
 
-/// A name as it can't mislead: in quotes where it is no plain word.
-fn shown(name: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
+/// Quotes and escapes a name unless it is a plain word, so that it cannot mislead the signer.
+fn quote_name(name: &str) -> String {
+    let is_plain = |ch: char| ch.is_ascii_alphanumeric() || ch == '_';
     match name.chars().all(is_plain) && !name.is_empty() {
         true => name.to_owned(),
         false => format!("{name:?}"),
     }
 }
 
-/// Every operation of a transaction in words; what was only read is counted.
+/// Describes each operation of a transaction on one line. Preconditions are only counted.
 ///
 /// # Errors
-/// [`NotShown`] when `records` lack one that the body names.
-pub fn words(body: &TransactionBody, records: &[Record]) -> Result<Vec<String>, NotShown> {
+/// Returns [`MissingRecord`] if `records` lacks a record that the body references.
+pub fn summarize(body: &TransactionBody, records: &[Record]) -> Result<Vec<String>, MissingRecord> {
     let records: BTreeMap<Hash, &Record> =
         records.iter().map(|record| (record.hash(), record)).collect();
-    let mut tables: BTreeMap<RelationId, Known> = BTreeMap::new();
+    let mut tables: BTreeMap<RelationId, TableInfo> = BTreeMap::new();
     let (mut lines, mut conditions) = (Vec::new(), 0);
     for operation in &body.operations {
         match operation {
@@ -79,49 +79,49 @@ pub fn words(body: &TransactionBody, records: &[Record]) -> Result<Vec<String>, 
     }
     if conditions > 0 {
         lines
-            .push(format!("only if all that was read is still the same ({conditions} conditions)"));
+            .push(format!("only if the data that was read is unchanged ({conditions} conditions)"));
     }
     Ok(lines)
 }
 
 fn json(value: &impl serde::Serialize) -> String {
-    serde_json::to_string(value).unwrap_or_else(|error| format!("what has no form: {error}"))
+    serde_json::to_string(value).unwrap_or_else(|error| format!("cannot be displayed: {error}"))
 }
 
-/// A table that the transaction names.
+/// Looks up a table that the transaction references.
 fn table<'a>(
     records: &BTreeMap<Hash, &Record>,
-    tables: &'a mut BTreeMap<RelationId, Known>,
+    tables: &'a mut BTreeMap<RelationId, TableInfo>,
     relation: RelationId,
     hash: Hash,
-) -> Result<&'a mut Known, NotShown> {
-    let missing = || NotShown(format!("table {relation}"));
+) -> Result<&'a mut TableInfo, MissingRecord> {
+    let missing = || MissingRecord(format!("table {relation}"));
     match tables.entry(relation) {
-        Entry::Occupied(known) => Ok(known.into_mut()),
-        Entry::Vacant(place) => {
+        Entry::Occupied(info) => Ok(info.into_mut()),
+        Entry::Vacant(vacant) => {
             let Some(Record::Relation(record)) = records.get(&hash) else { return Err(missing()) };
             if record.number != relation {
                 return Err(missing());
             }
-            let name = format!("{}.{}", shown(&record.schema), shown(&record.name));
+            let name = format!("{}.{}", quote_name(&record.schema), quote_name(&record.name));
             let columns = match &record.kind {
                 RelationKind::Table(definition) => definition.columns.clone(),
                 RelationKind::View(_) => Vec::new(),
             };
-            Ok(place.insert(Known { name, columns }))
+            Ok(vacant.insert(TableInfo { name, columns }))
         }
     }
 }
 
 fn write(
     records: &BTreeMap<Hash, &Record>,
-    table: &Known,
+    table: &TableInfo,
     change: &RowChange,
-) -> Result<String, NotShown> {
+) -> Result<String, MissingRecord> {
     let name = &table.name;
     let before = |hash: &Hash| match records.get(hash) {
         Some(Record::Row(row)) => Ok(table.row(row.values.as_deref().unwrap_or_default())),
-        _ => Err(NotShown(format!("a row of {name} that it changes"))),
+        _ => Err(MissingRecord(format!("a row of {name} that it changes"))),
     };
     Ok(match change {
         RowChange::Insert { values } => format!("insert into {name}: {}", table.row(values)),
@@ -136,35 +136,36 @@ fn write(
 
 fn define(
     records: &BTreeMap<Hash, &Record>,
-    tables: &mut BTreeMap<RelationId, Known>,
+    tables: &mut BTreeMap<RelationId, TableInfo>,
     (relation, expected): (Option<RelationId>, Hash),
     change: &RelationChange,
-) -> Result<String, NotShown> {
+) -> Result<String, MissingRecord> {
     if let RelationChange::Create { schema, name, kind } = change {
-        let name = format!("{}.{}", shown(schema), shown(name));
+        let name = format!("{}.{}", quote_name(schema), quote_name(name));
         let (text, columns) = match kind {
-            RelationKind::Table(definition) => {
-                (format!("create table {name} ({})", defined(definition)), &*definition.columns)
-            }
+            RelationKind::Table(definition) => (
+                format!("create table {name} ({})", table_definition(definition)),
+                &*definition.columns,
+            ),
             RelationKind::View(query) => (format!("create view {name} as {query:?}"), &[][..]),
         };
         if let Some(relation) = relation {
-            tables.insert(relation, Known { name, columns: columns.to_vec() });
+            tables.insert(relation, TableInfo { name, columns: columns.to_vec() });
         }
         return Ok(text);
     }
-    let relation = relation.ok_or_else(|| NotShown("which table it changes".to_owned()))?;
-    let known = table(records, tables, relation, expected)?;
+    let relation = relation.ok_or_else(|| MissingRecord("the table that it changes".to_owned()))?;
+    let info = table(records, tables, relation, expected)?;
     if let RelationChange::AddColumn { column } = change {
-        known.columns.push(column.clone());
+        info.columns.push(column.clone());
     }
-    Ok(format!("change {}: {}", known.name, json(change)))
+    Ok(format!("change {}: {}", info.name, json(change)))
 }
 
-/// Columns and constraints, near to SQL.
-fn defined(definition: &Definition) -> String {
+/// Formats columns and constraints in SQL-like syntax.
+fn table_definition(definition: &Definition) -> String {
     let column = |column: &Column| {
-        let mut text = format!("{} {}", shown(&column.name), type_text(column.kind));
+        let mut text = format!("{} {}", quote_name(&column.name), type_text(column.kind));
         if column.not_null {
             text.push_str(" NOT NULL");
         }
@@ -176,7 +177,7 @@ fn defined(definition: &Definition) -> String {
     let constraint = |constraint: &Constraint| match constraint {
         Constraint::Check { name, expression } => {
             let condition = expression_text(expression, definition);
-            format!("CONSTRAINT {} CHECK ({condition})", shown(name))
+            format!("CONSTRAINT {} CHECK ({condition})", quote_name(name))
         }
         other => json(other),
     };

@@ -1,19 +1,19 @@
-//! What drivers and attackers send, message by message.
+//! Message-level tests of the wire protocol, as drivers and attackers use it.
 
-#![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // A test may.
+#![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // Allowed in tests.
 
 use crate::common;
 
 use common::node::Node;
-use common::served;
+use common::test_server;
 use common::text::{code, lines, one};
 use kanjo_sql::Limits;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// A client that says what it is told to.
-struct Raw(TcpStream);
+/// A client that sends raw protocol messages.
+struct RawClient(TcpStream);
 
 fn message(kind: u8, body: &[u8]) -> Vec<u8> {
     let length = u32::try_from(body.len() + 4).unwrap();
@@ -36,14 +36,14 @@ fn sync() -> Vec<u8> {
     message(b'S', b"")
 }
 
-impl Raw {
+impl RawClient {
     async fn connect(port: u16, user: &str) -> Self {
         let socket = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
         let mut raw = Self(socket);
         let body = format!("\0\u{3}\0\0user\0{user}\0\0");
         let length = u32::try_from(body.len() + 4).unwrap();
         raw.0.write_all(&[&length.to_be_bytes(), body.as_bytes()].concat()).await.unwrap();
-        assert_eq!(raw.answers().await.last(), Some(&"Z I".to_owned()));
+        assert_eq!(raw.responses().await.last(), Some(&"Z I".to_owned()));
         raw
     }
 
@@ -51,16 +51,17 @@ impl Raw {
         self.0.write_all(&messages.concat()).await.unwrap();
     }
 
-    /// Kinds of the answers up to ReadyForQuery or the end, with what matters of them.
-    async fn answers(&mut self) -> Vec<String> {
-        let mut answers = Vec::new();
+    /// Reads responses up to ReadyForQuery or the end of the stream, and returns a short summary of
+    /// each.
+    async fn responses(&mut self) -> Vec<String> {
+        let mut responses = Vec::new();
         while let Ok(kind) = self.0.read_u8().await {
             let length = usize::try_from(self.0.read_u32().await.unwrap()).unwrap() - 4;
             let mut body = vec![0; length];
             self.0.read_exact(&mut body).await.unwrap();
             let text = String::from_utf8_lossy(&body).into_owned();
             let kind = char::from(kind);
-            answers.push(match kind {
+            responses.push(match kind {
                 'E' => text.split('\0').find(|field| field.starts_with('C')).unwrap().to_owned(),
                 'C' | 'Z' => format!("{kind} {}", text.trim_end_matches('\0')),
                 _ => kind.to_string(),
@@ -69,7 +70,7 @@ impl Raw {
                 break;
             }
         }
-        answers
+        responses
     }
 }
 
@@ -79,27 +80,27 @@ async fn executions_before_one_sync_are_one_transaction() {
     let client = node.connect("alice").await;
     client.batch_execute("CREATE TABLE t (id bigint PRIMARY KEY, v bigint)").await.unwrap();
     let port = node.server.as_ref().unwrap().address().port();
-    let mut raw = Raw::connect(port, "alice").await;
+    let mut raw = RawClient::connect(port, "alice").await;
 
     let insert = parse("i", "INSERT INTO t VALUES ($1, 1)");
     let batch = [insert, execute("i", "1", 0), execute("i", "2", 0), execute("i", "3", 0), sync()];
     raw.send(&batch).await;
-    let done = raw.answers().await;
-    assert_eq!(done.iter().filter(|answer| *answer == "C INSERT 0 1").count(), 3, "{done:?}");
+    let done = raw.responses().await;
+    assert_eq!(done.iter().filter(|response| *response == "C INSERT 0 1").count(), 3, "{done:?}");
     assert_eq!(done.last().unwrap(), "Z I");
     let heights = "SELECT count(*) FROM transactions WHERE body LIKE '%\"write\"%'";
     assert_eq!(one(&client, heights).await, "1", "one ledger transaction");
 
-    // The last one fails: none is there, and what follows up to the Sync is skipped.
+    // One insert fails: none is committed, and later messages up to the Sync are skipped.
     let batch = [execute("i", "4", 0), execute("i", "1", 0), execute("i", "5", 0), sync(), sync()];
     raw.send(&batch).await;
-    let done = raw.answers().await;
-    assert_eq!(done.iter().filter(|answer| answer.starts_with('C')).count(), 2, "{done:?}");
+    let done = raw.responses().await;
+    assert_eq!(done.iter().filter(|response| response.starts_with('C')).count(), 2, "{done:?}");
     assert!(done.contains(&"C23505".to_owned()), "{done:?}");
-    assert_eq!(raw.answers().await, ["Z I"]);
+    assert_eq!(raw.responses().await, ["Z I"]);
     assert_eq!(lines(&client, "SELECT id FROM t ORDER BY id").await, ["1", "2", "3"]);
 
-    // What somebody else changed meanwhile is found at the Sync.
+    // A concurrent change is detected at the Sync.
     raw.send(&[parse("u", "UPDATE t SET v = v + 1 WHERE id = $1"), execute("u", "1", 0)]).await;
     raw.send(&[message(b'H', b"")]).await;
     while raw.0.read_u8().await.unwrap() != b'C' {
@@ -110,48 +111,48 @@ async fn executions_before_one_sync_are_one_transaction() {
     raw.0.read_exact(&mut vec![0; length]).await.unwrap();
     client.batch_execute("UPDATE t SET v = 10 WHERE id = 1").await.unwrap();
     raw.send(&[sync()]).await;
-    assert_eq!(raw.answers().await, ["C40001", "Z I"]);
+    assert_eq!(raw.responses().await, ["C40001", "Z I"]);
     assert_eq!(one(&client, "SELECT v FROM t WHERE id = 1").await, "10");
 
-    // By itself a statement is planned again instead.
+    // A single statement is retried instead.
     raw.send(&[execute("u", "1", 0), sync()]).await;
-    assert!(raw.answers().await.contains(&"C UPDATE 1".to_owned()));
+    assert!(raw.responses().await.contains(&"C UPDATE 1".to_owned()));
 
-    // BEGIN among them makes it the client's own.
+    // A BEGIN makes the transaction explicit.
     let begin = [parse("b", "BEGIN"), message(b'B', b"\0b\0\0\0\0\0\0\0"), message(b'E', &[0; 5])];
     raw.send(&begin).await;
     raw.send(&[execute("i", "6", 0), sync()]).await;
-    assert_eq!(raw.answers().await.last().unwrap(), "Z T");
+    assert_eq!(raw.responses().await.last().unwrap(), "Z T");
     assert_eq!(one(&client, "SELECT count(*) FROM t").await, "3");
     raw.send(&[message(b'Q', b"COMMIT\0")]).await;
-    assert_eq!(raw.answers().await, ["C COMMIT", "Z I"]);
+    assert_eq!(raw.responses().await, ["C COMMIT", "Z I"]);
     assert_eq!(one(&client, "SELECT count(*) FROM t").await, "4");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_silent_in_a_transaction_loses_it() {
+async fn an_idle_transaction_times_out() {
     let idle = Duration::from_millis(300);
     let node = Node::with(Limits { idle_transaction_timeout: idle, ..Limits::default() });
     let client = node.connect("alice").await;
     client.batch_execute("CREATE TABLE t (id bigint PRIMARY KEY)").await.unwrap();
     let port = node.server.as_ref().unwrap().address().port();
-    let mut raw = Raw::connect(port, "alice").await;
+    let mut raw = RawClient::connect(port, "alice").await;
     raw.send(&[message(b'Q', b"BEGIN; INSERT INTO t VALUES (1)\0")]).await;
-    assert_eq!(raw.answers().await.last().unwrap(), "Z T");
-    assert_eq!(raw.answers().await, ["C25P03"], "told, and closed");
-    // A client that dies in a transaction leaves nothing either.
-    let mut raw = Raw::connect(port, "alice").await;
+    assert_eq!(raw.responses().await.last().unwrap(), "Z T");
+    assert_eq!(raw.responses().await, ["C25P03"], "the client gets an error and is disconnected");
+    // A client that disconnects during a transaction commits nothing either.
+    let mut raw = RawClient::connect(port, "alice").await;
     raw.send(&[message(b'Q', b"BEGIN; INSERT INTO t VALUES (2)\0")]).await;
-    assert_eq!(raw.answers().await.last().unwrap(), "Z T");
+    assert_eq!(raw.responses().await.last().unwrap(), "Z T");
     drop(raw);
     assert_eq!(one(&client, "SELECT count(*) FROM t").await, "0");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_messages_are_refused_before_they_take_memory() {
-    let served = served(Limits::default());
-    let client = served.connect().await;
-    // A gigabyte that is only claimed; a length that can't be; a kind that is none.
+    let server = test_server(Limits::default());
+    let client = server.connect().await;
+    // Excessive lengths, an impossible length, and invalid message types.
     for (bytes, expected) in [
         (&b"Q\x3f\xff\xff\xff"[..], "C54000"),
         (b"d\x01\0\0\0", "C54000"),
@@ -159,41 +160,41 @@ async fn malformed_messages_are_refused_before_they_take_memory() {
         (b"!\0\0\0\x04", "C08P01"),
         (b"p\0\0\0\x04", "C08P01"),
     ] {
-        let mut raw = Raw::connect(served.port(), "eve").await;
+        let mut raw = RawClient::connect(server.port(), "eve").await;
         raw.send(&[bytes.to_vec()]).await;
-        assert_eq!(raw.answers().await, [expected], "{bytes:?}");
+        assert_eq!(raw.responses().await, [expected], "{bytes:?}");
     }
-    // What is malformed inside of a message leaves the connection.
-    let mut raw = Raw::connect(served.port(), "eve").await;
+    // A malformed message body does not close the connection.
+    let mut raw = RawClient::connect(server.port(), "eve").await;
     raw.send(&[message(b'Q', b"SELECT 1")]).await;
-    assert_eq!(raw.answers().await, ["C08P01", "Z I"]);
+    assert_eq!(raw.responses().await, ["C08P01", "Z I"]);
     raw.send(&[message(b'B', b"\0\0\0\x09"), message(b'E', b""), sync()]).await;
-    assert_eq!(raw.answers().await, ["C08P01", "Z I"]);
+    assert_eq!(raw.responses().await, ["C08P01", "Z I"]);
     raw.send(&[message(b'Q', b"SELECT '\xff'\0")]).await;
-    assert_eq!(raw.answers().await, ["C22021", "Z I"]);
+    assert_eq!(raw.responses().await, ["C22021", "Z I"]);
     raw.send(&[message(b'Q', b"SELECT 1\0")]).await;
-    assert_eq!(raw.answers().await, ["T", "D", "C SELECT 1", "Z I"]);
-    // First messages that are none.
+    assert_eq!(raw.responses().await, ["T", "D", "C SELECT 1", "Z I"]);
+    // Invalid startup messages.
     for start in [&b"\x3f\xff\xff\xff"[..], b"\0\0\0\x08\0\x09\0\0", b"GET / HTTP/1.1\r\n\r\n"] {
-        let mut socket = TcpStream::connect(("127.0.0.1", served.port())).await.unwrap();
+        let mut socket = TcpStream::connect(("127.0.0.1", server.port())).await.unwrap();
         socket.write_all(start).await.unwrap();
-        let mut answer = Vec::new();
-        let _ = socket.read_to_end(&mut answer).await;
-        assert_eq!(answer.first(), Some(&b'E'), "{start:?}");
+        let mut response = Vec::new();
+        let _ = socket.read_to_end(&mut response).await;
+        assert_eq!(response.first(), Some(&b'E'), "{start:?}");
     }
-    assert_eq!(one(&client, "SELECT 1").await, "1", "the service lives on");
+    assert_eq!(one(&client, "SELECT 1").await, "1", "the server still works");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_does_not_read_is_given_up() {
-    let limits = Limits { answer_timeout: Duration::from_millis(300), ..Limits::default() };
-    let served = served(Limits { connections_max: 2, ..limits });
-    let client = served.connect().await;
-    let mut raw = Raw::connect(served.port(), "eve").await;
-    let much = "SELECT repeat('x', 1000) FROM generate_series(1, 100000000) a(x)\0";
-    raw.send(&[message(b'Q', much.as_bytes())]).await;
-    // Its place is free again, though it has not gone.
-    let config = format!("host=127.0.0.1 port={} user=next dbname=kanjo", served.port());
+async fn a_client_that_does_not_read_is_disconnected() {
+    let limits = Limits { response_timeout: Duration::from_millis(300), ..Limits::default() };
+    let server = test_server(Limits { connections_max: 2, ..limits });
+    let client = server.connect().await;
+    let mut raw = RawClient::connect(server.port(), "eve").await;
+    let huge_query = "SELECT repeat('x', 1000) FROM generate_series(1, 100000000) a(x)\0";
+    raw.send(&[message(b'Q', huge_query.as_bytes())]).await;
+    // Its connection slot is freed although it has not disconnected.
+    let config = format!("host=127.0.0.1 port={} user=next dbname=kanjo", server.port());
     let next = loop {
         match tokio_postgres::connect(&config, tokio_postgres::NoTls).await {
             Ok((next, connection)) => {
@@ -209,44 +210,44 @@ async fn who_does_not_read_is_given_up() {
     drop(raw);
 }
 
-/// Memory of this process, in MiB.
-fn memory() -> u64 {
+/// Returns the resident memory of this process, in MiB.
+fn resident_mib() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
     line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() >> 10
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_idle_connections_take_little() {
-    let served = served(Limits::default());
-    let client = served.connect().await;
+async fn a_thousand_idle_connections_use_little_memory() {
+    let server = test_server(Limits::default());
+    let client = server.connect().await;
     assert_eq!(one(&client, "SELECT count(*) FROM wallets").await, "20");
-    let before = memory();
+    let before = resident_mib();
     let mut idle = Vec::new();
     for _ in 0..999 {
-        idle.push(Raw::connect(served.port(), "idle").await);
+        idle.push(RawClient::connect(server.port(), "idle").await);
     }
-    let taken = memory().saturating_sub(before);
+    let taken = resident_mib().saturating_sub(before);
     assert!(taken < 256, "{taken} MiB for 999 connections");
     assert_eq!(one(&client, "SELECT count(*) FROM wallets").await, "20");
     drop(idle);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_clients_leave_here_has_room_for_all_of_them() {
+async fn prepared_statements_share_one_memory_budget() {
     let limits = Limits { client_memory_bytes_max: 1 << 20, ..Limits::default() };
-    let served = served(limits);
-    let client = served.connect().await;
-    let mut raw = Raw::connect(served.port(), "eve").await;
+    let server = test_server(limits);
+    let client = server.connect().await;
+    let mut raw = RawClient::connect(server.port(), "eve").await;
     let long = format!("SELECT '{}'", "x".repeat(200_000));
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for number in 0..8 {
         raw.send(&[parse(&format!("s{number}"), &long), sync()]).await;
-        answers.extend(raw.answers().await);
+        responses.extend(raw.responses().await);
     }
-    assert!(answers.contains(&"C53200".to_owned()), "{answers:?}");
+    assert!(responses.contains(&"C53200".to_owned()), "{responses:?}");
     drop(raw);
-    // It is given back with the connection.
+    // The memory is released when the connection closes.
     while code_or_none(&client, &long).await.is_some() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

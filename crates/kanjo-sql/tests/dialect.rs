@@ -1,6 +1,6 @@
-//! Answers as PostgreSQL 15 gives them: names of columns, types, values.
+//! Tests that column names, types and values match those of PostgreSQL 15.
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // A test may.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // Allowed in tests.
 
 use crate::common;
 
@@ -30,8 +30,8 @@ async fn shop(node: &Node) -> Client {
     alice
 }
 
-/// Names of columns, then the rows: `a|b` each.
-async fn shown(client: &Client, sql: &str) -> Vec<String> {
+/// Returns the column names and then the rows, each formatted as `a|b`.
+async fn header_and_rows(client: &Client, sql: &str) -> Vec<String> {
     let messages = client.simple_query(sql).await;
     let messages = messages.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
     let line = |message: SimpleQueryMessage| match message {
@@ -48,14 +48,14 @@ async fn shown(client: &Client, sql: &str) -> Vec<String> {
 }
 
 async fn check(client: &Client, cases: &[(&str, &[&str])]) {
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     for (sql, expected) in cases {
-        let found = shown(client, sql).await;
+        let found = header_and_rows(client, sql).await;
         if found != *expected {
-            wrong.push(format!("{sql}\n  {found:?}\n  instead of {expected:?}"));
+            mismatches.push(format!("{sql}\n  {found:?}\n  instead of {expected:?}"));
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,7 +70,7 @@ async fn results_have_the_names_and_shapes_of_postgresql() {
             ("SELECT *, id FROM (SELECT id, name FROM people) p WHERE id = 1", &["id|name|id", "1|ann|1"]),
             ("SELECT count(*) FROM (SELECT * FROM people p JOIN orders o ON o.person = p.id) x", &["count", "3"]),
             ("SELECT n.count + 1 FROM (SELECT count(*) FROM people) n", &["?column?", "4"]),
-            // A key has one row: nothing needs to be aggregated.
+            // A primary key determines its row, so other columns need no aggregate.
             (
                 "SELECT total, (SELECT name FROM people p WHERE p.id = o.person) FROM orders o ORDER BY total",
                 &["total|name", "5.25|bob", "10.00|ann", "99.90|ann"],
@@ -100,7 +100,7 @@ async fn results_have_the_names_and_shapes_of_postgresql() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn values_are_what_postgresql_makes_of_them() {
+async fn values_match_postgresql() {
     let node = Node::start();
     let alice = shop(&node).await;
     check(
@@ -137,7 +137,7 @@ async fn values_are_what_postgresql_makes_of_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_uuid_is_the_same_in_every_form() {
+async fn uuids_compare_equal_in_every_notation() {
     let node = Node::start();
     let alice = shop(&node).await;
     let forms = [
@@ -160,7 +160,7 @@ async fn a_uuid_is_the_same_in_every_form() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn jsonb_is_looked_into() {
+async fn jsonb_operators_and_functions_work() {
     let node = Node::start();
     let alice = shop(&node).await;
     check(
@@ -186,7 +186,7 @@ async fn jsonb_is_looked_into() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn arrays_are_taken_as_parameters() {
+async fn arrays_are_accepted_as_parameters() {
     let node = Node::start();
     let alice = shop(&node).await;
     let find = async |sql: &str, parameter: &(dyn ToSql + Sync)| -> Vec<i32> {
@@ -212,11 +212,11 @@ async fn arrays_are_taken_as_parameters() {
     let values: Vec<&(dyn ToSql + Sync)> = values.iter().map(|value| value as _).collect();
     assert_eq!(alice.query_one(&sql, &values).await.unwrap().get::<_, i64>(0), 2);
     let row = alice.query_one("SELECT array_agg(id ORDER BY id) FROM people", &[]).await.unwrap();
-    assert_eq!(row.get::<_, Vec<i32>>(0), [1, 2, 3], "and given back in binary");
+    assert_eq!(row.get::<_, Vec<i32>>(0), [1, 2, 3], "arrays are returned in binary too");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn constraints_are_checked_with_the_statement_and_named() {
+async fn constraint_violations_are_reported_per_statement_by_name() {
     let node = Node::start();
     let alice = shop(&node).await;
     alice.batch_execute("BEGIN; SAVEPOINT s").await.unwrap();
@@ -255,7 +255,8 @@ async fn constraints_are_checked_with_the_statement_and_named() {
         assert!(error.table().is_some() && error.schema() == Some("public"), "{sql}");
         alice.batch_execute("ROLLBACK TO s").await.unwrap();
     }
-    // What comes and goes in one transaction, and in one statement.
+    // Unique values can be freed and reused within one transaction, and swapped within one
+    // statement.
     alice
         .batch_execute(
             "INSERT INTO people (id, name, email) VALUES (9, 'x', 'x@x.org'); \
@@ -271,7 +272,7 @@ async fn constraints_are_checked_with_the_statement_and_named() {
         .unwrap();
     let expected = ["1|ann|bob@x.org", "2|bob|ann@x.org", "3|cy|", "10|again|x@x.org"];
     assert_eq!(lines(&alice, "SELECT id, name, email FROM people ORDER BY id").await, expected);
-    // Rows that others have committed since are seen, too.
+    // Rows that other sessions have committed since are checked too.
     let bob = node.connect("alice").await;
     bob.batch_execute("INSERT INTO people (id, name, email) VALUES (12, 'q', 'q@x.org')")
         .await

@@ -1,6 +1,6 @@
-//! What a review found, and COPY.
+//! Tests of COPY, and regression tests for edge cases found in review.
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // A test may.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // Allowed in tests.
 
 use crate::common;
 
@@ -17,16 +17,16 @@ async fn run(client: &Client, sql: &str) {
 
 async fn copy_in(client: &Client, sql: &str, data: &str) -> Result<u64, tokio_postgres::Error> {
     let mut sink = Box::pin(client.copy_in::<_, Bytes>(sql).await?);
-    for piece in data.as_bytes().chunks(7) {
-        sink.send(Bytes::copy_from_slice(piece)).await?;
+    for chunk in data.as_bytes().chunks(7) {
+        sink.send(Bytes::copy_from_slice(chunk)).await?;
     }
     sink.as_mut().finish().await
 }
 
 async fn copy_out(client: &Client, sql: &str) -> String {
     let stream = client.copy_out(sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
-    let pieces: Vec<Bytes> = stream.try_collect().await.unwrap();
-    String::from_utf8(pieces.concat()).unwrap()
+    let chunks: Vec<Bytes> = stream.try_collect().await.unwrap();
+    String::from_utf8(chunks.concat()).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,7 +70,7 @@ async fn rows_are_copied_in_and_out() {
         let error = copy_in(&alice, sql, data).await.unwrap_err();
         assert_eq!(error.code().unwrap().code(), expected, "{data}");
     }
-    assert_eq!(one(&alice, "SELECT count(*) FROM t").await, "4", "nothing of what failed is there");
+    assert_eq!(one(&alice, "SELECT count(*) FROM t").await, "4", "a failed COPY inserts nothing");
     let twice = copy_in(&alice, "COPY t (id, id) FROM STDIN", "7\t8\n").await.unwrap_err();
     assert_eq!(twice.code().unwrap().code(), "42701");
     assert_eq!(code(&alice, "COPY t TO '/tmp/t'").await, "0A000");
@@ -79,7 +79,7 @@ async fn rows_are_copied_in_and_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn time_goes_on() {
+async fn now_advances_between_statements() {
     let node = Node::start();
     let alice = node.connect("alice").await;
     run(&alice, "CREATE TABLE t (id int PRIMARY KEY, at timestamptz)").await;
@@ -95,7 +95,7 @@ async fn time_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sub_queries_of_a_change_see_the_tables_that_they_name() {
+async fn subqueries_of_a_write_read_the_tables_that_they_name() {
     let node = Node::start();
     let alice = node.connect("alice").await;
     run(
@@ -118,7 +118,7 @@ async fn sub_queries_of_a_change_see_the_tables_that_they_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_would_take_the_node_too_much_is_refused() {
+async fn excessive_statements_and_portals_are_refused() {
     let node = Node::start();
     let alice = node.connect("alice").await;
     let mut bomb = "WITH c0 AS (SELECT 1 AS x)".to_owned();
@@ -133,7 +133,7 @@ async fn what_would_take_the_node_too_much_is_refused() {
     run(&alice, "CREATE TABLE t (id bigint PRIMARY KEY)").await;
     let many = "INSERT INTO t SELECT x FROM generate_series(1, 1000000000) a(x)";
     assert_eq!(code(&alice, many).await, "54000");
-    // Sixty-five portals.
+    // Exceed the limit of 64 portals.
     let sql = "SELECT x FROM generate_series(1, 10) a(x)";
     let mut other = node.connect("alice").await;
     let transaction = other.transaction().await.unwrap();
@@ -151,7 +151,7 @@ async fn what_would_take_the_node_too_much_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn views_are_planned_when_they_are_made_and_end_with_their_rights() {
+async fn views_are_validated_at_creation_and_respect_privileges() {
     let node = Node::start();
     let alice = node.connect("alice").await;
     assert_eq!(code(&alice, "CREATE VIEW v AS SELECT * FROM nowhere").await, "42P01");
@@ -161,14 +161,18 @@ async fn views_are_planned_when_they_are_made_and_end_with_their_rights() {
     run(&alice, "CREATE VIEW v AS SELECT id FROM t; GRANT SELECT ON v TO bob").await;
     let bob = node.connect("bob").await;
     let prepared = bob.prepare("SELECT id FROM v").await.unwrap();
-    assert_eq!(bob.query(&prepared, &[]).await.unwrap().len(), 1, "with the rights of its owner");
+    assert_eq!(
+        bob.query(&prepared, &[]).await.unwrap().len(),
+        1,
+        "the view reads with its owner's privileges"
+    );
     assert_eq!(code(&bob, "SELECT * FROM t").await, "42501");
     let known = "SELECT count(*) FROM information_schema.columns WHERE table_name = 't'";
-    assert_eq!(one(&bob, known).await, "2", "what may not be read is described all the same");
+    assert_eq!(one(&bob, known).await, "2", "the catalog also describes unreadable tables");
     run(&alice, "REVOKE SELECT ON v FROM bob").await;
     let refused = bob.query(&prepared, &[]).await.unwrap_err();
     assert_eq!(refused.code().unwrap().code(), "42501");
-    // A view whose table is gone keeps nobody from looking at the others.
+    // A view whose table was dropped does not break catalog queries.
     run(&alice, "DROP TABLE t").await;
     let names = "SELECT count(*) FROM information_schema.columns WHERE table_name = 'wallets'";
     assert_ne!(one(&alice, names).await, "0");
@@ -176,7 +180,7 @@ async fn views_are_planned_when_they_are_made_and_end_with_their_rights() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deletion_follows_references_however_long_they_are() {
+async fn cascading_deletes_follow_long_chains() {
     let node = Node::start();
     let alice = node.connect("alice").await;
     run(
@@ -197,7 +201,7 @@ async fn a_deletion_follows_references_however_long_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_that_change_who_may_do_what_are_not_ignored() {
+async fn role_and_read_only_settings_are_not_ignored() {
     let node = Node::start();
     let alice = node.connect("alice").await;
     run(&alice, "CREATE TABLE t (id int PRIMARY KEY)").await;
@@ -209,15 +213,15 @@ async fn settings_that_change_who_may_do_what_are_not_ignored() {
     assert_eq!(one(&alice, "SHOW transaction_read_only").await, "on");
     run(&alice, "BEGIN READ WRITE; INSERT INTO t VALUES (9); ROLLBACK").await;
     assert_eq!(code(&alice, "CALL nothing(1)").await, "0A000");
-    // Of one message, all statements are in the transaction that began with the first.
+    // All statements of one message run in the transaction that began with the first.
     let both = "SET SESSION CHARACTERISTICS AS TRANSACTION READ WRITE; INSERT INTO t VALUES (1)";
     assert_eq!(code(&alice, both).await, "25006");
     run(&alice, "SET SESSION CHARACTERISTICS AS TRANSACTION READ WRITE").await;
     run(&alice, "INSERT INTO t VALUES (1)").await;
-    // Several statements of one message are one transaction.
+    // Several statements in one message form one transaction.
     assert_eq!(code(&alice, "INSERT INTO t VALUES (2); INSERT INTO t VALUES (1)").await, "23505");
     assert_eq!(one(&alice, "SELECT count(*) FROM t").await, "1");
-    // So are changes that were prepared and closed again, however many.
+    // Closed prepared statements do not count towards the limit.
     for id in 10..1_100i32 {
         let statement = alice.prepare("SELECT id FROM t WHERE id = $1").await.unwrap();
         if id % 500 == 0 {

@@ -1,8 +1,9 @@
-//! Runs test files that others wrote, in the form of sqllogictest: see `sqllogictest/README.md`.
+//! Runs third-party sqllogictest files; see `sqllogictest/README.md`.
 //!
-//! Every record passes, is refused by name, or fails; how many of each is pinned for each file.
+//! Each record passes, is refused as unsupported, fails or is skipped. The counts are pinned for
+//! each file.
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // A test may.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // Allowed in tests.
 
 use crate::common;
 
@@ -17,13 +18,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
-/// What a file says of a column, by its letter.
+/// A column's type letter in a test file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Kind(char);
 
 impl ColumnType for Kind {
-    fn from_char(letter: char) -> Option<Self> {
-        Some(Self(letter))
+    fn from_char(ch: char) -> Option<Self> {
+        Some(Self(ch))
     }
 
     fn to_char(&self) -> char {
@@ -31,23 +32,23 @@ impl ColumnType for Kind {
     }
 }
 
-/// How the files write values.
+/// The result format of a test suite.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Style {
-    /// Those of the SQL engine: one row a line.
+    /// DataFusion's format: one row per line.
     Rows,
-    /// Those of SQLite: one value a line, numbers as they are asked for.
+    /// SQLite's format: one value per line, with numbers formatted by the column's type letter.
     Values,
 }
 
-/// The column that the runner gives to tables without a primary key; it is taken out of results.
+/// The column that the runner adds to tables without a primary key. It is removed from results.
 const KEY: &str = "suite_key";
 
-/// What the server said, with its SQLSTATE.
+/// A server error, displayed with its SQLSTATE.
 #[derive(Debug)]
-struct Said(tokio_postgres::Error);
+struct ServerError(tokio_postgres::Error);
 
-impl fmt::Display for Said {
+impl fmt::Display for ServerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.as_db_error() {
             Some(error) => write!(f, "[{}] {}", error.code().code(), error.message()),
@@ -56,27 +57,27 @@ impl fmt::Display for Said {
     }
 }
 
-impl std::error::Error for Said {}
+impl std::error::Error for ServerError {}
 
-/// A connection that speaks as the files do.
-struct Suite {
+/// A connection that adapts statements and results to the conventions of the test files.
+struct SuiteConnection {
     client: Client,
-    /// What the next query's columns are.
+    /// The expected column types of the next query.
     kinds: Arc<Mutex<Vec<Kind>>>,
     style: Style,
 }
 
 #[async_trait::async_trait]
-impl AsyncDB for Suite {
-    type Error = Said;
+impl AsyncDB for SuiteConnection {
+    type Error = ServerError;
     type ColumnType = Kind;
 
     async fn run(&mut self, sql: &str) -> Result<DBOutput<Kind>, Self::Error> {
         let kinds = self.kinds.lock().clone();
         let mut names: Option<Vec<String>> = None;
         let (mut rows, mut count) = (Vec::new(), 0);
-        for statement in translated(&self.client, sql).await? {
-            for message in self.client.simple_query(&statement).await.map_err(Said)? {
+        for statement in adapt_ddl(&self.client, sql).await? {
+            for message in self.client.simple_query(&statement).await.map_err(ServerError)? {
                 match message {
                     SimpleQueryMessage::RowDescription(columns) => {
                         names = Some(columns.iter().map(|of| of.name().to_owned()).collect());
@@ -86,7 +87,7 @@ impl AsyncDB for Suite {
                         let kept = kept.filter(|(_, name)| *name != KEY).map(|(at, _)| row.get(at));
                         let kept = kept.enumerate().map(|(at, value)| {
                             let kind = kinds.get(at).copied().unwrap_or(Kind('?'));
-                            written(value, kind, self.style)
+                            format_value(value, kind, self.style)
                         });
                         rows.push(kept.collect::<Vec<String>>());
                     }
@@ -100,7 +101,7 @@ impl AsyncDB for Suite {
                 let columns = names.iter().filter(|name| *name != KEY).count();
                 DBOutput::Rows { types: vec![Kind('?'); columns], rows }
             }
-            // The engine's own files read how many rows were changed.
+            // DataFusion's files read the number of affected rows as a result.
             None if !kinds.is_empty() => {
                 DBOutput::Rows { types: vec![Kind('?')], rows: vec![vec![count.to_string()]] }
             }
@@ -125,8 +126,8 @@ impl AsyncDB for Suite {
     }
 }
 
-/// A value as the files write it.
-fn written(value: Option<&str>, kind: Kind, style: Style) -> String {
+/// Formats a value as the test files do.
+fn format_value(value: Option<&str>, kind: Kind, style: Style) -> String {
     let Some(value) = value else { return "NULL".to_owned() };
     let number = || value.parse::<f64>().ok();
     match (style, kind.0) {
@@ -158,7 +159,7 @@ fn written(value: Option<&str>, kind: Kind, style: Style) -> String {
     }
 }
 
-/// Types of the files that are none here, and what they become.
+/// Column types in the test files that Kanjo lacks, and their substitutes.
 const TYPES: [(&str, &str); 12] = [
     ("TINYINT UNSIGNED", "SMALLINT"),
     ("SMALLINT UNSIGNED", "INTEGER"),
@@ -174,17 +175,17 @@ const TYPES: [(&str, &str); 12] = [
     ("TIMESTAMP", "TIMESTAMPTZ"),
 ];
 
-/// A definition as it can be made here: with a primary key, and with types that there are. Rows
-/// that come with it are inserted behind it.
-async fn translated(client: &Client, sql: &str) -> Result<Vec<String>, Said> {
-    let as_it_is = || Ok(vec![sql.to_owned()]);
+/// Adapts a CREATE TABLE for Kanjo: adds a primary key, substitutes types, and turns `AS query`
+/// into a separate INSERT.
+async fn adapt_ddl(client: &Client, sql: &str) -> Result<Vec<String>, ServerError> {
+    let unchanged = || Ok(vec![sql.to_owned()]);
     let upper = sql.to_uppercase();
     let trimmed = upper.trim_start();
     let is_table = ["CREATE TABLE", "CREATE TEMPORARY TABLE", "CREATE OR REPLACE TABLE"]
         .iter()
         .any(|words| trimmed.starts_with(words));
     if !is_table {
-        return as_it_is();
+        return unchanged();
     }
     let words = |text: &str| text.split_whitespace().map(str::to_uppercase).collect::<Vec<_>>();
     let query_of = |text: &str| match words(text).first() {
@@ -202,19 +203,18 @@ async fn translated(client: &Client, sql: &str) -> Result<Vec<String>, Said> {
                 (sql[..at].trim_end(), columns_of(client, &query).await?, Some(query))
             }
             None => {
-                let mut deep = 0;
-                let close =
-                    sql.char_indices().skip_while(|(at, _)| *at < open).find(|(_, letter)| {
-                        deep += i32::from(*letter == '(') - i32::from(*letter == ')');
-                        deep == 0
-                    });
-                let Some((close, _)) = close else { return as_it_is() };
+                let mut depth = 0;
+                let close = sql.char_indices().skip_while(|(at, _)| *at < open).find(|(_, ch)| {
+                    depth += i32::from(*ch == '(') - i32::from(*ch == ')');
+                    depth == 0
+                });
+                let Some((close, _)) = close else { return unchanged() };
                 let columns = sql[open + 1..close].trim_end().trim_end_matches(',').to_owned();
                 (sql[..open].trim_end(), columns, query_of(&sql[close + 1..]))
             }
         };
     for (theirs, ours) in TYPES {
-        columns = replaced(&columns, theirs, ours);
+        columns = replace_word(&columns, theirs, ours);
     }
     if !columns.to_uppercase().contains("PRIMARY KEY") {
         write!(columns, ", {KEY} bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY").unwrap();
@@ -224,23 +224,22 @@ async fn translated(client: &Client, sql: &str) -> Result<Vec<String>, Said> {
     Ok([format!("{head} ({columns})")].into_iter().chain(insert).collect())
 }
 
-/// Names and types of what a query gives.
-async fn columns_of(client: &Client, query: &str) -> Result<String, Said> {
-    let prepared = client.prepare(query).await.map_err(Said)?;
+/// Returns the names and types of a query's result columns.
+async fn columns_of(client: &Client, query: &str) -> Result<String, ServerError> {
+    let prepared = client.prepare(query).await.map_err(ServerError)?;
     let column =
         |column: &tokio_postgres::Column| format!("\"{}\" {}", column.name(), column.type_());
     Ok(prepared.columns().iter().map(column).collect::<Vec<String>>().join(", "))
 }
 
-/// Whole words in the place of others, in any case.
-fn replaced(text: &str, from: &str, to: &str) -> String {
+/// Replaces whole words, ignoring case.
+fn replace_word(text: &str, from: &str, to: &str) -> String {
     let upper = text.to_uppercase();
     let mut out = String::new();
     let mut at = 0;
     while let Some(found) = upper[at..].find(from).map(|found| at + found) {
         let end = found + from.len();
-        let is_word =
-            |letter: Option<char>| letter.is_some_and(|of| of.is_alphanumeric() || of == '_');
+        let is_word = |ch: Option<char>| ch.is_some_and(|of| of.is_alphanumeric() || of == '_');
         out.push_str(&text[at..found]);
         let inside =
             is_word(upper[..found].chars().next_back()) || is_word(upper[end..].chars().next());
@@ -250,9 +249,8 @@ fn replaced(text: &str, from: &str, to: &str) -> String {
     out + &text[at..]
 }
 
-/// Is a record about what no other database has? Plans, files and settings of the SQL engine, and
-/// its own types.
-fn is_foreign(sql: &str) -> bool {
+/// Returns whether a record is specific to DataFusion: its plans, files, settings or types.
+fn is_datafusion_specific(sql: &str) -> bool {
     let upper = sql.to_uppercase();
     let begins = [
         "EXPLAIN",
@@ -281,7 +279,7 @@ fn is_foreign(sql: &str) -> bool {
         || has.iter().any(|words| upper.contains(words))
 }
 
-/// What came of the records of a file.
+/// The outcomes of the records of one file.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 struct Counts {
     passed: usize,
@@ -290,9 +288,9 @@ struct Counts {
     skipped: usize,
 }
 
-/// SQLSTATEs of what is refused by name: not supported, no such function, no such type.
-const REFUSALS: [&str; 3] = ["[0A000]", "[42883]", "[42704]"];
-/// There is no such table: a record that was skipped or refused would have made it.
+/// The SQLSTATEs that count as refusals: unsupported feature, undefined function, undefined type.
+const UNSUPPORTED_CODES: [&str; 3] = ["[0A000]", "[42883]", "[42704]"];
+/// Undefined table: a skipped or refused record would have created it.
 const NO_TABLE: &str = "[42P01]";
 
 async fn run(file: &Path, style: Style, log: &mut String) -> Counts {
@@ -300,14 +298,14 @@ async fn run(file: &Path, style: Style, log: &mut String) -> Counts {
     let kinds = Arc::new(Mutex::new(Vec::new()));
     let clients = || async {
         let client = node.connect("alice").await;
-        Ok(Suite { client, kinds: Arc::clone(&kinds), style })
+        Ok(SuiteConnection { client, kinds: Arc::clone(&kinds), style })
     };
     let mut runner = Runner::new(clients);
     let mut text = std::fs::read_to_string(file).unwrap().replace("\r\n", "\n");
     if style == Style::Values {
         text = format!("control resultmode valuewise\n\n{text}");
     }
-    // A remark behind a condition, which the parser does not know.
+    // Strip comments after conditions, which the parser does not accept.
     let condition = |line: &str| match line.split_once(" #") {
         Some((condition, _)) if line.starts_with("onlyif") || line.starts_with("skipif") => {
             condition.trim().to_owned()
@@ -336,7 +334,7 @@ async fn run(file: &Path, style: Style, log: &mut String) -> Counts {
             _ => continue,
         };
         halts = true;
-        if is_foreign(&sql) {
+        if is_datafusion_specific(&sql) {
             counts.skipped += 1;
             continue;
         }
@@ -354,18 +352,18 @@ async fn run(file: &Path, style: Style, log: &mut String) -> Counts {
             Ok(sqllogictest::RecordOutput::Nothing) => counts.skipped += 1,
             Ok(_) => counts.passed += 1,
             Err(error) => {
-                let said = error.to_string();
-                // The words of an error are ours.
-                if wants_error && said.contains("but got error") {
+                let message = error.to_string();
+                // Any error will do, because Kanjo's messages differ from the expected ones.
+                if wants_error && message.contains("but got error") {
                     counts.passed += 1;
-                } else if said.contains(NO_TABLE) {
+                } else if message.contains(NO_TABLE) {
                     counts.skipped += 1;
-                } else if REFUSALS.iter().any(|code| said.contains(code)) {
+                } else if UNSUPPORTED_CODES.iter().any(|code| message.contains(code)) {
                     counts.refused += 1;
-                    writeln!(log, "refused: {}", said.trim()).unwrap();
+                    writeln!(log, "refused: {}", message.trim()).unwrap();
                 } else {
                     counts.failed += 1;
-                    writeln!(log, "failed: {}", said.trim()).unwrap();
+                    writeln!(log, "failed: {}", message.trim()).unwrap();
                 }
             }
         }
@@ -373,13 +371,13 @@ async fn run(file: &Path, style: Style, log: &mut String) -> Counts {
     counts
 }
 
-fn here() -> PathBuf {
+fn suite_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/sqllogictest")
 }
 
-/// Figures by file, as they are pinned.
+/// Reads the pinned counts, by file.
 fn pinned() -> BTreeMap<String, Counts> {
-    let text = std::fs::read_to_string(here().join("expected.txt")).unwrap();
+    let text = std::fs::read_to_string(suite_dir().join("expected.txt")).unwrap();
     let lines = text.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
     let lines = lines.map(|line| {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -391,14 +389,14 @@ fn pinned() -> BTreeMap<String, Counts> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_of_an_existing_suite_pass_as_they_did() {
+async fn datafusion_suite_matches_the_pinned_counts() {
     let expected = pinned();
     assert!(!expected.is_empty());
     let mut found = BTreeMap::new();
     let mut log = String::new();
     for name in expected.keys() {
         writeln!(log, "== {name}").unwrap();
-        found.insert(name.clone(), run(&here().join(name), Style::Rows, &mut log).await);
+        found.insert(name.clone(), run(&suite_dir().join(name), Style::Rows, &mut log).await);
     }
     if found != expected {
         println!("{log}");
@@ -406,13 +404,16 @@ async fn records_of_an_existing_suite_pass_as_they_did() {
             println!("{name} {passed} {refused} {failed} {skipped}");
         }
     }
-    assert_eq!(found, expected, "what passes has changed: see above, and sqllogictest/README.md");
+    assert_eq!(
+        found, expected,
+        "the counts changed: see the output above and sqllogictest/README.md"
+    );
 }
 
-/// Files that are not kept here: `KANJO_SUITE=DIRECTORY cargo test … -- --ignored`.
+/// Runs files that are not in the repository: `KANJO_SUITE=DIRECTORY cargo test … -- --ignored`.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "reads files of SQLite's suite from a directory"]
-async fn files_from_elsewhere_pass() {
+async fn external_sqlite_suite_passes() {
     let directory = std::env::var("KANJO_SUITE").unwrap();
     let mut log = String::new();
     let mut failed = 0;

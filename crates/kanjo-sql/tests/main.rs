@@ -1,6 +1,6 @@
-//! SQL over the wire, on real nodes.
+//! Integration tests of SQL over the PostgreSQL wire protocol, against real nodes.
 //!
-//! One program: each file by itself would compile the same code again.
+//! They form one test binary, because separate ones would each compile the same code again.
 #![allow(missing_docs, dead_code, reason = "tests")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 

@@ -1,6 +1,6 @@
-//! The past in SQL, on a real node: rows, definitions and every version.
+//! Tests of temporal queries on a real node: past rows, past definitions and history tables.
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // A test may.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // Allowed in tests.
 
 use crate::common;
 
@@ -17,20 +17,20 @@ async fn height(client: &Client) -> u64 {
     one(client, "SELECT max(height) FROM blocks").await.parse().unwrap()
 }
 
-/// Rows as they should be, by key.
+/// The expected rows, by key.
 type Model = BTreeMap<i32, String>;
 
-fn printed(model: &Model) -> Vec<String> {
+fn as_lines(model: &Model) -> Vec<String> {
     model.iter().map(|(id, note)| format!("{id}|{note}")).collect()
 }
 
-/// Many changes, with what the table held after each of them.
+/// Makes many changes, and returns the height and the expected rows after each.
 async fn history(client: &Client) -> Vec<(u64, Model)> {
     run(client, "CREATE TABLE notes (id int PRIMARY KEY, note text)").await;
     let mut model = Model::new();
-    let mut seen = vec![(height(client).await, model.clone())];
+    let mut states = vec![(height(client).await, model.clone())];
     for step in 0i32..50 {
-        // Few keys, so that rows are deleted, come back, and change often.
+        // Few keys, so that rows are often updated, deleted and reinserted.
         let id = step * 7 % 11;
         let sql = match (model.contains_key(&id), step % 3) {
             (true, 0) => format!("DELETE FROM notes WHERE id = {id}"),
@@ -43,18 +43,18 @@ async fn history(client: &Client) -> Vec<(u64, Model)> {
             (true, _) => model.insert(id, format!("changed in {step}")),
             (false, _) => model.insert(id, format!("written in {step}")),
         };
-        seen.push((height(client).await, model.clone()));
+        states.push((height(client).await, model.clone()));
     }
-    seen
+    states
 }
 
-async fn check(client: &Client, seen: &[(u64, Model)]) {
-    for (height, model) in seen {
+async fn check(client: &Client, states: &[(u64, Model)]) {
+    for (height, model) in states {
         let sql = format!("SELECT * FROM notes FOR SYSTEM_TIME AS OF {height} ORDER BY id");
-        assert_eq!(lines(client, &sql).await, printed(model), "{height}");
-        // A key had one row then, too, so the other column depends on it.
+        assert_eq!(lines(client, &sql).await, as_lines(model), "{height}");
+        // The primary key also determines the other column in a temporal query.
         let sql = sql.replace("ORDER", "GROUP BY id ORDER");
-        assert_eq!(lines(client, &sql).await, printed(model), "{height}, grouped");
+        assert_eq!(lines(client, &sql).await, as_lines(model), "{height}, grouped");
         let id = i32::try_from(height % 11).unwrap();
         let sql =
             format!("SELECT n.note FROM notes FOR SYSTEM_TIME AS OF {height} n WHERE id = {id}");
@@ -64,25 +64,25 @@ async fn check(client: &Client, seen: &[(u64, Model)]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_height_shows_the_rows_that_there_were() {
+async fn as_of_returns_the_rows_of_every_height() {
     let node = Node::start();
     let alice = node.connect("alice").await;
-    let seen = history(&alice).await;
-    check(&alice, &seen).await;
-    // A whole session reads one height.
-    for (height, model) in seen.iter().step_by(13) {
+    let states = history(&alice).await;
+    check(&alice, &states).await;
+    // Pin the whole session to one height.
+    for (height, model) in states.iter().step_by(13) {
         run(&alice, &format!("SET kanjo.as_of = '{height}'")).await;
         assert_eq!(one(&alice, "SHOW kanjo.as_of").await, height.to_string());
-        assert_eq!(lines(&alice, "SELECT * FROM notes ORDER BY id").await, printed(model));
+        assert_eq!(lines(&alice, "SELECT * FROM notes ORDER BY id").await, as_lines(model));
         let blocks = one(&alice, "SELECT max(height) FROM blocks").await;
         assert_eq!(blocks, height.to_string());
     }
     run(&alice, "SET kanjo.as_of = DEFAULT").await;
-    assert_eq!(lines(&alice, "SELECT * FROM notes ORDER BY id").await, printed(&seen[50].1));
+    assert_eq!(lines(&alice, "SELECT * FROM notes ORDER BY id").await, as_lines(&states[50].1));
     drop(alice);
-    // The view begins anew with the newest rows; the past is in the log.
+    // After a restart the MVCC store has only the newest rows, so history must come from the log.
     let node = node.restart();
-    check(&node.connect("alice").await, &seen).await;
+    check(&node.connect("alice").await, &states).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,12 +90,12 @@ async fn balances_of_every_height_add_up() {
     let node = Node::start();
     let alice = node.connect("alice").await;
     let (from, to) = (node.wallet("alice"), node.wallet("bob"));
-    let mut seen = Vec::new();
+    let mut states = Vec::new();
     for amount in 1..=20u32 {
         run(&alice, &format!("SELECT kanjo.pay('{from}', '{to}', 'JPY', {amount})")).await;
-        seen.push((height(&alice).await, 1_000_000 + amount * (amount + 1) / 2));
+        states.push((height(&alice).await, 1_000_000 + amount * (amount + 1) / 2));
     }
-    for (height, expected) in seen {
+    for (height, expected) in states {
         let at = format!("FOR SYSTEM_TIME AS OF {height}");
         let sql =
             format!("SELECT balance FROM wallet_states {at} WHERE wallet = '{to}' AND token = 1");
@@ -105,7 +105,7 @@ async fn balances_of_every_height_add_up() {
         let sql = format!("SELECT sum(balance) FROM wallet_states {at}");
         assert_eq!(one(&alice, &sql).await, "3000000");
     }
-    // Now and then in one statement.
+    // Current and past rows in one statement.
     let sql = format!(
         "SELECT n.balance - old.balance FROM wallet_states n JOIN wallet_states FOR \
          SYSTEM_TIME AS OF 0 old ON n.wallet = old.wallet WHERE n.wallet = '{to}'"
@@ -114,7 +114,7 @@ async fn balances_of_every_height_add_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_time_means_the_newest_block_that_is_not_later() {
+async fn a_timestamp_resolves_to_the_last_block_at_or_before_it() {
     let node = Node::start();
     let alice = node.connect("alice").await;
     run(&alice, "CREATE TABLE t (id int PRIMARY KEY)").await;
@@ -127,7 +127,7 @@ async fn a_time_means_the_newest_block_that_is_not_later() {
         assert_eq!(one(&alice, &by_height).await, "3");
         run(&alice, &format!("SET kanjo.as_of = '{time}'")).await;
         let found: u64 = one(&alice, "SHOW kanjo.as_of").await.parse().unwrap();
-        // Blocks of one millisecond share a time.
+        // Blocks from the same millisecond have the same time.
         let sql = "SELECT max(height) FROM blocks WHERE time = ";
         run(&alice, "RESET kanjo.as_of").await;
         assert_eq!(one(&alice, &format!("{sql}'{time}'")).await, found.to_string(), "{height}");
@@ -144,7 +144,7 @@ async fn a_time_means_the_newest_block_that_is_not_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn definitions_are_those_of_the_height_and_rights_those_of_now() {
+async fn as_of_uses_historical_definitions_and_current_privileges() {
     let node = Node::start();
     let (alice, bob) = (node.connect("alice").await, node.connect("bob").await);
     let before = height(&alice).await;
@@ -175,7 +175,7 @@ async fn definitions_are_those_of_the_height_and_rights_those_of_now() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_lost_comes_back_from_the_past_which_itself_can_not_change() {
+async fn history_can_restore_rows_but_cannot_be_modified() {
     let node = Node::start();
     let alice = node.connect("alice").await;
     run(&alice, "CREATE TABLE t (id int PRIMARY KEY, v int)").await;
@@ -226,7 +226,7 @@ async fn prepared_statements_follow_the_setting() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn history_has_every_version_who_made_it_and_how_they_are_linked() {
+async fn history_tables_list_every_version_with_author_and_links() {
     let node = Node::start();
     let (alice, bob) = (node.connect("alice").await, node.connect("bob").await);
     run(&alice, "CREATE TABLE t (id int PRIMARY KEY, note text NOT NULL, height int)").await;
@@ -243,7 +243,7 @@ async fn history_has_every_version_who_made_it_and_how_they_are_linked() {
         format!("1|d|8|f|4|{b}"),
     ];
     let columns = "id, note, height, deleted, version, author";
-    // By key, and in one pass over the log.
+    // First by key, then by scanning the log.
     for condition in ["id = 1", "id + 0 = 1"] {
         let sql =
             format!("SELECT {columns} FROM kanjo_history.t WHERE {condition} ORDER BY version");
@@ -252,11 +252,11 @@ async fn history_has_every_version_who_made_it_and_how_they_are_linked() {
     let sql = "SELECT count(*) FROM kanjo_history.t one JOIN kanjo_history.t next \
                ON next.previous = one.record_hash AND next.version = one.version + 1";
     assert_eq!(one(&alice, sql).await, "3");
-    // Each version names the transaction that is in the block.
+    // Each version references its transaction in the block.
     let sql = "SELECT count(*) FROM kanjo_history.t v JOIN transactions x ON x.id = v.transaction_id \
                AND x.hash = v.transaction AND x.height = v.kanjo_height AND x.time = v.time";
     assert_eq!(one(&alice, sql).await, "5");
-    // The ledger's own tables.
+    // The built-in tables have history too.
     let (from, to) = (node.wallet("alice"), node.wallet("bob"));
     for amount in [1, 2, 4] {
         run(&alice, &format!("SELECT kanjo.pay('{from}', '{to}', 'JPY', {amount})")).await;

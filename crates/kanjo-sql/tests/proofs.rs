@@ -1,6 +1,6 @@
-//! Proofs from SQL, checked from the genesis alone.
+//! Tests of proofs requested through SQL and verified against the genesis alone.
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // A test may.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // Allowed in tests.
 
 use crate::common;
 
@@ -20,7 +20,7 @@ async fn proven(node: &Node, client: &Client, expression: &str) -> Statement {
     file.check(node.genesis()).unwrap_or_else(|error| panic!("{expression}: {error}"))
 }
 
-async fn told(node: &Node, client: &Client, expression: &str) -> String {
+async fn proven_text(node: &Node, client: &Client, expression: &str) -> String {
     proven(node, client, expression).await.fact.to_string()
 }
 
@@ -33,26 +33,26 @@ const INVOICES: &str = "
     DELETE FROM invoices WHERE id = 5;";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_their_absence_and_ranges_of_them_are_proven_and_told_by_column() {
+async fn rows_absence_and_ranges_are_proven_with_column_names() {
     let node = Node::start();
     let alice = node.connect("alice").await;
     run(&alice, INVOICES).await;
     let first = "id = 1, payer = 'it''s me', amount = 12.50, due = 2026-02-01, paid = false \
                  (version 1)";
     let second = "id = 2, payer = 'b', amount = -0.07, due = null, paid = false (version 1)";
-    let row = told(&node, &alice, "kanjo.prove_row('invoices', 1)").await;
+    let row = proven_text(&node, &alice, "kanjo.prove_row('invoices', 1)").await;
     assert_eq!(row, format!("row of table invoices: {first} is current"));
-    // Deleted, or never there.
+    // A deleted row, and one that never existed.
     for id in [5, 7] {
-        let row = told(&node, &alice, &format!("kanjo.prove_row('invoices', {id})")).await;
+        let row = proven_text(&node, &alice, &format!("kanjo.prove_row('invoices', {id})")).await;
         assert_eq!(row, format!("there is no row of table invoices with id = {id}"));
     }
-    let range = told(&node, &alice, "kanjo.prove_range('public.invoices', 0, 10)").await;
+    let range = proven_text(&node, &alice, "kanjo.prove_range('public.invoices', 0, 10)").await;
     let head = "2 rows of table invoices from id = 0 to id = 10, none left out";
     assert_eq!(range, format!("{head}\n  {first}\n  {second}"));
-    let all = told(&node, &alice, "kanjo.prove_range('invoices')").await;
+    let all = proven_text(&node, &alice, "kanjo.prove_range('invoices')").await;
     assert_eq!(all, format!("all 2 rows of table invoices\n  {first}\n  {second}"));
-    // One for each row of a query.
+    // One proof per row of a query.
     let sql = "SELECT count(*) FROM (SELECT kanjo.prove_row('invoices', id) AS p FROM invoices) x \
                WHERE p LIKE '%kanjo_proof%'";
     assert_eq!(one(&alice, sql).await, "2");
@@ -67,10 +67,10 @@ async fn the_ledgers_own_rows_and_its_digest_are_proven() {
     let Fact::State { record: Record::WalletState(state) } =
         proven(&node, &alice, &state).await.fact
     else {
-        panic!("a state")
+        panic!("expected a wallet state")
     };
     assert_eq!((state.wallet, state.balance.0), (wallet, 1_000_000));
-    let none = told(&node, &alice, "kanjo.prove_row('tokens', 9)").await;
+    let none = proven_text(&node, &alice, "kanjo.prove_row('tokens', 9)").await;
     assert_eq!(none, "there is no token 9");
     let Fact::Ranges { lists } =
         proven(&node, &alice, "kanjo.prove_range('wallet_states')").await.fact
@@ -78,7 +78,7 @@ async fn the_ledgers_own_rows_and_its_digest_are_proven() {
         panic!("lists")
     };
     assert_eq!(lists.iter().map(|list| list.records.len()).sum::<usize>(), 3);
-    let tokens = told(&node, &alice, "kanjo.prove_range('tokens', 1, 1)").await;
+    let tokens = proven_text(&node, &alice, "kanjo.prove_range('tokens', 1, 1)").await;
     assert!(tokens.contains("token 1 JPY") && !tokens.contains("EUR"), "{tokens}");
 
     let digest = proven(&node, &alice, "kanjo.digest()").await;
@@ -90,7 +90,7 @@ async fn the_ledgers_own_rows_and_its_digest_are_proven() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_can_not_be_proven_is_refused_with_a_reason() {
+async fn invalid_proof_requests_are_refused() {
     let node = Node::start();
     let (alice, bob) = (node.connect("alice").await, node.connect("bob").await);
     run(&alice, INVOICES).await;
@@ -106,7 +106,7 @@ async fn what_can_not_be_proven_is_refused_with_a_reason() {
     ] {
         assert_eq!(code(&alice, &format!("SELECT kanjo.{call}")).await, expected, "{call}");
     }
-    // Rights hold for proofs, too, whatever names the rows.
+    // Privileges apply to proofs too, however the rows are addressed.
     assert_eq!(code(&bob, "SELECT kanjo.prove_row('invoices', 1)").await, "42501");
     let (from, to) = kanjo_types::row::relation_bounds(kanjo_types::RelationId(1));
     let rows = format!("SELECT kanjo.prove_ranges('rows.{}.{}')", from.0, to.0);

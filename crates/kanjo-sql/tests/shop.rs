@@ -1,11 +1,13 @@
-//! A wholesale company as in TPC-C: orders, payments, deliveries and looks at the stock at the same
-//! time, over tables of its own, with real money. Afterwards everything must add up: TPC-C's
-//! consistency conditions, the wallets, the supply, and the audit of the whole ledger.
+//! A TPC-C-style workload: concurrent new-order, payment, delivery and stock-level transactions on
+//! user tables, with real ledger payments. Afterwards it checks TPC-C's consistency conditions, the
+//! wallets and the token supply, and audits the whole ledger.
 //!
-//! `KANJO_SHOP_SECONDS=120 cargo test --release -p kanjo-sql --test sql shop -- --nocapture` runs
-//! it for longer and shows what was done.
+//! To run it for longer and print statistics:
+//! ```text
+//! KANJO_SHOP_SECONDS=120 cargo test --release -p kanjo-sql --test sql shop -- --nocapture
+//! ```
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // A test may.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // Allowed in tests.
 
 use crate::common;
 
@@ -24,10 +26,10 @@ const WAREHOUSES: u64 = 2;
 const DISTRICTS: u64 = 3;
 const CUSTOMERS: u64 = 10;
 const ITEMS: u64 = 100;
-/// Who buys; the company is alice.
+/// The buyers; alice is the company.
 const BUYERS: [&str; 2] = ["bob", "carol"];
-/// A transaction that loses this many races in a row would never get through.
-const REPEATS_MAX: usize = 200;
+/// A transaction that conflicts this many times in a row counts as starved.
+const RETRIES_MAX: usize = 200;
 
 const TABLES: &str = "
     CREATE TABLE warehouse (w int PRIMARY KEY, received bigint NOT NULL,
@@ -50,7 +52,7 @@ const TABLES: &str = "
     CREATE TABLE history (id bigint PRIMARY KEY, w int NOT NULL, d int NOT NULL, c int NOT NULL,
         amount bigint NOT NULL CHECK (amount > 0), FOREIGN KEY (w, d, c) REFERENCES customer)";
 
-async fn fill(alice: &Client, node: &Node) {
+async fn populate(alice: &Client, node: &Node) {
     alice.batch_execute(TABLES).await.unwrap();
     let numbers = |count: u64, name: &str| format!("generate_series(1, {count}) {name}({name})");
     let (w, d, c, i) = (
@@ -72,31 +74,31 @@ async fn fill(alice: &Client, node: &Node) {
     for table in
         "warehouse district customer item stock orders new_order order_line history".split(' ')
     {
-        // The parser takes WAREHOUSE for a word of another dialect here, unless it has quotes.
+        // Unquoted, the parser would read WAREHOUSE here as a keyword of another dialect.
         alice.batch_execute(&format!("GRANT ALL ON \"{table}\" TO PUBLIC")).await.unwrap();
     }
 }
 
-/// One who enters transactions, for the customers with a wallet of the same buyer.
+/// A TPC-C terminal. It runs transactions for the customers that use one buyer's wallet.
 struct Terminal {
     client: Client,
     number: u64,
     rng: ChaCha8Rng,
-    entered: u64,
+    started: u64,
 }
 
-/// What was entered, by kind: how often done, and begun again.
+/// The number of completions and retries, by kind of transaction.
 type Counts = BTreeMap<&'static str, (u64, u64)>;
 
-/// The numbers of a transaction. A repetition has the same.
-struct Drawn {
+/// The random inputs of a transaction. A retry uses the same ones.
+struct TransactionInput {
     w: u64,
     d: u64,
     c: u64,
     id: u64,
     amount: u64,
     items: Vec<(u64, u64)>,
-    gives_up: bool,
+    rolls_back: bool,
 }
 
 async fn values(client: &Client, sql: &str) -> Result<Vec<i64>, Error> {
@@ -110,28 +112,30 @@ async fn values(client: &Client, sql: &str) -> Result<Vec<i64>, Error> {
 }
 
 impl Terminal {
-    fn draw(&mut self) -> Drawn {
-        let mut upto = |most: u64| self.rng.next_u64() % most + 1;
+    fn random_input(&mut self) -> TransactionInput {
+        let mut upto = |max: u64| self.rng.next_u64() % max + 1;
         let (w, d) = (upto(WAREHOUSES), upto(DISTRICTS));
-        // Even customers are the first buyer's, odd ones the second's.
+        // Even-numbered customers belong to the first buyer, odd-numbered ones to the second.
         let c = upto(CUSTOMERS / 2) * 2 - self.number % 2;
         let mut items: Vec<(u64, u64)> = (0..upto(4)).map(|_| (upto(ITEMS), upto(5))).collect();
         items.sort_unstable();
         items.dedup_by_key(|(item, _)| *item);
-        let (amount, gives_up) = (upto(20), upto(50) == 1);
-        self.entered += 1;
-        let id = self.number * 1_000_000 + self.entered;
-        Drawn { w, d, c, id, amount, items, gives_up }
+        let (amount, rolls_back) = (upto(20), upto(50) == 1);
+        self.started += 1;
+        let id = self.number * 1_000_000 + self.started;
+        TransactionInput { w, d, c, id, amount, items, rolls_back }
     }
 
-    /// An order with its lines; the stock goes down. Some customers change their mind.
-    async fn order(&self, drawn: &Drawn) -> Result<(), Error> {
-        let Drawn { w, d, c, items, .. } = drawn;
-        let (client, place) = (&self.client, format!("w = {w} AND d = {d}"));
+    /// New-order: inserts an order with its lines and reduces the stock. Some orders are rolled
+    /// back.
+    async fn order(&self, input: &TransactionInput) -> Result<(), Error> {
+        let TransactionInput { w, d, c, items, .. } = input;
+        let (client, district_filter) = (&self.client, format!("w = {w} AND d = {d}"));
         client.batch_execute("BEGIN").await?;
-        let next = format!("SELECT next_order FROM district WHERE {place}");
+        let next = format!("SELECT next_order FROM district WHERE {district_filter}");
         let o = values(client, &next).await?[0];
-        let counted = format!("UPDATE district SET next_order = next_order + 1 WHERE {place}");
+        let counted =
+            format!("UPDATE district SET next_order = next_order + 1 WHERE {district_filter}");
         client.batch_execute(&counted).await?;
         let ordered = format!(
             "INSERT INTO orders VALUES ({w}, {d}, {o}, {c}, {}, NULL);
@@ -142,7 +146,7 @@ impl Terminal {
         for (n, (i, quantity)) in items.iter().enumerate() {
             let price = format!("SELECT price FROM item WHERE i = {i}");
             let amount = values(client, &price).await?[0] * i64::try_from(*quantity).unwrap();
-            // An empty shelf is filled again, as TPC-C has it.
+            // Low stock is replenished, as TPC-C specifies.
             let line = format!(
                 "UPDATE stock SET sold = sold + {quantity}, orders = orders + 1, quantity =
                      quantity - {quantity} + CASE WHEN quantity < {quantity} + 10 THEN 91 ELSE 0 END
@@ -151,12 +155,13 @@ impl Terminal {
             );
             client.batch_execute(&line).await?;
         }
-        client.batch_execute(if drawn.gives_up { "ROLLBACK" } else { "COMMIT" }).await
+        client.batch_execute(if input.rolls_back { "ROLLBACK" } else { "COMMIT" }).await
     }
 
-    /// Money from the customer's wallet to the company's, and what the books say of it.
-    async fn pay(&self, drawn: &Drawn) -> Result<(), Error> {
-        let Drawn { w, d, c, id, amount, .. } = drawn;
+    /// Payment: transfers money from the customer's wallet to the company's, and updates the
+    /// tables.
+    async fn pay(&self, input: &TransactionInput) -> Result<(), Error> {
+        let TransactionInput { w, d, c, id, amount, .. } = input;
         let paid = format!(
             "BEGIN;
              UPDATE warehouse SET received = received + {amount} WHERE w = {w};
@@ -175,14 +180,14 @@ impl Terminal {
         self.client.batch_execute("COMMIT").await
     }
 
-    /// The oldest order of a district that was not delivered yet.
-    async fn deliver(&self, drawn: &Drawn) -> Result<(), Error> {
+    /// Delivery: delivers the oldest undelivered order of a district.
+    async fn deliver(&self, input: &TransactionInput) -> Result<(), Error> {
         let client = &self.client;
-        let place = format!("w = {} AND d = {}", drawn.w, drawn.d);
+        let district_filter = format!("w = {} AND d = {}", input.w, input.d);
         client.batch_execute("BEGIN").await?;
-        let oldest = format!("SELECT o FROM new_order WHERE {place} ORDER BY o LIMIT 1");
+        let oldest = format!("SELECT o FROM new_order WHERE {district_filter} ORDER BY o LIMIT 1");
         if let Some(o) = values(client, &oldest).await?.first() {
-            let order = format!("{place} AND o = {o}");
+            let order = format!("{district_filter} AND o = {o}");
             let c = values(client, &format!("SELECT c FROM orders WHERE {order}")).await?[0];
             let sum = format!("SELECT sum(amount) AS total FROM order_line WHERE {order}");
             let total = values(client, &sum).await?[0];
@@ -191,17 +196,18 @@ impl Terminal {
                  UPDATE orders SET carrier = {} WHERE {order};
                  UPDATE order_line SET delivered = true WHERE {order};
                  UPDATE customer SET balance = balance + {total}, deliveries = deliveries + 1
-                     WHERE {place} AND c = {c}",
-                drawn.amount
+                     WHERE {district_filter} AND c = {c}",
+                input.amount
             );
             client.batch_execute(&delivered).await?;
         }
         client.batch_execute("COMMIT").await
     }
 
-    /// Reads only, while others write: what one statement sees adds up at any moment.
-    async fn look(&self, drawn: &Drawn) -> Result<(), Error> {
-        let (w, d) = (drawn.w, drawn.d);
+    /// Stock-level: a read-only check that each statement sees a consistent snapshot while others
+    /// write.
+    async fn stock_level(&self, input: &TransactionInput) -> Result<(), Error> {
+        let (w, d) = (input.w, input.d);
         let low = format!(
             "SELECT count(DISTINCT s.i) AS low FROM order_line l JOIN stock s ON s.i = l.i
              WHERE l.w = {w} AND l.d = {d} AND s.w = {w} AND s.quantity < 20"
@@ -211,25 +217,25 @@ impl Terminal {
             "SELECT (SELECT received FROM warehouse WHERE w = {w})
                   - (SELECT sum(received) FROM district WHERE w = {w}) AS difference"
         );
-        assert_eq!(values(&self.client, &books).await?, [0], "a snapshot adds up");
+        assert_eq!(values(&self.client, &books).await?, [0], "the snapshot is consistent");
         Ok(())
     }
 
-    async fn enter(&mut self, counts: &mut Counts) {
-        let drawn = self.draw();
-        // About as often as in TPC-C.
+    async fn run_transaction(&mut self, counts: &mut Counts) {
+        let input = self.random_input();
+        // Roughly the TPC-C transaction mix.
         let kind = match self.rng.next_u32() % 100 {
             0..45 => "orders",
             45..88 => "payments",
             88..94 => "deliveries",
-            _ => "looks at the stock",
+            _ => "stock levels",
         };
-        for _ in 0..REPEATS_MAX {
+        for _ in 0..RETRIES_MAX {
             let done = match kind {
-                "orders" => self.order(&drawn).await,
-                "payments" => self.pay(&drawn).await,
-                "deliveries" => self.deliver(&drawn).await,
-                _ => self.look(&drawn).await,
+                "orders" => self.order(&input).await,
+                "payments" => self.pay(&input).await,
+                "deliveries" => self.deliver(&input).await,
+                _ => self.stock_level(&input).await,
             };
             let count = counts.entry(kind).or_default();
             let Err(error) = done else {
@@ -240,11 +246,12 @@ impl Terminal {
             count.1 += 1;
             self.client.batch_execute("ROLLBACK").await.unwrap();
         }
-        panic!("{kind}: lost {REPEATS_MAX} races in a row");
+        panic!("{kind}: {RETRIES_MAX} conflicts in a row");
     }
 }
 
-/// TPC-C, clause 3.3.2, and what the money adds to it. Each names what breaks it; nothing may.
+/// The consistency conditions of TPC-C (clause 3.3.2), plus those for money. Each query returns
+/// violations, so it must return no rows.
 const CONDITIONS: [&str; 11] = [
     "SELECT w.w FROM warehouse w JOIN (SELECT w, sum(received) AS total FROM district GROUP BY w) d
      ON d.w = w.w WHERE w.received <> d.total",
@@ -279,10 +286,10 @@ const CONDITIONS: [&str; 11] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_company_whose_orders_and_payments_come_at_the_same_time_keeps_its_books() {
+async fn a_concurrent_tpcc_workload_stays_consistent() {
     let node = Arc::new(Node::start());
     let alice = node.connect("alice").await;
-    fill(&alice, &node).await;
+    populate(&alice, &node).await;
     let seconds = std::env::var("KANJO_SHOP_SECONDS").ok().and_then(|text| text.parse().ok());
     let time = Duration::from_secs(seconds.unwrap_or(SECONDS));
     let start = Instant::now();
@@ -290,33 +297,33 @@ async fn a_company_whose_orders_and_payments_come_at_the_same_time_keeps_its_boo
     for number in 0..TERMINALS {
         let client = node.connect(BUYERS[usize::try_from(number).unwrap() % 2]).await;
         let rng = ChaCha8Rng::seed_from_u64(number);
-        let mut terminal = Terminal { client, number, rng, entered: 0 };
+        let mut terminal = Terminal { client, number, rng, started: 0 };
         terminals.push(tokio::spawn(async move {
             let mut counts = Counts::new();
             while start.elapsed() < time {
-                terminal.enter(&mut counts).await;
+                terminal.run_transaction(&mut counts).await;
             }
             counts
         }));
     }
     let mut counts = Counts::new();
     for terminal in terminals {
-        for (kind, (done, repeated)) in terminal.await.unwrap() {
+        for (kind, (done, retried)) in terminal.await.unwrap() {
             let count = counts.entry(kind).or_default();
-            *count = (count.0 + done, count.1 + repeated);
+            *count = (count.0 + done, count.1 + retried);
         }
     }
     let (took, done) = (start.elapsed(), counts.values().map(|count| count.0).sum::<u64>());
-    eprintln!("{done} transactions in {took:?} by {TERMINALS} terminals; done, begun again:");
+    eprintln!("{done} transactions in {took:?} by {TERMINALS} terminals; completed, retried:");
     counts.iter().for_each(|(kind, count)| eprintln!("  {kind}: {}, {}", count.0, count.1));
     for kind in ["orders", "payments"] {
         assert!(counts.get(kind).is_some_and(|count| count.0 > 0), "{kind}: {counts:?}");
     }
 
     for condition in CONDITIONS {
-        assert!(lines(&alice, condition).await.is_empty(), "broken: {condition}");
+        assert!(lines(&alice, condition).await.is_empty(), "violated: {condition}");
     }
-    // What the books say was paid is what has moved.
+    // The payments recorded in the tables match the money that moved.
     let paid: u128 = one(&alice, "SELECT sum(amount) AS paid FROM history").await.parse().unwrap();
     assert_eq!(node.balance(&alice, "alice").await, FIRST_BALANCE + paid);
     let mut left = 0;

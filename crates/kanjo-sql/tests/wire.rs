@@ -1,11 +1,11 @@
-//! Through the wire, with an unmodified client.
+//! Tests of queries, limits and errors, using an unmodified PostgreSQL client.
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // A test may.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // Allowed in tests.
 
 use crate::common;
 
 use common::text::{all as texts, code, one};
-use common::{EACH, WALLETS, served, wallet};
+use common::{INITIAL_BALANCE, WALLETS, test_server, wallet};
 use kanjo_sql::Limits;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +14,9 @@ use tokio_postgres::types::ToSql;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn queries_of_every_kind_are_answered() {
-    let served = served(Limits::default());
-    let client = served.connect().await;
-    let total = (EACH * u128::from(WALLETS)).to_string();
+    let server = test_server(Limits::default());
+    let client = server.connect().await;
+    let total = (INITIAL_BALANCE * u128::from(WALLETS)).to_string();
     let cases: &[(&str, &str)] = &[
         ("SELECT count(*) FROM wallets", "20"),
         ("SELECT sum(balance) FROM wallet_states", &total),
@@ -59,15 +59,15 @@ async fn queries_of_every_kind_are_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_are_looked_up_and_not_searched_for() {
-    let served = served(Limits::default());
-    let client = served.connect().await;
+async fn key_filters_are_pushed_down() {
+    let server = test_server(Limits::default());
+    let client = server.connect().await;
     for number in 0..WALLETS {
         let sql = format!(
             "SELECT balance FROM wallet_states WHERE wallet = '{}' AND token = 1",
             wallet(number)
         );
-        assert_eq!(one(&client, &sql).await, EACH.to_string());
+        assert_eq!(one(&client, &sql).await, INITIAL_BALANCE.to_string());
         let plan = texts(&client, &format!("EXPLAIN {sql}")).await;
         let plan = plan.concat().into_iter().flatten().collect::<String>();
         assert!(!plan.contains("FilterExec"), "{plan}");
@@ -85,13 +85,13 @@ async fn keys_are_looked_up_and_not_searched_for() {
         "SELECT count(*) FROM wallets WHERE id = '{}'",
         wallet(1).to_string().to_uppercase()
     );
-    assert_eq!(one(&client, &upper).await, "0", "another text is not equal");
+    assert_eq!(one(&client, &upper).await, "0", "a different spelling of an id does not match");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn money_never_wraps() {
-    let served = served(Limits::default());
-    let client = served.connect().await;
+async fn arithmetic_overflow_is_an_error() {
+    let server = test_server(Limits::default());
+    let client = server.connect().await;
     let overflows = [
         "SELECT 9223372036854775807 + 1",
         "SELECT -9223372036854775807 - 2",
@@ -107,7 +107,7 @@ async fn money_never_wraps() {
     }
     assert_eq!(code(&client, "SELECT 1 / 0").await, "22012");
     assert_eq!(code(&client, "SELECT x / 0 FROM (VALUES (1.5)) v(x)").await, "22012");
-    // A sum has room.
+    // Sums are widened, so they do not overflow.
     let sums = "SELECT sum(x) FROM (VALUES (9223372036854775807), (9223372036854775807)) v(x)";
     assert_eq!(one(&client, sums).await, "18446744073709551614");
     let sums = "SELECT sum(x) OVER () FROM (VALUES (CAST('99999999999999999999999999999999999999' AS \
@@ -116,9 +116,9 @@ async fn money_never_wraps() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_correlated_count_of_nothing_is_zero() {
-    let served = served(Limits::default());
-    let client = served.connect().await;
+async fn a_correlated_count_of_no_rows_is_zero() {
+    let server = test_server(Limits::default());
+    let client = server.connect().await;
     let sql = "SELECT t.symbol, (SELECT count(*) FROM wallet_states s WHERE s.token = t.id) \
                FROM tokens t ORDER BY t.id";
     let counts: Vec<_> = texts(&client, sql).await.into_iter().map(|row| row[1].clone()).collect();
@@ -127,11 +127,11 @@ async fn a_correlated_count_of_nothing_is_zero() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_snapshot_adds_up_while_money_moves() {
-    let served = Arc::new(served(Limits::default()));
-    let payer = served.pay_on_and_on();
-    let total = (EACH * u128::from(WALLETS)).to_string();
-    let client = served.connect().await;
+async fn snapshots_are_consistent_during_payments() {
+    let server = Arc::new(test_server(Limits::default()));
+    let payer = server.pay_continuously();
+    let total = (INITIAL_BALANCE * u128::from(WALLETS)).to_string();
+    let client = server.connect().await;
     for _ in 0..30 {
         let sql =
             "SELECT sum(balance), count(*), (SELECT sum(amount) FROM balances) FROM wallet_states";
@@ -139,25 +139,25 @@ async fn every_snapshot_adds_up_while_money_moves() {
         assert_eq!(row[0].as_deref(), Some(total.as_str()));
         assert_eq!(row[2].as_deref(), Some(total.as_str()));
     }
-    // In a transaction every statement sees the same.
+    // All statements of a transaction see the same snapshot.
     client.batch_execute("BEGIN").await.unwrap();
     let all = "SELECT wallet, balance, version FROM wallet_states ORDER BY wallet";
     let first = texts(&client, all).await;
-    let height = served.view.height();
-    while served.view.height() < height + 20 {
+    let height = server.view.height();
+    while server.view.height() < height + 20 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     assert_eq!(texts(&client, all).await, first);
     client.batch_execute("COMMIT").await.unwrap();
     assert_ne!(texts(&client, all).await, first);
-    drop(served);
+    drop(server);
     payer.join().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn prepared_statements_take_parameters_and_answer_in_binary() {
-    let served = served(Limits::default());
-    let client = served.connect().await;
+    let server = test_server(Limits::default());
+    let client = server.connect().await;
     let sql =
         "SELECT wallet, token, version, height FROM wallet_states WHERE wallet = $1 AND token = $2";
     let statement = client.prepare(sql).await.unwrap();
@@ -184,9 +184,9 @@ async fn prepared_statements_take_parameters_and_answer_in_binary() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn errors_say_what_they_are() {
-    let served = served(Limits::default());
-    let client = served.connect().await;
+async fn errors_have_the_right_sqlstate() {
+    let server = test_server(Limits::default());
+    let client = server.connect().await;
     let cases = [
         ("SELEC 1", "42601"),
         ("SELECT * FROM nothing", "42P01"),
@@ -211,7 +211,7 @@ async fn errors_say_what_they_are() {
     for (sql, expected) in cases {
         assert_eq!(code(&client, sql).await, expected, "{sql}");
     }
-    assert_eq!(one(&client, "SELECT 1").await, "1", "the connection lives on");
+    assert_eq!(one(&client, "SELECT 1").await, "1", "the connection still works");
     client.batch_execute("BEGIN").await.unwrap();
     assert_eq!(code(&client, "SELECT * FROM nothing").await, "42P01");
     assert_eq!(code(&client, "SELECT 1").await, "25P02");
@@ -219,16 +219,16 @@ async fn errors_say_what_they_are() {
     assert_eq!(one(&client, "SELECT 1").await, "1");
 }
 
-/// Much work, row after row.
+/// A long-running query that processes rows continuously.
 const LONG: &str = "SELECT count(*) FROM generate_series(1, 100000000) a(x) \
                     CROSS JOIN generate_series(1, 100000000) b(y)";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_can_be_cancelled_and_time_out() {
     let limits = Limits { statement_timeout: Duration::from_millis(700), ..Limits::default() };
-    let served = served(limits);
-    let client = served.connect().await;
-    assert_eq!(code(&client, LONG).await, "57014", "the time is up");
+    let server = test_server(limits);
+    let client = server.connect().await;
+    assert_eq!(code(&client, LONG).await, "57014", "the statement times out");
     let cancel = client.cancel_token();
     let canceller = tokio::spawn(async move {
         tokio::time::sleep(Duration::from_millis(150)).await;
@@ -240,9 +240,9 @@ async fn statements_can_be_cancelled_and_time_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hostile_input_is_refused_and_the_service_lives_on() {
-    let served = served(Limits::default());
-    let client = served.connect().await;
+async fn hostile_input_is_refused_and_the_server_survives() {
+    let server = test_server(Limits::default());
+    let client = server.connect().await;
     let giant = format!("SELECT '{}'", "x".repeat(2 << 20));
     assert_eq!(code(&client, &giant).await, "54000");
     let deep = format!("SELECT {}1{}", "(".repeat(5_000), ")".repeat(5_000));
@@ -253,14 +253,14 @@ async fn hostile_input_is_refused_and_the_service_lives_on() {
     assert_eq!(code(&client, &long).await, "54001");
     let not = format!("SELECT {} true", "NOT ".repeat(100_000));
     assert_eq!(code(&client, &not).await, "54001");
-    // As long as may be.
+    // Close to the operator limit.
     let long = format!("SELECT 1{}", " + 1".repeat(350));
     assert_eq!(one(&client, &long).await, "351");
     for garbage in
         [&[0u8; 64][..], &[0xff; 64], b"GET / HTTP/1.1\r\n\r\n", &[0, 0, 0, 8, 4, 210, 22, 47]]
     {
         let mut socket =
-            tokio::net::TcpStream::connect(("127.0.0.1", served.port())).await.unwrap();
+            tokio::net::TcpStream::connect(("127.0.0.1", server.port())).await.unwrap();
         socket.write_all(garbage).await.unwrap();
         let mut answer = Vec::new();
         let _ =
@@ -272,22 +272,22 @@ async fn hostile_input_is_refused_and_the_service_lives_on() {
 #[tokio::test(flavor = "multi_thread")]
 async fn memory_is_bounded() {
     let limits = Limits { statement_memory_bytes_max: 4 << 20, ..Limits::default() };
-    let served = served(limits);
-    let client = served.connect().await;
+    let server = test_server(limits);
+    let client = server.connect().await;
     let sql = "SELECT count(DISTINCT (x * 7919) % 4999999) FROM generate_series(1, 5000000) a(x)";
     assert_eq!(code(&client, sql).await, "53200");
     assert_eq!(one(&client, "SELECT 1").await, "1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_connections_are_held_and_too_many_are_told() {
+async fn connections_beyond_the_limit_are_refused() {
     let limits = Limits { connections_max: 200, ..Limits::default() };
-    let served = served(limits);
+    let server = test_server(limits);
     let mut idle = Vec::new();
     for _ in 0..200 {
-        idle.push(served.connect().await);
+        idle.push(server.connect().await);
     }
-    let config = format!("host=127.0.0.1 port={} user=tester dbname=kanjo", served.port());
+    let config = format!("host=127.0.0.1 port={} user=tester dbname=kanjo", server.port());
     let refused = tokio_postgres::connect(&config, tokio_postgres::NoTls).await;
     let refused = refused.err().unwrap();
     assert_eq!(refused.code().map(|code| code.code()), Some("53300"), "{refused:?}");

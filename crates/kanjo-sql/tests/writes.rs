@@ -1,6 +1,6 @@
-//! Tables of users, changed over the wire on a real node.
+//! Tests of writes to user tables, over the wire protocol on a real node.
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // A test may.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // Allowed in tests.
 
 use crate::common;
 
@@ -45,20 +45,24 @@ async fn rows_are_inserted_changed_and_deleted() {
     let wallet = node.wallet("bob");
     let order =
         format!("INSERT INTO orders SELECT 1, id, '{wallet}', 2 FROM products WHERE name = 'tea'");
-    // Fewer expressions than columns: the rest are defaults.
+    // Fewer expressions than columns: the remaining columns get their defaults.
     assert_eq!(count(&alice, &order).await, 1);
     let moved = "UPDATE orders SET pieces = p.stock FROM products p WHERE p.id = orders.product RETURNING orders.pieces, paid";
     assert_eq!(lines(&alice, moved).await, ["15|f"]);
     assert_eq!(count(&alice, "UPDATE orders SET number = number + 10").await, 1);
     assert_eq!(one(&alice, "SELECT number FROM orders").await, "11");
     assert_eq!(lines(&alice, "DELETE FROM products WHERE name = 'tea' RETURNING id").await, ["1"]);
-    assert_eq!(one(&alice, "SELECT count(*) FROM orders").await, "0", "the order went with it");
+    assert_eq!(
+        one(&alice, "SELECT count(*) FROM orders").await,
+        "0",
+        "the delete cascades to the order"
+    );
     run(&alice, "TRUNCATE products").await;
     assert_eq!(one(&alice, "SELECT count(*) FROM products").await, "0");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_breaks_a_rule_is_refused_with_postgresqls_code_and_changes_nothing() {
+async fn violations_fail_with_postgresql_codes_and_change_nothing() {
     let node = Node::start();
     let alice = node.connect("alice").await;
     run(&alice, SHOP).await;
@@ -109,7 +113,7 @@ async fn what_breaks_a_rule_is_refused_with_postgresqls_code_and_changes_nothing
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn conflicts_are_left_alone_or_become_updates() {
+async fn on_conflict_skips_or_updates_rows() {
     let node = Node::start();
     let alice = node.connect("alice").await;
     run(&alice, "CREATE TABLE counts (name text PRIMARY KEY, seen int NOT NULL DEFAULT 1, mail text UNIQUE)").await;
@@ -138,7 +142,7 @@ async fn conflicts_are_left_alone_or_become_updates() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_order_is_paid_and_marked_in_one_transaction_or_not_at_all() {
+async fn a_payment_and_a_row_update_commit_atomically() {
     let node = Node::start();
     let alice = node.connect("alice").await;
     run(
@@ -167,19 +171,19 @@ async fn an_order_is_paid_and_marked_in_one_transaction_or_not_at_all() {
     assert_eq!(
         one(&alice, "SELECT paid FROM invoices WHERE id = 1").await,
         "f",
-        "nobody else does"
+        "other sessions do not see uncommitted changes"
     );
     transaction.commit().await.unwrap();
     assert_eq!(one(&alice, "SELECT paid FROM invoices WHERE id = 1").await, "t");
     assert_eq!(node.balance(&alice, "bob").await, FIRST_BALANCE - 300);
     assert_eq!(node.balance(&alice, "alice").await, FIRST_BALANCE + 300);
-    // The transaction that paid is the one that marked it.
+    // The payment and the row update are in the same ledger transaction.
     let last = one(&bob, "SHOW kanjo.last_transaction").await;
     let of_row =
         one(&alice, &format!("SELECT count(*) FROM transfers WHERE transaction_id = '{last}'"))
             .await;
     assert_eq!(of_row, "1");
-    // More than there is: neither the payment nor the mark.
+    // Insufficient funds: neither the payment nor the update is committed.
     let transaction = bob.transaction().await.unwrap();
     transaction.query(&pay, &[&2i32]).await.unwrap();
     transaction.execute("UPDATE invoices SET paid = true WHERE id = 2", &[]).await.unwrap();
@@ -187,7 +191,7 @@ async fn an_order_is_paid_and_marked_in_one_transaction_or_not_at_all() {
     assert_eq!(failed.code().unwrap().code(), "KJ012");
     assert_eq!(one(&alice, "SELECT paid FROM invoices WHERE id = 2").await, "f");
     assert_eq!(node.balance(&alice, "bob").await, FIRST_BALANCE - 300);
-    // The connection goes on.
+    // The connection still works.
     assert_eq!(one(&bob, "SELECT 1").await, "1");
     for (sql, expected) in [
         (format!("SELECT kanjo.pay('{payer}', '{payee}', 'JPY', 0.5)"), "22023"),
@@ -195,7 +199,7 @@ async fn an_order_is_paid_and_marked_in_one_transaction_or_not_at_all() {
         (format!("SELECT kanjo.pay('{payer}', '{payee}', 'XXX', 5)"), "42704"),
         (format!("SELECT kanjo.pay('{payer}', 'kjw1', 'JPY', 5)"), "22P02"),
         (format!("SELECT kanjo.pay('{payer}', '{payee}', 'JPY')"), "42883"),
-        // Somebody else's wallet.
+        // Another user's wallet.
         (format!("SELECT kanjo.pay('{payee}', '{payer}', 'JPY', 5)"), "KJ011"),
     ] {
         assert_eq!(code(&bob, &sql).await, expected, "{sql}");
@@ -204,7 +208,7 @@ async fn an_order_is_paid_and_marked_in_one_transaction_or_not_at_all() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn savepoints_and_rollbacks_forget_what_they_should() {
+async fn savepoints_and_rollbacks_discard_writes() {
     let node = Node::start();
     let alice = node.connect("alice").await;
     run(&alice, "CREATE TABLE t (id int PRIMARY KEY, v text)").await;
@@ -221,7 +225,7 @@ async fn savepoints_and_rollbacks_forget_what_they_should() {
     run(&alice, "BEGIN READ ONLY").await;
     assert_eq!(code(&alice, "DELETE FROM t").await, "25006");
     run(&alice, "ROLLBACK").await;
-    // A table made, filled and read in one transaction.
+    // Create, fill and read a table in one transaction.
     run(&alice, "BEGIN; CREATE TABLE u (id int PRIMARY KEY, t int REFERENCES t); INSERT INTO u VALUES (7, 1)").await;
     assert_eq!(one(&alice, "SELECT v FROM u JOIN t ON t.id = u.t").await, "d");
     run(&alice, "COMMIT").await;
@@ -229,7 +233,7 @@ async fn savepoints_and_rollbacks_forget_what_they_should() {
     assert_eq!(code(&alice, "DELETE FROM t").await, "23503");
 }
 
-/// Two that read the same and write what they read: one of them must come second.
+/// Of two transactions that each write what the other has read, the later commit must fail.
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_that_read_what_another_changes_fail_with_40001() {
     let node = Node::start();
@@ -238,7 +242,7 @@ async fn transactions_that_read_what_another_changes_fail_with_40001() {
     run(&alice, "GRANT ALL ON duty TO PUBLIC").await;
     run(&alice, "INSERT INTO duty VALUES ('a', true), ('b', true)").await;
     let (first, second) = (node.connect("alice").await, node.connect("bob").await);
-    // Write skew: each sees the other on call and leaves.
+    // Write skew: each doctor sees the other on call and goes off call.
     for (client, doctor) in [(&first, "a"), (&second, "b")] {
         run(client, "BEGIN").await;
         assert_eq!(one(client, "SELECT count(*) FROM duty WHERE on_call").await, "2");
@@ -261,13 +265,13 @@ async fn transactions_that_read_what_another_changes_fail_with_40001() {
     }
     run(&second, "COMMIT").await;
     assert_eq!(code(&first, "COMMIT").await, "40001");
-    // Phantom: a sum over rows, and a row that comes meanwhile.
+    // Phantom: an aggregate over a range, and a concurrent insert into it.
     run(&first, "BEGIN").await;
     assert_eq!(one(&first, "SELECT count(*) FROM sums WHERE v > 0").await, "1");
     run(&second, "INSERT INTO sums VALUES (2, 1)").await;
     run(&first, "INSERT INTO sums VALUES (3, 1)").await;
     assert_eq!(code(&first, "COMMIT").await, "40001");
-    // What another reads of other rows is no conflict.
+    // A concurrent write to a different row is not a conflict.
     run(&first, "BEGIN").await;
     assert_eq!(one(&first, "SELECT v FROM sums WHERE id = 1").await, "11");
     run(&second, "UPDATE sums SET v = 5 WHERE id = 2").await;
@@ -276,7 +280,7 @@ async fn transactions_that_read_what_another_changes_fail_with_40001() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn statements_of_their_own_are_planned_again_until_they_fit() {
+async fn autocommit_statements_are_retried_on_conflict() {
     let node = std::sync::Arc::new(Node::start());
     let alice = node.connect("alice").await;
     run(&alice, "CREATE TABLE counter (id int PRIMARY KEY, v int NOT NULL); INSERT INTO counter VALUES (1, 0)").await;
@@ -350,7 +354,7 @@ async fn prepared_changes_take_typed_parameters() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tables_and_rows_are_there_after_a_restart_and_change_their_shape() {
+async fn tables_survive_a_restart_and_can_be_altered() {
     let node = Node::start();
     {
         let alice = node.connect("alice").await;

@@ -1,6 +1,5 @@
-//! What the store costs here: `cargo run --release -p kanjo-store --example measure -- <dir>`.
-//! Appends groups to a log on the real disk, reads them back, and indexes transactions and
-//! accounts.
+//! Storage benchmark: `cargo run --release -p kanjo-store --example measure -- <dir>`. Appends
+//! groups to a log on the real disk, reads them back, and indexes transactions and accounts.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
 #![allow(clippy::float_arithmetic)]
 
@@ -19,7 +18,7 @@ const TRANSACTIONS: u64 = 10_000_000;
 const ACCOUNTS: u64 = 10_000_000;
 const BATCH: u64 = 10_000;
 
-/// CPU seconds of this process, all threads, from `/proc`.
+/// Returns this process's CPU time in seconds over all threads, from `/proc`.
 fn cpu_s() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
@@ -44,7 +43,7 @@ fn measure_log(dir: &Path) {
     micros.sort_unstable();
     let at = |per_mille: usize| micros[micros.len() * per_mille / 1_000];
     println!(
-        "log: {GROUPS} groups of {} KiB: p50 {} us, p99 {} us; {:.0} us CPU a group; {wall:.1} s",
+        "log: {GROUPS} groups of {} KiB: p50 {} us, p99 {} us; {:.0} us CPU per group; {wall:.1} s",
         GROUP_BYTES >> 10,
         at(500),
         at(990),
@@ -67,7 +66,7 @@ fn any_id(rng: &mut SeededRng) -> [u8; 32] {
     id
 }
 
-/// What the index takes of a new account.
+/// Returns the index entries of a new account.
 fn account(id: [u8; 32], _position: u32) -> [IndexEntry; 1] {
     let (user, wallet) = (*id.first_chunk().unwrap(), *id.last_chunk().unwrap());
     [IndexEntry::WalletOfUser { user, wallet }]
@@ -89,7 +88,7 @@ fn measure_index<const N: usize>(
     }
     index.flush().unwrap();
     let wall = start.elapsed().as_secs_f64();
-    // Merges in the background belong to it.
+    // Wait for background compactions, so that their CPU time is included.
     let mut cpu = cpu_s();
     loop {
         std::thread::sleep(std::time::Duration::from_secs(1));
@@ -108,6 +107,6 @@ fn main() {
     let dir = Path::new(&dir);
     measure_log(&dir.join("log"));
     let transaction = |id, position| [IndexEntry::Transaction { id, position }];
-    measure_index(&dir.join("ids"), ("a transaction", TRANSACTIONS), transaction);
-    measure_index(&dir.join("accounts"), ("an account", ACCOUNTS), account);
+    measure_index(&dir.join("ids"), ("per transaction", TRANSACTIONS), transaction);
+    measure_index(&dir.join("accounts"), ("per account", ACCOUNTS), account);
 }

@@ -1,6 +1,6 @@
-//! Little-endian reading of outside bytes without indexing: every step may say `None`.
+//! Bounds-checked little-endian decoding of untrusted input, and checksum helpers.
 
-/// A cursor over bytes nobody has checked yet.
+/// A cursor over untrusted bytes. Reads return `None` at the end of the input.
 pub(crate) struct Bytes<'a> {
     rest: &'a [u8],
 }
@@ -39,7 +39,7 @@ impl<'a> Bytes<'a> {
     }
 }
 
-/// The first 16 bytes of BLAKE3: enough against accident, and short in every header.
+/// Returns BLAKE3 truncated to 16 bytes, which is enough to detect accidental corruption.
 pub(crate) fn checksum(bytes: &[u8]) -> [u8; 16] {
     let hash = blake3::hash(bytes);
     let mut short = [0; 16];
@@ -49,19 +49,23 @@ pub(crate) fn checksum(bytes: &[u8]) -> [u8; 16] {
     short
 }
 
-/// The body of a small file behind its magic, version and two zero bytes, when the checksum at its
-/// end fits all before it.
-pub(crate) fn checked<'a>(bytes: &'a [u8], magic: &[u8; 8], version: u16) -> Option<Bytes<'a>> {
+/// Verifies a small file's trailing checksum, magic, version and two reserved zero bytes. Returns a
+/// cursor over the body that follows them.
+pub(crate) fn verified_body<'a>(
+    bytes: &'a [u8],
+    magic: &[u8; 8],
+    version: u16,
+) -> Option<Bytes<'a>> {
     let (body, sum) = bytes.split_last_chunk::<16>()?;
     let mut bytes = Bytes::new(body);
-    let is_whole = checksum(body) == *sum
+    let is_valid = checksum(body) == *sum
         && bytes.array()? == *magic
         && bytes.u16()? == version
         && bytes.u16()? == 0;
-    is_whole.then_some(bytes)
+    is_valid.then_some(bytes)
 }
 
-/// Lower-case hexadecimal, for messages.
+/// Formats bytes as lower-case hexadecimal.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -1,6 +1,6 @@
-//! Checkpoints: the state of one partition at one height, so that a restart does not redo the
-//! whole log. Partitions are checkpointed one by one, each at its own height; a restart loads
-//! each and redoes the log from the lowest.
+//! Checkpoints: the state of one partition at one height, so that recovery need not redo the whole
+//! log. Checkpointing is fuzzy: each partition is saved at its own height, and recovery redoes the
+//! log from the lowest of them.
 //!
 //! ```text
 //! p00007-00000000000000000812.ckpt
@@ -8,22 +8,23 @@
 //! │ KANJOCKP │ version │ partition │ kind │ chain id │ height │ payload │ payload  │ BLAKE3 │
 //! │ 8        │ u16     │ u16       │ u32  │ 32       │ u64    │ …       │ length 8 │ 32     │
 //! └──────────┴─────────┴───────────┴──────┴──────────┴────────┴─────────┴──────────┴────────┘
-//! p00007-00000000000000000930-00000000000000000812.ckpt: without what did not change since 812
+//! p00007-00000000000000000930-00000000000000000812.ckpt: incremental, based on height 812
 //! ```
-//! Kind 0 is whole. One of kind 1 builds on a whole one, whose height (u64) comes before its
-//! payload, and stands in its name, so that it is known which files are still needed.
+//! Kind 0 is a full checkpoint. Kind 1 is incremental and based on a full one. The base's height
+//! precedes the payload (as a `u64`) and is also part of the file name, so a directory listing
+//! shows which files are still needed.
 //!
-//! Invariants:
-//! - a checkpoint gets its name only after it was synced;
-//! - the newest two of a partition are kept, with what they build on, so that a damaged one has a
-//!   predecessor;
-//! - a damaged checkpoint never keeps a node from starting while the log is whole: the older one,
-//!   or none, is used and more of the log is redone;
-//! - a file that has its name is never written to again: a node may go on reading it ([`Place`]).
+//! # Invariants
+//! - A checkpoint is renamed to its final name only after fsync.
+//! - The newest two checkpoints of a partition are retained, with their bases, so that a corrupt
+//!   one has a fallback.
+//! - While the log is complete, a corrupt checkpoint never prevents startup: recovery uses an older
+//!   one, or none, and redoes more of the log.
+//! - A file is immutable once renamed, so a node may keep reading from it ([`PayloadLocation`]).
 
 use crate::ChainId;
 use crate::bytes::{Bytes, hex};
-use crate::disk::{Disk, DiskFile, PIECE_BYTES, create_dir_durably};
+use crate::disk::{Disk, DiskFile, SYNC_CHUNK_BYTES, create_dir_durably};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufReader, Read, Take, Write};
@@ -33,140 +34,141 @@ use std::sync::Arc;
 const MAGIC: [u8; 8] = *b"KANJOCKP";
 const VERSION: u16 = 2;
 const HEADER_BYTES: usize = 56;
-/// Kinds: all there is, and what changed since another.
-const WHOLE: u32 = 0;
-const NEWER: u32 = 1;
+/// Checkpoint kinds: full and incremental.
+const FULL: u32 = 0;
+const INCREMENTAL: u32 = 1;
 const FOOTER_BYTES: usize = 40;
 const SUM_BYTES: usize = 32;
-/// A file is read in pieces of so many bytes.
+/// Size of the read buffer.
 const READ_BYTES: usize = 256 << 10;
-/// Bytes from which on the system is told that what was read won't be read again.
-const FORGOTTEN_MIN: u64 = 4 << 20;
-/// Checkpoints kept for each partition.
-pub const KEPT_PER_PARTITION: usize = 2;
+/// Minimum size of a range that is evicted from the page cache after it has been read.
+const EVICT_BYTES_MIN: u64 = 4 << 20;
+/// Number of checkpoints retained per partition.
+pub const RETAINED_PER_PARTITION: usize = 2;
 
 /// A checkpoint that was loaded and verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Checkpoint<T = Vec<u8>> {
-    /// The partition it belongs to.
+    /// The partition number.
     pub partition: u16,
-    /// The state contains everything up to and including this height.
+    /// The state includes all blocks up to and including this height.
     pub height: u64,
-    /// The height of the whole one that it builds on, if it is not whole itself.
+    /// The height of the base checkpoint, if this one is incremental.
     pub base: Option<u64>,
-    /// What the caller wrote: its bytes, or what was made of them.
+    /// The payload, as raw bytes or as decoded by the caller.
     pub payload: T,
 }
 
-/// Why bytes are not a checkpoint.
+/// The reason a checkpoint cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// Too short, or not a checkpoint at all.
-    #[error("it is not a checkpoint: {0}")]
+    /// The data is truncated or not a checkpoint.
+    #[error("not a checkpoint: {0}")]
     NotACheckpoint(&'static str),
-    /// A format this build does not read.
-    #[error("format version {0} is not known, this build reads {VERSION}")]
+    /// The format version is unsupported.
+    #[error("unsupported format version {0}; this build reads version {VERSION}")]
     Version(u16),
-    /// The content is damaged.
+    /// The content is corrupt.
     #[error("it does not match its BLAKE3 checksum")]
     Checksum,
-    /// The system, or the caller, can't read it.
+    /// Reading the file or decoding its payload failed.
     #[error("it cannot be read: {0}")]
     Read(String),
-    /// It is whole, but not the one that its name or the caller says.
-    #[error("it is of {what} {found}, expected {expected}")]
-    Foreign {
+    /// The checkpoint is intact but does not match its file name or the expected chain.
+    #[error("it is for {what} {found}, expected {expected}")]
+    Mismatch {
         /// The field that differs.
         what: &'static str,
-        /// What the file says.
+        /// The value in the file.
         found: String,
-        /// What it should say.
+        /// The expected value.
         expected: String,
     },
 }
 
-/// A checkpoint file that could not be used; the log makes up for it.
+/// An unusable checkpoint file. Recovery falls back to an older one or to the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Rejected {
-    /// The file.
+pub struct RejectedCheckpoint {
+    /// The file's path.
     pub path: PathBuf,
-    /// Why.
+    /// The reason it was rejected.
     pub reason: String,
 }
 
 /// The outcome of loading a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Loaded<T = Vec<u8>> {
-    /// The newest good checkpoint; `None` means: redo from the start of the log.
+pub struct LoadOutcome<T = Vec<u8>> {
+    /// The newest valid checkpoint. `None` means that the log must be redone from its start.
     pub checkpoint: Option<Checkpoint<T>>,
-    /// Newer ones that are damaged or foreign. Worth a warning, not a failure.
-    pub rejected: Vec<Rejected>,
+    /// Newer checkpoints that are corrupt or mismatched. They warrant a warning, not a failure.
+    pub rejected: Vec<RejectedCheckpoint>,
 }
 
-/// Why checkpoints were not opened, written or loaded.
+/// An I/O error in the checkpoint store.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {what} {path}: {source}", path = path.display())]
 pub struct CheckpointError {
-    /// What was tried.
+    /// The operation that failed.
     pub what: &'static str,
-    /// On which file or directory.
+    /// The file or directory.
     pub path: PathBuf,
-    /// What the system said.
+    /// The underlying error.
     pub source: io::Error,
 }
 
-/// Checkpoints of a partition, each with the height of the one that it builds on.
+/// A partition's checkpoints: maps each height to its base's height, if incremental.
 type Heights = BTreeMap<u64, Option<u64>>;
 
-/// Where a payload is found again. The file is never changed, and stays there as long as this is
-/// held, even when the checkpoint is removed.
-pub struct Place {
+/// The location of a payload, for reading it lazily later. The file is immutable and stays readable
+/// while this is held, even after the checkpoint is removed.
+pub struct PayloadLocation {
     /// The checkpoint's file.
     pub file: Arc<dyn DiskFile>,
-    /// Where in it the payload begins.
-    pub at: u64,
+    /// The payload's offset in the file.
+    pub offset: u64,
 }
 
-/// Which part of a partition's state is read.
-pub enum Part<T> {
-    /// All of it.
-    Whole(Place),
-    /// What a newer checkpoint lacks; what that one has may be left unread.
-    Base(Place),
-    /// The rest, after this came of the base.
-    Newer(T),
+/// The role of the payload being read.
+pub enum PayloadKind<T> {
+    /// A full checkpoint, read on its own.
+    Full(PayloadLocation),
+    /// The base of an incremental checkpoint. Trailing data that the latter replaces may be left
+    /// unread.
+    Base(PayloadLocation),
+    /// An incremental checkpoint, with the result of decoding its base.
+    Incremental(T),
 }
 
-/// The checkpoints in one directory.
+/// The checkpoints stored in one directory.
 pub struct CheckpointStore {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     chain_id: ChainId,
     heights: Mutex<BTreeMap<u16, Heights>>,
-    /// Found damaged by `load`; they do not count among the two that are kept.
+    /// Files that `load` found corrupt. They do not count towards the two that are retained.
     damaged: Mutex<BTreeSet<PathBuf>>,
 }
 
-/// The chain and the content of a checkpoint file.
-pub type Decoded<T = Vec<u8>> = (ChainId, Checkpoint<T>);
+/// A checkpoint file's chain id and content.
+pub type DecodedCheckpoint<T = Vec<u8>> = (ChainId, Checkpoint<T>);
 
-/// Decodes and verifies a checkpoint file. Never panics, whatever the bytes.
-pub fn decode(mut bytes: &[u8]) -> Result<Decoded, DecodeError> {
+/// Decodes and verifies a checkpoint file. Never panics on any input.
+pub fn decode(mut bytes: &[u8]) -> Result<DecodedCheckpoint, DecodeError> {
     let length = bytes.len() as u64;
-    read(&mut bytes, length, false, whole)
+    read(&mut bytes, length, false, read_payload)
 }
 
-fn whole(payload: &mut Payload<'_>) -> io::Result<Vec<u8>> {
+fn read_payload(payload: &mut Payload<'_>) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     payload.read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
-/// The payload of a checkpoint while it is read. Each piece is hashed, and then decoded, while it
-/// is in the processor's caches.
+/// A streaming reader of a checkpoint's payload. Each chunk is hashed and then decoded while it is
+/// still in the CPU cache.
 pub type Payload<'a> = BufReader<Take<&'a mut dyn Read>>;
 
-/// Hashes what is read.
+/// A reader that hashes all data it returns.
 struct HashingReader<'a> {
     source: &'a mut dyn Read,
     hasher: blake3::Hasher,
@@ -180,15 +182,15 @@ impl Read for HashingReader<'_> {
     }
 }
 
-/// Reads a file of `length` bytes; `take` makes of the payload what is wanted, and may leave some
-/// of it if `is_base`. It sees bytes before their checksum is known to be right, so it must bear
-/// any.
+/// Reads a checkpoint file of `length` bytes. `parse_payload` decodes the payload and may stop
+/// early if `is_base`. It runs before the checksum is verified, so it must tolerate arbitrary
+/// input.
 fn read<T>(
     source: &mut dyn Read,
     length: u64,
     is_base: bool,
-    take: impl FnOnce(&mut Payload<'_>) -> io::Result<T>,
-) -> Result<Decoded<T>, DecodeError> {
+    parse_payload: impl FnOnce(&mut Payload<'_>) -> io::Result<T>,
+) -> Result<DecodedCheckpoint<T>, DecodeError> {
     let failed = |error: io::Error| DecodeError::Read(error.to_string());
     let short = || DecodeError::NotACheckpoint("it is too short");
     let payload_length = length.checked_sub((HEADER_BYTES + FOOTER_BYTES) as u64);
@@ -210,17 +212,17 @@ fn read<T>(
     let (partition, kind, chain_id, height) = parse().ok_or_else(short)?;
     let mut base = [0; 8];
     let (base, payload_length) = match kind {
-        WHOLE => (None, payload_length),
-        NEWER => {
+        FULL => (None, payload_length),
+        INCREMENTAL => {
             let rest = payload_length.checked_sub(base.len() as u64).ok_or_else(short)?;
             source.read_exact(&mut base).map_err(failed)?;
             (Some(u64::from_le_bytes(base)), rest)
         }
-        _ => return Err(DecodeError::NotACheckpoint("its kind is not known")),
+        _ => return Err(DecodeError::NotACheckpoint("unknown checkpoint kind")),
     };
     let rest: &mut dyn Read = &mut source;
     let mut payload = BufReader::with_capacity(READ_BYTES, rest.take(payload_length));
-    let taken = take(&mut payload);
+    let consumed = parse_payload(&mut payload);
     let surplus = io::copy(&mut payload, &mut io::sink()).map_err(failed)?;
     let (mut found_length, mut sum) = ([0; 8], [0; SUM_BYTES]);
     source.read_exact(&mut found_length).map_err(failed)?;
@@ -230,28 +232,30 @@ fn read<T>(
     if !is_whole || *hasher.finalize().as_bytes() != sum {
         return Err(DecodeError::Checksum);
     }
-    let payload = taken.map_err(failed)?;
+    let payload = consumed.map_err(failed)?;
     if surplus > 0 && !is_base {
-        return Err(DecodeError::Read(format!("{surplus} bytes follow what it should hold")));
+        return Err(DecodeError::Read(format!(
+            "{surplus} bytes follow the end of the decoded payload"
+        )));
     }
     Ok((chain_id, Checkpoint { partition, height, base, payload }))
 }
 
-/// Reads a file from its start.
-struct FromStart {
+/// A sequential reader over a file with positioned reads.
+struct SequentialReader {
     file: Arc<dyn DiskFile>,
-    at: u64,
+    offset: u64,
 }
 
-impl Read for FromStart {
+impl Read for SequentialReader {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let count = self.file.read_at(out, self.at)?;
-        self.at += count as u64;
+        let count = self.file.read_at(out, self.offset)?;
+        self.offset += count as u64;
         Ok(count)
     }
 }
 
-/// Hashes and buffers what goes to a file.
+/// A buffered writer that hashes its output and syncs after each chunk.
 struct HashingWriter<'a> {
     file: &'a dyn DiskFile,
     hasher: blake3::Hasher,
@@ -271,14 +275,14 @@ impl HashingWriter<'_> {
 
 impl Write for HashingWriter<'_> {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        let room = PIECE_BYTES.saturating_sub(self.buffer.len());
-        let taken = data.get(..room).unwrap_or(data);
-        self.buffer.extend_from_slice(taken);
-        if self.buffer.len() >= PIECE_BYTES {
+        let space = SYNC_CHUNK_BYTES.saturating_sub(self.buffer.len());
+        let consumed = data.get(..space).unwrap_or(data);
+        self.buffer.extend_from_slice(consumed);
+        if self.buffer.len() >= SYNC_CHUNK_BYTES {
             self.flush_buffer()?;
             self.file.sync_data()?;
         }
-        Ok(taken.len())
+        Ok(consumed.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -298,17 +302,18 @@ fn parse_name(name: &str) -> Option<(u16, u64, Option<u64>)> {
     (file_name(partition, height, base) == name).then_some((partition, height, base))
 }
 
-/// Those that are kept for their own sake, the newest first, and not only as the base of others.
-fn kept<'a>(
+/// Returns the checkpoints retained in their own right (not only as a base), newest first.
+fn retained<'a>(
     heights: &'a Heights,
     is_good: impl Fn(u64, Option<u64>) -> bool + 'a,
 ) -> impl Iterator<Item = (u64, Option<u64>)> + 'a {
     let all = heights.iter().rev().map(|(height, base)| (*height, *base));
-    all.filter(move |(height, base)| is_good(*height, *base)).take(KEPT_PER_PARTITION)
+    all.filter(move |(height, base)| is_good(*height, *base)).take(RETAINED_PER_PARTITION)
 }
 
 impl CheckpointStore {
-    /// Opens the checkpoints in `dir`, creating it if needed, and removes half-written ones.
+    /// Opens the store in `dir`, creating the directory if needed and removing partially written
+    /// files.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -333,10 +338,12 @@ impl CheckpointStore {
         Ok(Self { disk, dir: dir.to_owned(), chain_id, heights, damaged })
     }
 
-    /// Writes the checkpoint of a partition; `fill` writes the payload, in pieces of any size. With
-    /// a `base` it holds only what changed since the whole checkpoint of that height. Durable when
-    /// this returns `Ok`; after an error the earlier checkpoints are untouched.
-    /// Different partitions may be written from different threads at once.
+    /// Durably writes a partition's checkpoint. `fill` streams the payload. With `base`, the
+    /// checkpoint is incremental and holds only what changed since the full checkpoint at that
+    /// height.
+    ///
+    /// After an error, earlier checkpoints are intact. Different partitions may be written
+    /// concurrently.
     pub fn write(
         &self,
         partition: u16,
@@ -345,8 +352,8 @@ impl CheckpointStore {
         fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
     ) -> Result<(), CheckpointError> {
         let path = self.path(partition, height, base);
-        if base.is_some_and(|base| !self.is_whole(partition, base)) {
-            let source = io::Error::new(io::ErrorKind::NotFound, "what it builds on is gone");
+        if base.is_some_and(|base| !self.has_full(partition, base)) {
+            let source = io::Error::new(io::ErrorKind::NotFound, "its base checkpoint is missing");
             return Err(CheckpointError { what: "write", path, source });
         }
         let temporary = path.with_extension("ckpt.tmp");
@@ -354,13 +361,17 @@ impl CheckpointStore {
             .write_file(&temporary, partition, height, base, fill)
             .and_then(|()| self.disk.rename(&temporary, &path));
         if let Err(source) = written {
-            // Gives the space back; if that fails too, opening the store removes it.
+            // Free the space. If this fails too, the next `open` removes the file.
             let _ = self.disk.remove(&temporary);
             return Err(CheckpointError { what: "write", path, source });
         }
         let synced = self.disk.sync_dir(&self.dir);
         self.damaged.lock().remove(&path);
-        synced.map_err(|source| CheckpointError { what: "sync the name of", path, source })?;
+        synced.map_err(|source| CheckpointError {
+            what: "sync the directory entry of",
+            path,
+            source,
+        })?;
         self.heights.lock().entry(partition).or_default().insert(height, base);
         self.remove_old(partition);
         Ok(())
@@ -370,8 +381,8 @@ impl CheckpointStore {
         self.dir.join(file_name(partition, height, base))
     }
 
-    /// Is there a whole checkpoint of this height that is not known to be damaged?
-    fn is_whole(&self, partition: u16, height: u64) -> bool {
+    /// Returns whether there is a full checkpoint at this height that is not known to be corrupt.
+    fn has_full(&self, partition: u16, height: u64) -> bool {
         let all = self.heights.lock();
         let found = all.get(&partition).and_then(|heights| heights.get(&height));
         found == Some(&None) && !self.damaged.lock().contains(&self.path(partition, height, None))
@@ -387,12 +398,12 @@ impl CheckpointStore {
     ) -> io::Result<()> {
         let file = self.disk.create(path)?;
         let hasher = blake3::Hasher::new();
-        let buffer = Vec::with_capacity(PIECE_BYTES);
+        let buffer = Vec::with_capacity(SYNC_CHUNK_BYTES);
         let mut writer = HashingWriter { file: &*file, hasher, buffer, written: 0 };
         writer.buffer.extend(MAGIC);
         writer.buffer.extend(VERSION.to_le_bytes());
         writer.buffer.extend(partition.to_le_bytes());
-        writer.buffer.extend(if base.is_some() { NEWER } else { WHOLE }.to_le_bytes());
+        writer.buffer.extend(if base.is_some() { INCREMENTAL } else { FULL }.to_le_bytes());
         writer.buffer.extend(self.chain_id);
         writer.buffer.extend(height.to_le_bytes());
         assert_eq!(writer.buffer.len(), HEADER_BYTES);
@@ -407,14 +418,14 @@ impl CheckpointStore {
         file.sync_data()
     }
 
-    /// Removes all but the newest two good checkpoints and what they build on. Failing is harmless:
-    /// they only take space, and the next write tries again.
+    /// Removes all but the newest two valid checkpoints and their bases. Failures only waste space,
+    /// and the next write retries.
     fn remove_old(&self, partition: u16) {
         let mut all = self.heights.lock();
         let mut damaged = self.damaged.lock();
         let Some(heights) = all.get_mut(&partition) else { return };
         let is_good = |height, base| !damaged.contains(&self.path(partition, height, base));
-        let needed: BTreeSet<u64> = kept(heights, is_good)
+        let needed: BTreeSet<u64> = retained(heights, is_good)
             .flat_map(|(height, base)| [Some(height), base])
             .flatten()
             .collect();
@@ -428,36 +439,42 @@ impl CheckpointStore {
         });
     }
 
-    /// Loads the newest good checkpoint of a partition.
-    pub fn load(&self, partition: u16) -> Result<Loaded, CheckpointError> {
+    /// Loads the newest valid checkpoint of a partition.
+    pub fn load(&self, partition: u16) -> Result<LoadOutcome, CheckpointError> {
         self.load_at_most(partition, u64::MAX)
     }
 
-    /// Loads the newest good checkpoint that is not above `height_max`: one above the end of
-    /// the log must not be used, it contains blocks that the log cannot vouch for.
-    pub fn load_at_most(&self, partition: u16, height_max: u64) -> Result<Loaded, CheckpointError> {
-        self.read_at_most(partition, height_max, |payload, _| whole(payload))
+    /// Loads the newest valid checkpoint at or below `height_max`. A checkpoint beyond the end of
+    /// the log must not be used, because it includes blocks that the log does not have.
+    pub fn load_at_most(
+        &self,
+        partition: u16,
+        height_max: u64,
+    ) -> Result<LoadOutcome, CheckpointError> {
+        self.read_at_most(partition, height_max, |payload, _| read_payload(payload))
     }
 
-    /// As [`CheckpointStore::load_at_most`], with what `take` makes of the payload, whose bytes are
-    /// never in memory all at once. It must bear any bytes: whether they are right shows at their
-    /// end. A checkpoint that it can't read is rejected like a damaged one. Of one that builds on
-    /// another, the other is read first.
+    /// Streams the checkpoint that [`CheckpointStore::load_at_most`] would load through
+    /// `parse_payload`, without holding the whole payload in memory. An incremental checkpoint's
+    /// base is read first.
+    ///
+    /// `parse_payload` must tolerate arbitrary input, because the checksum is verified only at the
+    /// end. If it fails, the checkpoint is rejected like a corrupt one.
     pub fn read_at_most<T>(
         &self,
         partition: u16,
         height_max: u64,
-        take: impl Fn(&mut Payload<'_>, Part<T>) -> io::Result<T>,
-    ) -> Result<Loaded<T>, CheckpointError> {
+        parse_payload: impl Fn(&mut Payload<'_>, PayloadKind<T>) -> io::Result<T>,
+    ) -> Result<LoadOutcome<T>, CheckpointError> {
         let heights: Vec<(u64, Option<u64>)> = {
             let all = self.heights.lock();
             let heights = all.get(&partition).into_iter().flatten().rev();
             let heights = heights.map(|(height, base)| (*height, *base));
             heights.filter(|(height, _)| *height <= height_max).collect()
         };
-        let mut loaded = Loaded { checkpoint: None, rejected: Vec::new() };
+        let mut loaded = LoadOutcome { checkpoint: None, rejected: Vec::new() };
         for (height, base) in heights {
-            match self.read_with_base(partition, height, base, &take) {
+            match self.read_with_base(partition, height, base, &parse_payload) {
                 Ok(checkpoint) => {
                     loaded.checkpoint = Some(checkpoint);
                     break;
@@ -478,15 +495,23 @@ impl CheckpointStore {
         partition: u16,
         height: u64,
         base: Option<u64>,
-        take: impl Fn(&mut Payload<'_>, Part<T>) -> io::Result<T>,
-    ) -> Result<Checkpoint<T>, Rejected> {
+        parse_payload: impl Fn(&mut Payload<'_>, PayloadKind<T>) -> io::Result<T>,
+    ) -> Result<Checkpoint<T>, RejectedCheckpoint> {
         let Some(base) = base else {
-            let take = |payload: &mut Payload<'_>, place| take(payload, Part::Whole(place));
-            return self.read_file(partition, height, None, false, take);
+            let parse_payload = |payload: &mut Payload<'_>, location| {
+                parse_payload(payload, PayloadKind::Full(location))
+            };
+            return self.read_file(partition, height, None, false, parse_payload);
         };
-        let take_base = |payload: &mut Payload<'_>, place| take(payload, Part::Base(place));
-        let part = Part::Newer(self.read_file(partition, base, None, true, take_base)?.payload);
-        self.read_file(partition, height, Some(base), false, |payload, _| take(payload, part))
+        let parse_base = |payload: &mut Payload<'_>, location| {
+            parse_payload(payload, PayloadKind::Base(location))
+        };
+        let part = PayloadKind::Incremental(
+            self.read_file(partition, base, None, true, parse_base)?.payload,
+        );
+        self.read_file(partition, height, Some(base), false, |payload, _| {
+            parse_payload(payload, part)
+        })
     }
 
     fn read_file<T>(
@@ -495,55 +520,63 @@ impl CheckpointStore {
         height: u64,
         base: Option<u64>,
         is_base: bool,
-        take: impl FnOnce(&mut Payload<'_>, Place) -> io::Result<T>,
-    ) -> Result<Checkpoint<T>, Rejected> {
+        parse_payload: impl FnOnce(&mut Payload<'_>, PayloadLocation) -> io::Result<T>,
+    ) -> Result<Checkpoint<T>, RejectedCheckpoint> {
         let path = self.path(partition, height, base);
-        let reject =
-            |error: DecodeError| Rejected { path: path.clone(), reason: error.to_string() };
+        let reject = |error: DecodeError| RejectedCheckpoint {
+            path: path.clone(),
+            reason: error.to_string(),
+        };
         let failed = |error: io::Error| reject(DecodeError::Read(error.to_string()));
         let file = self.disk.open(&path).map_err(failed)?;
         let length = file.byte_len().map_err(failed)?;
-        // Before the payload of one that builds on another stands the height of that.
+        // In an incremental checkpoint, the base's height precedes the payload.
         let at = (HEADER_BYTES + base.map_or(0, |base| base.to_le_bytes().len())) as u64;
-        let place = Place { file: Arc::clone(&file), at };
+        let location = PayloadLocation { file: Arc::clone(&file), offset: at };
         let mut unread = 0;
-        let take = |payload: &mut Payload<'_>| {
-            take(payload, place).inspect(|_| unread = payload.get_ref().limit())
+        let parse_payload = |payload: &mut Payload<'_>| {
+            parse_payload(payload, location).inspect(|_| unread = payload.get_ref().limit())
         };
-        let found = read(&mut FromStart { file: Arc::clone(&file), at: 0 }, length, is_base, take);
-        // Nobody comes back to a newer one, or to what it replaces of its base. In the system's
-        // cache they would take gigabytes of fresh memory, which costs more than reading them.
-        let spent = if base.is_some() { length } else { unread };
-        if spent >= FORGOTTEN_MIN {
-            file.forget(length - spent, spent);
+        let found = read(
+            &mut SequentialReader { file: Arc::clone(&file), offset: 0 },
+            length,
+            is_base,
+            parse_payload,
+        );
+        // An incremental checkpoint, and the part of its base that it replaces, are never read
+        // again. Caching them would take gigabytes of fresh memory, which costs more than the read.
+        let evictable = if base.is_some() { length } else { unread };
+        if evictable >= EVICT_BYTES_MIN {
+            file.evict_from_cache(length - evictable, evictable);
         }
         let (chain_id, checkpoint) = found.map_err(reject)?;
-        let foreign = |what, found: String, expected: String| {
-            Err(reject(DecodeError::Foreign { what, found, expected }))
+        let mismatch = |what, found: String, expected: String| {
+            Err(reject(DecodeError::Mismatch { what, found, expected }))
         };
         if chain_id != self.chain_id {
-            return foreign("chain", hex(&chain_id), hex(&self.chain_id));
+            return mismatch("chain", hex(&chain_id), hex(&self.chain_id));
         }
         if checkpoint.partition != partition {
-            return foreign("partition", checkpoint.partition.to_string(), partition.to_string());
+            return mismatch("partition", checkpoint.partition.to_string(), partition.to_string());
         }
         if checkpoint.height != height {
-            return foreign("height", checkpoint.height.to_string(), height.to_string());
+            return mismatch("height", checkpoint.height.to_string(), height.to_string());
         }
         if checkpoint.base != base {
-            let say = |base: Option<u64>| base.map_or("none".to_owned(), |base| base.to_string());
-            return foreign("base", say(checkpoint.base), say(base));
+            let describe =
+                |base: Option<u64>| base.map_or("none".to_owned(), |base| base.to_string());
+            return mismatch("base", describe(checkpoint.base), describe(base));
         }
         Ok(checkpoint)
     }
 
-    /// Partitions and heights for which there are checkpoints, good or not, but for those that are
-    /// there only because newer ones build on them.
+    /// Lists the (partition, height) of all checkpoints, valid or not, except those retained only
+    /// as a base.
     pub fn list(&self) -> Vec<(u16, u64)> {
         let all = self.heights.lock();
         let of_partition = |(partition, heights): (&u16, &Heights)| {
             let mut found: Vec<(u16, u64)> =
-                kept(heights, |_, _| true).map(|(height, _)| (*partition, height)).collect();
+                retained(heights, |_, _| true).map(|(height, _)| (*partition, height)).collect();
             found.reverse();
             found
         };

@@ -1,9 +1,10 @@
-//! All disk access of the store, behind two traits, so that a test can fail any of it.
+//! File system abstraction: the store's I/O goes through two traits, so that tests can inject
+//! faults.
 //!
-//! What an implementor promises:
-//! - a write is visible to reads at once, and durable only after [`DiskFile::sync_data`];
-//! - a new name (create, rename, remove) is durable only after [`Disk::sync_dir`];
-//! - 512-byte sectors are written whole or not at all; nothing is promised between sectors.
+//! # Durability model
+//! - A write is immediately visible to reads, but durable only after [`DiskFile::sync_data`].
+//! - A directory change (create, rename, remove) is durable only after [`Disk::sync_dir`].
+//! - A 512-byte sector is written atomically. There is no atomicity or ordering across sectors.
 
 #[cfg(target_os = "linux")]
 use rustix::fs::Advice;
@@ -17,15 +18,14 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
-/// The unit a disk writes whole or not at all.
+/// The unit of atomic disk writes.
 pub const SECTOR_BYTES: usize = 512;
 
-/// Large files are written and synced in pieces of this size. While a disk takes one, the log waits
-/// with its next block: see `docs/performance-history.md`.
-pub(crate) const PIECE_BYTES: usize = 4 << 20;
+/// Large files are written and synced in chunks of this size, because the log's next fsync has to
+/// wait for the chunk in flight. See `docs/performance-history.md`.
+pub(crate) const SYNC_CHUNK_BYTES: usize = 4 << 20;
 
-/// The unit in which a system keeps files in memory. Who writes only part of one that is not there
-/// waits until the rest was read.
+/// The page cache's page size. A partial write to an uncached page must first read that page.
 pub(crate) const PAGE_BYTES: usize = 4 << 10;
 
 /// An open file with positioned reads and writes. Shared between threads.
@@ -37,32 +37,30 @@ pub trait DiskFile: Send + Sync {
     /// May write fewer bytes than asked, as `pwrite(2)` may.
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<usize>;
 
-    /// Makes everything written so far durable. After an error nothing is known about what
-    /// reached the disk, and a later success says nothing about the writes before the error.
+    /// Makes all previous writes durable (fdatasync). After an error it is unknown what reached the
+    /// disk, and a later successful sync does not cover the writes before the error.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Has the system write these bytes to the disk from now on, where it can, without waiting for
-    /// it. What nobody syncs would otherwise gather in memory until the system writes all of it at
-    /// once, and whoever syncs then waits for that.
-    fn begin_writing(&self, _offset: u64, _len: u64) {}
+    /// Starts asynchronous writeback of a range, where supported. Otherwise unsynced dirty pages
+    /// pile up until the kernel flushes them all at once, which stalls other fsyncs.
+    fn start_writeback(&self, _offset: u64, _len: u64) {}
 
-    /// Tells the system that it need not keep these bytes in memory. They are synced, and whoever
-    /// reads them gets them from the disk.
-    fn forget(&self, _offset: u64, _len: u64) {}
+    /// Advises the kernel to drop a synced range from the page cache.
+    fn evict_from_cache(&self, _offset: u64, _len: u64) {}
 
-    /// Makes the file so long, with zeros in it that are not written, and room for what is: where
-    /// the system can, else an error, and the file may have any length.
-    fn reserve(&self, _len: u64) -> io::Result<()> {
+    /// Allocates `len` bytes that read as zeros, without writing them (fallocate). Fails where
+    /// unsupported; the file's length is then unspecified.
+    fn preallocate(&self, _len: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Cuts the file off after `len` bytes, where the system can. Not durable, and refused as long
-    /// as the file has a name: whoever opened it through a link may have taken it for another.
-    fn shorten(&self, _len: u64) -> io::Result<()> {
+    /// Truncates an unlinked file to `len` bytes, where supported. Not durable. Fails while the
+    /// file still has a name, because it may have been opened through a link to an unrelated file.
+    fn truncate_unlinked(&self, _len: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Length of the file in bytes.
+    /// Returns the file's length in bytes.
     fn byte_len(&self) -> io::Result<u64>;
 
     /// Fills `buf` from `offset`, or fails with `UnexpectedEof`.
@@ -98,10 +96,10 @@ pub trait DiskFile: Send + Sync {
     }
 }
 
-/// Held as long as a directory is owned by one writer; dropping it releases the lock.
+/// An exclusive lock on a directory, released on drop.
 pub trait DiskLock: Send + Sync {}
 
-/// A file system, as far as the store needs one.
+/// The file system operations that the store needs.
 pub trait Disk: Send + Sync {
     /// Creates an empty file for reading and writing, replacing one of the same name.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
@@ -109,14 +107,13 @@ pub trait Disk: Send + Sync {
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Opens an existing file to write what nobody will read soon. Where the system can, it does
-    /// not keep that in memory; it may then refuse what is not aligned to 4,096 bytes, in memory
-    /// and in the file.
-    fn open_past_memory(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+    /// Opens an existing file for direct I/O writes that bypass the page cache, where supported.
+    /// Writes may then fail unless buffer, offset and length are aligned to 4,096 bytes.
+    fn open_direct(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         self.open(path)
     }
 
-    /// Names (not paths) of the files in `dir`, sorted.
+    /// Returns the sorted names (not paths) of the files in `dir`.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
     /// Creates `dir` and its parents if they are missing.
@@ -128,7 +125,7 @@ pub trait Disk: Send + Sync {
     /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Makes the names in `dir` durable.
+    /// Makes the directory entries of `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Takes the exclusive lock `path`, or fails with `WouldBlock` if another holder has it.
@@ -153,25 +150,25 @@ impl DiskFile for File {
     }
 
     #[cfg(target_os = "linux")]
-    fn begin_writing(&self, offset: u64, len: u64) {
-        // Linux begins to write what it can't drop yet, and keeps it in memory.
-        self.forget(offset, len);
+    fn start_writeback(&self, offset: u64, len: u64) {
+        // On Linux, `POSIX_FADV_DONTNEED` starts writeback of dirty pages and leaves them cached.
+        self.evict_from_cache(offset, len);
     }
 
     #[cfg(target_os = "linux")]
-    fn forget(&self, offset: u64, len: u64) {
-        // Only advice: a failure changes nothing.
+    fn evict_from_cache(&self, offset: u64, len: u64) {
+        // This is only a hint, so failures are ignored.
         let _ = rustix::fs::fadvise(self, offset, NonZeroU64::new(len), Advice::DontNeed);
     }
 
     #[cfg(target_os = "linux")]
-    fn reserve(&self, len: u64) -> io::Result<()> {
+    fn preallocate(&self, len: u64) -> io::Result<()> {
         Ok(rustix::fs::fallocate(self, rustix::fs::FallocateFlags::empty(), 0, len)?)
     }
 
-    fn shorten(&self, len: u64) -> io::Result<()> {
+    fn truncate_unlinked(&self, len: u64) -> io::Result<()> {
         if self.metadata()?.nlink() > 0 {
-            return Err(io::Error::other("only a file without a name is shortened"));
+            return Err(io::Error::other("only an unlinked file can be truncated"));
         }
         self.set_len(len)
     }
@@ -192,7 +189,7 @@ impl Disk for RealDisk {
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let file = OpenOptions::new().read(true).write(true).open(path);
-        // An archive may lie where nobody can write.
+        // An archive may be on a read-only file system.
         let file = file.or_else(|error| match error.kind() {
             io::ErrorKind::ReadOnlyFilesystem => File::open(path),
             _ => Err(error),
@@ -201,7 +198,7 @@ impl Disk for RealDisk {
     }
 
     #[cfg(target_os = "linux")]
-    fn open_past_memory(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+    fn open_direct(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let direct = rustix::fs::OFlags::DIRECT.bits().cast_signed();
         Ok(Arc::new(OpenOptions::new().write(true).custom_flags(direct).open(path)?))
     }
@@ -245,7 +242,7 @@ impl Disk for RealDisk {
     }
 }
 
-/// Creates `dir` durably: the directory and its name in the parent.
+/// Creates `dir` and syncs its parent directory.
 pub fn create_dir_durably(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     disk.create_dir_all(dir)?;
     match dir.parent() {
@@ -254,7 +251,7 @@ pub fn create_dir_durably(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether an error says that the disk, or the quota on it, is full.
+/// Returns whether the error means that the disk is full or the quota is exceeded.
 pub(crate) fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

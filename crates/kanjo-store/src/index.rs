@@ -1,22 +1,22 @@
-//! The index behind the log: which block holds a transaction, which wallets a user has, which rows
-//! concern a user, a wallet or a token.
+//! Secondary index over the log: finds a transaction's block, a user's wallets, and the rows that
+//! concern a user, wallet or token.
 //!
-//! It lives in fjall, is written in bulk after the fact, and can be deleted at any time: its
-//! content follows from the log. Entries gather in memory, where lookups already see them, and
-//! go to disk as one sorted run ([`Index::flush`]): that costs a seventh of the CPU of write
-//! batches. After a crash the index is simply behind, says so ([`Index::next_height`]), and
-//! the caller records the missing blocks again. Recording a block twice changes nothing.
+//! The index is an LSM tree (fjall), updated write-behind. It is derived from the log and can be
+//! deleted at any time. Entries are buffered in memory, where lookups already see them, and are
+//! bulk-loaded as one sorted run ([`Index::flush`]), which takes a seventh of the CPU time of write
+//! batches. After a crash the index lags ([`Index::next_height`]) and the caller records the
+//! missing blocks again. Recording a block is idempotent.
 //!
-//! Keys:
-//! - transactions: the whole 32-byte id → height and position. Not a 16-byte prefix: ids can
-//!   be ground, so two with one prefix must be told apart, and only a whole key is found with
-//!   one bloom-filtered lookup.
-//! - wallets of a user: user id ‖ wallet id → nothing, read as a range.
-//! - rows by subject: subject ‖ table ‖ place, newest first ‖ → key of the row, read as a range.
-//! - known rows: subject ‖ table ‖ key of the row → nothing, for rows whose subjects may change:
-//!   a subject that comes up again keeps its first place.
-//! - progress: the next height to record, written with or after the entries it vouches for; and the
-//!   number of this layout.
+//! # Keyspaces
+//! - Transactions: full 32-byte id → height and position. A 16-byte prefix would not do: an
+//!   attacker can grind ids that share one, and only a full key allows a single Bloom-filtered
+//!   lookup.
+//! - Wallets by user: user id ‖ wallet id → nothing. Read by range scan.
+//! - Rows by subject: subject ‖ table ‖ location (newest first) → row key. Read by range scan.
+//! - Known rows: subject ‖ table ‖ row key → nothing. Deduplicates rows whose subjects can change,
+//!   so that a recurring subject keeps its first location.
+//! - Progress: the next height to record, written with or after the entries it covers, and the
+//!   format version.
 
 mod merges;
 
@@ -24,7 +24,7 @@ use fjall::compaction::Leveled;
 use fjall::config::{BloomConstructionPolicy, FilterPolicy, FilterPolicyEntry};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Slice};
 use hashbrown::HashMap;
-use merges::Closing;
+use merges::CompactionAbort;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -36,45 +36,45 @@ const BLOCK_CACHE_BYTES: u64 = 64 << 20;
 const JOURNAL_BYTES_MAX: u64 = 64 << 20;
 const MEMTABLE_BYTES: u64 = 4 << 20;
 const BLOOM_BITS_PER_KEY: f32 = 10.0;
-/// Runs gathered before they are merged. Keys are spread evenly, so each merge writes anew all that
-/// there is; each look-up asks the filter of every run.
-const RUNS_BEFORE_MERGE: u8 = 32;
-/// Transactions gathered in memory before they go to disk, at about 60 bytes each. With a block
-/// more they still fit into a map of 2¹⁸ places, of which seven eighths are used.
-const GATHERED_TRANSACTIONS_MAX: usize = 215_000;
-/// Wallets gathered in memory before everything goes to disk.
-const GATHERED_WALLETS_MAX: usize = 250_000;
-/// Rows by subject gathered in memory before everything goes to disk.
-const GATHERED_ROWS_MAX: usize = 250_000;
+/// Number of runs that triggers a compaction. Keys are uniformly distributed, so every compaction
+/// rewrites all data; on the other hand, every lookup probes each run's Bloom filter.
+const RUNS_BEFORE_COMPACTION: u8 = 32;
+/// Buffered transactions that trigger a flush, at about 60 bytes each. With one more block they
+/// still fit in a hash table of 2¹⁸ slots at its 7/8 load factor.
+const BUFFERED_TRANSACTIONS_MAX: usize = 215_000;
+/// Buffered wallets that trigger a flush.
+const BUFFERED_WALLETS_MAX: usize = 250_000;
+/// Buffered subject rows that trigger a flush.
+const BUFFERED_ROWS_MAX: usize = 250_000;
 const PROGRESS_KEY: &[u8] = b"next_height";
 const FORMAT_KEY: &[u8] = b"format";
-/// Number of this layout.
+/// The index's format version.
 const FORMAT: &[u8] = &[3];
 
-/// What a row concerns: a kind of the caller's, and an id.
+/// An entity that rows are indexed under: a caller-defined kind byte and a 16-byte id.
 pub type Subject = [u8; 17];
 /// The key of a row in its table.
 pub type RowKey = [u8; 32];
 
-/// Where a row came to concern a subject.
+/// The location in the log where a row first concerned a subject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RowPlace {
+pub struct RowLocation {
     /// Height of the block.
     pub height: u64,
-    /// Position of the transaction in it.
+    /// Position of the transaction in the block.
     pub position: u32,
-    /// Number of the row among those of the transaction.
+    /// Position of the row within the transaction.
     pub row: u32,
 }
 
-/// One fact about a block.
+/// One index entry derived from a block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IndexEntry {
     /// The block holds this transaction.
     Transaction {
         /// The transaction's id.
         id: [u8; 32],
-        /// Its place in the block.
+        /// The transaction's position in the block.
         position: u32,
     },
     /// The block opened this wallet.
@@ -84,37 +84,37 @@ pub enum IndexEntry {
         /// The wallet.
         wallet: [u8; 16],
     },
-    /// The block made a row that concerns this subject.
+    /// The block wrote a row that concerns this subject.
     RowOfSubject {
-        /// What it concerns.
+        /// The subject.
         subject: Subject,
-        /// Number of the table.
+        /// The table number.
         table: u8,
-        /// The row.
+        /// The row's key.
         key: RowKey,
-        /// Position of its transaction in the block.
+        /// Position of the row's transaction in the block.
         position: u32,
-        /// Number of the row in the transaction.
+        /// Position of the row within the transaction.
         row: u32,
-        /// The subject may come up again for this row: then only the first time counts. Costs a
-        /// look-up.
+        /// Whether this subject can recur for this row. If so, only the first occurrence is
+        /// indexed, which costs a lookup.
         may_repeat: bool,
     },
 }
 
-/// Why the index did not answer. Never fatal: see [`Index::rebuild`].
+/// An index failure. Always recoverable with [`Index::rebuild`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum IndexError {
-    /// The store failed.
+    /// The underlying key-value store failed.
     #[error("cannot {what} the index in {path}: {source}; it can be rebuilt from the log",
         path = path.display())]
     Store {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
         /// The index's directory.
         path: PathBuf,
-        /// What the store said.
+        /// The underlying error.
         source: fjall::Error,
     },
     /// The directory could not be removed.
@@ -122,10 +122,10 @@ pub enum IndexError {
     Remove {
         /// The index's directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// An entry is not of the form this build writes.
+    /// A stored entry is malformed.
     #[error("the index in {path} holds a malformed {what}; rebuild it from the log",
         path = path.display())]
     Malformed {
@@ -134,15 +134,15 @@ pub enum IndexError {
         /// The kind of entry.
         what: &'static str,
     },
-    /// Written by software with another layout.
-    #[error("the index in {path} has another layout than this software's; rebuild it from the log",
+    /// The index was written in a different format version.
+    #[error("the index in {path} has an unsupported format version; rebuild it from the log",
         path = path.display())]
     OtherFormat {
         /// The index's directory.
         path: PathBuf,
     },
-    /// Blocks must be recorded in order.
-    #[error("block {found} cannot be recorded: the index is at {next}, record that one first")]
+    /// A height was skipped. Blocks must be recorded in order.
+    #[error("cannot index block {found}: block {next} must be indexed first")]
     Gap {
         /// The height the index needs next.
         next: u64,
@@ -154,35 +154,35 @@ pub enum IndexError {
 type TransactionId = [u8; 32];
 type UserId = [u8; 16];
 type WalletId = [u8; 16];
-/// Subject ‖ table ‖ place with all bits turned, so that the newest comes first.
-type PlaceKey = [u8; PLACE_KEY_BYTES];
-const PLACE_KEY_BYTES: usize = 17 + 1 + 16;
-/// Subject ‖ table ‖ row.
+/// Subject ‖ table ‖ bitwise-inverted location, so that the newest row sorts first.
+type LocationKey = [u8; LOCATION_KEY_BYTES];
+const LOCATION_KEY_BYTES: usize = 17 + 1 + 16;
+/// Subject ‖ table ‖ row key.
 type KnownKey = [u8; 17 + 1 + 32];
 
-/// Height and position of transactions.
-type Places = HashMap<TransactionId, (u64, u32)>;
+/// Height and position by transaction id.
+type TransactionLocations = HashMap<TransactionId, (u64, u32)>;
 
-/// Entries that are not on disk yet.
+/// Entries that have not been flushed yet.
 #[derive(Default)]
-struct Gathered {
-    transactions: Places,
+struct WriteBuffer {
+    transactions: TransactionLocations,
     wallets: BTreeSet<(UserId, WalletId)>,
-    rows: BTreeMap<PlaceKey, RowKey>,
+    rows: BTreeMap<LocationKey, RowKey>,
     known: BTreeSet<KnownKey>,
 }
 
-impl Gathered {
+impl WriteBuffer {
     fn is_full(&self) -> bool {
-        self.transactions.len() >= GATHERED_TRANSACTIONS_MAX
-            || self.wallets.len() >= GATHERED_WALLETS_MAX
-            || self.rows.len() >= GATHERED_ROWS_MAX
+        self.transactions.len() >= BUFFERED_TRANSACTIONS_MAX
+            || self.wallets.len() >= BUFFERED_WALLETS_MAX
+            || self.rows.len() >= BUFFERED_ROWS_MAX
     }
 
-    /// Takes in what an earlier flush failed to write.
-    fn take_back(&mut self, failed: &Self) {
-        for (id, place) in &failed.transactions {
-            self.transactions.entry(*id).or_insert(*place);
+    /// Merges in the entries of a failed flush.
+    fn merge_from(&mut self, failed: &Self) {
+        for (id, location) in &failed.transactions {
+            self.transactions.entry(*id).or_insert(*location);
         }
         self.wallets.extend(&failed.wallets);
         self.rows.extend(&failed.rows);
@@ -190,23 +190,23 @@ impl Gathered {
     }
 }
 
-/// What lookups see in front of the disk.
+/// The in-memory layers that lookups consult before the disk.
 #[derive(Default)]
-struct Memory {
-    gathered: Gathered,
-    /// Being written to disk right now.
-    flushing: Option<Arc<Gathered>>,
+struct MemoryLayers {
+    buffer: WriteBuffer,
+    /// The buffer that is being flushed.
+    flushing: Option<Arc<WriteBuffer>>,
     next_height: Option<u64>,
 }
 
-impl Memory {
-    /// Newest first.
-    fn layers(&self) -> impl Iterator<Item = &Gathered> {
-        [&self.gathered].into_iter().chain(self.flushing.as_deref())
+impl MemoryLayers {
+    /// Returns the buffers, newest first.
+    fn layers(&self) -> impl Iterator<Item = &WriteBuffer> {
+        [&self.buffer].into_iter().chain(self.flushing.as_deref())
     }
 }
 
-/// The index; share it by reference between threads. One thread records.
+/// The secondary index. Any thread may read; only one thread records.
 pub struct Index {
     path: PathBuf,
     database: Database,
@@ -215,19 +215,19 @@ pub struct Index {
     rows: Keyspace,
     known: Keyspace,
     progress: Keyspace,
-    memory: RwLock<Memory>,
-    /// Held during a flush, so that runs reach the disk one after another.
+    memory: RwLock<MemoryLayers>,
+    /// Serialises flushes.
     flush: Mutex<()>,
-    closing: Closing,
+    closing: CompactionAbort,
 }
 
 impl Drop for Index {
     fn drop(&mut self) {
-        self.closing.begin();
+        self.closing.trigger();
     }
 }
 
-/// Writes entries as one run; they must be sorted by key.
+/// Bulk-loads entries as one run. They must be sorted by key.
 fn ingest<K: Into<Slice>, V: Into<Slice>>(
     keyspace: &Keyspace,
     entries: impl Iterator<Item = (K, V)>,
@@ -248,15 +248,15 @@ fn keyspace_options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .max_memtable_size(MEMTABLE_BYTES)
         .filter_policy(FilterPolicy::all(FilterPolicyEntry::Bloom(bloom)))
-        .compaction_strategy(Arc::new(Leveled::default().with_l0_threshold(RUNS_BEFORE_MERGE)))
+        .compaction_strategy(Arc::new(Leveled::default().with_l0_threshold(RUNS_BEFORE_COMPACTION)))
 }
 
 impl Index {
-    /// Opens the index in `dir`, or begins an empty one there. If this fails because the
-    /// directory is damaged, call [`rebuild`](Self::rebuild).
+    /// Opens the index in `dir`, or creates an empty one. If this fails because the directory is
+    /// corrupt, call [`rebuild`](Self::rebuild).
     pub fn open(dir: &Path) -> Result<Self, IndexError> {
         let failed = |source| IndexError::Store { what: "open", path: dir.to_owned(), source };
-        let closing = Closing::default();
+        let closing = CompactionAbort::default();
         let merges = closing.clone();
         let database = Database::builder(dir)
             .cache_size(BLOCK_CACHE_BYTES)
@@ -285,7 +285,7 @@ impl Index {
         if next_height.is_some() && format.as_deref() != Some(FORMAT) {
             return Err(IndexError::OtherFormat { path });
         }
-        let memory = RwLock::new(Memory { next_height, ..Memory::default() });
+        let memory = RwLock::new(MemoryLayers { next_height, ..MemoryLayers::default() });
         let flush = Mutex::default();
         Ok(Self {
             path,
@@ -301,8 +301,8 @@ impl Index {
         })
     }
 
-    /// Removes whatever is in `dir` and begins an empty index: for one that is damaged, or
-    /// ahead of the log. Drop the old one first.
+    /// Deletes `dir` and creates an empty index there. Use this when the index is corrupt or ahead
+    /// of the log. Drop the old index first.
     pub fn rebuild(dir: &Path) -> Result<Self, IndexError> {
         match std::fs::remove_dir_all(dir) {
             Err(source) if source.kind() != io::ErrorKind::NotFound => {
@@ -317,8 +317,8 @@ impl Index {
         move |source| IndexError::Store { what, path: path.clone(), source }
     }
 
-    /// Records a block. Heights go up one by one, from any start; recording one again is
-    /// allowed. Writes to disk only now and then, when enough has gathered.
+    /// Indexes a block. Heights must be consecutive from any start, but may be repeated. Flushes
+    /// when the buffer is full.
     pub fn record(&self, height: u64, entries: &[IndexEntry]) -> Result<(), IndexError> {
         let full = {
             let mut memory = self.memory.write();
@@ -328,86 +328,88 @@ impl Index {
                 return Err(IndexError::Gap { next, found: height });
             }
             for entry in entries {
-                self.gather(&mut memory, height, entry)?;
+                self.buffer_entry(&mut memory, height, entry)?;
             }
             memory.next_height = memory.next_height.max(Some(height.saturating_add(1)));
-            memory.gathered.is_full()
+            memory.buffer.is_full()
         };
         if full { self.flush() } else { Ok(()) }
     }
 
-    fn gather(
+    fn buffer_entry(
         &self,
-        memory: &mut Memory,
+        memory: &mut MemoryLayers,
         height: u64,
         entry: &IndexEntry,
     ) -> Result<(), IndexError> {
         match *entry {
             IndexEntry::Transaction { id, position } => {
-                memory.gathered.transactions.insert(id, (height, position));
+                memory.buffer.transactions.insert(id, (height, position));
             }
             IndexEntry::WalletOfUser { user, wallet } => {
-                memory.gathered.wallets.insert((user, wallet));
+                memory.buffer.wallets.insert((user, wallet));
             }
             IndexEntry::RowOfSubject { subject, table, key, position, row, may_repeat } => {
                 if may_repeat {
                     let known = known_key(&subject, table, &key);
-                    if memory.layers().any(|gathered| gathered.known.contains(&known))
+                    if memory.layers().any(|buffer| buffer.known.contains(&known))
                         || self.known.contains_key(known).map_err(self.failed("read"))?
                     {
                         return Ok(());
                     }
-                    memory.gathered.known.insert(known);
+                    memory.buffer.known.insert(known);
                 }
-                let place = RowPlace { height, position, row };
-                memory.gathered.rows.insert(place_key(&subject, table, place), key);
+                let location = RowLocation { height, position, row };
+                memory.buffer.rows.insert(location_key(&subject, table, location), key);
             }
         }
         Ok(())
     }
 
-    /// Writes everything gathered to disk. For an orderly stop; not needed for correctness.
+    /// Writes the buffered entries to disk. Useful on shutdown, but not required for correctness.
     pub fn flush(&self) -> Result<(), IndexError> {
-        let _alone = self.flush.lock();
-        let (gathered, next_height) = {
+        let _guard = self.flush.lock();
+        let (buffer, next_height) = {
             let mut memory = self.memory.write();
-            let mut gathered = std::mem::take(&mut memory.gathered);
-            // What an earlier flush failed to write is still there: write it with the rest.
+            let mut buffer = std::mem::take(&mut memory.buffer);
+            // Retry the entries of a failed flush together with the new ones.
             if let Some(failed) = memory.flushing.take() {
-                gathered.take_back(&failed);
+                buffer.merge_from(&failed);
             }
-            let gathered = Arc::new(gathered);
-            memory.flushing = Some(gathered.clone());
-            (gathered, memory.next_height)
+            let buffer = Arc::new(buffer);
+            memory.flushing = Some(buffer.clone());
+            (buffer, memory.next_height)
         };
-        self.write_run(&gathered, next_height)?;
-        drop(gathered);
+        self.write_run(&buffer, next_height)?;
+        drop(buffer);
         let written = self.memory.write().flushing.take().and_then(Arc::into_inner);
         let mut spare = written.unwrap_or_default().transactions;
         spare.clear();
-        // After a full disk it may be far larger.
-        spare.shrink_to(GATHERED_TRANSACTIONS_MAX);
-        // The next ones take its memory, unless another thread has recorded some meanwhile.
-        let next = &mut self.memory.write().gathered.transactions;
+        // The buffer may have grown far beyond its limit while the disk was full.
+        spare.shrink_to(BUFFERED_TRANSACTIONS_MAX);
+        // Reuse the allocation, unless another thread has recorded entries in the meantime.
+        let next = &mut self.memory.write().buffer.transactions;
         if next.is_empty() {
             *next = spare;
         }
         Ok(())
     }
 
-    fn write_run(&self, gathered: &Gathered, next_height: Option<u64>) -> Result<(), IndexError> {
+    fn write_run(&self, buffer: &WriteBuffer, next_height: Option<u64>) -> Result<(), IndexError> {
         let failed = self.failed("write to");
-        let Gathered { transactions, wallets, rows, known } = gathered;
-        // Copies: ids in the map are anywhere in memory. Their first bytes nearly always decide.
+        let WriteBuffer { transactions, wallets, rows, known } = buffer;
+        // Sort copies for cache locality. The first eight bytes almost always decide the order.
         let first = |id: &TransactionId| id.first_chunk().copied().map(u64::from_be_bytes);
         let mut ids: Vec<_> = transactions.iter().map(|(id, at)| (*id, *at)).collect();
         ids.sort_unstable_by(|(a, _), (b, _)| first(a).cmp(&first(b)).then_with(|| a.cmp(b)));
-        let places = ids.iter().map(|(id, at)| (id.as_slice(), short_place(at.0, at.1)));
-        ingest(&self.transactions, places).map_err(&failed)?;
+        let locations =
+            ids.iter().map(|(id, at)| (id.as_slice(), encode_short_location(at.0, at.1)));
+        ingest(&self.transactions, locations).map_err(&failed)?;
         let wallets = wallets.iter().map(|(user, wallet)| ([&user[..], &wallet[..]].concat(), []));
         ingest(&self.wallets, wallets).map_err(&failed)?;
-        // Before the known ones: a row that is known is not recorded again after a crash.
-        let rows = rows.iter().map(|(place, key)| (place.as_slice(), *key));
+        // Write rows before their `known` markers: after a crash, a known row is not recorded
+        // again.
+        let rows = rows.iter().map(|(location, key)| (location.as_slice(), *key));
         ingest(&self.rows, rows).map_err(&failed)?;
         let known = known.iter().map(|key| (key.as_slice(), []));
         ingest(&self.known, known).map_err(&failed)?;
@@ -417,28 +419,29 @@ impl Index {
             batch.insert(&self.progress, FORMAT_KEY, FORMAT);
         }
         batch.commit().map_err(&failed)?;
-        // Otherwise a killed process would lose all progress, not only what is in memory.
+        // Without this, a killed process would lose all progress, not just the buffered entries.
         self.database.persist(PersistMode::SyncData).map_err(&failed)
     }
 
-    /// The next height to record; `None` if nothing was ever recorded. After opening this is
-    /// what reached the disk. Above the log's next height the index is of no use: rebuild it.
+    /// Returns the next height to record, or `None` if nothing was ever recorded. Right after
+    /// opening, this reflects what reached the disk. If it exceeds the log's next height, rebuild
+    /// the index.
     pub fn next_height(&self) -> Option<u64> {
         self.memory.read().next_height
     }
 
-    /// The highest height that lookups cover; `None` if there is none.
+    /// Returns the highest indexed height, if any.
     pub fn indexed_height(&self) -> Option<u64> {
         self.next_height().and_then(|next| next.checked_sub(1))
     }
 
-    /// Height and position of a transaction, if a recorded block holds it.
+    /// Returns a transaction's height and position, if it is in an indexed block.
     pub fn find_transaction(&self, id: &[u8; 32]) -> Result<Option<(u64, u32)>, IndexError> {
         {
             let memory = self.memory.read();
-            for gathered in memory.layers() {
-                if let Some(place) = gathered.transactions.get(id) {
-                    return Ok(Some(*place));
+            for buffer in memory.layers() {
+                if let Some(location) = buffer.transactions.get(id) {
+                    return Ok(Some(*location));
                 }
             }
         }
@@ -446,10 +449,10 @@ impl Index {
             return Ok(None);
         };
         let malformed = || IndexError::Malformed { path: self.path.clone(), what: "transaction" };
-        decode_short_place(&value).ok_or_else(malformed).map(Some)
+        decode_short_location(&value).ok_or_else(malformed).map(Some)
     }
 
-    /// Up to `limit` wallets of a user, in the order of their ids, from behind `after`.
+    /// Returns up to `limit` of a user's wallets in id order, starting after `after`.
     pub fn wallets_of(
         &self,
         user: &[u8; 16],
@@ -464,8 +467,8 @@ impl Index {
         let mut found = BTreeSet::new();
         {
             let memory = self.memory.read();
-            for gathered in memory.layers() {
-                found.extend(gathered.wallets.range(range).take(limit).map(|(_, wallet)| *wallet));
+            for buffer in memory.layers() {
+                found.extend(buffer.wallets.range(range).take(limit).map(|(_, wallet)| *wallet));
             }
         }
         let key = |(user, wallet): (UserId, WalletId)| [user, wallet].concat();
@@ -480,96 +483,97 @@ impl Index {
         Ok(found.into_iter().take(limit).collect())
     }
 
-    /// Up to `limit` rows of a table that concern a subject, those that came to it last first, from
-    /// behind `after`.
+    /// Returns up to `limit` rows of `table` that concern `subject`, newest first, starting after
+    /// `after`.
     pub fn rows_of(
         &self,
         subject: &Subject,
         table: u8,
         limit: usize,
-        after: Option<RowPlace>,
-    ) -> Result<Vec<(RowPlace, RowKey)>, IndexError> {
-        let newest = RowPlace { height: u64::MAX, position: u32::MAX, row: u32::MAX };
-        let oldest = RowPlace { height: 0, position: 0, row: 0 };
+        after: Option<RowLocation>,
+    ) -> Result<Vec<(RowLocation, RowKey)>, IndexError> {
+        let newest = RowLocation { height: u64::MAX, position: u32::MAX, row: u32::MAX };
+        let oldest = RowLocation { height: 0, position: 0, row: 0 };
         let from = match after {
-            Some(place) => Bound::Excluded(place_key(subject, table, place)),
-            None => Bound::Included(place_key(subject, table, newest)),
+            Some(location) => Bound::Excluded(location_key(subject, table, location)),
+            None => Bound::Included(location_key(subject, table, newest)),
         };
-        let range = (from, Bound::Included(place_key(subject, table, oldest)));
-        // The place behind the last row: nothing is left.
+        let range = (from, Bound::Included(location_key(subject, table, oldest)));
+        // The cursor is at the last possible location, so nothing follows.
         if after == Some(oldest) {
             return Ok(Vec::new());
         }
         let mut found = BTreeMap::new();
         {
             let memory = self.memory.read();
-            for gathered in memory.layers() {
-                let rows = gathered.rows.range(range).take(limit);
-                found.extend(rows.map(|(place, key)| (*place, *key)));
+            for buffer in memory.layers() {
+                let rows = buffer.rows.range(range).take(limit);
+                found.extend(rows.map(|(location, key)| (*location, *key)));
             }
         }
         let malformed = || IndexError::Malformed { path: self.path.clone(), what: "row" };
         for guard in self.rows.range(range).take(limit) {
-            let (place, key) = guard.into_inner().map_err(self.failed("read"))?;
-            let place: PlaceKey = (&*place).try_into().map_err(|_| malformed())?;
-            found.insert(place, (&*key).try_into().map_err(|_| malformed())?);
+            let (location, key) = guard.into_inner().map_err(self.failed("read"))?;
+            let location: LocationKey = (&*location).try_into().map_err(|_| malformed())?;
+            found.insert(location, (&*key).try_into().map_err(|_| malformed())?);
         }
         let rows = found.into_iter().take(limit);
-        rows.map(|(place, key)| Ok((decode_row_place(&place).ok_or_else(malformed)?, key)))
+        rows.map(|(location, key)| Ok((decode_row_location(&location).ok_or_else(malformed)?, key)))
             .collect()
     }
 }
 
-fn joined<const N: usize>(parts: [&[u8]; 3]) -> [u8; N] {
+fn concat_key<const N: usize>(parts: [&[u8]; 3]) -> [u8; N] {
     let mut key = [0; N];
     key.iter_mut().zip(parts.into_iter().flatten()).for_each(|(to, from)| *to = *from);
     key
 }
 
-fn place_key(subject: &Subject, table: u8, place: RowPlace) -> PlaceKey {
-    let [a, b, c, d] = place.row.to_be_bytes();
-    let place = encode_place(place.height, place.position).into_iter().chain([a, b, c, d]);
-    let mut turned = [0u8; 16];
-    turned.iter_mut().zip(place).for_each(|(to, from)| *to = !from);
-    joined([subject, &[table], &turned])
+fn location_key(subject: &Subject, table: u8, location: RowLocation) -> LocationKey {
+    let [a, b, c, d] = location.row.to_be_bytes();
+    let location =
+        encode_location(location.height, location.position).into_iter().chain([a, b, c, d]);
+    let mut inverted = [0u8; 16];
+    inverted.iter_mut().zip(location).for_each(|(to, from)| *to = !from);
+    concat_key([subject, &[table], &inverted])
 }
 
 fn known_key(subject: &Subject, table: u8, key: &RowKey) -> KnownKey {
-    joined([subject, &[table], key])
+    concat_key([subject, &[table], key])
 }
 
-fn decode_row_place(key: &PlaceKey) -> Option<RowPlace> {
-    let (_, turned) = key.split_last_chunk::<16>()?;
-    let place = turned.map(|byte| !byte);
-    let (at, row) = place.split_last_chunk::<4>()?;
-    let (height, position) = decode_place(at)?;
-    Some(RowPlace { height, position, row: u32::from_be_bytes(*row) })
+fn decode_row_location(key: &LocationKey) -> Option<RowLocation> {
+    let (_, inverted) = key.split_last_chunk::<16>()?;
+    let location = inverted.map(|byte| !byte);
+    let (at, row) = location.split_last_chunk::<4>()?;
+    let (height, position) = decode_location(at)?;
+    Some(RowLocation { height, position, row: u32::from_be_bytes(*row) })
 }
 
-fn encode_place(height: u64, position: u32) -> [u8; 12] {
+fn encode_location(height: u64, position: u32) -> [u8; 12] {
     let [h0, h1, h2, h3, h4, h5, h6, h7] = height.to_be_bytes();
     let [p0, p1, p2, p3] = position.to_be_bytes();
     [h0, h1, h2, h3, h4, h5, h6, h7, p0, p1, p2, p3]
 }
 
-fn decode_place(value: &[u8]) -> Option<(u64, u32)> {
+fn decode_location(value: &[u8]) -> Option<(u64, u32)> {
     let (height, position) = value.split_first_chunk::<8>()?;
     let position = position.try_into().ok()?;
     Some((u64::from_be_bytes(*height), u32::from_be_bytes(position)))
 }
 
-/// A place without its leading zeros: there is one for every transaction.
-fn short_place(height: u64, position: u32) -> Slice {
-    let place = encode_place(height, position);
-    let zeros = place.iter().take_while(|byte| **byte == 0).count();
-    Slice::from(place.get(zeros..).unwrap_or_default())
+/// Encodes a location without leading zeros, since one is stored per transaction.
+fn encode_short_location(height: u64, position: u32) -> Slice {
+    let location = encode_location(height, position);
+    let zeros = location.iter().take_while(|byte| **byte == 0).count();
+    Slice::from(location.get(zeros..).unwrap_or_default())
 }
 
-fn decode_short_place(value: &[u8]) -> Option<(u64, u32)> {
-    let mut place = [0; 12];
-    let zeros = place.len().checked_sub(value.len())?;
-    place.get_mut(zeros..)?.copy_from_slice(value);
-    decode_place(&place)
+fn decode_short_location(value: &[u8]) -> Option<(u64, u32)> {
+    let mut location = [0; 12];
+    let zeros = location.len().checked_sub(value.len())?;
+    location.get_mut(zeros..)?.copy_from_slice(value);
+    decode_location(&location)
 }
 
 #[cfg(test)]
@@ -577,32 +581,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_read_back_and_a_short_one_is_refused() {
-        let place = encode_place(0x0102_0304_0506_0708, 0x090a_0b0c);
-        assert_eq!(place, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]);
-        assert_eq!(decode_place(&place), Some((0x0102_0304_0506_0708, 0x090a_0b0c)));
-        assert_eq!(decode_place(&place[..11]), None);
+    fn locations_round_trip_and_truncated_ones_are_rejected() {
+        let location = encode_location(0x0102_0304_0506_0708, 0x090a_0b0c);
+        assert_eq!(location, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]);
+        assert_eq!(decode_location(&location), Some((0x0102_0304_0506_0708, 0x090a_0b0c)));
+        assert_eq!(decode_location(&location[..11]), None);
     }
 
     #[test]
-    fn a_place_is_kept_without_leading_zeros() {
-        for (place, length) in
+    fn locations_are_stored_without_leading_zeros() {
+        for (location, length) in
             [((0, 0), 0), ((0, 7), 1), ((1, 0), 5), ((70_000, 300), 7), ((u64::MAX, 1), 12)]
         {
-            let short = short_place(place.0, place.1);
+            let short = encode_short_location(location.0, location.1);
             assert_eq!(short.len(), length);
-            assert_eq!(decode_short_place(&short), Some(place));
+            assert_eq!(decode_short_location(&short), Some(location));
         }
-        assert_eq!(decode_short_place(&[1; 13]), None);
+        assert_eq!(decode_short_location(&[1; 13]), None);
     }
 
     #[test]
-    fn places_of_rows_sort_newest_first_and_are_read_back() {
-        let place = |height, position, row| RowPlace { height, position, row };
-        let places =
-            [place(9, 0, 0), place(8, 7, 3), place(8, 7, 2), place(8, 6, 9), place(0, 0, 0)];
-        let keys = places.map(|place| place_key(&[3; 17], 5, place));
+    fn row_locations_sort_newest_first_and_round_trip() {
+        let location = |height, position, row| RowLocation { height, position, row };
+        let locations = [
+            location(9, 0, 0),
+            location(8, 7, 3),
+            location(8, 7, 2),
+            location(8, 6, 9),
+            location(0, 0, 0),
+        ];
+        let keys = locations.map(|location| location_key(&[3; 17], 5, location));
         assert!(keys.is_sorted_by(|a, b| a < b));
-        assert_eq!(keys.map(|key| decode_row_place(&key).expect("a place")), places);
+        assert_eq!(keys.map(|key| decode_row_location(&key).expect("a valid location")), locations);
     }
 }

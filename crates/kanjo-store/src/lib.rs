@@ -1,29 +1,30 @@
-//! Everything of Kanjo that touches the disk.
+//! Kanjo's storage engine: write-ahead block log, checkpoints, secondary index and small atomic
+//! records.
 //!
 //! ```text
-//!            blocks, in groups                       behind the log, any time later
-//! commit ──▶ log::BlockLog ── one write, one sync ──▶ checkpoint::CheckpointStore (state)
+//!            group commit                            write-behind
+//! commit ──▶ log::BlockLog ── one write, one fsync ─▶ checkpoint::CheckpointStore (state)
 //!                 │                                └▶ index::Index (lookups)
-//!                 └─▶ log::LogReader (restart, look-ups, audit)
-//! vote ────▶ slots::SlotFile ── one write, one sync
+//!                 └─▶ log::LogReader (recovery, lookups, audit)
+//! vote ────▶ slots::SlotFile ── one write, one fsync
 //! ```
 //!
-//! The crate knows nothing of payments: a block is a height, a header hash and bytes. It depends on
-//! no other Kanjo crate; `kanjo-node` joins it with the ledger. In a cluster the block log is the
-//! log of the consensus engine too, which may take back what it has not committed
-//! ([`log::BlockLog::truncate_after`]); a [`slots::SlotFile`] holds what a voter must not forget.
+//! Blocks are opaque here: a height, a header hash and bytes. This crate depends on no other Kanjo
+//! crate; `kanjo-node` connects it to the ledger. In a cluster the block log is also the Raft log,
+//! so its uncommitted tail may be truncated ([`log::BlockLog::truncate_after`]), and a
+//! [`slots::SlotFile`] stores a voter's persistent state.
 //!
-//! Invariants:
-//! - The block log is the only truth, and the only synchronous write beside the votes.
-//!   Checkpoints and indexes can be deleted at any time; they are rebuilt from the log.
-//! - What was acknowledged (an append that returned `Ok`) is read back identical or refused
-//!   with an error that names file, offset and height. It is never altered, and never dropped
-//!   unless the caller truncates the log.
-//! - After a write or sync has failed, the log accepts nothing until it is opened again.
-//! - All I/O of log, slots and checkpoints goes through [`disk::Disk`], so [`faults::FaultyDisk`]
-//!   can fail any of it, and replay any failure from a seed.
+//! # Invariants
+//! - The block log is the only source of truth and, apart from votes, the only synchronous write.
+//!   Checkpoints and indexes can be deleted at any time and are rebuilt from the log.
+//! - An acknowledged block (its append returned `Ok`) is either read back unchanged or reported as
+//!   an error that names the file, offset and height. It is never silently altered, and never
+//!   dropped unless the caller truncates the log.
+//! - After a failed write or fsync, the log rejects all writes until it is reopened.
+//! - All I/O for the log, slots and checkpoints goes through [`disk::Disk`], so
+//!   [`faults::FaultyDisk`] can inject any failure and reproduce it from a seed.
 //!
-//! The formats are drawn to the byte in `docs/format-storage.md`.
+//! The byte-level formats are specified in `docs/format-storage.md`.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
@@ -35,36 +36,36 @@ pub mod index;
 pub mod log;
 pub mod slots;
 
-/// The hash that identifies a chain: that of its genesis.
+/// A chain's identifier: the hash of its genesis.
 pub type ChainId = [u8; 32];
 
 /// The hash of a block header.
 pub type HeaderHash = [u8; 32];
 
-/// A block to append: borrowed, opaque.
+/// A borrowed, opaque block to append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BlockRef<'a> {
-    /// Its height; consecutive over the log.
+    /// The block's height. Heights are consecutive throughout the log.
     pub height: u64,
-    /// The hash of its header, kept in the sidecars for a fast start.
+    /// The header hash, which is also stored in the sidecars to speed up startup.
     pub header_hash: HeaderHash,
-    /// Everything else.
+    /// The encoded block.
     pub bytes: &'a [u8],
 }
 
-/// A block read back.
+/// A block read from the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Block {
-    /// Its height.
+    /// The block's height.
     pub height: u64,
-    /// The hash of its header.
+    /// The header hash.
     pub header_hash: HeaderHash,
-    /// Its bytes, as appended.
+    /// The encoded block, exactly as appended.
     pub bytes: Vec<u8>,
 }
 
 impl Block {
-    /// The block, borrowed.
+    /// Borrows the block.
     pub fn as_ref(&self) -> BlockRef<'_> {
         BlockRef { height: self.height, header_hash: self.header_hash, bytes: &self.bytes }
     }

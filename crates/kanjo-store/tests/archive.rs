@@ -1,5 +1,5 @@
-//! Old segments leave the log's directory: what is in them is read as before, proofs of history
-//! need no archive, and no crash loses a block on the way.
+//! Archiving: archived blocks stay readable, header hashes are available without the archive, and
+//! no crash during archiving loses a block.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 mod common;
@@ -13,9 +13,9 @@ use std::path::Path;
 
 const SEGMENT_BYTES: u64 = 6 * 1_024;
 const ARCHIVE: &str = "/archive";
-const NEW_PLACE: &str = "/elsewhere";
+const NEW_LOCATION: &str = "/elsewhere";
 
-/// A log of 120 blocks in several segments.
+/// Creates a log of 120 blocks in several segments.
 fn filled(disk: &FaultyDisk) -> (BlockLog, Vec<Block>) {
     let (mut log, _) = open(disk, SEGMENT_BYTES).expect("a new log");
     let blocks = group(0, 120, 3);
@@ -27,7 +27,7 @@ fn names(disk: &FaultyDisk, dir: &str) -> Vec<String> {
     disk.list(Path::new(dir)).expect("listed")
 }
 
-fn hashes_are_there(log: &BlockLog, blocks: &[Block]) {
+fn assert_hashes(log: &BlockLog, blocks: &[Block]) {
     let hashes = log.header_hashes(0..u64::MAX).expect("hashes");
     assert!(hashes.iter().eq(blocks.iter().map(|block| &block.header_hash)));
 }
@@ -51,27 +51,31 @@ fn archived_blocks_are_read_from_the_archive_and_hashes_without_it() {
     let (mut log, report) = open(&disk, SEGMENT_BYTES).expect("opens");
     assert_eq!(report.segments, segments);
     assert_holds(&log, &blocks, "opened again");
-    append(&mut log, &group(120, 2, 3)).expect("goes on");
+    append(&mut log, &group(120, 2, 3)).expect("appends still work");
     let cut = log.truncate_after(Some(done.below - 2));
-    assert!(matches!(cut, Err(TruncateError::Read(_))), "what is archived is final");
+    assert!(matches!(cut, Err(TruncateError::Read(_))), "archived blocks cannot be truncated");
     drop(log);
 
-    // The archive has moved, and nobody has told the log.
-    disk.create_dir_all(Path::new(NEW_PLACE)).expect("created");
+    // Move the archive without updating the log.
+    disk.create_dir_all(Path::new(NEW_LOCATION)).expect("created");
     for name in names(&disk, ARCHIVE) {
-        disk.rename(&Path::new(ARCHIVE).join(&name), &Path::new(NEW_PLACE).join(&name)).unwrap();
+        disk.rename(&Path::new(ARCHIVE).join(&name), &Path::new(NEW_LOCATION).join(&name)).unwrap();
     }
     let (log, _) = open(&disk, SEGMENT_BYTES).expect("opens without the archive");
-    assert!(matches!(log.read(5), Err(ReadError::Away { height: 5, .. })), "{:?}", log.read(5));
+    assert!(
+        matches!(log.read(5), Err(ReadError::ArchiveUnavailable { height: 5, .. })),
+        "{:?}",
+        log.read(5)
+    );
     let all = [blocks, group(120, 2, 3)].concat();
-    hashes_are_there(&log, &all);
-    let found = log.preparer().find_archived(Path::new(NEW_PLACE)).expect("told");
+    assert_hashes(&log, &all);
+    let found = log.preparer().relocate_archive(Path::new(NEW_LOCATION)).expect("told");
     assert_eq!(found, done.segments);
-    assert_holds(&log, &all, "from the new place");
+    assert_holds(&log, &all, "from the new location");
 }
 
 #[test]
-fn dropped_blocks_are_named_and_their_hashes_stay() {
+fn dropped_blocks_are_reported_and_their_hashes_remain() {
     let disk = FaultyDisk::new(2);
     let (log, blocks) = filled(&disk);
     let done = log.preparer().archive(60, None, &|| true).expect("dropped");
@@ -79,7 +83,7 @@ fn dropped_blocks_are_named_and_their_hashes_stay() {
         assert!(matches!(log.read(7), Err(ReadError::Dropped { height: 7 })), "{:?}", log.read(7));
         let first = log.read(done.below).expect("read");
         assert_eq!(first.as_ref(), Some(&blocks[done.below as usize].bytes));
-        hashes_are_there(log, &blocks);
+        assert_hashes(log, &blocks);
     };
     check(&log);
     drop(log);
@@ -87,7 +91,7 @@ fn dropped_blocks_are_named_and_their_hashes_stay() {
 }
 
 #[test]
-fn an_archive_is_for_one_log_alone() {
+fn an_archive_cannot_be_shared_between_logs() {
     let disk = FaultyDisk::new(4);
     let (log, blocks) = filled(&disk);
     log.preparer().archive(60, Some(Path::new(ARCHIVE)), &|| true).expect("archived");
@@ -98,8 +102,8 @@ fn an_archive_is_for_one_log_alone() {
             .expect("opens");
     group(0, 120, 9).chunks(3).for_each(|some| append(&mut second, some).expect("appended"));
     let foreign = second.preparer().archive(60, Some(Path::new(ARCHIVE)), &|| true);
-    assert!(matches!(foreign, Err(ArchiveError::Foreign(_))), "{foreign:?}");
-    // The directory of a log that is open, its own or another's, is no archive.
+    assert!(matches!(foreign, Err(ArchiveError::SegmentMismatch(_))), "{foreign:?}");
+    // The directory of an open log, whether its own or another, cannot be an archive.
     for log in [&log, &second] {
         let taken = log.preparer().archive(100, Some(other), &|| true);
         assert!(matches!(taken, Err(ArchiveError::InUse(_))), "{taken:?}");
@@ -109,7 +113,7 @@ fn an_archive_is_for_one_log_alone() {
 }
 
 #[test]
-fn a_damaged_stand_in_and_a_missing_end_are_refused() {
+fn a_corrupt_stub_and_a_missing_last_segment_are_rejected() {
     let disk = FaultyDisk::new(3);
     let (log, _) = filled(&disk);
     let relative = log.preparer().archive(100, Some(Path::new("archive")), &|| true);
@@ -124,14 +128,14 @@ fn a_damaged_stand_in_and_a_missing_end_are_refused() {
     let error = open(&disk, SEGMENT_BYTES).map(|_| ()).expect_err("the end is missing");
     assert!(matches!(error, OpenError::MissingLastSegment { .. }), "{error}");
     disk.rename(Path::new("/aside"), &last).unwrap();
-    let stand_in = disk.open(&segment_path(0).with_extension("arc")).expect("a stand-in");
-    stand_in.write_all_at(&[0xff], 600).unwrap();
+    let stub = disk.open(&segment_path(0).with_extension("arc")).expect("a stub");
+    stub.write_all_at(&[0xff], 600).unwrap();
     let error = open(&disk, SEGMENT_BYTES).map(|_| ()).expect_err("damaged");
     assert!(matches!(error, OpenError::Corrupt { .. }), "{error}");
 }
 
 #[test]
-fn no_crash_on_the_way_to_the_archive_loses_a_block() {
+fn no_crash_during_archiving_loses_a_block() {
     let (mut interrupted, mut half_way) = (0, 0);
     for seed in 0..600 {
         let mut rng = SeededRng::new(seed);

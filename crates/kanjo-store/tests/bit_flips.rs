@@ -1,4 +1,5 @@
-//! No single flipped bit drops or alters an acknowledged block: it is refused or read right.
+//! No single bit flip silently drops or alters an acknowledged block: it is either detected or
+//! harmless.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 mod common;
@@ -10,7 +11,7 @@ use std::path::Path;
 
 const SEGMENT_BYTES: u64 = 4 * 1_024;
 
-/// Two segments, the first sealed with a sidecar; the blocks include one that is all zeros.
+/// Creates two segments, the first sealed and with a sidecar. One block is all zeros.
 fn small_log() -> (FaultyDisk, Vec<Block>) {
     let disk = FaultyDisk::new(0);
     let (mut log, _) = open(&disk, SEGMENT_BYTES).unwrap();
@@ -28,8 +29,8 @@ fn small_log() -> (FaultyDisk, Vec<Block>) {
     (disk, blocks)
 }
 
-/// The same, but truncated on the way: inside the segment that is sealed, at its end, and in
-/// the last one. Superseded frames lie among the others in both.
+/// Creates two segments with truncations inside the sealed one, at its end, and in the last one, so
+/// that both contain superseded frames.
 fn truncated_log() -> (FaultyDisk, Vec<Block>) {
     let disk = FaultyDisk::new(0);
     let (mut log, _) = open(&disk, SEGMENT_BYTES).unwrap();
@@ -48,7 +49,7 @@ fn truncated_log() -> (FaultyDisk, Vec<Block>) {
     add(&mut log, 0, &[300, 200, 0, 100]);
     add(&mut log, 2, &[50, 500, 60]);
     add(&mut log, 4, &[400, 70, 80]);
-    // Does not fit: the segment is sealed below what its last frame said.
+    // This group does not fit, so the segment is sealed below its last frame's end height.
     add(&mut log, 5, &[900, 500]);
     add(&mut log, 6, &[10, 600]);
     add(&mut log, 7, &[300]);
@@ -69,7 +70,7 @@ fn logs() -> [(FaultyDisk, Vec<Block>); 2] {
 struct Outcomes {
     refused_at_open: u64,
     refused_at_read: u64,
-    read_right: u64,
+    read_correctly: u64,
 }
 
 fn check_one(disk: &FaultyDisk, blocks: &[Block], outcomes: &mut Outcomes, context: &str) {
@@ -92,7 +93,7 @@ fn check_one(disk: &FaultyDisk, blocks: &[Block], outcomes: &mut Outcomes, conte
     if refused {
         outcomes.refused_at_read += 1;
     } else {
-        outcomes.read_right += 1;
+        outcomes.read_correctly += 1;
     }
 }
 
@@ -111,7 +112,7 @@ fn flip_every_bit(disk: &FaultyDisk, path: &Path, blocks: &[Block]) -> Outcomes 
 }
 
 #[test]
-fn any_flipped_bit_of_the_last_segment_is_refused_or_read_right() {
+fn any_bit_flip_in_the_last_segment_is_detected_or_harmless() {
     for (disk, blocks) in logs() {
         let mut last = disk.files();
         last.retain(|path| path.extension().is_some_and(|e| e == "seg"));
@@ -119,15 +120,15 @@ fn any_flipped_bit_of_the_last_segment_is_refused_or_read_right() {
         let outcomes = flip_every_bit(&disk, &path, &blocks);
         let bytes = disk.get(&path).unwrap();
         let used = bytes.chunks(512).filter(|s| s.iter().any(|b| *b != 0)).count();
-        // Every bit of every frame is refused; bits of blank space and behind the header are
-        // not. Superseded frames are no exception: what follows them rests on them.
+        // A flip in any frame is detected, including superseded frames, which the hash chain
+        // covers. Flips in blank space and in the segment header's padding are harmless.
         assert_eq!(outcomes.refused_at_open, (used as u64 - 1) * 4_096 + 112 * 8, "{outcomes:?}");
         assert_eq!(outcomes.refused_at_read, 0, "{outcomes:?}");
     }
 }
 
 #[test]
-fn any_flipped_bit_of_a_sealed_segment_is_refused_or_read_right() {
+fn any_bit_flip_in_a_sealed_segment_is_detected_or_harmless() {
     for (disk, blocks) in logs() {
         let outcomes = flip_every_bit(&disk, &segment_path(0), &blocks);
         assert!(outcomes.refused_at_read > 0 && outcomes.refused_at_open > 0, "{outcomes:?}");
@@ -135,7 +136,7 @@ fn any_flipped_bit_of_a_sealed_segment_is_refused_or_read_right() {
 }
 
 #[test]
-fn any_flipped_bit_of_a_sealed_segment_without_sidecar_is_refused_or_read_right() {
+fn any_bit_flip_in_a_sealed_segment_without_sidecar_is_detected_or_harmless() {
     for (disk, blocks) in logs() {
         kanjo_store::disk::Disk::remove(&disk, &sidecar_path(0)).unwrap();
         let outcomes = flip_every_bit(&disk.snapshot(), &segment_path(0), &blocks);
@@ -145,16 +146,16 @@ fn any_flipped_bit_of_a_sealed_segment_without_sidecar_is_refused_or_read_right(
 }
 
 #[test]
-fn any_flipped_bit_of_a_sidecar_is_rebuilt_and_read_right() {
+fn any_bit_flip_in_a_sidecar_causes_a_rebuild() {
     for (disk, blocks) in logs() {
         let outcomes = flip_every_bit(&disk, &sidecar_path(0), &blocks);
         assert_eq!(outcomes.refused_at_open + outcomes.refused_at_read, 0, "{outcomes:?}");
     }
 }
 
-/// In turn: the segment that becomes the last by a truncation is damaged.
+/// Corrupts each byte of the segment that a truncation reactivates.
 #[test]
-fn any_flipped_bit_of_a_segment_that_becomes_active_again_is_refused_or_harmless() {
+fn any_bit_flip_in_a_reactivated_segment_is_detected_or_harmless() {
     let (disk, blocks) = truncated_log();
     let (mut refused, mut harmless) = (0, 0);
     for offset in 0..SEGMENT_BYTES {
@@ -179,7 +180,7 @@ fn any_flipped_bit_of_a_segment_that_becomes_active_again_is_refused_or_harmless
 }
 
 #[test]
-fn a_bit_flipped_on_the_way_from_the_disk_never_cuts_or_alters() {
+fn a_transient_bit_flip_on_read_never_truncates_or_alters_the_log() {
     let (disk, blocks) = small_log();
     let mut outcomes = Outcomes::default();
     for skip in 0..40 {
@@ -188,10 +189,10 @@ fn a_bit_flipped_on_the_way_from_the_disk_never_cuts_or_alters() {
             let disk = disk.snapshot().crash(seed);
             disk.inject(Fault::FlipOnRead, skip);
             check_one(&disk, &blocks, &mut outcomes, &format!("read {skip}, seed {seed}"));
-            // The disk itself is whole: opened again, everything is there.
+            // The stored data is intact, so reopening finds everything.
             let mut again = Outcomes::default();
             check_one(&disk.snapshot(), &blocks, &mut again, &format!("after read {skip}"));
-            assert_eq!(again.read_right, 1);
+            assert_eq!(again.read_correctly, 1);
         }
     }
 }

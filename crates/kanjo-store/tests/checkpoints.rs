@@ -1,10 +1,10 @@
-//! Checkpoints: a damaged one is reported and its predecessor used; a crash leaves the old.
+//! Checkpoints: retention, fallback after corruption, crash safety and incremental checkpoints.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
 
 mod common;
 
 use common::CHAIN;
-use kanjo_store::checkpoint::{CheckpointStore, Part, Payload};
+use kanjo_store::checkpoint::{CheckpointStore, Payload, PayloadKind};
 use kanjo_store::disk::Disk;
 use kanjo_store::faults::{Fault, FaultyDisk, SeededRng};
 use std::io::{self, Read as _};
@@ -55,7 +55,7 @@ fn the_newest_two_are_kept_for_each_partition() {
 }
 
 #[test]
-fn a_damaged_checkpoint_falls_back_to_the_one_before_and_is_named() {
+fn a_corrupt_checkpoint_is_reported_and_the_previous_one_is_used() {
     let disk = FaultyDisk::new(0);
     let checkpoints = store(&disk);
     write(&checkpoints, 1, 10);
@@ -115,7 +115,7 @@ fn a_foreign_checkpoint_is_rejected() {
 }
 
 #[test]
-fn a_failed_write_leaves_the_earlier_one_and_no_litter() {
+fn a_failed_write_keeps_the_previous_checkpoint_and_leaves_no_files() {
     let disk = FaultyDisk::new(0);
     let checkpoints = store(&disk);
     write(&checkpoints, 1, 10);
@@ -160,15 +160,15 @@ fn a_written_checkpoint_survives_any_crash() {
 }
 
 #[test]
-fn a_whole_checkpoint_that_the_caller_cannot_read_gives_way_to_the_one_before() {
+fn an_undecodable_payload_falls_back_to_the_previous_checkpoint() {
     let disk = FaultyDisk::new(0);
     let checkpoints = store(&disk);
-    // Longer than the pieces in which files are read.
+    // The payloads are larger than the read buffer.
     for (height, first) in [(10, b'a'), (20, b'b'), (30, b'c')] {
         let payload = vec![first; 600_000];
         checkpoints.write(1, height, None, &mut |out| out.write_all(&payload)).unwrap();
     }
-    let take = |payload: &mut Payload<'_>, _: Part<_>| {
+    let take = |payload: &mut Payload<'_>, _: PayloadKind<_>| {
         let mut bytes = vec![0; 600_000];
         payload.read_exact(&mut bytes)?;
         match bytes.first() {
@@ -180,28 +180,28 @@ fn a_whole_checkpoint_that_the_caller_cannot_read_gives_way_to_the_one_before() 
     let checkpoint = loaded.checkpoint.unwrap();
     assert_eq!((checkpoint.height, checkpoint.payload), (20, vec![b'b'; 600_000]));
     assert!(loaded.rejected[0].reason.contains("cannot be read"));
-    // Nor is one taken of which something is left.
+    // A payload that is not fully consumed is rejected too.
     let loaded = checkpoints.read_at_most(1, 20, |payload, _| payload.read_exact(&mut [0; 5]));
     let loaded = loaded.unwrap();
     assert!(loaded.checkpoint.is_none());
     assert!(loaded.rejected[0].reason.contains("599995 bytes follow"));
 }
 
-/// A checkpoint with its height as payload, on a whole one if there is a `base`.
-fn write_on(store: &CheckpointStore, height: u64, base: Option<u64>) -> bool {
+/// Writes a checkpoint whose payload is its height; incremental if `base` is given.
+fn write_with_base(store: &CheckpointStore, height: u64, base: Option<u64>) -> bool {
     store.write(1, height, base, &mut |out| out.write_all(&height.to_le_bytes())).is_ok()
 }
 
-/// The newest good one, and what it builds on.
-fn read_on(store: &CheckpointStore) -> (u64, Vec<u64>) {
-    let take = |payload: &mut Payload<'_>, part: Part<Vec<u64>>| {
+/// Returns the newest valid checkpoint's height, and the payloads of its base and itself.
+fn read_with_base(store: &CheckpointStore) -> (u64, Vec<u64>) {
+    let take = |payload: &mut Payload<'_>, part: PayloadKind<Vec<u64>>| {
         let mut height = [0; 8];
         payload.read_exact(&mut height[..7])?;
         let mut all = match part {
-            // The rest of it is left.
-            Part::Base(_) => return Ok(vec![u64::from_le_bytes(height)]),
-            Part::Newer(base) => base,
-            Part::Whole(_) => Vec::new(),
+            // Leave the rest of the base unread.
+            PayloadKind::Base(_) => return Ok(vec![u64::from_le_bytes(height)]),
+            PayloadKind::Incremental(base) => base,
+            PayloadKind::Full(_) => Vec::new(),
         };
         payload.read_exact(&mut height[7..])?;
         all.push(u64::from_le_bytes(height));
@@ -212,49 +212,49 @@ fn read_on(store: &CheckpointStore) -> (u64, Vec<u64>) {
 }
 
 #[test]
-fn what_newer_checkpoints_build_on_is_kept_and_read_as_long_as_they_are() {
+fn a_base_is_retained_as_long_as_its_incremental_checkpoints() {
     let disk = FaultyDisk::new(0);
     let checkpoints = store(&disk);
-    assert!(!write_on(&checkpoints, 20, Some(10)), "there is none to build on");
-    assert!(write_on(&checkpoints, 10, None));
+    assert!(!write_with_base(&checkpoints, 20, Some(10)), "the base does not exist");
+    assert!(write_with_base(&checkpoints, 10, None));
     for height in [20, 30, 40] {
-        assert!(write_on(&checkpoints, height, Some(10)));
+        assert!(write_with_base(&checkpoints, height, Some(10)));
     }
-    assert!(!write_on(&checkpoints, 50, Some(40)), "only a whole one can be built on");
-    assert_eq!(read_on(&store(&disk)), (40, vec![10, 40]));
-    assert_eq!(checkpoints.list(), [(1, 30), (1, 40)], "10 is there for their sake");
+    assert!(!write_with_base(&checkpoints, 50, Some(40)), "the base must be a full checkpoint");
+    assert_eq!(read_with_base(&store(&disk)), (40, vec![10, 40]));
+    assert_eq!(checkpoints.list(), [(1, 30), (1, 40)], "10 is only a base");
     assert_eq!(disk.files().len(), 3);
-    assert!(write_on(&checkpoints, 50, None));
-    assert_eq!(read_on(&store(&disk)), (50, vec![50]));
-    assert_eq!(disk.files().len(), 3, "40 still builds on 10");
-    assert!(write_on(&checkpoints, 60, Some(50)));
+    assert!(write_with_base(&checkpoints, 50, None));
+    assert_eq!(read_with_base(&store(&disk)), (50, vec![50]));
+    assert_eq!(disk.files().len(), 3, "40 is still based on 10");
+    assert!(write_with_base(&checkpoints, 60, Some(50)));
     assert_eq!(disk.files().len(), 2);
-    // One that says that it builds on another than its name does.
+    // A checkpoint whose content names a different base than its file name.
     let name =
         |base| Path::new("data/checkpoints").join(format!("p00001-{:020}-{base:020}.ckpt", 60));
     disk.put(&name(40), &disk.get(&name(50)).unwrap()).unwrap();
     disk.remove(&name(50)).unwrap();
-    assert_eq!(read_on(&store(&disk)), (50, vec![50]));
+    assert_eq!(read_with_base(&store(&disk)), (50, vec![50]));
 }
 
 #[test]
-fn a_damaged_base_takes_those_that_build_on_it_along() {
+fn a_corrupt_base_invalidates_its_incremental_checkpoints() {
     let disk = FaultyDisk::new(0);
     let checkpoints = store(&disk);
-    assert!(write_on(&checkpoints, 10, None) && write_on(&checkpoints, 20, None));
-    assert!(write_on(&checkpoints, 30, Some(20)));
+    assert!(write_with_base(&checkpoints, 10, None) && write_with_base(&checkpoints, 20, None));
+    assert!(write_with_base(&checkpoints, 30, Some(20)));
     disk.flip(&path(1, 20), 60, 1).unwrap();
     let loaded = checkpoints.load(1).unwrap();
     assert_eq!((loaded.checkpoint, loaded.rejected.len()), (None, 2));
     assert_eq!(loaded.rejected[0].path, path(1, 20), "the damaged file is named");
-    assert!(!write_on(&checkpoints, 40, Some(20)), "nothing more builds on it");
-    assert!(write_on(&checkpoints, 40, None));
+    assert!(!write_with_base(&checkpoints, 40, Some(20)), "a corrupt base is not reused");
+    assert!(write_with_base(&checkpoints, 40, None));
     assert_eq!(checkpoints.list(), [(1, 40)]);
-    assert_eq!(disk.files().len(), 1, "damaged files go");
+    assert_eq!(disk.files().len(), 1, "corrupt files are removed");
 }
 
 #[test]
-fn the_system_forgets_what_is_not_read_again_and_nothing_that_is() {
+fn only_data_that_is_not_read_again_is_evicted_from_the_page_cache() {
     const MIB: u64 = 1 << 20;
     let disk = FaultyDisk::new(0);
     let checkpoints = store(&disk);
@@ -263,17 +263,17 @@ fn the_system_forgets_what_is_not_read_again_and_nothing_that_is() {
             |out: &mut dyn io::Write| io::copy(&mut io::repeat(7).take(bytes), out).map(drop);
         checkpoints.write(1, height, base, &mut fill).unwrap();
     };
-    let take = |payload: &mut Payload<'_>, part: Part<u64>| {
-        let wanted = if matches!(part, Part::Base(_)) { MIB } else { u64::MAX };
+    let take = |payload: &mut Payload<'_>, part: PayloadKind<u64>| {
+        let wanted = if matches!(part, PayloadKind::Base(_)) { MIB } else { u64::MAX };
         io::copy(&mut payload.take(wanted), &mut io::sink())
     };
     write(10, None, 6 * MIB);
     checkpoints.read_at_most(1, 10, take).unwrap().checkpoint.unwrap();
-    assert!(disk.forgotten().is_empty(), "rows may stay anywhere in a whole one");
+    assert!(disk.evictions().is_empty(), "a full checkpoint stays cached");
     write(20, Some(10), 4 * MIB);
     checkpoints.read_at_most(1, 20, take).unwrap().checkpoint.unwrap();
-    let [(from, bytes), newer] = disk.forgotten()[..] else { panic!("{:?}", disk.forgotten()) };
-    assert!((MIB + 56..2 * MIB).contains(&from), "what was taken of the base stays");
+    let [(from, bytes), newer] = disk.evictions()[..] else { panic!("{:?}", disk.evictions()) };
+    assert!((MIB + 56..2 * MIB).contains(&from), "the part that was read stays cached");
     assert_eq!(from + bytes, disk.get(&path(1, 10)).unwrap().len() as u64);
     assert!(newer.0 == 0 && newer.1 > 4 * MIB);
 }

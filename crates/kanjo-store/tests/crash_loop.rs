@@ -1,4 +1,5 @@
-//! Run, crash at a random point, reopen, check, go on: nothing acknowledged may be lost.
+//! Crash loop: append, crash at a random point, reopen, check and repeat. No acknowledged block may
+//! be lost.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 mod common;
@@ -12,19 +13,20 @@ const SEEDS: u64 = 2_000;
 const CRASHES_PER_SEED: u64 = 6;
 const SEGMENT_BYTES: u64 = 8 * 1_024;
 
-/// What the test knows of the log.
+/// The expected state of the log.
 #[derive(Default)]
 struct Model {
     acknowledged: Vec<Block>,
-    /// Sent but not acknowledged: may be there whole after a crash, or not at all.
+    /// Written but unacknowledged: after a crash, either all of it is present or none.
     in_doubt: Vec<Block>,
-    seen: Seen,
+    coverage: Coverage,
 }
 
-/// What the loop has met: it must meet all of it, or it tests less than it claims.
+/// Counts of the cases that the loop has hit. Each must occur, or the test is weaker than it
+/// claims.
 #[derive(Debug, Default)]
-struct Seen {
-    cut: u64,
+struct Coverage {
+    torn_discarded: u64,
     kept_whole: u64,
     dropped: u64,
     disk_full: u64,
@@ -46,17 +48,17 @@ fn plan_faults(disk: &FaultyDisk, rng: &mut SeededRng) {
     }
 }
 
-/// Appends until something fails or enough is done.
+/// Reopens the log, checks it, and appends until a failure or a random limit.
 fn run(disk: &FaultyDisk, model: &mut Model, rng: &mut SeededRng, context: &str) {
     let (mut log, report) = match open(disk, SEGMENT_BYTES) {
         Ok(opened) => opened,
-        // Only I/O may fail here: a crash or fault during the opening itself.
+        // Only I/O errors are allowed here, from a crash or fault during the open itself.
         Err(kanjo_store::log::OpenError::Io { .. }) => return,
         Err(error) => panic!("{context}: {error}"),
     };
-    settle(model, log.next_height(), context);
-    model.seen.cut += u64::from(report.truncated_bytes > 0);
-    model.seen.segments_max = model.seen.segments_max.max(report.segments);
+    reconcile(model, log.next_height(), context);
+    model.coverage.torn_discarded += u64::from(report.truncated_bytes > 0);
+    model.coverage.segments_max = model.coverage.segments_max.max(report.segments);
     assert_holds(&log, &model.acknowledged, context);
     plan_faults(disk, rng);
     for _ in 0..rng.below(25) {
@@ -68,9 +70,9 @@ fn run(disk: &FaultyDisk, model: &mut Model, rng: &mut SeededRng, context: &str)
         match append(&mut log, &blocks) {
             Ok(()) => model.acknowledged.extend(blocks),
             Err(AppendError::DiskFull { .. }) => {
-                assert!(!log.is_poisoned(), "{context}: a full disk must pass");
+                assert!(!log.is_poisoned(), "{context}: a full disk must not poison the log");
                 disk.set_space(None);
-                model.seen.disk_full += 1;
+                model.coverage.disk_full += 1;
             }
             Err(error) => {
                 assert!(matches!(error, AppendError::Io { .. }), "{context}: {error}");
@@ -84,27 +86,27 @@ fn run(disk: &FaultyDisk, model: &mut Model, rng: &mut SeededRng, context: &str)
     }
 }
 
-/// After a crash the group in doubt is there whole, or not at all.
-fn settle(model: &mut Model, next_height: u64, context: &str) {
+/// Checks that the in-doubt group survived entirely or not at all, and updates the model.
+fn reconcile(model: &mut Model, next_height: u64, context: &str) {
     let acknowledged = model.acknowledged.len() as u64;
     let in_doubt = std::mem::take(&mut model.in_doubt);
     if next_height != acknowledged {
         let whole = acknowledged + in_doubt.len() as u64;
         assert_eq!(next_height, whole, "{context}: acknowledged {acknowledged}");
         model.acknowledged.extend(in_doubt);
-        model.seen.kept_whole += 1;
+        model.coverage.kept_whole += 1;
     } else if !in_doubt.is_empty() {
-        model.seen.dropped += 1;
+        model.coverage.dropped += 1;
     }
 }
 
 #[test]
 fn acknowledged_blocks_survive_any_crash() {
-    let mut seen = Seen::default();
+    let mut seen = Coverage::default();
     for seed in 0..SEEDS {
         let mut rng = SeededRng::new(seed);
         let mut disk = FaultyDisk::new(seed);
-        let mut model = Model { seen, ..Model::default() };
+        let mut model = Model { coverage: seen, ..Model::default() };
         for round in 0..CRASHES_PER_SEED {
             let context = format!("seed {seed}, round {round}");
             run(&disk, &mut model, &mut rng, &context);
@@ -115,17 +117,17 @@ fn acknowledged_blocks_survive_any_crash() {
         }
         let context = format!("seed {seed}, at the end");
         let (log, _) = open(&disk, SEGMENT_BYTES).expect(&context);
-        settle(&mut model, log.next_height(), &context);
+        reconcile(&mut model, log.next_height(), &context);
         assert_holds(&log, &model.acknowledged, &context);
-        seen = model.seen;
+        seen = model.coverage;
         seen.blocks += model.acknowledged.len() as u64;
     }
-    assert!(seen.cut > 200 && seen.kept_whole > 200 && seen.dropped > 200, "{seen:?}");
+    assert!(seen.torn_discarded > 200 && seen.kept_whole > 200 && seen.dropped > 200, "{seen:?}");
     assert!(seen.disk_full > 200 && seen.segments_max > 10 && seen.blocks > 50_000, "{seen:?}");
 }
 
 #[test]
-fn bytes_left_in_the_page_cache_by_a_failed_sync_are_saved_or_gone_but_never_half_trusted() {
+fn data_visible_after_a_failed_fsync_is_made_durable_on_open() {
     for seed in 0..300 {
         let mut disk = FaultyDisk::new(seed);
         let first = group(0, 2, seed);
@@ -136,14 +138,14 @@ fn bytes_left_in_the_page_cache_by_a_failed_sync_are_saved_or_gone_but_never_hal
             disk.inject_on(Fault::FailSync, ".seg", 0);
             append(&mut log, &second).unwrap_err();
         }
-        // The process dies, the machine does not: the second group is visible but not durable.
+        // Only the process dies, so the second group is visible but not durable.
         disk = disk.kill_process();
         let seen = {
             let (log, _) = open(&disk, 64 * 1_024).unwrap();
             log.next_height()
         };
         assert_eq!(seen, 4);
-        // It was seen, so it may have been voted on: now the power goes, and it must stay.
+        // The group was read and may have been voted on, so it must survive a power failure.
         disk = disk.crash(seed);
         let (log, _) = open(&disk, 64 * 1_024).unwrap();
         assert_holds(&log, &[first, second].concat(), &format!("seed {seed}"));

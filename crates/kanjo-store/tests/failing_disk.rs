@@ -1,4 +1,4 @@
-//! Full disks, failed syncs, short writes: what the log does when the disk does not.
+//! The log under disk faults: full disks, failed fsyncs, short writes and failed reads.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
 
 mod common;
@@ -21,7 +21,7 @@ fn fill(log: &mut BlockLog, blocks: &mut Vec<Block>) -> AppendError {
 }
 
 #[test]
-fn a_full_disk_is_an_error_before_anything_is_written_and_passes() {
+fn a_full_disk_fails_before_writing_and_is_recoverable() {
     let disk = FaultyDisk::new(1);
     disk.set_space(Some(3 * SEGMENT_BYTES + 100));
     let (mut log, _) = open(&disk, SEGMENT_BYTES).unwrap();
@@ -44,7 +44,7 @@ fn a_full_disk_is_an_error_before_anything_is_written_and_passes() {
 }
 
 #[test]
-fn a_prepared_segment_lets_appends_go_on_when_the_disk_is_full() {
+fn a_prepared_segment_allows_appends_on_a_full_disk() {
     let disk = FaultyDisk::new(2);
     let (mut log, _) = open(&disk, SEGMENT_BYTES).unwrap();
     assert_eq!(log.headroom(), 0);
@@ -90,7 +90,10 @@ fn a_failed_sync_of_the_directory_poisons_the_log() {
     let (mut log, _) = open(&disk, SEGMENT_BYTES).unwrap();
     disk.inject(Fault::FailSyncDir, 0);
     let error = append(&mut log, &group(0, 1, 1)).unwrap_err();
-    assert!(matches!(error, AppendError::Io { what: "sync the name of", .. }), "{error}");
+    assert!(
+        matches!(error, AppendError::Io { what: "sync the directory entry of", .. }),
+        "{error}"
+    );
     assert!(log.is_poisoned());
 }
 
@@ -123,7 +126,7 @@ fn short_writes_are_continued() {
 }
 
 #[test]
-fn a_failed_read_says_so_and_the_next_one_succeeds() {
+fn a_failed_read_is_reported_and_a_retry_succeeds() {
     let disk = FaultyDisk::new(7);
     let (mut log, _) = open(&disk, SEGMENT_BYTES).unwrap();
     let blocks = group(0, 2, 1);

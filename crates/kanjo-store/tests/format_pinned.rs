@@ -1,5 +1,5 @@
-//! The formats, pinned by hash: if one of these fails, data written by earlier releases may no
-//! longer be readable. Raise the version and keep reading the old one, or undo the change.
+//! Pins the on-disk formats by hash. A failure means that data from earlier releases may be
+//! unreadable: either revert the change, or bump the format version and keep reading the old one.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
 
 mod common;
@@ -24,7 +24,8 @@ fn small_log() -> FaultyDisk {
     disk
 }
 
-/// Frames that go back: inside the segment, and just before it is sealed, at height 4.
+/// Creates a log with superseding frames: one inside the segment, and one that starts the next
+/// segment at height 4.
 fn truncated_log() -> FaultyDisk {
     let disk = FaultyDisk::new(0);
     let (mut log, _) = open(&disk, 4_096).unwrap();
@@ -37,7 +38,7 @@ fn truncated_log() -> FaultyDisk {
     disk
 }
 
-/// A slot file with a record of one sector and one of three.
+/// Returns a slot file with a one-sector record and a three-sector record.
 fn slot_file() -> Vec<u8> {
     let disk = FaultyDisk::new(0);
     let (mut slots, _) = SlotFile::open(Arc::new(disk.clone()), Path::new("v/vote")).unwrap();
@@ -70,7 +71,7 @@ fn the_sidecar_format_is_unchanged() {
 }
 
 #[test]
-fn frames_that_go_back_are_unchanged() {
+fn the_format_of_superseding_frames_is_unchanged() {
     let disk = truncated_log();
     assert!(disk.files().contains(&segment_path(4)));
     assert_eq!(

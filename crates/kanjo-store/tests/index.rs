@@ -1,8 +1,9 @@
-//! The index: found is what was recorded, and whatever happens to it, it can be rebuilt.
+//! The secondary index: lookups return what was recorded, and a damaged index can always be
+//! rebuilt.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
 
 use kanjo_store::faults::SeededRng;
-use kanjo_store::index::{Index, IndexEntry, IndexError, RowPlace};
+use kanjo_store::index::{Index, IndexEntry, IndexError, RowLocation};
 use std::path::{Path, PathBuf};
 
 fn id(n: u64) -> [u8; 32] {
@@ -44,7 +45,7 @@ fn entries_are_found_before_and_after_they_reach_the_disk() {
         }
         assert_eq!(index.indexed_height(), Some(24));
         assert_finds(&index, 5..25, 10);
-        // Dropped without a flush: as after a kill.
+        // Drop without a flush, as if the process were killed.
     }
     let index = Index::open(&path).unwrap();
     assert_eq!(index.next_height(), Some(22), "what was flushed at 21 is there");
@@ -56,9 +57,9 @@ fn entries_are_found_before_and_after_they_reach_the_disk() {
 }
 
 #[test]
-fn an_index_closed_amid_a_merge_lacks_nothing() {
+fn closing_during_a_compaction_loses_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    // Runs are merged when there are 32; the last flush leaves a merge no time to end.
+    // Compaction starts at 32 runs, so the index is closed while one is in flight.
     for round in 0..3 {
         let index = Index::open(dir.path()).unwrap();
         assert_finds(&index, 0..round * 33, 100);
@@ -81,7 +82,7 @@ fn a_gap_is_refused() {
 }
 
 #[test]
-fn ids_with_one_prefix_are_told_apart() {
+fn ids_with_a_common_prefix_are_distinguished() {
     let dir = tempfile::tempdir().unwrap();
     let index = Index::open(dir.path()).unwrap();
     let with_end = |end: u8| {
@@ -106,7 +107,7 @@ fn wallets_are_listed_page_by_page_from_memory_and_disk() {
     let dir = tempfile::tempdir().unwrap();
     let index = Index::open(dir.path()).unwrap();
     for n in 0..30u8 {
-        // The neighbours' wallets must not show up.
+        // The wallets of adjacent user ids must not appear.
         let entries = [4, 5, 6].map(|user| IndexEntry::WalletOfUser {
             user: [user; 16],
             wallet: [n.wrapping_mul(97); 16],
@@ -147,8 +148,9 @@ fn a_rebuilt_index_starts_from_nothing() {
 }
 
 #[test]
-fn a_damaged_directory_is_an_error_or_an_answer_and_can_be_rebuilt() {
-    // 150 seeds were tried once without a panic; each costs many syncs, so a few remain.
+fn a_corrupt_index_never_panics_and_can_be_rebuilt() {
+    // A one-off run with 150 seeds found no panic. Each seed costs many fsyncs, so only a few run
+    // here.
     for seed in 0..8 {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("index");
@@ -206,16 +208,16 @@ fn row(subject: u8, table: u8, key: u8, position: u32, number: u32) -> IndexEntr
     }
 }
 
-/// All rows of a subject in a table by pages of `limit`: (key, height).
+/// Collects (key, height) of all of a subject's rows in a table, in pages of `limit`.
 fn pages(index: &Index, subject: u8, table: u8, limit: usize) -> Vec<(u8, u64)> {
     let mut found = Vec::new();
-    let mut after: Option<RowPlace> = None;
+    let mut after: Option<RowLocation> = None;
     loop {
         let page = index.rows_of(&[subject; 17], table, limit, after).unwrap();
         assert!(page.len() <= limit);
-        found.extend(page.iter().map(|(place, key)| (key[0], place.height)));
+        found.extend(page.iter().map(|(location, key)| (key[0], location.height)));
         match page.last() {
-            Some((place, _)) => after = Some(*place),
+            Some((location, _)) => after = Some(*location),
             None => return found,
         }
     }
@@ -248,7 +250,7 @@ fn rows_of_a_subject_come_newest_first_page_by_page() {
         }
         check(&index);
     }
-    // As after a kill: the last block was in memory only. Blocks recorded again change nothing.
+    // The last block was never flushed, as after a kill. Recording blocks again is idempotent.
     let index = Index::open(&path).unwrap();
     assert_eq!(pages(&index, 1, 4, 9).len(), 3);
     for (height, block) in (0..).zip(&blocks) {
@@ -260,7 +262,7 @@ fn rows_of_a_subject_come_newest_first_page_by_page() {
 }
 
 #[test]
-fn a_subject_that_comes_up_again_keeps_its_first_place() {
+fn a_recurring_subject_keeps_its_first_location() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("index");
     let blocks = [
@@ -283,11 +285,11 @@ fn a_subject_that_comes_up_again_keeps_its_first_place() {
 }
 
 #[test]
-fn an_index_of_another_layout_is_refused_and_can_be_made_anew() {
+fn an_index_in_another_format_is_rejected_and_can_be_rebuilt() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("index");
     {
-        // As the layout before: progress without a number.
+        // The previous format: progress without a format version.
         let database = fjall::Database::builder(&path).open().unwrap();
         let options = fjall::KeyspaceCreateOptions::default;
         let progress = database.keyspace("progress", options).unwrap();

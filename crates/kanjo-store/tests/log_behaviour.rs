@@ -1,4 +1,5 @@
-//! What is appended is read back, by anyone, at any time; what does not belong is refused.
+//! Basic log behaviour: appended blocks are read back, also concurrently, and invalid files and
+//! appends are rejected.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
 
 mod common;
@@ -16,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 const SEGMENT_BYTES: u64 = 16 * 1_024;
 
-/// A log of several segments.
+/// Creates a log of several segments.
 fn filled(groups: u64) -> (FaultyDisk, Vec<Block>) {
     let disk = FaultyDisk::new(0);
     let (mut log, _) = open(&disk, SEGMENT_BYTES).unwrap();
@@ -57,12 +58,12 @@ fn a_missing_or_damaged_sidecar_is_built_again() {
     }
     let (log, report) = open(&disk, SEGMENT_BYTES).unwrap();
     assert_eq!(report.sidecars_rebuilt, (all.len() - 1).div_ceil(4));
-    assert_holds(&log, &blocks, "sidecars gone");
+    assert_holds(&log, &blocks, "without sidecars");
     log.prepare_next().unwrap();
     drop(log);
     let (log, report) = open(&disk, SEGMENT_BYTES).unwrap();
     assert_eq!(report.sidecars_rebuilt, 0);
-    assert_holds(&log, &blocks, "sidecars back");
+    assert_holds(&log, &blocks, "with rebuilt sidecars");
 }
 
 #[test]
@@ -81,7 +82,7 @@ fn header_hashes_are_read_without_touching_sealed_segments() {
 }
 
 #[test]
-fn a_missing_first_segment_is_named() {
+fn a_missing_first_segment_is_reported() {
     let (disk, _) = filled(60);
     let all = segments(&disk);
     disk.remove(&segment_path(all[0])).unwrap();
@@ -94,7 +95,7 @@ fn a_missing_first_segment_is_named() {
 }
 
 #[test]
-fn a_gap_between_segments_is_named() {
+fn a_gap_between_segments_is_reported() {
     let (disk, _) = filled(60);
     let all = segments(&disk);
     disk.remove(&segment_path(all[2])).unwrap();
@@ -107,7 +108,7 @@ fn a_gap_between_segments_is_named() {
 }
 
 #[test]
-fn a_cut_off_segment_is_refused() {
+fn a_truncated_segment_file_is_refused() {
     let (disk, _) = filled(60);
     let path = segment_path(segments(&disk)[1]);
     let bytes = disk.get(&path).unwrap();
@@ -136,7 +137,8 @@ fn a_segment_of_another_history_is_refused() {
         }
         (disk.snapshot(), ())
     };
-    // The same first height and chain, so only the links between frames can tell.
+    // First height and chain id are the same, so only the frames' hash chain reveals the
+    // difference.
     disk.put(&segment_path(0), &other.get(&segment_path(0)).unwrap()).unwrap();
     disk.remove(&sidecar_path(0)).unwrap();
     assert!(matches!(refusal(&disk), OpenError::Corrupt { .. }));
@@ -149,7 +151,7 @@ fn another_chain_or_version_is_refused() {
     let opened = BlockLog::open(shared, Path::new(DIR), [8; 32], options(SEGMENT_BYTES));
     assert!(matches!(opened.map(|_| ()), Err(OpenError::WrongChain { .. })));
     disk.flip(&segment_path(0), 8, 3).unwrap();
-    assert!(matches!(refusal(&disk), OpenError::UnknownVersion { found: 2, known: 1, .. }));
+    assert!(matches!(refusal(&disk), OpenError::UnknownVersion { found: 2, supported: 1, .. }));
 }
 
 #[test]
@@ -211,11 +213,11 @@ fn a_log_may_begin_at_any_height() {
 }
 
 #[test]
-fn a_payload_that_imitates_frames_fools_nobody() {
+fn a_payload_that_imitates_frames_does_not_confuse_recovery() {
     let disk = FaultyDisk::new(0);
     let (mut log, _) = open(&disk, 1 << 20).unwrap();
     append(&mut log, &group(0, 1, 1)).unwrap();
-    // A block made of copies of a real frame, at every alignment, then torn.
+    // Append a block made of copies of a real frame at every alignment, then tear the write.
     let frame = disk.get(&segment_path(0)).unwrap()[512..1_536].to_vec();
     let mut evil = Vec::new();
     for shift in 0..512 {
@@ -245,7 +247,7 @@ fn readers_see_only_synced_blocks_while_others_append() {
     let (mut log, _) =
         BlockLog::open(Arc::new(RealDisk), &path, CHAIN, options(64 * 1_024)).unwrap();
     let done = AtomicBool::new(false);
-    /// Ends the loops also if the appender panics, so that the test fails instead of hanging.
+    /// Stops the loops even if the appender panics, so that the test fails instead of hanging.
     struct SetOnDrop<'a>(&'a AtomicBool);
     impl Drop for SetOnDrop<'_> {
         fn drop(&mut self) {
@@ -269,7 +271,7 @@ fn readers_see_only_synced_blocks_while_others_append() {
                     let hashes = reader.header_hashes(0..next).unwrap();
                     assert_eq!(hashes.len() as u64, next);
                 }
-                assert!(checked > 100, "the reader has hardly read");
+                assert!(checked > 100, "the reader checked too few blocks");
             });
         }
         let preparer = log.preparer();
@@ -299,7 +301,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn what_is_appended_is_read_back(
+    fn appended_blocks_are_read_back(
         groups in prop::collection::vec(
             prop::collection::vec((any::<[u8; 32]>(), any_bytes()), 1..6),
             1..20,
@@ -333,18 +335,18 @@ proptest! {
 }
 
 #[test]
-fn a_log_whose_room_was_only_reserved_reads_the_same() {
+fn fallocated_segments_behave_like_zero_filled_ones() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("log");
     let open = || BlockLog::open(Arc::new(RealDisk), &path, CHAIN, options(SEGMENT_BYTES)).unwrap();
     let mut blocks = Vec::new();
-    for hurries in [true, false, true] {
+    for catching_up in [true, false, true] {
         let (mut log, report) = open();
-        assert_eq!(report.truncated_bytes, 0, "what was never written is blank");
+        assert_eq!(report.truncated_bytes, 0, "unwritten space reads as blank");
         assert_holds(&log, &blocks, "opened again");
-        log.preparer().hurry(hurries);
+        log.preparer().set_catching_up(catching_up);
         for salt in 0..12 {
-            // Some segments are prepared ahead, some when they are needed.
+            // Some segments are preallocated in advance, others on demand.
             if salt % 3 == 0 {
                 log.prepare_next().unwrap();
             }
@@ -357,9 +359,9 @@ fn a_log_whose_room_was_only_reserved_reads_the_same() {
 }
 
 #[test]
-fn large_frames_leave_memory_but_for_the_newest_and_more_of_them_on_a_node_that_is_behind() {
-    // Mebibytes of each frame, and of those that go.
-    for (hurries, written, expected) in [
+fn old_large_frames_are_evicted_with_a_higher_limit_during_catch_up() {
+    // Sizes in MiB of the frames written and of those evicted.
+    for (catching_up, written, expected) in [
         (false, &[0, 1, 29][..], &[][..]),
         (false, &[0, 1, 29, 4], &[1, 29]),
         (true, &[0, 1, 29, 4], &[]),
@@ -367,17 +369,17 @@ fn large_frames_leave_memory_but_for_the_newest_and_more_of_them_on_a_node_that_
     ] {
         let disk = FaultyDisk::new(1);
         let (mut log, _) = open(&disk, 40 << 20).unwrap();
-        log.preparer().hurry(hurries);
+        log.preparer().set_catching_up(catching_up);
         for (height, size) in (0..).zip(written) {
             append(&mut log, &[Block { bytes: vec![1; size << 20], ..block(height, 0) }]).unwrap();
         }
-        let forgotten: Vec<u64> = disk.forgotten().iter().map(|(_, bytes)| bytes >> 20).collect();
-        assert_eq!(forgotten, expected, "{written:?}, hurries: {hurries}");
+        let evicted: Vec<u64> = disk.evictions().iter().map(|(_, bytes)| bytes >> 20).collect();
+        assert_eq!(evicted, expected, "{written:?}, catching up: {catching_up}");
     }
 }
 
 #[test]
-fn a_file_that_was_opened_through_a_link_is_not_shortened_while_it_has_a_name() {
+fn a_file_opened_through_a_link_is_not_truncated_until_unlinked() {
     use kanjo_store::disk::Disk;
     let dir = tempfile::tempdir().unwrap();
     let (wanted, link) = (dir.path().join("wanted"), dir.path().join("rows.tmp"));
@@ -387,10 +389,10 @@ fn a_file_that_was_opened_through_a_link_is_not_shortened_while_it_has_a_name() 
         make(&wanted, &link).unwrap();
         let file = Disk::open(&RealDisk, &link).unwrap();
         std::fs::remove_file(&link).unwrap();
-        assert!(file.shorten(1).is_err());
+        assert!(file.truncate_unlinked(1).is_err());
         assert_eq!(std::fs::read(&wanted).unwrap(), [7; 64]);
         std::fs::remove_file(&wanted).unwrap();
-        file.shorten(1).unwrap();
+        file.truncate_unlinked(1).unwrap();
         assert_eq!(file.byte_len().unwrap(), 1);
     }
 }

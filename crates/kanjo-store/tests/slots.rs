@@ -1,5 +1,5 @@
-//! The record of a voter: after any crash the newest one acknowledged or a newer one; after
-//! any damage that, or a refusal.
+//! Slot files: after any crash, the last acknowledged record or a newer one is read. After any
+//! corruption, that record is read or an error is returned.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 use kanjo_store::disk::{Disk, RealDisk};
@@ -23,7 +23,7 @@ fn read(disk: &FaultyDisk) -> Result<Option<Vec<u8>>, SlotError> {
     open(disk).map(|(_, record)| record)
 }
 
-/// A record whose content and length follow from its number and the seed.
+/// Returns a pseudo-random record determined by `number` and `seed`.
 fn record(number: u64, seed: u64) -> Vec<u8> {
     let mut rng = SeededRng::new(number ^ (seed << 20));
     let len_max = if rng.below(2) == 0 { 100 } else { PAYLOAD_BYTES_MAX as u64 + 1 };
@@ -32,7 +32,7 @@ fn record(number: u64, seed: u64) -> Vec<u8> {
     (0..len).map(|_| if zeros { 0 } else { rng.next_u64() as u8 }).collect()
 }
 
-/// A file with these records written one after the other.
+/// Returns a disk on which these records were written in order.
 fn written(records: &[Vec<u8>]) -> FaultyDisk {
     let disk = FaultyDisk::new(1);
     let (mut slots, _) = open(&disk).unwrap();
@@ -75,7 +75,7 @@ fn a_record_that_is_too_long_is_refused_and_nothing_is_written() {
 }
 
 #[test]
-fn there_is_one_holder() {
+fn the_file_is_locked_exclusively() {
     let disk = FaultyDisk::new(1);
     let (slots, _) = open(&disk).unwrap();
     assert!(matches!(open(&disk).map(|_| ()), Err(SlotError::Locked { .. })));
@@ -119,7 +119,7 @@ fn a_failed_write_or_sync_poisons_it_until_it_is_opened_again() {
 }
 
 #[test]
-fn what_was_seen_after_a_failed_sync_stays() {
+fn a_record_read_after_a_failed_fsync_is_durable() {
     for seed in 0..200 {
         let disk = FaultyDisk::new(seed);
         let (mut slots, _) = open(&disk).unwrap();
@@ -127,10 +127,10 @@ fn what_was_seen_after_a_failed_sync_stays() {
         disk.inject(Fault::FailSync, 0);
         slots.write(&record(2, seed)).unwrap_err();
         drop(slots);
-        // The process dies, the machine does not: the bytes are in the page cache only.
+        // Only the process dies, so the record exists only in the page cache.
         let disk = disk.kill_process();
         assert_eq!(read(&disk).unwrap().unwrap(), record(2, seed));
-        // It was seen, so it may have been acted on: now the power goes.
+        // The record was read and may have been acted on, so it must survive a power failure.
         assert_eq!(read(&disk.crash(seed)).unwrap().unwrap(), record(2, seed), "seed {seed}");
     }
 }
@@ -146,8 +146,8 @@ fn acknowledged_records_survive_any_crash() {
             let context = format!("seed {seed}, round {round}");
             match open(&disk) {
                 Ok((mut slots, found)) => {
-                    if let Some(doubtful) = in_doubt.take() {
-                        let whole = found.as_ref() == Some(&doubtful);
+                    if let Some(unacknowledged) = in_doubt.take() {
+                        let whole = found.as_ref() == Some(&unacknowledged);
                         assert!(whole || found == acknowledged, "{context}");
                         kept += u64::from(whole);
                         lost += u64::from(!whole);
@@ -182,7 +182,7 @@ fn acknowledged_records_survive_any_crash() {
                 _ => disk.crash(rng.next_u64()),
             };
             if rng.below(8) == 0 {
-                // Dies while opening.
+                // Crash during the next open.
                 disk.crash_after(1 + rng.below(5));
             }
         }
@@ -190,7 +190,7 @@ fn acknowledged_records_survive_any_crash() {
     assert!(kept > 500 && lost > 500 && mixed > 200, "{kept} kept, {lost} lost, {mixed}");
 }
 
-/// Sectors of a file that a write has changed.
+/// Returns the sectors that a write changed.
 fn changed(before: &[u8], after: &[u8]) -> Vec<usize> {
     let pairs = before.chunks(512).zip(after.chunks(512)).enumerate();
     pairs.filter(|(_, (b, a))| a != b).map(|(at, _)| at).collect()
@@ -208,7 +208,7 @@ fn with_subset(before: &[u8], after: &[u8], sectors: &[usize], subset: u32) -> V
 }
 
 #[test]
-fn any_subset_of_the_sectors_of_a_torn_write_gives_way_to_the_record_before() {
+fn any_torn_write_falls_back_to_the_previous_record() {
     for lens in [[0, 1_000, 900], [600, 4_096, 10], [4_096, 3, 4_096], [900, 900, 900], [9, 9, 9]] {
         for count in 0..6usize {
             let record = |n: usize| vec![n as u8 + 1; lens[n % 3]];
@@ -235,7 +235,7 @@ fn any_subset_of_the_sectors_of_a_torn_write_gives_way_to_the_record_before() {
 
 #[test]
 fn sectors_of_two_torn_writes_are_never_put_together() {
-    // The first attempt leaves some sectors, the second, of the same sequence, some others.
+    // Two torn attempts at the same sequence number each leave some sectors.
     let disk = written(&[vec![1; 900], vec![2; 900]]);
     let before = disk.get(path()).unwrap();
     let attempt = |byte: u8| {
@@ -279,7 +279,7 @@ fn any_flipped_bit_is_refused_or_the_newest_record_is_read() {
                     assert_eq!(found, newest, "bit {bit}");
                     right += 1;
                 }
-                Ok(None) => panic!("bit {bit}: forgotten"),
+                Ok(None) => panic!("bit {bit}: the record was lost"),
                 Err(SlotFault::Sector(offset)) => {
                     assert_eq!(offset, bit as u64 / 4_096 * 512);
                     refused += 1;
@@ -326,7 +326,7 @@ fn both_slots_bad_is_an_error_and_the_file_is_left_alone() {
     assert!(matches!(error, SlotError::Damaged { .. }), "{error}");
     assert!(error.to_string().contains("vote is damaged: the sector at byte 512"), "{error}");
     assert_eq!(disk.get(path()).unwrap(), before);
-    // Both torn: no crash does that.
+    // Both slots are torn, which no crash can cause.
     let bytes = written(&[vec![1; 900], vec![2; 900], vec![3; 900], vec![4; 900]]);
     let (old, new) = (written(&[vec![1; 900], vec![2; 900]]).get(path()).unwrap(), bytes);
     let new = new.get(path()).unwrap();
@@ -336,7 +336,7 @@ fn both_slots_bad_is_an_error_and_the_file_is_left_alone() {
 }
 
 #[test]
-fn a_bit_flipped_on_the_way_from_the_disk_is_refused_and_passes() {
+fn a_transient_bit_flip_on_read_is_detected_and_recoverable() {
     let disk = written(&[vec![1; 900], vec![2; 2_000]]);
     let mut refused = 0;
     for seed in 0..300 {
@@ -349,13 +349,13 @@ fn a_bit_flipped_on_the_way_from_the_disk_is_refused_and_passes() {
                 refused += 1;
             }
         }
-        assert_eq!(read(&disk).unwrap().unwrap(), vec![2; 2_000], "the disk itself is whole");
+        assert_eq!(read(&disk).unwrap().unwrap(), vec![2; 2_000], "the stored data is intact");
     }
     assert!(refused > 30, "{refused}");
 }
 
 #[test]
-fn a_file_whose_making_was_interrupted_is_made_again() {
+fn interrupted_creation_is_redone() {
     for seed in 0..20 {
         for step in 1..12 {
             let disk = FaultyDisk::new(seed);
@@ -371,7 +371,10 @@ fn a_file_whose_making_was_interrupted_is_made_again() {
     }
     let disk = FaultyDisk::new(0);
     disk.create(path()).unwrap();
-    assert!(matches!(read(&disk), Err(SlotError::Damaged { .. })), "a file of another making");
+    assert!(
+        matches!(read(&disk), Err(SlotError::Damaged { .. })),
+        "an empty file is not a slot file"
+    );
 }
 
 proptest! {

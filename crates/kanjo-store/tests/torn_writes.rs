@@ -1,4 +1,4 @@
-//! A torn write of an unacknowledged group never keeps the log from opening.
+//! A torn write of an unacknowledged group never prevents the log from opening.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
 
 mod common;
@@ -9,7 +9,8 @@ use kanjo_store::faults::FaultyDisk;
 const SEGMENT_BYTES: u64 = 16 * 1_024;
 const SECTOR: usize = 512;
 
-/// A log with two acknowledged groups, and the same with a third: the disks before and after.
+/// Appends three groups. Returns the disk, the segment's content before and after the third group,
+/// and that group's first height.
 fn before_and_after(salt: u64) -> (FaultyDisk, Vec<u8>, Vec<u8>, u64) {
     let disk = FaultyDisk::new(salt);
     let (mut log, _) = open(&disk, SEGMENT_BYTES).unwrap();
@@ -27,7 +28,7 @@ fn written_sectors(before: &[u8], after: &[u8]) -> Vec<usize> {
 }
 
 #[test]
-fn any_subset_of_the_sectors_of_a_torn_group_opens_without_it_or_with_it_whole() {
+fn any_torn_group_is_recovered_entirely_or_not_at_all() {
     let mut subsets_tried = 0;
     for salt in 0..40 {
         let (disk, before, after, acknowledged) = before_and_after(salt);
@@ -52,7 +53,7 @@ fn any_subset_of_the_sectors_of_a_torn_group_opens_without_it_or_with_it_whole()
             blocks.truncate(height as usize);
             assert_holds(&log, &blocks, &context);
             assert_eq!(report.truncated_bytes > 0, !whole && subset != 0, "{context}");
-            // Another group goes where the torn one was, and nothing of it shines through.
+            // A new group replaces the torn one, and none of the old data reappears.
             blocks.push(common::block(height, 999));
             append(&mut log, &blocks[height as usize..]).unwrap();
             drop(log);
@@ -66,7 +67,7 @@ fn any_subset_of_the_sectors_of_a_torn_group_opens_without_it_or_with_it_whole()
 }
 
 #[test]
-fn a_crash_while_a_torn_group_is_being_cut_is_cut_again() {
+fn recovery_of_a_torn_group_survives_another_crash() {
     for seed in 0..300 {
         let (disk, before, after, acknowledged) = before_and_after(seed);
         let sectors = written_sectors(&before, &after);
@@ -85,7 +86,7 @@ fn a_crash_while_a_torn_group_is_being_cut_is_cut_again() {
 #[test]
 fn a_lost_sector_of_an_acknowledged_group_is_refused_when_a_later_group_shows_it() {
     let (disk, before, after, _) = before_and_after(3);
-    // The second group loses its sectors, one at a time; the third is whole behind it.
+    // Zero each sector of the earlier groups in turn; the third group stays intact after them.
     let first_end = written_sectors(&before, &after)[0];
     for sector in 1..first_end {
         let mut bytes = after.clone();

@@ -1,5 +1,5 @@
-//! What is truncated is gone at once, what lies below stays, and what is appended after it
-//! stands, whatever the place of the cut.
+//! Truncation at any height: truncated blocks disappear immediately, lower blocks are unaffected,
+//! and later appends are durable.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 mod common;
@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 const SEGMENT_BYTES: u64 = 8 * 1_024;
 
-/// A log of several segments, with frames of one to four blocks.
+/// Creates a log of several segments, with frames of one to four blocks.
 fn filled(groups: u64) -> (FaultyDisk, Vec<Block>) {
     let disk = FaultyDisk::new(0);
     let (mut log, _) = open(&disk, SEGMENT_BYTES).unwrap();
@@ -41,7 +41,8 @@ fn last_kept(blocks: &[Block]) -> Option<u64> {
     blocks.len().checked_sub(1).map(|last| last as u64)
 }
 
-/// Nothing of the heights from the end of `blocks` on is to be seen.
+/// Asserts that the log contains exactly `blocks`, and that no later height below `until` is
+/// visible.
 fn assert_gone(log: &BlockLog, blocks: &[Block], until: u64, context: &str) {
     assert_holds(log, blocks, context);
     for height in blocks.len() as u64..until {
@@ -52,7 +53,7 @@ fn assert_gone(log: &BlockLog, blocks: &[Block], until: u64, context: &str) {
     }
 }
 
-/// Reopens what a crash leaves: with the sidecars, and without any.
+/// Asserts that the log reopens correctly after a crash, both with and without sidecars.
 fn assert_reopens(disk: &FaultyDisk, blocks: &[Block], context: &str) {
     let disk = disk.crash(blocks.len() as u64);
     let bare = disk.snapshot();
@@ -67,12 +68,12 @@ fn assert_reopens(disk: &FaultyDisk, blocks: &[Block], context: &str) {
 }
 
 #[test]
-fn the_log_may_be_cut_at_any_height_and_goes_on_from_there() {
+fn the_log_can_be_truncated_at_any_height_and_appended_to() {
     let (disk, blocks) = filled(60);
     let end = blocks.len() as u64;
-    assert!(segments(&disk).len() > 5, "cuts across several segments are needed");
+    assert!(segments(&disk).len() > 5, "the test needs several segments");
     for kept in 0..=blocks.len() {
-        // One block that fits in, a group, and one that needs a segment of its own.
+        // Append a small block, a group, or a block that needs its own segment.
         for (count, large) in [(1, false), (4, false), (1, true)] {
             let context = format!("{kept} kept, {count} appended, large: {large}");
             let disk = disk.snapshot();
@@ -97,7 +98,7 @@ fn the_log_may_be_cut_at_any_height_and_goes_on_from_there() {
 }
 
 #[test]
-fn a_truncation_without_an_append_costs_nothing_below_it() {
+fn a_crash_after_truncation_keeps_the_retained_blocks() {
     let (disk, blocks) = filled(60);
     for kept in 0..=blocks.len() {
         let context = format!("{kept} kept");
@@ -107,13 +108,13 @@ fn a_truncation_without_an_append_costs_nothing_below_it() {
         drop(log);
         let (log, _) = open(&disk.crash(kept as u64), SEGMENT_BYTES).expect(&context);
         let back = log.next_height() as usize;
-        assert!((kept..=blocks.len()).contains(&back), "{context}, {back} are back");
+        assert!((kept..=blocks.len()).contains(&back), "{context}, {back} recovered");
         assert_holds(&log, &blocks[..back], &context);
     }
 }
 
 #[test]
-fn above_the_end_and_on_an_empty_log_there_is_nothing_to_do() {
+fn truncating_beyond_the_end_or_an_empty_log_is_a_no_op() {
     let (disk, blocks) = filled(9);
     let (mut log, _) = open(&disk, SEGMENT_BYTES).unwrap();
     let changes = disk.changes();
@@ -144,13 +145,13 @@ fn a_truncation_inside_the_active_segment_touches_no_file() {
         assert_gone(&log, &blocks, 9, "touching no file");
     }
     assert_eq!(disk.changes(), changes);
-    // Heights continue from the cut, not from the old end.
+    // Heights continue from the truncation point, not from the old end.
     append(&mut log, &group(9, 1, 2)).unwrap_err();
     append(&mut log, &group(4, 1, 2)).unwrap();
 }
 
 #[test]
-fn a_log_that_begins_above_zero_is_cut_to_its_beginning() {
+fn truncation_stops_at_a_nonzero_first_height() {
     let disk: Arc<dyn Disk> = Arc::new(FaultyDisk::new(0));
     let options = kanjo_store::log::LogOptions { segment_bytes: 4_096, first_height: 1_000 };
     let dir = std::path::Path::new(common::DIR);
@@ -179,7 +180,7 @@ fn a_segment_that_holds_nothing_is_replaced_by_a_larger_one() {
     let (mut log, _) = open(&disk, SEGMENT_BYTES).unwrap();
     log.truncate_after(last_kept(&kept)).unwrap();
     for salt in [1, 2] {
-        // The first replaces a segment whose frames are forgotten, the second one just made.
+        // The first round replaces a fully truncated segment; the second replaces the new one.
         kept.truncate(last as usize);
         log.truncate_after(last_kept(&kept)).unwrap();
         let bytes = vec![salt; 10_000 * usize::from(salt)];
@@ -194,9 +195,9 @@ fn a_segment_that_holds_nothing_is_replaced_by_a_larger_one() {
 
 #[test]
 fn a_new_segment_that_never_got_its_frame_may_be_replaced_too() {
-    // A crash between the name of a segment and its first frame, then a group that does not
-    // fit: the segment has the name that the next one needs.
-    let mut met = 0;
+    // Crash between a segment's rename and its first frame, then append a group that does not fit:
+    // the empty segment has the name that its successor needs.
+    let mut empty_segments = 0;
     for seed in 0..400 {
         let (disk, mut blocks) = filled(20);
         let (mut log, _) = open(&disk, SEGMENT_BYTES).unwrap();
@@ -214,18 +215,18 @@ fn a_new_segment_that_never_got_its_frame_may_be_replaced_too() {
         if log.next_height() > blocks.len() as u64 {
             blocks.extend(next);
         }
-        met += u64::from(segments(&disk).contains(&log.next_height()));
+        empty_segments += u64::from(segments(&disk).contains(&log.next_height()));
         let height = blocks.len() as u64;
         blocks.push(Block { height, header_hash: [1; 32], bytes: vec![5; 9_000] });
         append(&mut log, &blocks[height as usize..]).unwrap();
         drop(log);
         assert_reopens(&disk, &blocks, &format!("seed {seed}"));
     }
-    assert!(met > 20, "only {met} crashes left an empty segment");
+    assert!(empty_segments > 20, "only {empty_segments} crashes left an empty segment");
 }
 
 #[test]
-fn any_subset_of_the_sectors_of_a_group_that_goes_back_opens_without_it_or_with_it_whole() {
+fn a_torn_superseding_group_is_recovered_entirely_or_not_at_all() {
     let mut subsets_tried = 0;
     for salt in 0..40 {
         let disk = FaultyDisk::new(salt);
@@ -266,7 +267,7 @@ fn any_subset_of_the_sectors_of_a_group_that_goes_back_opens_without_it_or_with_
 }
 
 #[test]
-fn a_crash_at_any_step_of_a_truncation_across_segments_hurts_nothing_below() {
+fn a_crash_during_a_multi_segment_truncation_keeps_the_retained_blocks() {
     let (disk, blocks) = filled(60);
     let starts = segments(&disk);
     let (mut steps_max, mut back_seen) = (0, [false; 3]);
@@ -289,7 +290,7 @@ fn a_crash_at_any_step_of_a_truncation_across_segments_hurts_nothing_below() {
                 let kind = if found.len() == blocks.len() { 0 } else { 1 };
                 back_seen[if found.len() == kept { 2 } else { kind }] = true;
                 assert_holds(&log, &found, &context);
-                // And it can be done again, to the end.
+                // The truncation can be repeated and completed.
                 found.truncate(kept);
                 log.truncate_after(last_kept(&found)).expect(&context);
                 found.extend(group(kept as u64, 2, seed));
@@ -335,9 +336,9 @@ fn a_truncation_onto_a_damaged_segment_is_refused_and_changes_nothing() {
     assert!(error.to_string().contains("damaged at byte 512"), "{error}");
     assert_eq!((disk.changes(), log.next_height()), (changes, blocks.len() as u64));
     assert!(!log.is_poisoned());
-    log.truncate_after(Some(starts[2] + 1)).expect("one that needs it not");
+    log.truncate_after(Some(starts[2] + 1)).expect("a truncation above the damage succeeds");
 
-    // Its last frame is lost without a trace: only the segment above knows that it was there.
+    // The segment's last frame is zeroed, so only the next segment's header shows that it existed.
     let (disk, blocks) = filled(60);
     let (mut log, _) = open(&disk, SEGMENT_BYTES).unwrap();
     let last = log.location(starts[2] - 1).unwrap().unwrap();
@@ -350,7 +351,7 @@ fn a_truncation_onto_a_damaged_segment_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_sidecar_of_an_earlier_end_is_never_believed() {
+fn a_stale_sidecar_is_never_used() {
     let (disk, blocks) = filled(60);
     let starts = segments(&disk);
     for kept in starts[1] + 1..starts[2] {
@@ -360,7 +361,8 @@ fn a_sidecar_of_an_earlier_end_is_never_believed() {
         log.truncate_after(Some(kept - 1)).unwrap();
         assert!(!disk.files().contains(&sidecar_path(starts[1])), "it is removed");
         let mut now = blocks[..kept as usize].to_vec();
-        // Sealed again, at once or behind one more frame, with the first sidecar back.
+        // Seal the segment again, immediately or after one more frame, then restore the stale
+        // sidecar.
         for len in [if kept % 2 == 0 { 7_600 } else { 10 }, 7_600, 7_600] {
             let height = now.len() as u64;
             now.push(Block { height, header_hash: [6; 32], bytes: vec![8; len] });
@@ -376,7 +378,7 @@ fn a_sidecar_of_an_earlier_end_is_never_believed() {
 }
 
 #[test]
-fn a_prefix_is_read_as_far_as_the_block_goes() {
+fn a_prefix_read_is_limited_to_the_block_length() {
     let (disk, blocks) = filled(20);
     let (log, _) = open(&disk, SEGMENT_BYTES).unwrap();
     for block in &blocks {
@@ -387,21 +389,21 @@ fn a_prefix_is_read_as_far_as_the_block_goes() {
     }
 }
 
-/// A block that says who it is: its height, and which attempt it was.
-fn told(height: u64, attempt: u64) -> Block {
+/// Returns a block that encodes its own height and attempt number.
+fn labelled_block(height: u64, attempt: u64) -> Block {
     let mut bytes = [height.to_le_bytes(), attempt.to_le_bytes()].concat();
     bytes.resize(16 + (height % 7) as usize * 150, 1);
     Block { height, header_hash: [attempt as u8; 32], bytes }
 }
 
 #[test]
-fn readers_meet_no_error_and_no_foreign_block_while_others_truncate() {
+fn readers_see_no_errors_or_wrong_blocks_during_truncation() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("log");
     let (mut log, _) =
         BlockLog::open(Arc::new(RealDisk), &path, CHAIN, options(SEGMENT_BYTES)).unwrap();
     let (done, read) = (AtomicBool::new(false), AtomicU64::new(0));
-    /// Ends the loops also if somebody panics, so that the test fails instead of hanging.
+    /// Stops the loops even if a thread panics, so that the test fails instead of hanging.
     struct SetOnDrop<'a>(&'a AtomicBool);
     impl Drop for SetOnDrop<'_> {
         fn drop(&mut self) {
@@ -420,7 +422,7 @@ fn readers_meet_no_error_and_no_foreign_block_while_others_truncate() {
                     let height = next.saturating_sub(rng.below(60));
                     if let Some(found) = reader.read_block(height).unwrap() {
                         let attempt = u64::from_le_bytes(found.bytes[8..16].try_into().unwrap());
-                        assert!(found == told(height, attempt), "height {height}");
+                        assert!(found == labelled_block(height, attempt), "height {height}");
                         read.fetch_add(1, Ordering::Relaxed);
                     }
                     let hashes = reader.header_hashes(height..height + 9).unwrap();
@@ -435,8 +437,9 @@ fn readers_meet_no_error_and_no_foreign_block_while_others_truncate() {
         {
             attempt += 1;
             let next = log.next_height();
-            let blocks: Vec<Block> =
-                (next..next + 1 + rng.below(6)).map(|height| told(height, attempt)).collect();
+            let blocks: Vec<Block> = (next..next + 1 + rng.below(6))
+                .map(|height| labelled_block(height, attempt))
+                .collect();
             append(&mut log, &blocks).unwrap();
             if rng.below(4) == 0 {
                 let cut = log.next_height().saturating_sub(rng.below(40));
@@ -473,8 +476,8 @@ proptest! {
     ) {
         let disk = FaultyDisk::new(0);
         let (mut log, _) = open(&disk, segment_sectors * 512).unwrap();
-        // What is there, and what was there after each append: opening may bring back what
-        // was truncated since the last one.
+        // Track the current blocks and the state after each append, because reopening may bring
+        // back blocks truncated since the last append.
         let (mut blocks, mut history): (Vec<Block>, Vec<Vec<Block>>) = (Vec::new(), Vec::new());
         for (salt, step) in (1..).zip(steps) {
             match step {

@@ -1,5 +1,5 @@
-//! Append, truncate, crash at a random point, reopen, check, go on: what was acknowledged and
-//! not truncated is there, and above it at most what once was there.
+//! Crash loop with truncation. Every acknowledged block that was not truncated must survive, and
+//! anything above it must come from an earlier state of the log.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 mod common;
@@ -13,28 +13,29 @@ const SEEDS: u64 = 2_500;
 const CRASHES_PER_SEED: u64 = 8;
 const SEGMENT_BYTES: u64 = 6 * 1_024;
 
-/// What the test knows of the log.
+/// The expected state of the log.
 #[derive(Default)]
 struct Model {
     /// Acknowledged and not truncated.
     blocks: Vec<Block>,
-    /// The log after each append: a crash may bring back, of what was truncated since the last
-    /// one, what any of these has above it.
+    /// The log's state after each append. A crash after a truncation may bring back blocks from any
+    /// of these.
     history: Vec<Vec<Block>>,
-    /// How long the log was after the last append.
+    /// The log's length after the last append.
     before: usize,
-    /// Sent but not acknowledged: may be there whole after a crash, or not at all.
+    /// Written but unacknowledged: after a crash, either all of it is present or none.
     in_doubt: Vec<Block>,
-    seen: Seen,
+    coverage: Coverage,
 }
 
-/// What the loop has met: it must meet all of it, or it tests less than it claims.
+/// Counts of the cases that the loop has hit. Each must occur, or the test is weaker than it
+/// claims.
 #[derive(Debug, Default)]
-struct Seen {
+struct Coverage {
     truncated: u64,
     truncations_failed: u64,
-    all_back: u64,
-    some_back: u64,
+    all_reappeared: u64,
+    some_reappeared: u64,
     appends_that_superseded_lost: u64,
     appends_that_superseded_kept: u64,
     segments_max: usize,
@@ -55,19 +56,19 @@ fn plan_faults(disk: &FaultyDisk, rng: &mut SeededRng) {
     }
 }
 
-/// Does things until something fails or enough is done.
+/// Reopens the log, checks it, and runs random operations until a failure or a random limit.
 fn run(disk: &FaultyDisk, model: &mut Model, rng: &mut SeededRng, context: &str) {
     let (mut log, report) = match open(disk, SEGMENT_BYTES) {
         Ok(opened) => opened,
-        // Only I/O may fail here: a crash or fault during the opening itself.
+        // Only I/O errors are allowed here, from a crash or fault during the open itself.
         Err(OpenError::Io { .. }) => return,
         Err(error) => panic!("{context}: {error}"),
     };
-    settle(model, &log, context);
-    model.seen.segments_max = model.seen.segments_max.max(report.segments);
+    reconcile(model, &log, context);
+    model.coverage.segments_max = model.coverage.segments_max.max(report.segments);
     plan_faults(disk, rng);
     for _ in 0..rng.below(25) {
-        let goes_on = match rng.below(10) {
+        let should_continue = match rng.below(10) {
             0 | 1 => {
                 let _ = log.prepare_next();
                 true
@@ -75,24 +76,24 @@ fn run(disk: &FaultyDisk, model: &mut Model, rng: &mut SeededRng, context: &str)
             2..=4 => truncate(&mut log, model, rng, context),
             _ => append_some(disk, &mut log, model, rng, context),
         };
-        if !goes_on {
+        if !should_continue {
             return;
         }
         if rng.below(8) == 0 {
             match log.iter_from(0).collect::<Result<Vec<Block>, _>>() {
                 Ok(read) => assert!(read == model.blocks, "{context}: while open"),
-                // The machine has died meanwhile.
+                // The simulated machine has crashed in the meantime.
                 Err(_) => assert!(disk.list_fails(), "{context}"),
             }
         }
     }
 }
 
-trait Alive {
+trait CrashProbe {
     fn list_fails(&self) -> bool;
 }
 
-impl Alive for FaultyDisk {
+impl CrashProbe for FaultyDisk {
     fn list_fails(&self) -> bool {
         kanjo_store::disk::Disk::list(self, "data".as_ref()).is_err()
     }
@@ -105,17 +106,17 @@ fn truncate(log: &mut BlockLog, model: &mut Model, rng: &mut SeededRng, context:
     match log.truncate_after(cut.checked_sub(1)) {
         Ok(()) => {
             model.blocks.truncate(cut as usize);
-            model.seen.truncated += 1;
+            model.coverage.truncated += 1;
             true
         }
         Err(TruncateError::Io { .. }) => {
             assert!(log.is_poisoned(), "{context}");
             assert_eq!(log.next_height(), cut, "{context}");
             model.blocks.truncate(cut as usize);
-            model.seen.truncations_failed += 1;
+            model.coverage.truncations_failed += 1;
             false
         }
-        // The segment to go back to could not be read: the machine has died.
+        // The segment to reactivate is unreadable because the simulated machine has crashed.
         Err(TruncateError::Read(_)) => {
             assert_eq!(log.next_height(), len, "{context}");
             false
@@ -141,7 +142,7 @@ fn append_some(
             true
         }
         Err(AppendError::DiskFull { .. }) => {
-            assert!(!log.is_poisoned(), "{context}: a full disk must pass");
+            assert!(!log.is_poisoned(), "{context}: a full disk must not poison the log");
             disk.set_space(None);
             true
         }
@@ -154,27 +155,28 @@ fn append_some(
     }
 }
 
-/// Finds out what is there after a crash, and checks that it may be.
-fn settle(model: &mut Model, log: &BlockLog, context: &str) {
+/// Checks that the recovered blocks are a permitted state, and updates the model.
+fn reconcile(model: &mut Model, log: &BlockLog, context: &str) {
     let read: Vec<Block> = log.iter_from(0).map(|block| block.expect(context)).collect();
     let in_doubt = std::mem::take(&mut model.in_doubt);
     let superseded = model.before > model.blocks.len();
-    let with_doubtful = [model.blocks.as_slice(), &in_doubt].concat();
-    if !in_doubt.is_empty() && read == with_doubtful {
-        model.seen.appends_that_superseded_kept += u64::from(superseded);
+    let with_in_doubt = [model.blocks.as_slice(), &in_doubt].concat();
+    if !in_doubt.is_empty() && read == with_in_doubt {
+        model.coverage.appends_that_superseded_kept += u64::from(superseded);
     } else {
         let kept = model.blocks.len();
         assert!(read.starts_with(&model.blocks), "{context}: {} of {kept} left", read.len());
         let once = read.len() == kept || model.history.iter().any(|h| h.starts_with(&read));
-        assert!(once, "{context}: {} blocks that never stood together", read.len());
-        assert!(superseded || read.len() == kept, "{context}: back without a truncation");
-        model.seen.appends_that_superseded_lost += u64::from(superseded && !in_doubt.is_empty());
+        assert!(once, "{context}: {} blocks match no earlier state", read.len());
+        assert!(superseded || read.len() == kept, "{context}: extra blocks without a truncation");
+        model.coverage.appends_that_superseded_lost +=
+            u64::from(superseded && !in_doubt.is_empty());
         if superseded && in_doubt.is_empty() {
-            let seen = &mut model.seen;
+            let coverage = &mut model.coverage;
             if read.len() == model.before {
-                seen.all_back += 1;
+                coverage.all_reappeared += 1;
             } else {
-                seen.some_back += 1;
+                coverage.some_reappeared += 1;
             }
         }
     }
@@ -186,11 +188,11 @@ fn settle(model: &mut Model, log: &BlockLog, context: &str) {
 
 #[test]
 fn acknowledged_blocks_below_a_truncation_survive_any_crash() {
-    let mut seen = Seen::default();
+    let mut coverage = Coverage::default();
     for seed in 0..SEEDS {
         let mut rng = SeededRng::new(seed);
         let mut disk = FaultyDisk::new(seed);
-        let mut model = Model { seen, ..Model::default() };
+        let mut model = Model { coverage, ..Model::default() };
         for round in 0..CRASHES_PER_SEED {
             let context = format!("seed {seed}, round {round}");
             run(&disk, &mut model, &mut rng, &context);
@@ -201,13 +203,13 @@ fn acknowledged_blocks_below_a_truncation_survive_any_crash() {
         }
         let context = format!("seed {seed}, at the end");
         let (log, _) = open(&disk, SEGMENT_BYTES).expect(&context);
-        settle(&mut model, &log, &context);
-        seen = model.seen;
-        seen.blocks += model.blocks.len() as u64;
+        reconcile(&mut model, &log, &context);
+        coverage = model.coverage;
+        coverage.blocks += model.blocks.len() as u64;
     }
-    assert!(seen.truncated > 10_000 && seen.truncations_failed > 200, "{seen:?}");
-    assert!(seen.all_back > 200 && seen.some_back > 200, "{seen:?}");
-    assert!(seen.appends_that_superseded_lost > 200, "{seen:?}");
-    assert!(seen.appends_that_superseded_kept > 200, "{seen:?}");
-    assert!(seen.segments_max > 5 && seen.blocks > 20_000, "{seen:?}");
+    assert!(coverage.truncated > 10_000 && coverage.truncations_failed > 200, "{coverage:?}");
+    assert!(coverage.all_reappeared > 200 && coverage.some_reappeared > 200, "{coverage:?}");
+    assert!(coverage.appends_that_superseded_lost > 200, "{coverage:?}");
+    assert!(coverage.appends_that_superseded_kept > 200, "{coverage:?}");
+    assert!(coverage.segments_max > 5 && coverage.blocks > 20_000, "{coverage:?}");
 }

@@ -1,14 +1,14 @@
-//! Who nets with whom, and the keys of one's own terminal.
+//! Terminal configuration: the netting arrangement shared by all banks, and this terminal's keys.
 //!
 //! ```text
-//! DIR/terminal.key       64 hexadecimal digits, mode 0600: all keys follow from it
-//! DIR/card.json          what the others need to know of this terminal
-//! DIR/arrangement.json   the cards of all, the same file at every bank
-//! DIR/journal/           everything that happened, for each arrangement apart
+//! DIR/terminal.key       master secret: 64 hexadecimal digits, mode 0600
+//! DIR/card.json          this terminal's public name, address and keys
+//! DIR/arrangement.json   the cards of all banks; the same file at every bank
+//! DIR/journal/           the event log, one per arrangement
 //! DIR/control            socket for commands, while the terminal runs
 //! ```
 
-use kanjo_link::LinkKey;
+use kanjo_link::TransportKey;
 use kanjo_netting::chain::ChainError;
 use kanjo_netting::hidden::PairSecret;
 use kanjo_netting::roster::Member;
@@ -28,69 +28,72 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 const TAG_ARRANGEMENT: Tag = Tag(b"kanjo/netting/1\0");
-/// Contexts of the keys that follow from a terminal's secret.
+/// Key derivation contexts for the keys derived from the master secret.
 const SIGNING: &str = "kanjo terminal 2026-12 signing key";
 const AGREEMENT: &str = "kanjo terminal 2026-12 agreement key";
 const LINK: &str = "kanjo terminal 2026-12 link key";
-/// Largest file that is read.
+/// Maximum size of a configuration file, in bytes.
 const FILE_MAX: u64 = 16 << 20;
 
-/// A terminal's directory can't be made or used.
+/// An error in creating or reading a terminal's directory.
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     /// A file could not be read or written.
     #[error("{path}: {source}")]
     Io {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// A file does not say what it should.
+    /// A file has invalid content.
     #[error("{path}: {why}")]
     Content {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// A description of the problem.
         why: String,
     },
-    /// A file is not there yet.
-    #[error("there is no {path}: {next}")]
+    /// A required file does not exist.
+    #[error("{path} does not exist: {next}")]
     Missing {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// What makes it.
+        /// A hint on how to create it.
         next: &'static str,
     },
-    /// The directory is in use.
-    #[error("{0} has a terminal already: name another directory for a new one")]
-    Used(PathBuf),
-    /// Others could read what this bank owes, and command its terminal.
-    #[error("others than its owner may open {path}: run 'chmod {mode:o} {path}'")]
-    Open {
-        /// Which file or directory.
+    /// The directory already contains a terminal.
+    #[error("{0} already contains a terminal: choose another directory for a new one")]
+    AlreadyExists(PathBuf),
+    /// The permissions would let other users read this bank's obligations and control its terminal.
+    #[error("{path} is accessible to other users: run 'chmod {mode:o} {path}'")]
+    InsecurePermissions {
+        /// The file or directory.
         path: PathBuf,
-        /// The mode that it should have.
+        /// The required mode.
         mode: u32,
     },
-    /// This terminal's card is not among those of the arrangement.
+    /// The arrangement does not contain this terminal's card.
     #[error("the arrangement has no card with the keys of this terminal: add {0} to it")]
-    NotInIt(PathBuf),
-    /// Two members of an arrangement have something that must be their own.
+    NotMember(PathBuf),
+    /// Two members of the arrangement share a value that must be unique.
     #[error("two members of the arrangement have the same {0}: each needs its own")]
-    Twice(&'static str),
-    /// A name that can't be shown or typed.
-    #[error("card {0} of the arrangement has an empty name or code, or control characters in it")]
-    Name(usize),
-    /// Too few.
+    Duplicate(&'static str),
+    /// A name or code is empty or contains control characters.
+    #[error(
+        "card {0} of the arrangement has a name or code that is empty or contains control \
+        characters"
+    )]
+    InvalidName(usize),
+    /// The arrangement has fewer than two banks.
     #[error("an arrangement needs at least two banks")]
-    TooFew,
-    /// The keys don't work together.
+    TooFewBanks,
+    /// The keys do not match the roster.
     #[error(transparent)]
     Keys(#[from] ChainError),
-    /// The link key can't be made.
+    /// The transport key could not be derived.
     #[error(transparent)]
-    Link(#[from] kanjo_link::LinkError),
+    Link(#[from] kanjo_link::ConnectionError),
 }
 
 fn io(path: &Path) -> impl FnOnce(std::io::Error) -> SetupError {
@@ -98,8 +101,8 @@ fn io(path: &Path) -> impl FnOnce(std::io::Error) -> SetupError {
     move |source| SetupError::Io { path, source }
 }
 
-/// A name or code as it is compared: without case, and a head office's code without its `XXX`.
-fn plain(name: &str) -> impl Iterator<Item = char> {
+/// Normalises a name or BIC for comparison: ignores case and a head office's `XXX` suffix.
+fn normalized(name: &str) -> impl Iterator<Item = char> {
     let name = name.trim();
     let short = match name.split_at_checked(8) {
         Some((short, branch)) if branch.eq_ignore_ascii_case("XXX") => short,
@@ -108,132 +111,137 @@ fn plain(name: &str) -> impl Iterator<Item = char> {
     short.chars().flat_map(char::to_uppercase)
 }
 
-/// What others need to know of a terminal. Nothing in it is secret.
+/// The public information about a terminal that its peers need (`card.json`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Card {
-    /// The bank's name, as people type it.
+pub struct PeerInfo {
+    /// The bank's human-readable name.
     pub name: String,
-    /// Its business identifier code (ISO 9362), if files name it so.
+    /// The bank's business identifier code (ISO 9362), used in imported and exported files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bic: Option<String>,
-    /// `host:port` of its terminal.
+    /// The terminal's address, as `host:port`.
     pub address: String,
-    /// Signs obligations.
+    /// The public key that verifies the bank's signatures.
     pub signs: PublicKey,
-    /// Agrees on secrets (X25519).
+    /// The X25519 public key for deriving pairwise secrets.
     #[serde(with = "hex::serde")]
     pub agrees: [u8; 32],
-    /// Proves who is on a connection (X25519).
+    /// The X25519 public key that authenticates connections.
     #[serde(with = "hex::serde")]
     pub connects: [u8; 32],
 }
 
-impl Card {
+impl PeerInfo {
     fn names(&self) -> impl Iterator<Item = &str> {
         [Some(self.name.as_str()), self.bic.as_deref()].into_iter().flatten()
     }
 }
 
-/// The ledger on which banks settle what they owe each other.
+/// The ledger on which the banks settle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct OnLedger {
-    /// Which ledger.
+pub struct LedgerConfig {
+    /// The ledger's chain id.
     pub chain: ChainId,
-    /// In which token.
+    /// The settlement token.
     pub token: TokenId,
-    /// How long rounds may take.
+    /// The timeouts of rounds.
     pub times: NettingTimes,
 }
 
-impl OnLedger {
-    /// The user who speaks for a bank there: it follows from the key that the bank signs with.
+impl LedgerConfig {
+    /// Returns the ledger user that acts for a bank, derived from its signing key.
     #[must_use]
     pub fn user(&self, signs: &PublicKey) -> UserId {
         UserId::derive(self.chain, &Access::Single(*signs), 0)
     }
 }
 
-/// Banks that net with each other in one currency. The same file at every bank.
+/// A group of banks that net in one currency. Every bank has the same file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Arrangement {
-    /// What it is called; another name makes other books.
+    /// The arrangement's name. Changing it starts new, empty books.
     pub name: String,
     /// ISO 4217 code.
     pub currency: String,
     /// Decimal places of the currency.
     pub decimals: u8,
-    /// Where they settle; without it, they only keep what they owe.
+    /// The settlement ledger. Without one, terminals only record obligations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ledger: Option<OnLedger>,
-    /// All banks. Their order numbers them.
-    pub banks: Vec<Card>,
+    pub ledger: Option<LedgerConfig>,
+    /// All banks. A bank's index in this list is its party number.
+    pub banks: Vec<PeerInfo>,
 }
 
 impl Arrangement {
-    /// Reads and checks the arrangement of the terminal in `dir`.
+    /// Reads and validates the arrangement of the terminal in `dir`.
     ///
     /// # Errors
-    /// [`SetupError`].
+    /// [`SetupError`] if the file is missing, unreadable or invalid.
     pub fn read(dir: &Path) -> Result<Self, SetupError> {
         let path = dir.join("arrangement.json");
-        must_exist(&path, "write it with 'kanjo terminal arrange', the same for every bank")?;
+        must_exist(
+            &path,
+            "create it with 'kanjo terminal arrange' and give every bank the same file",
+        )?;
         let all: Self = read_json(&path)?;
         all.check()?;
         Ok(all)
     }
 
-    /// Checks that every bank can be told from the others.
+    /// Checks that there are at least two banks, with valid and unique names, codes, addresses and
+    /// keys.
     ///
     /// # Errors
-    /// [`SetupError`] says what two of them have in common.
+    /// [`SetupError`] with the first violation.
     pub fn check(&self) -> Result<(), SetupError> {
         if self.banks.len() < 2 {
-            return Err(SetupError::TooFew);
+            return Err(SetupError::TooFewBanks);
         }
         let is_bad = |name: &str| name.trim().is_empty() || name.contains(char::is_control);
-        if let Some(place) = self.banks.iter().position(|card| card.names().any(is_bad)) {
-            return Err(SetupError::Name(place + 1));
+        if let Some(index) = self.banks.iter().position(|card| card.names().any(is_bad)) {
+            return Err(SetupError::InvalidName(index + 1));
         }
-        // A bank may be called by its own code, but not by that of another.
-        let names = |card: &Card| -> BTreeSet<String> {
-            card.names().map(|name| plain(name).collect()).collect()
+        // A bank's name may equal its own code, but not another bank's name or code.
+        let names = |card: &PeerInfo| -> BTreeSet<String> {
+            card.names().map(|name| normalized(name).collect()).collect()
         };
         let mut known = BTreeSet::new();
-        let is_named_twice = !self.banks.iter().flat_map(names).all(|name| known.insert(name));
-        let twice = |of: &dyn Fn(&Card) -> Vec<u8>| {
+        let has_duplicate_name = !self.banks.iter().flat_map(names).all(|name| known.insert(name));
+        let has_duplicate = |of: &dyn Fn(&PeerInfo) -> Vec<u8>| {
             let mut all: Vec<Vec<u8>> = self.banks.iter().map(of).collect();
             all.sort_unstable();
             all.windows(2).any(|pair| pair.first() == pair.last())
         };
         let found = [
-            ("name or business identifier code", is_named_twice),
-            ("address", twice(&|card| card.address.clone().into_bytes())),
-            ("signing key", twice(&|card| card.signs.to_string().into_bytes())),
-            ("agreement key", twice(&|card| card.agrees.to_vec())),
-            ("connection key", twice(&|card| card.connects.to_vec())),
+            ("name or business identifier code", has_duplicate_name),
+            ("address", has_duplicate(&|card| card.address.clone().into_bytes())),
+            ("signing key", has_duplicate(&|card| card.signs.to_string().into_bytes())),
+            ("agreement key", has_duplicate(&|card| card.agrees.to_vec())),
+            ("connection key", has_duplicate(&|card| card.connects.to_vec())),
         ];
-        let found = found.into_iter().find(|(_, is_twice)| *is_twice);
-        found.map_or(Ok(()), |(what, _)| Err(SetupError::Twice(what)))
+        let found = found.into_iter().find(|(_, is_duplicate)| *is_duplicate);
+        found.map_or(Ok(()), |(what, _)| Err(SetupError::Duplicate(what)))
     }
 
-    /// Digest of everything in this arrangement but the members' keys, and addresses, which may
-    /// change.
+    /// Returns the roster context: a digest of the name, currency, ledger, token, and the banks'
+    /// names, codes and connection keys. Addresses and timeouts may change, and the roster itself
+    /// covers the other keys.
     #[must_use]
     pub fn context(&self) -> Hash {
         let banks = self.banks.iter().map(|card| (&card.name, &card.bic, card.connects));
         let ledger = self.ledger.map(|ledger| (ledger.chain, ledger.token));
-        let about = (&self.name, &self.currency, self.decimals, ledger, banks.collect::<Vec<_>>());
-        digest(TAG_ARRANGEMENT, &[&codec::to_bytes(&about)])
+        let fields = (&self.name, &self.currency, self.decimals, ledger, banks.collect::<Vec<_>>());
+        digest(TAG_ARRANGEMENT, &[&codec::to_bytes(&fields)])
     }
 
-    /// Users and keys of all.
+    /// Returns the ledger user and keys of every bank.
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
-        let user = |card: &Card| self.ledger.map(|ledger| ledger.user(&card.signs));
-        let member = |card: &Card| Member {
+        let user = |card: &PeerInfo| self.ledger.map(|ledger| ledger.user(&card.signs));
+        let member = |card: &PeerInfo| Member {
             user: user(card).unwrap_or_default(),
             key: card.signs,
             agreement: card.agrees,
@@ -241,65 +249,70 @@ impl Arrangement {
         self.banks.iter().map(member).collect()
     }
 
-    /// What signatures between the banks are for.
+    /// Returns the roster that all signatures between the banks are bound to.
     #[must_use]
     pub fn roster(&self) -> Roster {
         Roster::new(&self.context(), self.members())
     }
 
-    /// A bank by name or code, in capitals or not.
+    /// Finds a bank by name or BIC, ignoring case.
     #[must_use]
-    pub fn find(&self, who: &str) -> Option<Party> {
-        let is = |name: &str| plain(name).eq(plain(who));
-        let place = self.banks.iter().position(|card| card.names().any(is))?;
-        u16::try_from(place).ok().map(Party)
+    pub fn find(&self, query: &str) -> Option<Party> {
+        let is = |name: &str| normalized(name).eq(normalized(query));
+        let index = self.banks.iter().position(|card| card.names().any(is))?;
+        u16::try_from(index).ok().map(Party)
     }
 
-    /// A bank's card.
+    /// Returns a bank's public information.
     #[must_use]
-    pub fn card(&self, party: Party) -> Option<&Card> {
+    pub fn card(&self, party: Party) -> Option<&PeerInfo> {
         self.banks.get(usize::from(party.0))
     }
 
-    /// A bank's name.
+    /// Returns a bank's name.
     #[must_use]
     pub fn name_of(&self, party: Party) -> String {
         self.card(party).map_or_else(|| party.to_string(), |card| card.name.clone())
     }
 }
 
-/// The secret of a terminal. All its keys follow from it.
-pub struct Secret(Zeroizing<[u8; 32]>);
+/// A terminal's master secret, from which all its keys are derived.
+pub struct MasterSecret(Zeroizing<[u8; 32]>);
 
-impl Secret {
+impl MasterSecret {
     fn derive(&self, context: &str) -> Zeroizing<[u8; 32]> {
         Zeroizing::new(blake3::derive_key(context, self.0.as_slice()))
     }
 
-    /// Signs obligations, and what the bank does on the ledger.
+    /// Derives the key that signs obligations and the bank's ledger transactions.
     ///
     /// # Errors
-    /// [`SetupError::Content`]: never, as every seed is a key.
+    /// [`SetupError::Content`], which cannot occur since every seed is a valid key.
     pub fn signing(&self) -> Result<SecretKey, SetupError> {
         SecretKey::from_seed(KeyKind::Ed25519, *self.derive(SIGNING)).map_err(|error| {
             SetupError::Content { path: PathBuf::from("terminal.key"), why: error.to_string() }
         })
     }
 
-    /// For connections to other terminals.
+    /// Derives the key for connections to other terminals.
     ///
     /// # Errors
-    /// [`SetupError::Link`]: never, as the library is built with X25519.
-    pub fn link(&self) -> Result<LinkKey, SetupError> {
-        Ok(LinkKey::from_private(&self.derive(LINK))?)
+    /// [`SetupError::Link`], which cannot occur since the library is built with X25519.
+    pub fn link(&self) -> Result<TransportKey, SetupError> {
+        Ok(TransportKey::from_private(&self.derive(LINK))?)
     }
 
-    /// The card that goes with it.
+    /// Returns the public information for this secret.
     ///
     /// # Errors
-    /// See [`Secret::link`].
-    pub fn card(&self, name: &str, bic: Option<String>, address: &str) -> Result<Card, SetupError> {
-        Ok(Card {
+    /// See [`MasterSecret::link`].
+    pub fn card(
+        &self,
+        name: &str,
+        bic: Option<String>,
+        address: &str,
+    ) -> Result<PeerInfo, SetupError> {
+        Ok(PeerInfo {
             name: name.to_owned(),
             bic,
             address: address.to_owned(),
@@ -309,17 +322,17 @@ impl Secret {
         })
     }
 
-    /// A terminal without obligations, if its keys are in the arrangement.
+    /// Creates a terminal without obligations.
     ///
     /// # Errors
-    /// [`SetupError::NotInIt`].
+    /// [`SetupError::NotMember`] if the arrangement does not contain this secret's keys.
     pub fn terminal(&self, dir: &Path, all: &Arrangement) -> Result<Terminal, SetupError> {
         let own = self.card("", None, "")?;
-        let is_own = |card: &Card| {
+        let is_own = |card: &PeerInfo| {
             (card.signs, card.agrees, card.connects) == (own.signs, own.agrees, own.connects)
         };
-        let me = all.banks.iter().position(is_own).and_then(|place| u16::try_from(place).ok());
-        let me = me.ok_or_else(|| SetupError::NotInIt(dir.join("card.json")))?;
+        let me = all.banks.iter().position(is_own).and_then(|index| u16::try_from(index).ok());
+        let me = me.ok_or_else(|| SetupError::NotMember(dir.join("card.json")))?;
         let roster = Arc::new(all.roster());
         Ok(Terminal::new(Party(me), roster, self.signing()?, self.derive(AGREEMENT))?)
     }
@@ -332,52 +345,53 @@ fn must_exist(path: &Path, next: &'static str) -> Result<(), SetupError> {
     Err(SetupError::Missing { path: path.to_path_buf(), next })
 }
 
-/// Refuses what others than its owner may open. `mode` is what it should have.
+/// Fails if anyone but the owner has access to `path`. `mode` is the mode to recommend.
 fn must_be_private(path: &Path, mode: u32) -> Result<(), SetupError> {
     if fs::metadata(path).map_err(io(path))?.mode() & 0o077 == 0 {
         return Ok(());
     }
-    Err(SetupError::Open { path: path.to_path_buf(), mode })
+    Err(SetupError::InsecurePermissions { path: path.to_path_buf(), mode })
 }
 
-/// Makes a terminal's directory, with new keys, and its card.
+/// Creates a terminal's directory with a new master secret and card.
 ///
 /// # Errors
-/// [`SetupError`]: there is one already, or it can't be written.
+/// [`SetupError`] if the directory already contains a terminal or cannot be written.
 pub fn create(
     dir: &Path,
     name: &str,
     bic: Option<String>,
     address: &str,
-) -> Result<Card, SetupError> {
+) -> Result<PeerInfo, SetupError> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(io(dir))?;
     must_be_private(dir, 0o700)?;
     let path = dir.join("terminal.key");
     let mut secret = Zeroizing::new([0u8; 32]);
     getrandom::fill(secret.as_mut_slice()).map_err(|_| SetupError::Content {
         path: path.clone(),
-        why: "the operating system gives no randomness".to_owned(),
+        why: "the operating system's random number generator failed".to_owned(),
     })?;
     let digits = Zeroizing::new(hex::encode(secret.as_slice()) + "\n");
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
     let mut file = file.map_err(|error| match error.kind() {
-        ErrorKind::AlreadyExists => SetupError::Used(dir.to_path_buf()),
+        ErrorKind::AlreadyExists => SetupError::AlreadyExists(dir.to_path_buf()),
         _ => io(&path)(error),
     })?;
     file.write_all(digits.as_bytes()).and_then(|()| file.sync_all()).map_err(io(&path))?;
-    let card = Secret(secret).card(name, bic, address)?;
+    let card = MasterSecret(secret).card(name, bic, address)?;
     write_json(&dir.join("card.json"), &card)?;
     fs::File::open(dir).and_then(|dir| dir.sync_all()).map_err(io(dir))?;
     Ok(card)
 }
 
-/// Reads the secret of the terminal in `dir`.
+/// Reads the master secret of the terminal in `dir`.
 ///
 /// # Errors
-/// [`SetupError`]: it is not there, or others than its owner may open the directory or the file.
-pub fn secret(dir: &Path) -> Result<Secret, SetupError> {
+/// [`SetupError`] if it is missing or invalid, or if other users have access to the directory or
+/// the file.
+pub fn secret(dir: &Path) -> Result<MasterSecret, SetupError> {
     let path = dir.join("terminal.key");
-    must_exist(&path, "make a terminal with 'kanjo terminal new'")?;
+    must_exist(&path, "create a terminal with 'kanjo terminal new'")?;
     must_be_private(dir, 0o700)?;
     must_be_private(&path, 0o600)?;
     let text = Zeroizing::new(fs::read_to_string(&path).map_err(io(&path))?);
@@ -386,24 +400,24 @@ pub fn secret(dir: &Path) -> Result<Secret, SetupError> {
         let why = "not a key: expected 64 hexadecimal digits".to_owned();
         SetupError::Content { path, why }
     })?;
-    Ok(Secret(secret))
+    Ok(MasterSecret(secret))
 }
 
-/// Reads JSON from a file.
+/// Reads a JSON file.
 ///
 /// # Errors
-/// [`SetupError`] names the file and what is wrong.
+/// [`SetupError`] with the file and the problem.
 pub fn read_json<T: for<'de> Deserialize<'de>>(path: &Path) -> Result<T, SetupError> {
     let size = fs::metadata(path).map_err(io(path))?.len();
     let wrong = |why: String| SetupError::Content { path: path.to_path_buf(), why };
     if size > FILE_MAX {
-        return Err(wrong(format!("{size} bytes are too many: at most {FILE_MAX} are read")));
+        return Err(wrong(format!("the file has {size} bytes, but the limit is {FILE_MAX}")));
     }
     let text = fs::read(path).map_err(io(path))?;
     serde_json::from_slice(&text).map_err(|error| wrong(error.to_string()))
 }
 
-/// Writes JSON to a file, replacing it as a whole.
+/// Atomically replaces a file with `value` as JSON.
 ///
 /// # Errors
 /// [`SetupError::Io`].

@@ -1,15 +1,16 @@
-//! How commands speak to the running terminal: a line of JSON over a socket in its directory, and a
-//! line back. Who may open the directory may command the terminal.
+//! The control socket: commands send one line of JSON to the running terminal over a Unix socket in
+//! its directory, and receive one line back. Anyone with access to the directory can control the
+//! terminal.
 //!
-//! Each line begins with the roster that the command read its amounts and names with: after a new
-//! `arrangement.json` the running terminal may still have the old one.
+//! Each request includes the roster id under which its amounts and names were interpreted, because
+//! the running terminal may still use an older `arrangement.json`.
 
-use crate::arrangement::Card;
+use crate::arrangement::PeerInfo;
 use crate::ledger::LedgerError;
-use crate::rings::{RingOrder, RingTold};
-use crate::rounds::{RoundError, Rounds};
+use crate::rings::{RingRequest, RingStatus};
+use crate::rounds::{RoundDriver, RoundError};
 use crate::service::{Service, TerminalError};
-use crate::wishes::{Wish, WishFile};
+use crate::wishes::{PreferenceChange, PreferencesFile};
 use kanjo_netting::round::Phase;
 use kanjo_netting::{Obligation, Party};
 use kanjo_types::{Hash, NettingId, UserId, WalletId};
@@ -23,27 +24,27 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Longest line: about 100,000 instructions.
+/// Maximum request size in bytes: about 100,000 instructions.
 const LINE_MAX: u64 = 32 << 20;
-/// Longest time for a whole line, either way.
-const LINE_WAIT: Duration = Duration::from_secs(30);
-/// Longest wait for an answer; others may be answered before.
-const ANSWER_WAIT: Duration = Duration::from_secs(120);
-/// Commands that are answered at once, so that a slow one delays no other.
-const AT_ONCE: usize = 8;
-/// Pause after the system could not give a connection, out of file handles for instance.
-const PAUSE: Duration = Duration::from_millis(100);
-/// Most that is written at once, or one write could outlast the time for a line.
+/// Timeout for transferring one whole line in either direction.
+const LINE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for a response, which may be queued behind other commands.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Number of worker threads, so that one slow command does not delay the others.
+const WORKERS: usize = 8;
+/// Back-off after `accept` fails, for example for lack of file descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+/// Maximum size of one write, so that a single write cannot overrun the deadline.
 const WRITE_BYTES: usize = 64 << 10;
 
-/// What one bank is to owe another.
+/// A payment instruction: a new obligation to another bank.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instruction {
-    /// Name or business identifier code.
+    /// The payee's name or business identifier code.
     pub to: String,
-    /// Smallest units.
+    /// The amount in smallest units.
     pub amount: u64,
-    /// What it is for; once for each bank.
+    /// The payment reference, which must be unique per payee.
     pub reference: String,
 }
 
@@ -51,163 +52,164 @@ pub struct Instruction {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Request {
-    /// Owe all of these, or none.
+    /// Adds these obligations atomically.
     Owe(Vec<Instruction>),
-    /// How things stand.
+    /// Returns the terminal's status.
     Status,
-    /// All obligations.
+    /// Lists all obligations.
     List,
-    /// Pay from the bank's wallet into the netting, in smallest units; also in a round, which the
-    /// bank then leaves, when the second value says so.
+    /// Deposits an amount in smallest units from the bank's wallet into the netting. If the flag is
+    /// set, does so even during a round, which excludes the bank from that round.
     PayIn(u64, bool),
-    /// The same out of the netting into the bank's wallet.
+    /// Withdraws an amount from the netting to the bank's wallet. The flag is the same as for a
+    /// deposit.
     PayOut(u64, bool),
-    /// Open a round.
+    /// Opens a netting round.
     Net,
-    /// Begin a ring, or get ready for one.
-    Ring(RingOrder),
-    /// How the newest ring stands.
+    /// Starts a ring, or configures this terminal for one.
+    Ring(RingRequest),
+    /// Returns the status of the latest ring.
     RingStatus,
-    /// What the bank wants of netting from now on; also in a round, which it then leaves, when the
-    /// second value says so.
-    Wish(Wish, bool),
+    /// Changes a limit or priority. If the flag is set, does so even during a round, which the bank
+    /// then leaves.
+    Wish(PreferenceChange, bool),
 }
 
-/// How things stand on the ledger.
+/// The terminal's status on the ledger.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OnLedger {
-    /// The netting there.
+pub struct LedgerStatus {
+    /// The netting's id.
     pub netting: NettingId,
-    /// Speaks for the bank.
+    /// The ledger user that acts for the bank.
     pub user: UserId,
     /// The bank's wallet.
     pub wallet: WalletId,
-    /// What the bank has in the netting, in smallest units.
+    /// The bank's balance in the netting, in smallest units.
     pub balance: i128,
-    /// Rounds so far; none when nobody has put the arrangement on the ledger.
+    /// Number of rounds so far; `None` if the arrangement is not on the ledger yet.
     pub rounds: Option<u64>,
-    /// What the round under way is doing.
+    /// The phase of the current round.
     pub phase: Option<String>,
-    /// What came of the last round.
+    /// The outcome of the last round.
     pub last: Option<String>,
-    /// Why rounds don't go on.
+    /// The error that is blocking rounds, if any.
     pub trouble: Option<String>,
-    /// What the bank wants of them.
-    pub wishes: WishFile,
+    /// The bank's limits and priorities.
+    pub wishes: PreferencesFile,
 }
 
-/// How things stand with one bank. Amounts in smallest units.
+/// The position against one other bank. Amounts are in smallest units.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct With {
-    /// Its name.
+pub struct BilateralPosition {
+    /// The other bank's name.
     pub bank: String,
-    /// Is its terminal connected?
+    /// Whether its terminal is connected.
     pub connected: bool,
-    /// What it owes this bank.
+    /// The amount that it owes this bank.
     pub owing: u128,
-    /// What this bank owes it.
+    /// The amount that this bank owes it.
     pub owed: u128,
-    /// What it has not signed yet.
+    /// The amount that it has not accepted yet.
     pub waiting: u128,
-    /// Why it has not, if something went wrong.
+    /// The error from the last delivery attempt, if any.
     pub trouble: Option<String>,
 }
 
-/// One obligation.
+/// An obligation in a listing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Listed {
-    /// Who owes.
+pub struct ListedObligation {
+    /// The payer.
     pub from: String,
-    /// Who is owed.
+    /// The payee.
     pub to: String,
-    /// Smallest units.
+    /// The amount in smallest units.
     pub amount: u64,
-    /// What it is for.
+    /// The payment reference.
     pub reference: String,
-    /// Have both signed it?
+    /// Whether both banks have signed it.
     pub signed: bool,
 }
 
-/// An answer.
+/// The response to a command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Answer {
-    /// Done: so many obligations, or the number of the ring.
+pub enum Response {
+    /// Success, with the number of obligations or the ring's id.
     Done(u64),
-    /// How things stand.
+    /// The terminal's status.
     Status {
-        /// This bank.
+        /// This bank's name.
         bank: String,
-        /// What it gets less what it owes.
+        /// The net position: receivables minus payables.
         position: i128,
-        /// Each other bank.
-        with: Vec<With>,
-        /// Why the terminal takes nothing more, if it doesn't.
+        /// The position against each other bank.
+        with: Vec<BilateralPosition>,
+        /// The journal error that halted the terminal, if any.
         broken: Option<String>,
-        /// How things stand on the ledger, if the banks settle on one.
-        ledger: Option<Box<OnLedger>>,
+        /// The status on the ledger, if the arrangement has one.
+        ledger: Option<Box<LedgerStatus>>,
     },
     /// All obligations.
-    List(Vec<Listed>),
-    /// The newest ring, if there was one.
-    Ring(Option<Box<RingTold>>),
-    /// Not done, and why.
+    List(Vec<ListedObligation>),
+    /// The latest ring, if any.
+    Ring(Option<Box<RingStatus>>),
+    /// The command was rejected for the given reason.
     Refused(String),
-    /// Nobody knows whether it is done before the terminal is started again.
+    /// The outcome is unknown: the command may or may not have taken effect.
     Unsure(String),
 }
 
-impl From<TerminalError> for Answer {
+impl From<TerminalError> for Response {
     fn from(error: TerminalError) -> Self {
         match error {
-            TerminalError::Unsure(_) => Self::Unsure(error.to_string()),
+            TerminalError::OutcomeUnknown(_) => Self::Unsure(error.to_string()),
             _ => Self::Refused(error.to_string()),
         }
     }
 }
 
-/// A command has no answer.
+/// The reason a command received no response.
 #[derive(Debug, thiserror::Error)]
-pub enum AskError {
-    /// Nobody listens.
-    #[error("no terminal runs in {0}")]
+pub enum ControlError {
+    /// No terminal is listening.
+    #[error("no terminal is running in {0}")]
     NotRunning(PathBuf),
-    /// It was not sent, so nothing is done.
+    /// The command was not sent and had no effect.
     #[error("{0}")]
     NotSent(io::Error),
-    /// It may be done or not.
-    #[error("the terminal broke off before it answered: {0}")]
-    NoAnswer(#[from] io::Error),
+    /// The command may or may not have taken effect.
+    #[error("the connection to the terminal failed before it responded: {0}")]
+    NoResponse(#[from] io::Error),
 }
 
-/// A connection with a time at which it ends, however slowly the other side goes on.
-struct Line {
+/// A stream with an overall deadline, which a slow peer cannot extend.
+struct DeadlineStream {
     stream: UnixStream,
-    until: Instant,
+    deadline: Instant,
 }
 
-impl Line {
-    fn left(&self) -> io::Result<Option<Duration>> {
-        let left = self.until.saturating_duration_since(Instant::now());
-        if left.is_zero() { Err(ErrorKind::TimedOut.into()) } else { Ok(Some(left)) }
+impl DeadlineStream {
+    fn remaining(&self) -> io::Result<Option<Duration>> {
+        let remaining = self.deadline.saturating_duration_since(Instant::now());
+        if remaining.is_zero() { Err(ErrorKind::TimedOut.into()) } else { Ok(Some(remaining)) }
     }
 }
 
-/// Unix calls a wait that is over "temporarily unavailable".
+/// Maps `WouldBlock`, which Unix returns for an expired socket timeout, to `TimedOut`.
 fn timed_out(error: io::Error) -> io::Error {
     if error.kind() == ErrorKind::WouldBlock { ErrorKind::TimedOut.into() } else { error }
 }
 
-impl Read for Line {
+impl Read for DeadlineStream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.stream.set_read_timeout(self.left()?)?;
+        self.stream.set_read_timeout(self.remaining()?)?;
         self.stream.read(buffer).map_err(timed_out)
     }
 }
 
-impl Write for Line {
+impl Write for DeadlineStream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.stream.set_write_timeout(self.left()?)?;
+        self.stream.set_write_timeout(self.remaining()?)?;
         self.stream.write(bytes.get(..WRITE_BYTES).unwrap_or(bytes)).map_err(timed_out)
     }
 
@@ -220,10 +222,10 @@ fn socket(dir: &Path) -> PathBuf {
     dir.join("control")
 }
 
-/// Says what to do about a path that is too long for a socket: about 100 bytes.
-fn named(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
+/// Adds a hint to the error for a socket path that is too long (over about 100 bytes).
+fn with_path_hint(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
     let why = format!(
-        "{} can't be the name of a socket: give --data as a shorter path, such as a relative one",
+        "{} is not a valid socket path: pass a shorter --data path, such as a relative one",
         path.display()
     );
     move |error| match error.kind() {
@@ -232,62 +234,65 @@ fn named(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
     }
 }
 
-/// Sends a command to the terminal that runs in `dir`. `roster` is that of the arrangement that the
-/// command was made with.
+/// Sends a command to the terminal running in `dir`. `roster` identifies the arrangement that the
+/// command was built with.
 ///
 /// # Errors
-/// [`AskError`].
-pub fn ask(dir: &Path, roster: &Hash, request: &Request) -> Result<Answer, AskError> {
+/// [`ControlError`] if no response is received.
+pub fn send_request(
+    dir: &Path,
+    roster: &Hash,
+    request: &Request,
+) -> Result<Response, ControlError> {
     let line = serde_json::to_string(&(roster, request)).map_err(io::Error::from);
-    let line = line.map_err(AskError::NotSent)? + "\n";
+    let line = line.map_err(ControlError::NotSent)? + "\n";
     if line.len() as u64 > LINE_MAX {
-        let why =
-            format!("{} bytes of instructions are too many at once: split the file", line.len());
-        return Err(AskError::NotSent(io::Error::new(ErrorKind::InvalidInput, why)));
+        let why = format!("the request is too large ({} bytes): split the file", line.len());
+        return Err(ControlError::NotSent(io::Error::new(ErrorKind::InvalidInput, why)));
     }
     let path = socket(dir);
     let stream = UnixStream::connect(&path).map_err(|error| match error.kind() {
         ErrorKind::NotFound | ErrorKind::ConnectionRefused => {
-            AskError::NotRunning(dir.to_path_buf())
+            ControlError::NotRunning(dir.to_path_buf())
         }
-        _ => AskError::NotSent(named(&path)(error)),
+        _ => ControlError::NotSent(with_path_hint(&path)(error)),
     })?;
-    let mut stream = Line { stream, until: Instant::now() + LINE_WAIT };
+    let mut stream = DeadlineStream { stream, deadline: Instant::now() + LINE_TIMEOUT };
     stream.write_all(line.as_bytes())?;
-    stream.until = Instant::now() + ANSWER_WAIT;
+    stream.deadline = Instant::now() + RESPONSE_TIMEOUT;
     let mut answer = String::new();
     BufReader::new(stream).read_line(&mut answer)?;
     Ok(serde_json::from_str(&answer).map_err(io::Error::from)?)
 }
 
-/// The socket of a running terminal. It goes with it.
-pub struct Controls {
+/// The control socket of a running terminal. Dropping it stops the workers and removes the socket.
+pub struct ControlSocket {
     path: PathBuf,
     stop: Arc<AtomicBool>,
 }
 
-impl Drop for Controls {
+impl Drop for ControlSocket {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        // Wakes the threads that wait for the next command.
-        for _ in 0..AT_ONCE {
+        // Wake the workers that are blocked in `accept`.
+        for _ in 0..WORKERS {
             let _ = UnixStream::connect(&self.path);
         }
         let _ = std::fs::remove_file(&self.path);
     }
 }
 
-/// Listens for commands, on threads of its own. The journal's lock tells that no other terminal
-/// runs here, so a socket that is there is a left-over.
-pub(crate) fn listen(dir: &Path, service: &Arc<Service>) -> io::Result<Controls> {
+/// Starts the worker threads that serve commands. The journal's lock guarantees that no other
+/// terminal runs in `dir`, so an existing socket is stale.
+pub(crate) fn listen(dir: &Path, service: &Arc<Service>) -> io::Result<ControlSocket> {
     let path = socket(dir);
     if path.exists() {
         std::fs::remove_file(&path)?;
     }
-    let listener = Arc::new(UnixListener::bind(&path).map_err(named(&path))?);
+    let listener = Arc::new(UnixListener::bind(&path).map_err(with_path_hint(&path))?);
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
-    let controls = Controls { path, stop: Arc::default() };
-    for _ in 0..AT_ONCE {
+    let controls = ControlSocket { path, stop: Arc::default() };
+    for _ in 0..WORKERS {
         let (listener, stop, service) = (listener.clone(), controls.stop.clone(), service.clone());
         let work = move || serve_all(&listener, &stop, &service);
         thread::Builder::new().name("control".to_owned()).spawn(work)?;
@@ -304,143 +309,151 @@ fn serve_all(listener: &UnixListener, stop: &AtomicBool, service: &Arc<Service>)
         match accepted {
             Ok((stream, _)) => {
                 if let Err(error) = serve(stream, service) {
-                    tracing::debug!(%error, "a command broke off");
+                    tracing::debug!(%error, "control connection failed");
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "no command could be accepted");
-                thread::sleep(PAUSE);
+                tracing::warn!(%error, "could not accept a control connection");
+                thread::sleep(ACCEPT_BACKOFF);
             }
         }
     }
 }
 
 fn serve(stream: UnixStream, service: &Arc<Service>) -> io::Result<()> {
-    let mut stream = Line { stream, until: Instant::now() + LINE_WAIT };
+    let mut stream = DeadlineStream { stream, deadline: Instant::now() + LINE_TIMEOUT };
     let mut line = String::new();
     BufReader::new(Read::take(&mut stream, LINE_MAX)).read_line(&mut line)?;
     let answer = match serde_json::from_str::<(Hash, Request)>(&line) {
         Ok((roster, _)) if roster != *service.arrangement().roster().id() => {
-            let why = "the terminal runs with another arrangement than its arrangement.json: start \
-                it again, or put the old file back";
-            Answer::Refused(why.to_owned())
+            let why = "the terminal is running with a different arrangement than its \
+                arrangement.json: restart it, or restore the old file";
+            Response::Refused(why.to_owned())
         }
         Ok((_, request)) => answer(service, request),
-        Err(error) => Answer::Refused(format!("not a command: {error}")),
+        Err(error) => Response::Refused(format!("invalid command: {error}")),
     };
-    stream.until = Instant::now() + LINE_WAIT;
+    stream.deadline = Instant::now() + LINE_TIMEOUT;
     stream.write_all((serde_json::to_string(&answer)? + "\n").as_bytes())
 }
 
-fn answer(service: &Arc<Service>, request: Request) -> Answer {
+fn answer(service: &Arc<Service>, request: Request) -> Response {
     match request {
         Request::Owe(instructions) => owe(service, instructions),
         Request::Status => status(service),
         Request::List => list(service),
-        Request::PayIn(amount, now) => on_ledger(service, |rounds| rounds.pay_in(amount, now)),
-        Request::PayOut(amount, now) => {
-            on_ledger(service, |rounds| rounds.pay_out(service, amount, now))
+        Request::PayIn(amount, force) => on_ledger(service, |rounds| rounds.pay_in(amount, force)),
+        Request::PayOut(amount, force) => {
+            on_ledger(service, |rounds| rounds.pay_out(service, amount, force))
         }
-        Request::Net => on_ledger(service, Rounds::open),
+        Request::Net => on_ledger(service, RoundDriver::open),
         Request::Ring(order) => match service.ring(&order) {
-            Ok(id) => Answer::Done(id),
-            Err(why) => Answer::Refused(why),
+            Ok(id) => Response::Done(id),
+            Err(why) => Response::Refused(why),
         },
-        Request::RingStatus => Answer::Ring(service.ring_told().map(Box::new)),
-        Request::Wish(wish, now) => on_ledger(service, |rounds| rounds.wish(service, &wish, now)),
-    }
-}
-
-fn on_ledger(service: &Service, act: impl FnOnce(&Rounds) -> Result<(), RoundError>) -> Answer {
-    let Some(rounds) = service.rounds() else {
-        let why =
-            "this arrangement is not one on a ledger: 'kanjo terminal arrange --token' makes one";
-        return Answer::Refused(why.to_owned());
-    };
-    match act(rounds) {
-        Ok(()) => Answer::Done(1),
-        Err(RoundError::Terminal(error)) => error.into(),
-        // Whether it was sent is not known.
-        Err(RoundError::Ledger(LedgerError::Client(error))) if error.is_temporary() => {
-            Answer::Unsure(format!("{error}; it may be done: see 'kanjo terminal status'"))
+        Request::RingStatus => Response::Ring(service.ring_status().map(Box::new)),
+        Request::Wish(wish, force) => {
+            on_ledger(service, |rounds| rounds.set_preference(service, &wish, force))
         }
-        Err(error) => Answer::Refused(error.to_string()),
     }
 }
 
-fn ledger_status(service: &Service) -> Option<Box<OnLedger>> {
+fn on_ledger(
+    service: &Service,
+    action: impl FnOnce(&RoundDriver) -> Result<(), RoundError>,
+) -> Response {
+    let Some(rounds) = service.rounds() else {
+        let why = "this arrangement has no ledger: create one that does with 'kanjo terminal \
+                arrange --token'";
+        return Response::Refused(why.to_owned());
+    };
+    match action(rounds) {
+        Ok(()) => Response::Done(1),
+        Err(RoundError::Terminal(error)) => error.into(),
+        // The transaction may or may not have reached the ledger.
+        Err(RoundError::Ledger(LedgerError::Client(error))) if error.is_temporary() => {
+            Response::Unsure(format!(
+                "{error}; the command may have taken effect: check 'kanjo terminal status'"
+            ))
+        }
+        Err(error) => Response::Refused(error.to_string()),
+    }
+}
+
+fn ledger_status(service: &Service) -> Option<Box<LedgerStatus>> {
     let rounds = service.rounds()?;
-    let (line, told) = (rounds.line(), rounds.told());
-    let phase = told.phase.map(|phase| match phase {
-        Phase::Gathering => "gathering what is owed",
+    let (line, status) = (rounds.ledger(), rounds.status());
+    let phase = status.phase.map(|phase| match phase {
+        Phase::Gathering => "gathering obligations",
         Phase::Proving => "proving that all can pay",
         Phase::Settled => "settling",
-        Phase::Nothing => "over",
+        Phase::Empty => "over",
     });
-    Some(Box::new(OnLedger {
+    Some(Box::new(LedgerStatus {
         netting: line.netting,
         user: line.user,
         wallet: line.wallet,
         balance: service.balance(),
-        rounds: told.netting.map(|netting| netting.round),
+        rounds: status.netting.map(|netting| netting.round),
         phase: phase.map(str::to_owned),
-        last: told.last,
-        trouble: told.trouble,
-        wishes: service.wishes(),
+        last: status.last,
+        trouble: status.error,
+        wishes: service.preferences(),
     }))
 }
 
-fn owe(service: &Service, instructions: Vec<Instruction>) -> Answer {
+fn owe(service: &Service, instructions: Vec<Instruction>) -> Response {
     let count = instructions.len() as u64;
     let read = |(place, one): (usize, Instruction)| {
         obligation(service, one).map_err(|why| format!("instruction {place}: {why}"))
     };
     let all: Result<Vec<Obligation>, String> = (1..).zip(instructions).map(read).collect();
     match all.map(|all| service.owe(all)) {
-        Ok(Ok(())) => Answer::Done(count),
+        Ok(Ok(())) => Response::Done(count),
         Ok(Err(error)) => error.into(),
-        Err(why) => Answer::Refused(why),
+        Err(why) => Response::Refused(why),
     }
 }
 
 fn obligation(service: &Service, one: Instruction) -> Result<Obligation, String> {
     let Instruction { to, amount, reference } = one;
     let reference = reference.trim().to_owned();
-    // Not a rule of the desk: journals may have some from before.
+    // Checked here rather than in the state machine, since old journals may contain empty
+    // references.
     if reference.is_empty() {
-        return Err("it has no reference, which keeps it from counting twice".to_owned());
+        return Err("it has no reference, which is needed to detect duplicates".to_owned());
     }
     let all = service.arrangement();
     let payee = all.find(&to).ok_or_else(|| {
         let known: Vec<&str> = all.banks.iter().map(|card| card.name.as_str()).collect();
-        format!("there is no bank '{to}'; there are {}", known.join(", "))
+        format!("there is no bank '{to}'; the banks are {}", known.join(", "))
     })?;
     Ok(Obligation { payer: service.me(), payee, amount, reference })
 }
 
-fn status(service: &Service) -> Answer {
+fn status(service: &Service) -> Response {
     let (all, me) = (service.arrangement(), service.me());
-    let (position, standings) = service.standings();
-    let with = |(party, card): (Party, &Card)| {
-        let standing = standings.get(&party).copied().unwrap_or_default();
-        With {
+    let (position, positions) = service.positions();
+    let with = |(party, card): (Party, &PeerInfo)| {
+        let amounts = positions.get(&party).copied().unwrap_or_default();
+        BilateralPosition {
             bank: card.name.clone(),
-            connected: service.reaches(party),
-            owing: standing.owing,
-            owed: standing.owed,
-            waiting: standing.waiting,
-            trouble: service.trouble(party),
+            connected: service.is_connected(party),
+            owing: amounts.receivable,
+            owed: amounts.payable,
+            waiting: amounts.unaccepted,
+            trouble: service.last_error(party),
         }
     };
     let others = (0..).map(Party).zip(&all.banks).filter(|(party, _)| *party != me);
     let (bank, with) = (all.name_of(me), others.map(with).collect());
-    let (broken, ledger) = (service.broken(), ledger_status(service));
-    Answer::Status { bank, position, with, broken, ledger }
+    let (broken, ledger) = (service.halted(), ledger_status(service));
+    Response::Status { bank, position, with, broken, ledger }
 }
 
-fn list(service: &Service) -> Answer {
+fn list(service: &Service) -> Response {
     let all = service.arrangement();
-    let listed = |(one, signed): (Obligation, bool)| Listed {
+    let listed = |(one, signed): (Obligation, bool)| ListedObligation {
         from: all.name_of(one.payer),
         to: all.name_of(one.payee),
         amount: one.amount,
@@ -448,7 +461,7 @@ fn list(service: &Service) -> Answer {
         signed,
     };
     match service.obligations() {
-        Ok(found) => Answer::List(found.into_iter().map(listed).collect()),
+        Ok(found) => Response::List(found.into_iter().map(listed).collect()),
         Err(error) => error.into(),
     }
 }

@@ -1,138 +1,140 @@
-//! What a terminal does with instructions, offers and answers. Pure: the same events in the same
-//! order lead to the same desk, so the journal is all that a restart needs.
+//! The terminal's state machine, which handles instructions, offers and acceptances.
+//!
+//! It is deterministic and does no I/O, so replaying the journal restores it after a restart.
 
 use borsh::{BorshDeserialize, BorshSerialize};
-use kanjo_netting::chain::{Acceptance, Chain, ChainError, Offer};
+use kanjo_netting::chain::{Acceptance, ChainError, ObligationChain, Offer};
 use kanjo_netting::obligation::ObligationError;
 use kanjo_netting::settlement::Settlement;
-use kanjo_netting::terminal::{Lost, Terminal, Wishes};
+use kanjo_netting::terminal::{Preferences, StateMismatch, Terminal};
 use kanjo_netting::{Obligation, Party};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
-/// Most obligations that are offered together.
-pub const TOGETHER_MAX: usize = 1_000;
+/// Maximum number of obligations that a terminal puts in one offer.
+pub const OFFER_BATCH_MAX: usize = 1_000;
 
-/// Something that happened to a desk.
+/// A state transition, as recorded in the journal.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Event {
-    /// The bank wants to owe this, all of it or nothing.
+    /// The bank instructed these obligations, atomically.
     Instructed(Vec<Obligation>),
-    /// The oldest instructions for a payee were signed and offered to it.
+    /// The oldest queued instructions for a payee were signed and offered to it.
     Offered {
-        /// To whom.
+        /// The payee.
         payee: Party,
-        /// How many.
+        /// Number of obligations in the offer.
         count: u32,
     },
-    /// The payee signed.
+    /// The payee accepted an offer.
     Accepted(Acceptance),
-    /// Another bank owes more, and this one signed.
-    Took(Offer),
-    /// What this bank has in the netting has changed on the ledger.
-    OnLedger {
-        /// Version of the netting's row there.
+    /// This bank accepted another bank's offer.
+    OfferReceived(Offer),
+    /// This bank's balance in the netting changed on the ledger.
+    LedgerChanged {
+        /// The version of the netting's row.
         version: u64,
-        /// How.
-        changes: Vec<Change>,
+        /// The changes in that version.
+        changes: Vec<BalanceChange>,
     },
 }
 
-/// What the ledger says that happened to this bank's money.
+/// A change to this bank's balance that is recorded on the ledger.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub enum Change {
-    /// It paid in.
+pub enum BalanceChange {
+    /// A deposit.
     PaidIn(u64),
-    /// It was paid out.
+    /// A withdrawal.
     PaidOut(u64),
-    /// A round settled; only what concerns this bank.
+    /// This bank's part of a settlement.
     Settled(Box<Settlement>),
 }
 
-/// Something is not taken; nothing has changed.
+/// The reason an input was rejected. The state is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum DeskError {
-    /// An instruction breaks a rule.
+pub enum StateMachineError {
+    /// An instruction is invalid.
     #[error("instruction {0}: {1}")]
     Instruction(usize, ObligationError),
-    /// The same instruction again.
-    #[error("instruction {place}: '{reference}' was instructed before, to the same bank")]
-    Again {
-        /// Its place, from 1.
+    /// An instruction reuses a reference.
+    #[error("instruction {place}: the reference '{reference}' was already used for this bank")]
+    DuplicateReference {
+        /// The instruction's one-based position.
         place: usize,
         /// Its reference.
         reference: String,
     },
-    /// A journal says that more was offered than was instructed.
-    #[error("{count} obligations were offered to {payee}, and {waiting} were instructed")]
+    /// The journal records an offer of more obligations than were instructed.
+    #[error("{count} obligations were offered to {payee}, but only {waiting} were instructed")]
     NotInstructed {
-        /// To whom.
+        /// The payee.
         payee: Party,
-        /// How many were offered.
+        /// Number of obligations offered.
         count: usize,
-        /// How many there are.
+        /// Number of obligations queued.
         waiting: usize,
     },
-    /// An offer that is not from where it says.
-    #[error("an offer of {0} came from {1}")]
-    NotFrom(Party, Party),
-    /// A rule of chains.
+    /// An offer was sent by a bank other than its payer.
+    #[error("an offer in the name of {0} was sent by {1}")]
+    WrongSender(Party, Party),
+    /// The obligation chain rejected the input.
     #[error(transparent)]
     Chain(#[from] ChainError),
-    /// The ledger knows more than this terminal.
+    /// The local state does not match the ledger.
     #[error(transparent)]
-    Lost(#[from] Lost),
+    StateMismatch(#[from] StateMismatch),
 }
 
-/// How things stand with another bank. Amounts in smallest units, of everything not settled.
+/// The unsettled amounts between this bank and another, in smallest units.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Standing {
-    /// What this bank owes it, signed by both.
-    pub owed: u128,
-    /// What it owes this bank, signed by both.
-    pub owing: u128,
-    /// What this bank instructed and the other has not signed yet.
-    pub waiting: u128,
+pub struct BilateralAmounts {
+    /// The amount that this bank owes, signed by both.
+    pub payable: u128,
+    /// The amount that this bank is owed, signed by both.
+    pub receivable: u128,
+    /// The amount that this bank has instructed and the other has not accepted yet.
+    pub unaccepted: u128,
 }
 
-/// A terminal with what waits for others.
-pub struct Desk {
+/// A terminal's protocol state, with the instructions that are queued for each payee.
+pub struct StateMachine {
     terminal: Terminal,
     waiting: BTreeMap<Party, VecDeque<Obligation>>,
     references: BTreeSet<(Party, String)>,
-    /// Places in its chain of each offer that a bank made and that is not settled, oldest first.
-    taken: BTreeMap<Party, VecDeque<Range<u64>>>,
-    /// Newest version of the netting's row that changed this bank's money.
-    seen: u64,
+    /// For each payer, the chain index ranges of its unsettled offers, oldest first.
+    unsettled_offers: BTreeMap<Party, VecDeque<Range<u64>>>,
+    /// The latest version of the netting's row that changed this bank's balance.
+    applied_version: u64,
 }
 
-impl Desk {
-    /// A desk on which nothing has happened.
+impl StateMachine {
+    /// Creates the initial state.
     #[must_use]
     pub fn new(terminal: Terminal) -> Self {
-        let (waiting, references, taken) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
-        Self { terminal, waiting, references, taken, seen: 0 }
+        let (waiting, references, unsettled_offers) =
+            (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
+        Self { terminal, waiting, references, unsettled_offers, applied_version: 0 }
     }
 
-    /// The terminal on it.
+    /// Returns the protocol state.
     #[must_use]
     pub fn terminal(&self) -> &Terminal {
         &self.terminal
     }
 
-    /// Takes what the bank wants of rounds. Not an event: it is kept in a file of its own.
-    pub fn wish(&mut self, wishes: Wishes) {
-        self.terminal.wish(wishes);
+    /// Sets the bank's limits and priorities. They are stored in their own file, not as an event.
+    pub fn set_preferences(&mut self, preferences: Preferences) {
+        self.terminal.set_preferences(preferences);
     }
 
-    /// Takes instructions, all or none.
+    /// Queues instructions atomically.
     ///
     /// # Errors
-    /// [`DeskError`] names the first that can't be taken.
-    pub fn instruct(&mut self, all: Vec<Obligation>) -> Result<Event, DeskError> {
+    /// [`StateMachineError`] for the first invalid instruction.
+    pub fn instruct(&mut self, all: Vec<Obligation>) -> Result<Event, StateMachineError> {
         let mut new = BTreeSet::new();
         for (place, one) in (1..).zip(&all) {
-            one.check().map_err(|error| DeskError::Instruction(place, error))?;
+            one.check().map_err(|error| StateMachineError::Instruction(place, error))?;
             if one.payer != self.terminal.me() {
                 return Err(ChainError::OtherPair(one.payer, one.payee).into());
             }
@@ -140,9 +142,12 @@ impl Desk {
                 return Err(ChainError::Unknown(one.payee).into());
             }
             let key = (one.payee, one.reference.clone());
-            let is_known = self.references.contains(&key) || !new.insert(key);
-            if !one.reference.is_empty() && is_known {
-                return Err(DeskError::Again { place, reference: one.reference.clone() });
+            let is_duplicate = self.references.contains(&key) || !new.insert(key);
+            if !one.reference.is_empty() && is_duplicate {
+                return Err(StateMachineError::DuplicateReference {
+                    place,
+                    reference: one.reference.clone(),
+                });
             }
         }
         self.references.append(&mut new);
@@ -152,17 +157,20 @@ impl Desk {
         Ok(Event::Instructed(all))
     }
 
-    /// What is to be sent to `payee` now: the offer that it has not answered, or else a new one,
-    /// which is an event.
+    /// Returns the offer to send to `payee`: the unaccepted one if there is one, or else a new one
+    /// with its event.
     ///
     /// # Errors
-    /// [`DeskError::Chain`].
-    pub fn offer(&mut self, payee: Party) -> Result<Option<(Offer, Option<Event>)>, DeskError> {
+    /// [`StateMachineError::Chain`].
+    pub fn offer(
+        &mut self,
+        payee: Party,
+    ) -> Result<Option<(Offer, Option<Event>)>, StateMachineError> {
         let chain = self.terminal.chain((self.terminal.me(), payee));
-        if let Some(offer) = chain.and_then(Chain::waiting) {
+        if let Some(offer) = chain.and_then(ObligationChain::pending_offer) {
             return Ok(Some((offer, None)));
         }
-        let count = self.waiting.get(&payee).map_or(0, VecDeque::len).min(TOGETHER_MAX);
+        let count = self.waiting.get(&payee).map_or(0, VecDeque::len).min(OFFER_BATCH_MAX);
         if count == 0 {
             return Ok(None);
         }
@@ -171,139 +179,145 @@ impl Desk {
         Ok(Some((offer, Some(Event::Offered { payee, count }))))
     }
 
-    fn offer_oldest(&mut self, payee: Party, count: usize) -> Result<Offer, DeskError> {
+    fn offer_oldest(&mut self, payee: Party, count: usize) -> Result<Offer, StateMachineError> {
         let all = self.waiting.entry(payee).or_default();
         if all.len() < count {
-            return Err(DeskError::NotInstructed { payee, count, waiting: all.len() });
+            return Err(StateMachineError::NotInstructed { payee, count, waiting: all.len() });
         }
         let offer = self.terminal.owe(payee, all.iter().take(count).cloned().collect())?;
         all.drain(..count);
         Ok(offer)
     }
 
-    /// Takes a payee's answer; no event when it is known.
+    /// Records a payee's acceptance. Returns no event for a duplicate.
     ///
     /// # Errors
-    /// [`DeskError::Chain`].
-    pub fn accepted(&mut self, answer: &Acceptance) -> Result<Option<Event>, DeskError> {
-        let chain = self.terminal.chain((answer.payer, answer.payee));
-        let is_known = chain.is_some_and(|chain| !chain.is_waiting());
-        self.terminal.take_acceptance(answer)?;
-        Ok((!is_known).then_some(Event::Accepted(*answer)))
+    /// [`StateMachineError::Chain`].
+    pub fn record_acceptance(
+        &mut self,
+        acceptance: &Acceptance,
+    ) -> Result<Option<Event>, StateMachineError> {
+        let chain = self.terminal.chain((acceptance.payer, acceptance.payee));
+        let is_duplicate = chain.is_some_and(|chain| !chain.is_waiting());
+        self.terminal.record_acceptance(acceptance)?;
+        Ok((!is_duplicate).then_some(Event::Accepted(*acceptance)))
     }
 
-    /// Takes an offer that came from bank `from`; no event when it is known.
+    /// Accepts an offer received from bank `from`. Returns no event for a duplicate.
     ///
     /// # Errors
-    /// [`DeskError`]: it is not signed.
-    pub fn take(
+    /// [`StateMachineError`], in which case nothing is signed.
+    pub fn accept_offer(
         &mut self,
         from: Party,
         offer: &Offer,
-    ) -> Result<(Acceptance, Option<Event>), DeskError> {
+    ) -> Result<(Acceptance, Option<Event>), StateMachineError> {
         let pair = (offer.tally.payer, offer.tally.payee);
         if pair.0 != from {
-            return Err(DeskError::NotFrom(pair.0, from));
+            return Err(StateMachineError::WrongSender(pair.0, from));
         }
-        let count = |desk: &Self| desk.terminal.chain(pair).map(|chain| chain.obligations().len());
+        let count =
+            |state: &Self| state.terminal.chain(pair).map(|chain| chain.obligations().len());
         let before = count(self);
-        let answer = self.terminal.take_offer(offer)?;
+        let acceptance = self.terminal.accept_offer(offer)?;
         let is_new = count(self) != before;
         if is_new {
-            let places = offer.tally.before..offer.tally.count;
-            self.taken.entry(from).or_default().push_back(places);
+            let range = offer.tally.previous_count..offer.tally.count;
+            self.unsettled_offers.entry(from).or_default().push_back(range);
         }
-        Ok((answer, is_new.then(|| Event::Took(offer.clone()))))
+        Ok((acceptance, is_new.then(|| Event::OfferReceived(offer.clone()))))
     }
 
-    /// Takes what the ledger says that happened to this bank's money in one version of the
-    /// netting's row; no event when it was taken before.
+    /// Applies the balance changes from one version of the netting's row. Returns no event if there
+    /// are none or the version was already applied.
     ///
     /// # Errors
-    /// [`DeskError::Lost`]: then this terminal must not go on.
-    pub fn on_ledger(
+    /// [`StateMachineError::StateMismatch`], after which the terminal must not continue.
+    pub fn apply_ledger_changes(
         &mut self,
         version: u64,
-        changes: Vec<Change>,
-    ) -> Result<Option<Event>, DeskError> {
-        if version <= self.seen || changes.is_empty() {
+        changes: Vec<BalanceChange>,
+    ) -> Result<Option<Event>, StateMachineError> {
+        if version <= self.applied_version || changes.is_empty() {
             return Ok(None);
         }
         for change in &changes {
             match change {
-                Change::PaidIn(amount) => self.terminal.paid_in(*amount),
-                Change::PaidOut(amount) => self.terminal.paid_out(*amount),
-                Change::Settled(settlement) => self.settle(settlement)?,
+                BalanceChange::PaidIn(amount) => self.terminal.paid_in(*amount),
+                BalanceChange::PaidOut(amount) => self.terminal.paid_out(*amount),
+                BalanceChange::Settled(settlement) => self.settle(settlement)?,
             }
         }
-        self.seen = version;
-        Ok(Some(Event::OnLedger { version, changes }))
+        self.applied_version = version;
+        Ok(Some(Event::LedgerChanged { version, changes }))
     }
 
-    fn settle(&mut self, settlement: &Settlement) -> Result<(), DeskError> {
+    fn settle(&mut self, settlement: &Settlement) -> Result<(), StateMachineError> {
         self.terminal.settle(settlement)?;
         let me = self.terminal.me();
-        for (from, offers) in &mut self.taken {
-            let settled = self.terminal.chain((*from, me)).map_or(0, Chain::settled);
-            offers.retain(|places| places.end > settled);
+        for (from, offers) in &mut self.unsettled_offers {
+            let settled = self.terminal.chain((*from, me)).map_or(0, ObligationChain::settled);
+            offers.retain(|range| range.end > settled);
         }
         Ok(())
     }
 
-    /// Newest version of the netting's row on the ledger that changed this bank's money.
+    /// Returns the latest version of the netting's row that changed this bank's balance.
     #[must_use]
-    pub fn seen(&self) -> u64 {
-        self.seen
+    pub fn applied_version(&self) -> u64 {
+        self.applied_version
     }
 
-    /// How many offers of a bank are not settled, and how many obligations are in them.
+    /// Returns the number of unsettled offers from a bank, and the number of obligations in them.
     #[must_use]
-    pub fn taken(&self, from: Party) -> (usize, u64) {
-        let Some(all) = self.taken.get(&from) else { return (0, 0) };
-        let start = all.front().map_or(0, |places| places.start);
-        (all.len(), all.back().map_or(0, |places| places.end - start))
+    pub fn unsettled_offers(&self, from: Party) -> (usize, u64) {
+        let Some(all) = self.unsettled_offers.get(&from) else { return (0, 0) };
+        let start = all.front().map_or(0, |range| range.start);
+        (all.len(), all.back().map_or(0, |range| range.end - start))
     }
 
-    /// Does again what happened.
+    /// Replays an event from the journal.
     ///
     /// # Errors
-    /// [`DeskError`]: it can't have happened like this.
-    pub fn repeat(&mut self, event: Event) -> Result<(), DeskError> {
+    /// [`StateMachineError`] if the event is inconsistent with the current state.
+    pub fn replay(&mut self, event: Event) -> Result<(), StateMachineError> {
         match event {
             Event::Instructed(all) => self.instruct(all).map(|_| ()),
-            // Exactly as many as then, also where another release would offer more at once.
+            // Use the recorded count, even if this release would put more in one offer.
             Event::Offered { payee, count } => {
                 self.offer_oldest(payee, usize::try_from(count).unwrap_or(usize::MAX)).map(|_| ())
             }
-            Event::Accepted(answer) => self.accepted(&answer).map(|_| ()),
-            Event::Took(offer) => self.take(offer.tally.payer, &offer).map(|_| ()),
-            Event::OnLedger { version, changes } => self.on_ledger(version, changes).map(|_| ()),
+            Event::Accepted(acceptance) => self.record_acceptance(&acceptance).map(|_| ()),
+            Event::OfferReceived(offer) => self.accept_offer(offer.tally.payer, &offer).map(|_| ()),
+            Event::LedgerChanged { version, changes } => {
+                self.apply_ledger_changes(version, changes).map(|_| ())
+            }
         }
     }
 
-    /// How things stand with each bank that there is something with.
+    /// Returns the unsettled amounts for each counterparty.
     #[must_use]
-    pub fn standings(&self) -> BTreeMap<Party, Standing> {
-        let mut all: BTreeMap<Party, Standing> = BTreeMap::new();
+    pub fn positions(&self) -> BTreeMap<Party, BilateralAmounts> {
+        let mut all: BTreeMap<Party, BilateralAmounts> = BTreeMap::new();
         let me = self.terminal.me();
-        for (pair, open) in self.terminal.open() {
+        for (pair, open) in self.terminal.unsettled_amounts() {
             if pair.0 == me {
-                let standing = all.entry(pair.1).or_default();
-                (standing.owed, standing.waiting) = (open.signed, open.waiting);
+                let amounts = all.entry(pair.1).or_default();
+                (amounts.payable, amounts.unaccepted) = (open.signed, open.waiting);
             } else {
-                all.entry(pair.0).or_default().owing = open.signed;
+                all.entry(pair.0).or_default().receivable = open.signed;
             }
         }
         for (payee, waiting) in &self.waiting {
             let sum: u128 = waiting.iter().map(|one| u128::from(one.amount)).sum();
             if sum > 0 {
-                all.entry(*payee).or_default().waiting += sum;
+                all.entry(*payee).or_default().unaccepted += sum;
             }
         }
         all
     }
 
-    /// Instructions that are not offered yet, by payee, oldest first.
+    /// Returns the instructions that have not been offered yet, by payee and oldest first.
     pub fn waiting(&self) -> impl Iterator<Item = &Obligation> {
         self.waiting.values().flatten()
     }

@@ -1,57 +1,58 @@
-//! Obligations as banks have them in files: CSV, and the credit transfers of ISO 20022 between
-//! banks, `pacs.008` (for customers) and `pacs.009` (their own).
+//! Import and export of obligations: CSV, and the ISO 20022 interbank credit transfers `pacs.008`
+//! (for customers) and `pacs.009` (for banks' own payments).
 
 use crate::arrangement::Arrangement;
-use crate::control::{Instruction, Listed};
+use crate::control::{Instruction, ListedObligation};
 use kanjo_netting::Party;
 use kanjo_types::Amount;
 use serde::{Deserialize, Serialize};
 
 const PACS_009: &str = "urn:iso:std:iso:20022:tech:xsd:pacs.009.001.08";
-/// What ISO 20022 writes where a payer gave no reference.
+/// The ISO 20022 placeholder for a missing reference.
 const NOT_PROVIDED: &str = "NOTPROVIDED";
-/// Longest id of a transfer, in characters.
+/// Maximum length of a payment id, in characters.
 const ID_MAX: usize = 35;
 
-/// A file can't be used. None of it was.
+/// The reason a file could not be read or written. No part of it is used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FileError {
-    /// Not CSV with the columns that are needed.
-    #[error("not a list of obligations: {0}; it needs the columns to, amount and reference")]
+    /// The file is not CSV with the required columns.
+    #[error("invalid obligations file: {0}; it needs the columns to, amount and reference")]
     Csv(String),
-    /// Not a message that is known.
+    /// The file is not a supported ISO 20022 message.
     #[error("not a pacs.008 or pacs.009 message: {0}")]
     Xml(String),
-    /// An obligation that one bank has not signed is none to it.
+    /// No obligation is signed by both banks, and only those are exported.
     #[error("there is nothing to write: no obligation is signed by both banks")]
     NothingSigned,
-    /// One of its entries can't be used.
+    /// An entry is invalid.
     #[error("entry {place}: {why}")]
     Entry {
-        /// Its place, from 1.
+        /// The entry's one-based position.
         place: usize,
-        /// What is wrong.
+        /// A description of the problem.
         why: String,
     },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Line {
+struct CsvInputRow {
     to: String,
     amount: String,
     reference: String,
 }
 
-/// Amounts of a file, in whole units of the currency with a decimal point.
+/// Parses a decimal amount of the currency into smallest units.
 fn amount(text: &str, all: &Arrangement) -> Result<u64, String> {
     let amount = Amount::parse_decimal(text.trim(), all.decimals).map_err(|e| e.to_string())?;
-    u64::try_from(amount.0).map_err(|_| format!("{text} is more than one obligation may be"))
+    u64::try_from(amount.0)
+        .map_err(|_| format!("{text} exceeds the maximum amount of an obligation"))
 }
 
-/// Reads instructions from CSV with the columns `to`, `amount` and `reference`, in capitals or not.
+/// Reads instructions from CSV with the case-insensitive columns `to`, `amount` and `reference`.
 ///
 /// # Errors
-/// [`FileError`] names the column or the line.
+/// [`FileError`] with the missing column or the invalid entry.
 pub fn read_csv(text: &str, all: &Arrangement) -> Result<Vec<Instruction>, FileError> {
     let wrong = |error: csv::Error| FileError::Csv(error.to_string());
     let mut reader = csv::ReaderBuilder::new().trim(csv::Trim::All).from_reader(text.as_bytes());
@@ -64,10 +65,10 @@ pub fn read_csv(text: &str, all: &Arrangement) -> Result<Vec<Instruction>, FileE
     }
     reader.set_headers(columns);
     let mut found = Vec::new();
-    for (place, line) in (1..).zip(reader.deserialize::<Line>()) {
+    for (place, line) in (1..).zip(reader.deserialize::<CsvInputRow>()) {
         let line = line.map_err(wrong)?;
         if line.reference.is_empty() {
-            let why = "it has no reference, which keeps it from counting twice".to_owned();
+            let why = "it has no reference, which is needed to detect duplicates".to_owned();
             return Err(FileError::Entry { place, why });
         }
         let amount = amount(&line.amount, all).map_err(|why| FileError::Entry { place, why })?;
@@ -77,7 +78,7 @@ pub fn read_csv(text: &str, all: &Arrangement) -> Result<Vec<Instruction>, FileE
 }
 
 #[derive(Debug, Serialize)]
-struct Written<'a> {
+struct CsvOutputRow<'a> {
     from: &'a str,
     to: &'a str,
     amount: String,
@@ -85,24 +86,24 @@ struct Written<'a> {
     signed: bool,
 }
 
-/// Writes obligations as CSV, payer first.
+/// Writes obligations as CSV, with the payer in the first column.
 ///
 /// # Errors
-/// [`FileError::Csv`]: never, as text can be written to memory.
-pub fn write_csv(listed: &[Listed], all: &Arrangement) -> Result<String, FileError> {
+/// [`FileError::Csv`], which cannot occur since the output is in memory.
+pub fn write_csv(listed: &[ListedObligation], all: &Arrangement) -> Result<String, FileError> {
     let fail = |error: &dyn std::fmt::Display| FileError::Csv(error.to_string());
     let mut writer = csv::Writer::from_writer(Vec::new());
     for one in listed {
-        let Listed { from, to, reference, signed, .. } = one;
+        let ListedObligation { from, to, reference, signed, .. } = one;
         let amount = Amount(u128::from(one.amount)).to_decimal(all.decimals);
-        let line = Written { from, to, amount, reference, signed: *signed };
+        let line = CsvOutputRow { from, to, amount, reference, signed: *signed };
         writer.serialize(line).map_err(|error| fail(&error))?;
     }
     let bytes = writer.into_inner().map_err(|error| fail(&error))?;
     String::from_utf8(bytes).map_err(|error| fail(&error))
 }
 
-/// The parts of both messages that say who owes whom what.
+/// The fields of both message types that identify payer, payee and amount.
 #[derive(Debug, Serialize, Deserialize)]
 struct Document {
     #[serde(rename = "@xmlns", default, skip_serializing_if = "Option::is_none")]
@@ -153,7 +154,7 @@ struct Transfer {
     creditor_agent: Option<Agent>,
     #[serde(rename = "Cdtr", default, skip_serializing_if = "Option::is_none")]
     creditor: Option<Agent>,
-    /// Only written: what others say here is for people.
+    /// Written but never read: incoming remittance information is free text.
     #[serde(rename = "RmtInf", skip_deserializing, skip_serializing_if = "Option::is_none")]
     remittance: Option<Remittance>,
 }
@@ -177,8 +178,8 @@ struct PaymentId {
 }
 
 impl PaymentId {
-    /// What tells a payment from others. Banks give the first three, and none of them twice; the
-    /// last is the customer's, who may write the same each month.
+    /// Returns the id that identifies the payment. The first three candidates are unique and
+    /// assigned by banks. The last is chosen by the customer, who may reuse it every month.
     fn reference(&self) -> Option<&String> {
         let Self { instruction, end_to_end, transaction, unique } = self;
         let all = [transaction.as_ref(), unique.as_ref(), instruction.as_ref(), Some(end_to_end)];
@@ -210,11 +211,12 @@ fn bic(agent: Option<&Agent>) -> Option<&str> {
     agent?.institution.as_ref()?.bic.as_deref()
 }
 
-/// Reads instructions from a `pacs.008` or `pacs.009` message: what `me` owes the banks of the
-/// creditors.
+/// Reads the instructions from bank `me` to the creditors' banks from a `pacs.008` or `pacs.009`
+/// message.
 ///
 /// # Errors
-/// [`FileError`] names the transfer: another payer, currency or an unknown bank.
+/// [`FileError`] if the message is invalid, or a transfer has another payer, another currency or an
+/// unknown bank.
 pub fn read_iso20022(
     text: &str,
     all: &Arrangement,
@@ -223,30 +225,30 @@ pub fn read_iso20022(
     let wrong = |why: String| FileError::Xml(why);
     let document: Document =
         quick_xml::de::from_str(text).map_err(|error| wrong(error.to_string()))?;
-    let (transfers, is_own) = match (document.pacs_008, document.pacs_009) {
+    let (transfers, is_pacs_009) = match (document.pacs_008, document.pacs_009) {
         (Some(found), None) => (found.transfers, false),
         (None, Some(found)) => (found.transfers, true),
         _ => return Err(wrong("it has neither FIToFICstmrCdtTrf nor FICdtTrf".to_owned())),
     };
     let read = |(place, one): (usize, &Transfer)| {
-        transfer(one, is_own, all, me).map_err(|why| FileError::Entry { place, why })
+        transfer(one, is_pacs_009, all, me).map_err(|why| FileError::Entry { place, why })
     };
     (1..).zip(&transfers).map(read).collect()
 }
 
 fn transfer(
     one: &Transfer,
-    is_own: bool,
+    is_pacs_009: bool,
     all: &Arrangement,
     me: Party,
 ) -> Result<Instruction, String> {
-    // Between banks debtor and creditor are banks themselves; for customers their banks are.
-    let (payer, payee) = if is_own {
+    // In pacs.009 the debtor and creditor are the banks; in pacs.008 their agents are.
+    let (payer, payee) = if is_pacs_009 {
         (one.debtor.as_ref(), one.creditor.as_ref())
     } else {
         (one.debtor_agent.as_ref(), one.creditor_agent.as_ref())
     };
-    let payee = bic(payee).ok_or("it names no bank of the creditor by its BIC")?;
+    let payee = bic(payee).ok_or("it has no BIC for the creditor's bank")?;
     if let Some(payer) = bic(payer)
         && all.find(payer) != Some(me)
     {
@@ -259,29 +261,31 @@ fn transfer(
     if *currency != all.currency {
         return Err(format!("it is in {currency}; this arrangement nets {}", all.currency));
     }
-    let reference = one.id.reference().ok_or("it has no id that tells it from others")?.clone();
+    let reference = one.id.reference().ok_or("it has no payment id")?.clone();
     Ok(Instruction { to: payee.to_owned(), amount: amount(value, all)?, reference })
 }
 
-/// A reference as the message takes it: an id, and the whole where that is longer.
-fn id_of(reference: &str) -> (PaymentId, Option<Remittance>) {
-    // XML has no way to write these.
-    let is_written = |letter: &char| !letter.is_control() && !"\u{fffe}\u{ffff}".contains(*letter);
-    let text: String = reference.chars().filter(is_written).collect();
+/// Converts a reference to a payment id. If the id is truncated, also returns the full text as
+/// remittance information.
+fn payment_id(reference: &str) -> (PaymentId, Option<Remittance>) {
+    // Omit characters that XML cannot represent.
+    let is_representable =
+        |letter: &char| !letter.is_control() && !"\u{fffe}\u{ffff}".contains(*letter);
+    let text: String = reference.chars().filter(is_representable).collect();
     let id: String = text.chars().take(ID_MAX).collect();
-    let is_cut = id.len() < text.len();
+    let is_truncated = id.len() < text.len();
     let end_to_end = if id.is_empty() { NOT_PROVIDED.to_owned() } else { id };
     let id = PaymentId { end_to_end, ..PaymentId::default() };
-    (id, is_cut.then_some(Remittance { text }))
+    (id, is_truncated.then_some(Remittance { text }))
 }
 
-/// Writes what banks owe each other, signed by both, as a `pacs.009` message. `id` and `created`
-/// (ISO 8601) go into its header.
+/// Writes the obligations signed by both banks as a `pacs.009` message. `id` and `created` (ISO
+/// 8601) go into its header.
 ///
 /// # Errors
-/// [`FileError::NothingSigned`]; [`FileError::Entry`] for a bank without a BIC.
+/// [`FileError::NothingSigned`], or [`FileError::Entry`] for a bank without a BIC.
 pub fn write_iso20022(
-    listed: &[Listed],
+    listed: &[ListedObligation],
     all: &Arrangement,
     id: &str,
     created: &str,
@@ -292,10 +296,10 @@ pub fn write_iso20022(
         let bic = bic.ok_or_else(|| format!("{name} has no BIC on its card"))?;
         Ok(Some(Agent { institution: Some(Institution { bic: Some(bic) }) }))
     };
-    let transfer = |(place, one): (usize, &Listed)| {
+    let transfer = |(place, one): (usize, &ListedObligation)| {
         let parties = agent(&one.from).and_then(|from| Ok((from, agent(&one.to)?)));
         let (debtor, creditor) = parties.map_err(|why| FileError::Entry { place, why })?;
-        let (id, remittance) = id_of(&one.reference);
+        let (id, remittance) = payment_id(&one.reference);
         Ok(Transfer {
             id,
             amount: Money {

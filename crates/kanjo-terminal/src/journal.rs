@@ -1,10 +1,10 @@
-//! Everything that happened to a desk, on disk: one write and one sync for each event, in the same
-//! log that ledgers are kept in.
+//! The write-ahead log of the state machine's events: one write and one fsync per event, in the
+//! same log format as the ledger's blocks.
 //!
-//! Each arrangement has its own, in a directory that is named for the roster: what was signed for
-//! one means nothing in another, and must not get lost when a bank is added.
+//! Each arrangement has its own journal, in a directory named after the roster id. Signatures are
+//! valid in only one arrangement, and the old obligations must survive when a bank is added.
 
-use crate::desk::{Desk, DeskError, Event};
+use crate::desk::{Event, StateMachine, StateMachineError};
 use kanjo_store::BlockRef;
 use kanjo_store::disk::{Disk, DiskLock, RealDisk, create_dir_durably};
 use kanjo_store::log::{AppendError, BlockLog, LogOptions, OpenError, ReadError};
@@ -14,55 +14,57 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Segments are small: most terminals have little to write.
+/// Segment size. It is small because most terminals write little.
 const SEGMENT_BYTES: u64 = 8 << 20;
-/// What to do with a journal that can't be read.
-const KEEP: &str = "use the release that wrote it, and never delete it: banks owe each other by it";
+/// Advice for an unreadable journal.
+const KEEP: &str =
+    "use the release that wrote it, and never delete it: it records what the banks owe each other";
 
-/// The journal can't be opened, or does not fit this terminal.
+/// An error in opening, replaying or appending to the journal.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
-    /// Two terminals in one directory would sign different things.
-    #[error("a terminal runs with {0} already: stop it first")]
+    /// Another terminal holds the lock. Two terminals in one directory would sign conflicting
+    /// tallies.
+    #[error("a terminal is already running with {0}: stop it first")]
     InUse(PathBuf),
-    /// Its directory can't be made or locked.
+    /// The directory could not be created or locked.
     #[error("{path}: {source}")]
     Io {
-        /// Which directory.
+        /// The directory.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The log is in use, damaged, or of another arrangement.
+    /// The log is in use, is damaged, or belongs to another arrangement.
     #[error("journal: {0}")]
     Open(#[from] OpenError),
-    /// It can't be read.
+    /// Reading the log failed.
     #[error("journal: {0}")]
     Read(#[from] ReadError),
-    /// It can't be written. Whether the event is kept shows when the journal is opened anew.
+    /// Appending failed. Whether the event is durable is unknown until the journal is reopened.
     #[error("journal: {0}")]
     Append(#[from] AppendError),
-    /// An event can't be read.
+    /// An event could not be decoded.
     #[error("event {0} of the journal is damaged: {1}; {KEEP}")]
     Damaged(u64, DecodeError),
-    /// An event can't have happened.
-    #[error("event {0} of the journal can't have happened: {1}; {KEEP}")]
-    Impossible(u64, DeskError),
+    /// An event is inconsistent with the events before it.
+    #[error("event {0} of the journal is inconsistent: {1}; {KEEP}")]
+    Inconsistent(u64, StateMachineError),
 }
 
 /// An open journal.
 pub struct Journal {
     log: BlockLog,
-    /// Of the whole directory: one terminal at a time, whatever the arrangement.
+    /// The lock on the whole directory, which admits one terminal regardless of the arrangement.
     _lock: Box<dyn DiskLock>,
 }
 
 impl Journal {
-    /// Opens the journal of `roster` in `dir`, or begins it, and does again on `desk` what it says.
+    /// Opens or creates the journal of `roster` in `dir`, and replays its events into `state`.
     ///
     /// # Errors
-    /// [`JournalError`].
-    pub fn open(dir: &Path, roster: &Hash, desk: &mut Desk) -> Result<Self, JournalError> {
+    /// [`JournalError`] if it is locked, unreadable or inconsistent.
+    pub fn open(dir: &Path, roster: &Hash, state: &mut StateMachine) -> Result<Self, JournalError> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let lock = create_dir_durably(&*disk, dir).and_then(|()| disk.lock(&dir.join("LOCK")));
         let lock = lock.map_err(|source| match source.kind() {
@@ -76,21 +78,22 @@ impl Journal {
             let block = block?;
             let event: Event = codec::from_bytes(&block.bytes)
                 .map_err(|error| JournalError::Damaged(block.height, error))?;
-            desk.repeat(event).map_err(|error| JournalError::Impossible(block.height, error))?;
+            state.replay(event).map_err(|error| JournalError::Inconsistent(block.height, error))?;
         }
-        if log.next_height() == 0 && journals(dir) > 1 {
+        if log.next_height() == 0 && journal_count(dir) > 1 {
             tracing::warn!(
-                "this arrangement is new and has no obligations yet; those of the one before are \
-                kept, and are there again with its arrangement.json"
+                "this arrangement is new and has no obligations yet; those of the previous \
+                    one are kept, and become available again if you restore its \
+                    arrangement.json"
             );
         }
         Ok(Self { log, _lock: lock })
     }
 
-    /// Writes what happened. When this returns it is on disk.
+    /// Appends an event, which is durable when this returns.
     ///
     /// # Errors
-    /// [`JournalError::Append`]; then nothing more can be written until the journal is opened anew.
+    /// [`JournalError::Append`], after which nothing can be written until the journal is reopened.
     pub fn append(&mut self, event: &Event) -> Result<(), JournalError> {
         let bytes = codec::to_bytes(event);
         let header_hash = *blake3::hash(&bytes).as_bytes();
@@ -100,7 +103,7 @@ impl Journal {
     }
 }
 
-fn journals(dir: &Path) -> usize {
+fn journal_count(dir: &Path) -> usize {
     let all = std::fs::read_dir(dir).into_iter().flatten().flatten();
     all.filter(|one| one.path().is_dir()).count()
 }

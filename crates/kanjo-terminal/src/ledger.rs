@@ -1,12 +1,13 @@
-//! The ledger as a terminal sees it: the board of rounds, and what this bank does there.
+//! The terminal's ledger client: reads the bulletin board of netting rounds and submits this bank's
+//! operations.
 //!
-//! Every version of the netting's row is one thing that happened, in order and with its time, the
-//! same for all who read it.
+//! Each version of the netting's row is an entry on the board. All readers see the same order and
+//! timestamps.
 
-use crate::arrangement::OnLedger;
+use crate::arrangement::LedgerConfig;
 use kanjo_client::api::{RecordView, SubmitOutcome};
-use kanjo_client::{Client, ClientError, Draft, DraftError, Page};
-use kanjo_netting::settlement::{Books, Mark, Payout, Settlement};
+use kanjo_client::{BuildError, Client, ClientError, Page, TransactionBuilder};
+use kanjo_netting::settlement::{Books, Payout, SettledPrefix, Settlement};
 use kanjo_netting::{Party, Roster};
 use kanjo_types::netting::{NettingAccount, NettingRecord};
 use kanjo_types::record::{Record, RowKey, Table};
@@ -17,37 +18,37 @@ use kanjo_types::{
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Versions of the netting's row that are read at once.
+/// Number of versions of the netting's row to read per request.
 const PAGE: usize = 100;
 
-/// The ledger does not do what it is asked, or can't be asked.
+/// An error in a request to the ledger.
 #[derive(Debug, thiserror::Error)]
 pub enum LedgerError {
-    /// The node.
+    /// The request to the node failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// A transaction can't be made.
+    /// The transaction could not be built.
     #[error(transparent)]
-    Draft(#[from] DraftError),
-    /// The ledger recorded that it failed.
+    Draft(#[from] BuildError),
+    /// The ledger recorded the transaction as failed.
     #[error("{0}")]
     Failed(ResultCode),
-    /// The ledger did not take it.
+    /// The ledger refused the transaction without recording it.
     #[error("{0}")]
     Refused(String),
-    /// Nobody has put the arrangement on the ledger.
+    /// The arrangement has not been created on the ledger.
     #[error(
-        "the arrangement is not on the ledger yet: the token's issuer does that, with 'kanjo \
-        netting create arrangement.json', once the terminals of all banks have run"
+        "the arrangement is not on the ledger yet: once every bank's terminal has run, the \
+            token's issuer must run 'kanjo netting create arrangement.json'"
     )]
-    NotThere,
-    /// Something else than was asked for.
-    #[error("the node answered with something else than {0}")]
-    Other(&'static str),
+    NettingNotFound,
+    /// The node's response was not of the expected kind.
+    #[error("unexpected response from the node: expected {0}")]
+    UnexpectedResponse(&'static str),
 }
 
 impl LedgerError {
-    /// Did the ledger record this failure?
+    /// Returns the result code if the ledger recorded the failure.
     #[must_use]
     pub fn failed(&self) -> Option<ResultCode> {
         match self {
@@ -57,70 +58,70 @@ impl LedgerError {
     }
 }
 
-/// What can happen on the board.
+/// An event on the bulletin board.
 #[derive(Debug)]
-pub enum Happened {
+pub enum BoardEvent {
     /// A round was opened.
     Opened,
-    /// A member said something in the round.
-    Said(Vec<u8>),
-    /// A member paid in.
+    /// A member posted a message in the round.
+    Posted(Vec<u8>),
+    /// A member made a deposit.
     PaidIn(Amount),
-    /// A member was paid out.
+    /// A member made a withdrawal.
     PaidOut(Amount),
-    /// Something was settled.
+    /// A settlement was applied.
     Settled(Box<Settlement>),
 }
 
-/// Something that happened on the board.
+/// An event on the bulletin board, with its author, time and position.
 #[derive(Debug)]
-pub struct Item {
-    /// Version of the netting's row; several can happen in one.
+pub struct BoardEntry {
+    /// The version of the netting's row. One version can contain several events.
     pub version: u64,
-    /// Ledger time.
+    /// The ledger time, in milliseconds.
     pub time_ms: u64,
-    /// Height of the block and position in it.
+    /// The block height and the position within the block.
     pub at: (u64, u32),
-    /// The member who did it.
-    pub by: Party,
-    /// What.
-    pub happened: Happened,
+    /// The member that caused the event.
+    pub author: Party,
+    /// The event.
+    pub event: BoardEvent,
 }
 
-/// A bank's line to the ledger.
-pub struct Line {
+/// A bank's client for the ledger.
+pub struct LedgerClient {
     client: Client,
-    about: OnLedger,
+    config: LedgerConfig,
     key: SecretKey,
-    /// The netting of the arrangement.
+    /// The id of the arrangement's netting.
     pub netting: NettingId,
     /// This bank.
     pub me: Party,
-    /// Speaks for it on the ledger.
+    /// The ledger user that acts for the bank.
     pub user: UserId,
-    /// Its money that is not in the netting.
+    /// The bank's wallet, which holds its funds outside the netting.
     pub wallet: WalletId,
     roster: Arc<Roster>,
 }
 
-impl Line {
-    /// A line over a node. Does not connect yet.
+impl LedgerClient {
+    /// Creates a ledger client without connecting to the node.
     #[must_use]
     pub fn new(
         client: Client,
-        about: OnLedger,
+        config: LedgerConfig,
         key: SecretKey,
         me: Party,
         roster: Arc<Roster>,
     ) -> Self {
-        let user = about.user(&key.public());
-        let wallet = WalletId::derive(about.chain, user, 0);
-        let netting = NettingId::derive(roster.id(), about.token);
-        Self { client, about, key, netting, me, user, wallet, roster }
+        let user = config.user(&key.public());
+        let wallet = WalletId::derive(config.chain, user, 0);
+        let netting = NettingId::derive(roster.id(), config.token);
+        Self { client, config, key, netting, me, user, wallet, roster }
     }
 
     fn submit(&self, operations: Vec<Operation>) -> Result<TransactionId, LedgerError> {
-        let draft = Draft::new(self.about.chain, self.user).operations(operations);
+        let draft = TransactionBuilder::new(self.config.chain, self.user).operations(operations);
         match self.client.submit_binary(&draft.sign(&self.key)?)? {
             SubmitOutcome::Recorded { id, result: ResultCode::Ok, .. } => Ok(id),
             SubmitOutcome::Recorded { result, .. } => Err(LedgerError::Failed(result)),
@@ -130,28 +131,28 @@ impl Line {
         }
     }
 
-    /// Makes this bank's user and wallet, unless they are there.
+    /// Creates this bank's user and wallet if they do not exist.
     ///
     /// # Errors
-    /// [`LedgerError`], such as when the ledger does not let everybody register.
+    /// [`LedgerError`], for example if the ledger does not allow open registration.
     pub fn register(&self) -> Result<(), LedgerError> {
-        let is_there = |found: Result<(), ClientError>| match found {
+        let exists = |found: Result<(), ClientError>| match found {
             Ok(()) => Ok(true),
             Err(error) if error.is_not_found() => Ok(false),
             Err(error) => Err(error),
         };
         let mut operations = Vec::new();
-        if !is_there(self.client.user(self.user).map(drop))? {
+        if !exists(self.client.user(self.user).map(drop))? {
             let access = Access::Single(self.key.public());
             operations.push(Operation::CreateUser { access, number: 0 });
         }
-        if !is_there(self.client.wallet(self.wallet).map(drop))? {
+        if !exists(self.client.wallet(self.wallet).map(drop))? {
             operations.push(Operation::CreateWallet { owner: self.user, number: 0 });
         }
         if operations.is_empty() { Ok(()) } else { self.submit(operations).map(drop) }
     }
 
-    /// Time of the newest final block.
+    /// Returns the timestamp of the latest final block, in milliseconds.
     ///
     /// # Errors
     /// [`LedgerError::Client`].
@@ -159,21 +160,22 @@ impl Line {
         Ok(self.client.status()?.time_ms)
     }
 
-    /// The netting as it is now.
+    /// Returns the current version of the netting's row.
     ///
     /// # Errors
-    /// [`LedgerError::NotThere`].
+    /// [`LedgerError::NettingNotFound`] if the netting does not exist.
     pub fn newest(&self) -> Result<NettingRecord, LedgerError> {
         let view = self.client.record(Table::Nettings, RowKey::item(self.netting.0));
         match view {
             Ok(RecordView { record: Record::Netting(record), .. }) => Ok(*record),
-            Ok(_) => Err(LedgerError::Other("a netting")),
-            Err(error) if error.is_not_found() => Err(LedgerError::NotThere),
+            Ok(_) => Err(LedgerError::UnexpectedResponse("a netting")),
+            Err(error) if error.is_not_found() => Err(LedgerError::NettingNotFound),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Versions of a row, newest first, as far as `wants` them and one more.
+    /// Returns the versions of a row, newest first, up to and including the first one that `wants`
+    /// rejects.
     fn versions(
         &self,
         table: Table,
@@ -187,28 +189,32 @@ impl Line {
         loop {
             for view in page.versions {
                 let is_last = !wants(&view);
-                // One that is left out would be money that is not counted.
+                // Verify the hash links, since a missing version would hide a balance change.
                 let follows = |newer: &RecordView| newer.record.previous() == view.hash;
                 if !all.last().is_none_or(follows) {
-                    return Err(LedgerError::Other("versions that follow each other"));
+                    return Err(LedgerError::UnexpectedResponse("consecutive versions"));
                 }
                 all.push(view);
                 if is_last {
                     return Ok(all);
                 }
             }
-            // A page can be empty, when many blocks lie between two versions.
+            // A page can be empty if many blocks lie between two versions.
             let Some(cursor) = page.next_cursor else { return Ok(all) };
-            page = self.client.record_history_on(table, key, &cursor, limit)?;
+            page = self.client.record_history_from_cursor(table, key, &cursor, limit)?;
         }
     }
 
-    /// What happened after version `seen` of the netting's row, up to `newest`, oldest first.
-    /// Messages of rounds that are over are left out.
+    /// Returns the events after version `seen` of the netting's row, up to `newest`, oldest first.
+    /// Messages of finished rounds are omitted.
     ///
     /// # Errors
     /// [`LedgerError`].
-    pub fn since(&self, seen: u64, newest: &NettingRecord) -> Result<Vec<Item>, LedgerError> {
+    pub fn entries_since(
+        &self,
+        seen: u64,
+        newest: &NettingRecord,
+    ) -> Result<Vec<BoardEntry>, LedgerError> {
         let upto = newest.links.version;
         let limit = usize::try_from(upto.saturating_sub(seen)).unwrap_or(PAGE).saturating_add(1);
         let wants = |view: &RecordView| view.record.version() > seen;
@@ -217,8 +223,8 @@ impl Line {
         let versions: Vec<&RecordView> =
             versions.iter().filter(|view| view.record.version() <= upto).collect();
         let mut items = Vec::new();
-        for (place, view) in versions.iter().enumerate().rev().filter(|(_, view)| wants(view)) {
-            let before = versions.get(place + 1).map(|view| &view.record);
+        for (index, view) in versions.iter().enumerate().rev().filter(|(_, view)| wants(view)) {
+            let before = versions.get(index + 1).map(|view| &view.record);
             let is_old = match (&view.record, before) {
                 (Record::Netting(now), Some(Record::Netting(before))) => {
                     let of = |one: &NettingRecord| (one.round, one.held, one.settled);
@@ -233,44 +239,45 @@ impl Line {
         Ok(items)
     }
 
-    /// What a transaction did in this netting.
-    fn items(&self, view: &RecordView, items: &mut Vec<Item>) -> Result<(), LedgerError> {
-        let made = self.client.transaction(view.transaction_id)?;
-        for operation in made.transaction.body.operations {
-            let (netting, member, happened) = match operation {
+    /// Appends the events that a version's transaction caused in this netting.
+    fn items(&self, view: &RecordView, items: &mut Vec<BoardEntry>) -> Result<(), LedgerError> {
+        let transaction = self.client.transaction(view.transaction_id)?;
+        for operation in transaction.transaction.body.operations {
+            let (netting, member, event) = match operation {
                 Operation::OpenNettingRound { netting, member } => {
-                    (netting, member, Happened::Opened)
+                    (netting, member, BoardEvent::Opened)
                 }
                 Operation::PostToNetting { netting, member, message, .. } => {
-                    (netting, member, Happened::Said(message))
+                    (netting, member, BoardEvent::Posted(message))
                 }
                 Operation::PayIntoNetting { netting, member, amount, .. } => {
-                    (netting, member, Happened::PaidIn(amount))
+                    (netting, member, BoardEvent::PaidIn(amount))
                 }
                 Operation::PayOutOfNetting { netting, member, amount, .. } => {
-                    (netting, member, Happened::PaidOut(amount))
+                    (netting, member, BoardEvent::PaidOut(amount))
                 }
                 Operation::SettleNetting { netting, member, settlement } => {
                     let settlement = codec::from_bytes::<Settlement>(&settlement);
-                    let settlement = settlement.map_err(|_| LedgerError::Other("a settlement"))?;
-                    (netting, member, Happened::Settled(Box::new(settlement)))
+                    let settlement =
+                        settlement.map_err(|_| LedgerError::UnexpectedResponse("a settlement"))?;
+                    (netting, member, BoardEvent::Settled(Box::new(settlement)))
                 }
                 _ => continue,
             };
             if netting == self.netting {
-                items.push(Item {
+                items.push(BoardEntry {
                     version: view.record.version(),
                     time_ms: view.time_ms,
                     at: (view.height, view.position),
-                    by: Party(member),
-                    happened,
+                    author: Party(member),
+                    event,
                 });
             }
         }
         Ok(())
     }
 
-    /// What everybody had at a place on the ledger.
+    /// Returns the public books as of a (height, position) on the ledger.
     ///
     /// # Errors
     /// [`LedgerError`].
@@ -280,12 +287,12 @@ impl Line {
             let account = self.account(party, at)?;
             balances.insert(party, account.balance);
             let marks = account.owes.into_iter().map(|owed| {
-                let mark = Mark { count: owed.count, total: owed.total };
+                let mark = SettledPrefix { count: owed.count, total: owed.total };
                 ((party, Party(owed.to)), mark)
             });
             settled.extend(marks);
         }
-        Ok(Arc::new(Books::with(self.roster.clone(), balances, settled)))
+        Ok(Arc::new(Books::from_parts(self.roster.clone(), balances, settled)))
     }
 
     fn account(&self, party: Party, at: (u64, u32)) -> Result<NettingAccount, LedgerError> {
@@ -294,7 +301,7 @@ impl Line {
         let versions = self.versions(Table::NettingAccounts, key, 2, is_later)?;
         match versions.into_iter().last().filter(|view| !is_later(view)).map(|view| view.record) {
             Some(Record::NettingAccount(account)) => Ok(*account),
-            _ => Err(LedgerError::Other("a netting account")),
+            _ => Err(LedgerError::UnexpectedResponse("a netting account")),
         }
     }
 
@@ -307,7 +314,7 @@ impl Line {
         self.submit(vec![Operation::OpenNettingRound { netting, member }]).map(drop)
     }
 
-    /// Says something in a round.
+    /// Posts a message in a round.
     ///
     /// # Errors
     /// [`LedgerError`].
@@ -316,7 +323,7 @@ impl Line {
         self.submit(vec![Operation::PostToNetting { netting, member, round, message }]).map(drop)
     }
 
-    /// Brings a settlement.
+    /// Submits a settlement.
     ///
     /// # Errors
     /// [`LedgerError`].
@@ -326,7 +333,7 @@ impl Line {
         self.submit(vec![Operation::SettleNetting { netting, member, settlement }]).map(drop)
     }
 
-    /// Pays from this bank's wallet into the netting.
+    /// Deposits `amount` from this bank's wallet into the netting.
     ///
     /// # Errors
     /// [`LedgerError`].
@@ -336,7 +343,7 @@ impl Line {
         self.submit(vec![Operation::PayIntoNetting { netting, member, from, amount }]).map(drop)
     }
 
-    /// Pays out of the netting into this bank's wallet.
+    /// Withdraws `amount` from the netting to this bank's wallet.
     ///
     /// # Errors
     /// [`LedgerError`].

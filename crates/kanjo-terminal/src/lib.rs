@@ -1,29 +1,30 @@
-//! A bank's terminal (mission H1): it agrees with other banks on what each owes, both sign it, and
-//! nobody else sees it.
+//! A bank's netting terminal: agrees bilaterally with other banks on signed, private obligations,
+//! and settles them on a ledger.
 //!
 //! ```text
-//!  kanjo terminal owe, import ──▶ control ──▶ desk ──▶ journal (one write, one sync)
-//!                                              │ offer, again until it is answered
+//!  kanjo terminal owe, import ──▶ control ──▶ state machine ──▶ journal (one write, one fsync)
+//!                                              │ offer, resent until it is accepted
 //!                                              ▼
-//!                                         link to the payee's terminal ──▶ its desk, its journal
+//!                                         the payee's terminal ──▶ its state machine and journal
 //! ```
-//! - [`arrangement`]: who takes part, where, with which keys, in which currency.
-//! - [`desk`]: the rules on top of [`kanjo_netting::terminal`]: pure, and what happens to it can be
-//!   written down and repeated.
-//! - [`journal`]: everything that happened, in order, on disk.
-//! - [`rounds`]: its part in rounds on a [`ledger`]: what banks owe each other becomes one amount,
-//!   within what the bank [`wishes`]. [`rings`]: the older way, without a ledger.
-//! - [`service`]: the running terminal. [`control`]: how commands speak to it.
-//! - [`files`]: obligations as CSV and ISO 20022.
+//! - [`arrangement`]: the configuration: participants, addresses, keys and currency.
+//! - [`desk`]: a deterministic, event-sourced state machine on top of [`kanjo_netting::terminal`].
+//! - [`journal`]: the write-ahead log of its events.
+//! - [`rounds`]: participation in netting rounds on a [`ledger`], subject to the bank's limits
+//!   ([`wishes`]).
+//! - [`rings`]: the older ring protocol, which needs no ledger.
+//! - [`service`]: the running terminal.
+//! - [`control`]: the local socket for commands.
+//! - [`files`]: import and export of obligations as CSV and ISO 20022.
 //!
 //! # Invariants
-//! - Nothing is sent, and no command is answered, before it is on disk. So after a crash a terminal
-//!   offers what it offered, and signs what it signed, never something else.
-//! - An instruction with the reference of an earlier one to the same bank is refused: a file that
-//!   is imported twice counts once.
-//! - What another bank can make this one do and keep is bounded: one offer at a time, and so much
-//!   that is not settled.
-//! - Nothing is signed for another arrangement than the one that all have, with names and keys.
+//! - Every event is durable before any resulting message is sent or command is acknowledged. After
+//!   a crash, a terminal therefore repeats the same offers and signatures, never different ones.
+//! - An instruction is rejected if it reuses a reference for the same payee, so importing a file
+//!   twice has no further effect.
+//! - The work and storage that another bank can cause are bounded: one offer at a time, and a
+//!   limited number of unsettled obligations.
+//! - Every signature is bound to the shared arrangement, including its names and keys.
 #![forbid(unsafe_code)]
 
 pub mod arrangement;

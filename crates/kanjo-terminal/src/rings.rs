@@ -1,18 +1,19 @@
-//! Rings among running terminals (missions H3–H5): messages between them, and what commands see.
+//! Ring netting between running terminals: message delivery and status.
 //!
-//! The ring is that of `kanjo-netting`; it settles nothing. Whoever takes part shows its position
-//! to its neighbours, so a terminal only does when its bank says so: for rings that others call,
-//! with [`Service::join_rings`]. All banks of the arrangement are in a ring: of a smaller one, the
-//! position would tell what is between few.
+//! The protocol is in `kanjo-netting` and settles nothing. Participating exposes a bank's position
+//! to its neighbours, so a terminal joins a ring only with its bank's consent. For rings that other
+//! banks start, that is given with [`Service::join_rings`]. A ring must include every bank of the
+//! arrangement, since a smaller one would reveal the obligations among a few.
 
 use crate::rounds::{self, RoundError};
-use crate::service::{ANSWER_MAX, Service, one_line};
+use crate::service::{RESPONSE_TIMEOUT, Service, sanitize};
 use bytes::Bytes;
 use kanjo_client::now_ms;
 use kanjo_link::{Bus, BusError, Topic};
 use kanjo_netting::Party;
 use kanjo_netting::circuit::{
-    Call, Circuit, CircuitError, LEAST, Message, Neighbour, Random, ToSend, Word,
+    Invitation, LocalRoute, Message, Outgoing, PARTICIPANTS_MIN, Payload, RingRandomness,
+    RingSession, RingSessionError,
 };
 use kanjo_types::codec;
 use parking_lot::Mutex;
@@ -22,246 +23,256 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
-/// Between two attempts to tell another terminal something.
-const AGAIN: Duration = Duration::from_millis(200);
-/// How long it is tried. A ring goes on with all, or not at all.
-const TRY_MAX: Duration = Duration::from_secs(30);
-/// A ring that has not closed by then is over for those that call others.
-const OVER_AFTER: Duration = Duration::from_secs(60);
-/// Rings that are remembered, so that a late copy of a call brings none of them back.
-const KNOWN_MAX: usize = 256;
-/// Longest message: a call that names all banks.
+/// Delay between attempts to deliver a message.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Time after which delivery is abandoned. A ring cannot continue without every participant.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time after which an unfinished ring no longer blocks invitations to new ones.
+const RING_TIMEOUT: Duration = Duration::from_secs(60);
+/// Number of ring ids remembered, so that a delayed duplicate invitation cannot restart a ring.
+const RECENT_RINGS_MAX: usize = 256;
+/// Maximum message size in bytes, enough for an invitation that lists all banks.
 const BYTES_MAX: usize = 256 << 10;
 
-/// In which rings that others call a bank takes part.
+/// The rings that a bank joins when another bank invites it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Joins {
-    /// In those with a mask: two neighbours that compare learn its position.
+pub enum JoinPolicy {
+    /// Only masked rings, in which its two neighbours must collude to learn its position.
     Masked,
-    /// In all: without a mask, the next bank learns it alone.
+    /// All rings, including unmasked ones, in which the next bank alone can learn its position.
     Any,
 }
 
-/// A ring that a bank wants. Banks by name or code.
+/// A request to start or configure a ring. Banks are given by name or BIC.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum RingOrder {
-    /// Asks others to take part.
+pub enum RingRequest {
+    /// Starts a ring and invites the other banks.
     Call {
-        /// In this order; when there are none, all banks, in an order that they draw.
+        /// The order of the ring. If empty, all banks draw it jointly.
         order: Vec<String>,
-        /// Mask what goes around.
+        /// Whether to mask the running total.
         is_masked: bool,
     },
-    /// Takes part in a ring in which each bank is told its successor alone, by hand.
+    /// Joins a manually configured ring, in which each bank knows only its successor.
     Beside {
-        /// The same at all banks.
+        /// The ring's id, which must be the same at all banks.
         id: u64,
-        /// Nobody at the end of a ring without a mask.
+        /// The successor; `None` at the end of an unmasked ring.
         next: Option<String>,
-        /// Does this bank begin?
+        /// Whether this bank starts the ring.
         begins: bool,
-        /// Is what goes around masked?
+        /// Whether the running total is masked.
         is_masked: bool,
     },
 }
 
-/// What this bank knows of the newest ring.
+/// This bank's view of the latest ring.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RingTold {
-    /// Which.
+pub struct RingStatus {
+    /// The ring's id.
     pub id: u64,
-    /// All banks in their order; empty when this one does not know it.
+    /// All banks in ring order; empty if this bank does not know the order.
     pub order: Vec<String>,
-    /// Is what goes around masked? Then only sums mean something, modulo 2¹²⁸.
+    /// Whether the running total is masked. If so, only sums modulo 2¹²⁸ are meaningful.
     pub is_masked: bool,
-    /// What the bank before this one pays it, in smallest units; a claim when negative.
+    /// The amount that the predecessor pays this bank, in smallest units; a claim if negative.
     pub got: Option<String>,
-    /// What this bank pays the one behind it.
+    /// The amount that this bank pays its successor.
     pub sent: Option<String>,
-    /// What all positions added up to, once the ring is over: 0 when all is well.
+    /// The sum of all positions once the ring has finished: 0 on success.
     pub closed: Option<String>,
-    /// Without whom the order can't be drawn.
+    /// A bank whose contribution is still needed to draw the order.
     pub waits_for: Option<String>,
-    /// Why it does not go on.
+    /// The error that stopped the ring, if any.
     pub trouble: Option<String>,
 }
 
-struct UnderWay {
-    circuit: Circuit,
+struct ActiveRing {
+    session: RingSession,
     since: Instant,
-    trouble: Option<String>,
+    error: Option<String>,
 }
 
-impl UnderWay {
-    fn new(circuit: Circuit) -> Self {
-        Self { circuit, since: Instant::now(), trouble: None }
+impl ActiveRing {
+    fn new(session: RingSession) -> Self {
+        Self { session, since: Instant::now(), error: None }
     }
 
     fn is_over(&self) -> bool {
-        let is_late = self.since.elapsed() > OVER_AFTER;
-        self.circuit.closed().is_some() || self.trouble.is_some() || is_late
+        let is_late = self.since.elapsed() > RING_TIMEOUT;
+        self.session.closed().is_some() || self.error.is_some() || is_late
     }
 }
 
 #[derive(Default)]
 struct State {
-    joins: Option<Joins>,
-    newest: Option<UnderWay>,
-    /// Rings that there were, the newest last.
-    known: VecDeque<u64>,
+    policy: Option<JoinPolicy>,
+    newest: Option<ActiveRing>,
+    /// The ids of recent rings, newest last.
+    recent: VecDeque<u64>,
 }
 
 impl State {
-    fn with(&mut self, id: u64) -> Option<&mut UnderWay> {
-        self.newest.as_mut().filter(|one| one.circuit.id() == id)
+    fn ring_mut(&mut self, id: u64) -> Option<&mut ActiveRing> {
+        self.newest.as_mut().filter(|one| one.session.id() == id)
     }
 
-    fn begin(&mut self, circuit: Circuit) {
-        self.known.push_back(circuit.id());
-        if self.known.len() > KNOWN_MAX {
-            self.known.pop_front();
+    fn begin(&mut self, session: RingSession) {
+        self.recent.push_back(session.id());
+        if self.recent.len() > RECENT_RINGS_MAX {
+            self.recent.pop_front();
         }
-        self.newest = Some(UnderWay::new(circuit));
+        self.newest = Some(ActiveRing::new(session));
     }
 
-    /// May another bank call this ring now?
-    fn check_call(&self, id: u64, call: &Call) -> Result<(), &'static str> {
-        match self.joins {
-            None => Err("takes no part in rings that others call: start its terminal with --ring"),
-            Some(Joins::Masked) if !call.is_masked => {
-                Err("takes part in rings with a mask only: start its terminal with --ring=any")
+    /// Checks whether this bank accepts an invitation now.
+    fn check_invitation(&self, id: u64, invitation: &Invitation) -> Result<(), &'static str> {
+        match self.policy {
+            None => {
+                Err("does not join rings started by other banks: start its terminal with --ring")
             }
-            _ if self.known.contains(&id) => Err("knows this ring already"),
+            Some(JoinPolicy::Masked) if !invitation.is_masked => {
+                Err("joins only masked rings: start its terminal with --ring=any")
+            }
+            _ if self.recent.contains(&id) => Err("has already seen this ring"),
             _ if self.newest.as_ref().is_some_and(|one| !one.is_over()) => {
-                Err("is in another ring: call again when that is over")
+                Err("is in another ring: retry when that one has finished")
             }
             _ => Ok(()),
         }
     }
 }
 
-/// The newest ring of a terminal.
+/// A terminal's ring state.
 pub(crate) struct Rings {
     state: Mutex<State>,
     runtime: Handle,
 }
 
 impl Rings {
-    /// Inside a tokio runtime.
+    /// Creates the state. Must be called inside a tokio runtime.
     pub(crate) fn new() -> Self {
         Self { state: Mutex::default(), runtime: Handle::current() }
     }
 }
 
-fn random() -> Result<Random, RoundError> {
+fn random() -> Result<RingRandomness, RoundError> {
     let (nonce, mask) = (rounds::random()?, rounds::random()?);
     let (halves, _) = mask.as_chunks::<16>();
-    Ok(Random { nonce, mask: i128::from_le_bytes(halves.first().copied().unwrap_or_default()) })
+    Ok(RingRandomness {
+        nonce,
+        mask: i128::from_le_bytes(halves.first().copied().unwrap_or_default()),
+    })
 }
 
 impl Service {
-    /// Takes part in rings that others call, from now on.
-    pub fn join_rings(&self, joins: Joins) {
-        self.rings.state.lock().joins = Some(joins);
+    /// Sets which invitations from other banks this terminal accepts.
+    pub fn join_rings(&self, policy: JoinPolicy) {
+        self.rings.state.lock().policy = Some(policy);
     }
 
-    /// Begins a ring, or gets ready for one. Its number.
+    /// Starts or configures a ring, and returns its id.
     ///
     /// # Errors
-    /// A text that says what is wrong with it; then nothing was sent.
-    pub fn ring(self: &Arc<Self>, order: &RingOrder) -> Result<u64, String> {
+    /// A description of the invalid request. Nothing is sent in that case.
+    pub fn ring(self: &Arc<Self>, order: &RingRequest) -> Result<u64, String> {
         let (all, me) = (self.arrangement(), self.me());
         let random = random().map_err(|error| error.to_string())?;
         let party =
             |name: &String| all.find(name).ok_or_else(|| format!("there is no bank '{name}'"));
         match order {
-            RingOrder::Call { order, is_masked } => {
+            RingRequest::Call { order, is_masked } => {
                 let named = order.iter().map(party).collect::<Result<Vec<Party>, String>>()?;
                 let is_drawn = named.is_empty();
-                let who = if is_drawn { all.roster().parties().collect() } else { named };
-                let call = Call { who, is_drawn, is_masked: *is_masked };
-                if !self.are_all(&call.who) {
-                    return Err("a ring takes every bank of the arrangement, each once".to_owned());
+                let participants = if is_drawn { all.roster().parties().collect() } else { named };
+                let invitation = Invitation { participants, is_drawn, is_masked: *is_masked };
+                if !self.is_every_bank(&invitation.participants) {
+                    return Err(
+                        "a ring must include every bank of the arrangement exactly once".to_owned()
+                    );
                 }
                 let (id, position) = (now_ms(), self.position());
-                let joined = Circuit::join(id, me, &call, position, &random);
-                let (circuit, mut to_send) = joined.map_err(|error| match error {
-                    CircuitError::Who => format!("a ring takes {LEAST} banks or more"),
+                let joined = RingSession::join(id, me, &invitation, position, &random);
+                let (session, mut outgoing) = joined.map_err(|error| match error {
+                    RingSessionError::InvalidParticipants => {
+                        format!("a ring needs at least {PARTICIPANTS_MIN} banks")
+                    }
                     error => error.to_string(),
                 })?;
-                self.rings.state.lock().begin(circuit);
-                let message = Message { id, word: Word::Call(call.clone()) };
-                let others = call.who.iter().filter(|other| **other != me);
-                to_send.splice(0..0, others.map(|other| (*other, message.clone())));
-                self.send(to_send);
+                self.rings.state.lock().begin(session);
+                let message = Message { id, payload: Payload::Invitation(invitation.clone()) };
+                let others = invitation.participants.iter().filter(|other| **other != me);
+                outgoing.splice(0..0, others.map(|other| (*other, message.clone())));
+                self.send(outgoing);
                 Ok(id)
             }
-            RingOrder::Beside { id, next, begins, is_masked } => {
+            RingRequest::Beside { id, next, begins, is_masked } => {
                 let successor = next.as_ref().map(party).transpose()?;
                 if successor == Some(me) || (successor.is_none() && (*begins || *is_masked)) {
-                    return Err("name the bank that comes next".to_owned());
+                    return Err("specify another bank as the successor".to_owned());
                 }
-                let place = Neighbour { successor, begins: *begins, is_masked: *is_masked };
+                let route = LocalRoute { successor, begins: *begins, is_masked: *is_masked };
                 let others = all.roster().parties().filter(|party| *party != me).collect();
                 let position = self.position();
-                let (circuit, to_send) = Circuit::beside(*id, me, place, others, position, &random);
-                self.rings.state.lock().begin(circuit);
-                self.send(to_send);
+                let (session, outgoing) =
+                    RingSession::join_with_route(*id, me, route, others, position, &random);
+                self.rings.state.lock().begin(session);
+                self.send(outgoing);
                 Ok(*id)
             }
         }
     }
 
-    /// Every bank of the arrangement, in any order, and nobody else.
-    fn are_all(&self, who: &[Party]) -> bool {
+    /// Returns whether `participants` are exactly the banks of the arrangement, in any order.
+    fn is_every_bank(&self, participants: &[Party]) -> bool {
         let count = self.arrangement().banks.len();
-        let mut sorted = who.iter().take(count + 1).copied().collect::<Vec<Party>>();
+        let mut sorted = participants.iter().take(count + 1).copied().collect::<Vec<Party>>();
         sorted.sort_unstable();
         sorted.into_iter().eq(self.arrangement().roster().parties())
     }
 
-    /// Takes part in a ring that another bank calls.
-    fn called(&self, id: u64, call: &Call) -> Result<ToSend, String> {
-        if !self.are_all(&call.who) {
-            return Err("takes part in rings of all banks of the arrangement only".to_owned());
+    /// Handles an invitation from another bank.
+    fn on_invitation(&self, id: u64, invitation: &Invitation) -> Result<Outgoing, String> {
+        if !self.is_every_bank(&invitation.participants) {
+            return Err("joins only rings of all banks of the arrangement".to_owned());
         }
         let random = random().map_err(|error| error.to_string())?;
         let position = self.position();
         let mut state = self.rings.state.lock();
-        if state.with(id).is_some() {
-            // The answer to the first copy was lost.
+        if state.ring_mut(id).is_some() {
+            // A duplicate: the response to the first invitation was lost.
             return Ok(Vec::new());
         }
-        state.check_call(id, call)?;
-        let joined = Circuit::join(id, self.me(), call, position, &random);
-        let (circuit, to_send) = joined.map_err(|error| error.to_string())?;
-        state.begin(circuit);
-        Ok(to_send)
+        state.check_invitation(id, invitation)?;
+        let joined = RingSession::join(id, self.me(), invitation, position, &random);
+        let (session, outgoing) = joined.map_err(|error| error.to_string())?;
+        state.begin(session);
+        Ok(outgoing)
     }
 
-    /// What there is to tell about the newest ring.
+    /// Returns the status of the latest ring.
     #[must_use]
-    pub fn ring_told(&self) -> Option<RingTold> {
+    pub fn ring_status(&self) -> Option<RingStatus> {
         let state = self.rings.state.lock();
-        let UnderWay { circuit, trouble, .. } = state.newest.as_ref()?;
-        let [got, sent] = circuit.passed().map(|one| one.map(|one| one.amount.to_string()));
+        let ActiveRing { session, error: trouble, .. } = state.newest.as_ref()?;
+        let [got, sent] = session.transactions().map(|one| one.map(|one| one.amount.to_string()));
         let name = |party: &Party| self.arrangement().name_of(*party);
-        Some(RingTold {
-            id: circuit.id(),
-            order: circuit.order().iter().map(name).collect(),
-            is_masked: circuit.is_masked(),
+        Some(RingStatus {
+            id: session.id(),
+            order: session.order().iter().map(name).collect(),
+            is_masked: session.is_masked(),
             got,
             sent,
-            closed: circuit.closed().map(|sum| sum.to_string()),
-            waits_for: circuit.waits_for().as_ref().map(name),
+            closed: session.closed().map(|sum| sum.to_string()),
+            waits_for: session.waits_for().as_ref().map(name),
             trouble: trouble.clone(),
         })
     }
 
-    /// Answers a message of another terminal: nothing when it was taken, a text when it never will
-    /// be; an error when it should come again.
+    /// Handles a message from another terminal. Returns an empty body if it was accepted, a reason
+    /// if it is rejected permanently, and an error if the sender should retry.
     pub(crate) fn ring_message(
         self: &Arc<Self>,
         from: Party,
@@ -271,10 +282,10 @@ impl Service {
             return Ok(Bytes::from_static(b"reads no message as long as this"));
         }
         let message: Message = codec::from_bytes(body).map_err(|error| error.to_string())?;
-        if let Word::Call(call) = &message.word {
-            return Ok(match self.called(message.id, call) {
-                Ok(to_send) => {
-                    self.send(to_send);
+        if let Payload::Invitation(invitation) = &message.payload {
+            return Ok(match self.on_invitation(message.id, invitation) {
+                Ok(outgoing) => {
+                    self.send(outgoing);
                     Bytes::new()
                 }
                 Err(why) => Bytes::from(why),
@@ -282,58 +293,58 @@ impl Service {
         }
         let position = self.position();
         let mut state = self.rings.state.lock();
-        // The call, or this bank's own command, may still be on its way.
-        let one = state.with(message.id).ok_or_else(|| CircuitError::Early.to_string())?;
-        let taken = one.circuit.take(from, &message, position);
-        match taken {
-            Ok(to_send) => {
+        // The invitation, or this bank's own command, may not have arrived yet.
+        let one = state.ring_mut(message.id).ok_or_else(|| RingSessionError::Early.to_string())?;
+        let handled = one.session.handle(from, &message, position);
+        match handled {
+            Ok(outgoing) => {
                 drop(state);
-                self.send(to_send);
+                self.send(outgoing);
                 Ok(Bytes::new())
             }
-            Err(CircuitError::Early) => Err(CircuitError::Early.to_string()),
+            Err(RingSessionError::Early) => Err(RingSessionError::Early.to_string()),
             Err(error) => {
-                // What should not have come at all stops nothing.
-                let is_misdeed = !matches!(error, CircuitError::NotExpected(_));
-                if is_misdeed && one.circuit.closed().is_none() {
-                    one.trouble = Some(error.to_string());
+                // An unexpected message does not abort the ring.
+                let is_fatal = !matches!(error, RingSessionError::Unexpected(_));
+                if is_fatal && one.session.closed().is_none() {
+                    one.error = Some(error.to_string());
                 }
                 Ok(Bytes::from(error.to_string()))
             }
         }
     }
 
-    fn send(self: &Arc<Self>, to_send: ToSend) {
-        for (to, message) in to_send {
-            self.rings.runtime.spawn(self.clone().tell(to, message));
+    fn send(self: &Arc<Self>, outgoing: Outgoing) {
+        for (to, message) in outgoing {
+            self.rings.runtime.spawn(self.clone().deliver_ring_message(to, message));
         }
     }
 
-    /// Tells another terminal something until it has taken it, or never will.
-    async fn tell(self: Arc<Self>, to: Party, message: Message) {
+    /// Delivers a message, retrying until it is accepted, rejected or timed out.
+    async fn deliver_ring_message(self: Arc<Self>, to: Party, message: Message) {
         let (body, start) = (Bytes::from(codec::to_bytes(&message)), Instant::now());
         let why = loop {
-            let Some(link) = self.link() else { return };
-            match link.call(to.0, Topic::Ring, body.clone(), ANSWER_MAX).await {
+            let Some(link) = self.mesh() else { return };
+            match link.call(to.0, Topic::Ring, body.clone(), RESPONSE_TIMEOUT).await {
                 Ok(answer) if answer.is_empty() => return,
                 Ok(answer) => break String::from_utf8_lossy(&answer).into_owned(),
-                Err(BusError::Refused(_)) if start.elapsed() > TRY_MAX => {
-                    break "is not in this ring: tell it its place with --id, or start its \
-                        terminal with --ring"
+                Err(BusError::Refused(_)) if start.elapsed() > DELIVERY_TIMEOUT => {
+                    break "is not in this ring: configure it with --id, or start its terminal \
+                        with --ring"
                         .to_owned();
                 }
-                Err(error) if start.elapsed() > TRY_MAX => break error.to_string(),
-                Err(_) => tokio::time::sleep(AGAIN).await,
+                Err(error) if start.elapsed() > DELIVERY_TIMEOUT => break error.to_string(),
+                Err(_) => tokio::time::sleep(RETRY_DELAY).await,
             }
-            if self.rings.state.lock().with(message.id).is_none() {
+            if self.rings.state.lock().ring_mut(message.id).is_none() {
                 return;
             }
         };
-        if let Some(one) = self.rings.state.lock().with(message.id)
-            && one.circuit.closed().is_none()
+        if let Some(one) = self.rings.state.lock().ring_mut(message.id)
+            && one.session.closed().is_none()
         {
             let name = self.arrangement().name_of(to);
-            one.trouble = Some(format!("{name} {}", one_line(&why)));
+            one.error = Some(format!("{name} {}", sanitize(&why)));
         }
     }
 }

@@ -1,20 +1,20 @@
-//! Rounds of netting with the ledger as the board: read what happened, say what is to be said,
-//! bring the settlement.
+//! Participation in netting rounds, with the ledger as the bulletin board: poll for events, post
+//! responses, and submit the settlement.
 //!
 //! ```text
-//!  ledger ──▶ since ──▶ round (as all see it) ──▶ answer ──▶ post ──▶ ledger
-//!                │                    └─ all proven ──▶ settle ──▶ ledger
-//!                └─ what concerns this bank's money ──▶ desk, journal
+//!  ledger ──▶ events ──▶ public round state ──▶ response ──▶ post ──▶ ledger
+//!                │                 └─ all proven ──▶ settle ──▶ ledger
+//!                └─ changes to this bank's balance ──▶ state machine, journal
 //! ```
-//! Nothing is remembered here that could get lost: after a restart the round is read again. A
-//! settlement counts when it is on the ledger, and not before.
+//! This module has no durable state: after a restart it rebuilds the round from the ledger. A
+//! settlement takes effect only once it is on the ledger.
 
-use crate::desk::Change;
-use crate::ledger::{Happened, Item, LedgerError, Line};
+use crate::desk::BalanceChange;
+use crate::ledger::{BoardEntry, BoardEvent, LedgerClient, LedgerError};
 use crate::service::{Service, TerminalError};
-use crate::wishes::Wish;
+use crate::wishes::PreferenceChange;
 use kanjo_netting::Party;
-use kanjo_netting::round::{Message, Phase, Refused, Round, Times};
+use kanjo_netting::round::{Message, MessageError, Phase, Round, Timeouts};
 use kanjo_netting::settlement::{Books, SettledChain, Settlement};
 use kanjo_types::netting::NettingRecord;
 use kanjo_types::{Amount, Hash, ResultCode, codec};
@@ -23,82 +23,86 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// Between two looks at the ledger.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// After a look that failed.
-const AGAIN: Duration = Duration::from_secs(2);
-/// A phase is taken to be over so long after its time when no block says it.
+/// Interval between polls of the ledger.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Delay after a failed poll.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Time after a phase's deadline at which it is considered over, even if no block has confirmed
+/// that.
 const GRACE_MS: u64 = 1_000;
-/// The first member brings the settlement at once, each other one so much later than the one
-/// before: one is enough.
-const TURN: Duration = Duration::from_millis(700);
-/// An answer that does not show on the board is given again after this.
-const SAY_AGAIN: Duration = Duration::from_secs(3);
+/// Delay per member before submitting the settlement. One submission is enough, so the first member
+/// submits at once and the others act as staggered fallbacks.
+const SUBMIT_STAGGER: Duration = Duration::from_millis(700);
+/// Time after which a response that has not appeared on the board is posted again.
+const REPOST_AFTER: Duration = Duration::from_secs(3);
 
-/// Rounds can't go on, or something is not done.
+/// An error in polling a round or executing a command.
 #[derive(Debug, thiserror::Error)]
 pub enum RoundError {
-    /// The ledger.
+    /// A request to the ledger failed.
     #[error(transparent)]
     Ledger(#[from] LedgerError),
-    /// This terminal.
+    /// The terminal rejected the operation.
     #[error(transparent)]
     Terminal(#[from] TerminalError),
-    /// What the bank has would change while it proves what it has.
+    /// The operation would invalidate the bank's proofs in the current round.
     #[error(
-        "a round is under way: do this when it is over, in {0} s at most, or add --now and leave it"
+        "a round is in progress: retry when it has ended, in at most {0} s, or add --now \
+            to leave the round"
     )]
-    UnderWay(u64),
-    /// Not enough money.
-    #[error("this bank has less in the netting")]
-    TooLittle,
-    /// The operating system gives no randomness.
-    #[error("the operating system gives no randomness")]
+    InProgress(u64),
+    /// The balance does not cover the withdrawal.
+    #[error("this bank's balance in the netting is too low")]
+    InsufficientBalance,
+    /// The operating system's random number generator failed.
+    #[error("the operating system's random number generator failed")]
     NoRandomness,
 }
 
-/// What there is to tell about rounds.
+/// The status of netting rounds.
 #[derive(Debug, Clone, Default)]
-pub struct Told {
-    /// The netting as it was last read.
+pub struct RoundStatus {
+    /// The netting's row as last read.
     pub netting: Option<NettingRecord>,
-    /// Where the round under way is.
+    /// The phase of the current round.
     pub phase: Option<Phase>,
-    /// What came of the last round.
+    /// The outcome of the last round.
     pub last: Option<String>,
-    /// Why rounds don't go on.
-    pub trouble: Option<String>,
-    /// When the round under way is over at the latest.
+    /// The error from the last poll, if any.
+    pub error: Option<String>,
+    /// The latest time at which the current round ends.
     until: Option<Instant>,
 }
 
-/// Takes part in rounds for as long as the terminal runs.
-pub struct Rounds {
-    line: Line,
-    told: Mutex<Told>,
+/// The driver that takes part in rounds while the terminal runs.
+pub struct RoundDriver {
+    ledger: LedgerClient,
+    status: Mutex<RoundStatus>,
     stop: AtomicBool,
 }
 
-/// What the thread keeps between two looks.
+/// The polling thread's state.
 #[derive(Default)]
 struct State {
     is_registered: bool,
-    /// Newest version of the netting's row that was dealt with; from the desk when it starts.
+    /// The latest processed version of the netting's row, initialised from the state machine.
     seen: Option<u64>,
     round: Option<Round>,
-    /// Ledger time that was read last, and when: in between, blocks may not come.
+    /// The last ledger time and when it was read, for extrapolating while no blocks are produced.
     clock: Option<(u64, Instant)>,
-    /// What was said last, and when.
-    said: Option<(About, Instant)>,
-    /// Since when everything is proven.
+    /// The subject of the last posted message, and when it was posted.
+    posted: Option<(ResponseSubject, Instant)>,
+    /// The time at which all proofs were first seen.
     proven: Option<Instant>,
 }
 
-/// What an answer is about: the phase, what this bank consents to, whether it must leave out all.
-type About = (Phase, Option<Hash>, bool);
+/// The subject of a response: the phase, this bank's consent digest, and whether it must defer
+/// everything.
+type ResponseSubject = (Phase, Option<Hash>, bool);
 
 impl State {
-    /// The ledger's time by now: this machine's clock may be wrong, but not by much since then.
+    /// Estimates the current ledger time from the last reading and the elapsed monotonic time,
+    /// since the local wall clock may be wrong.
     fn now_ms(&mut self, read_ms: u64) -> u64 {
         let passed = |(at_ms, at): (u64, Instant)| {
             at_ms.saturating_add(u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX))
@@ -118,60 +122,60 @@ pub(crate) fn random() -> Result<[u8; 32], RoundError> {
     Ok(bytes)
 }
 
-impl Rounds {
-    /// Over this line.
+impl RoundDriver {
+    /// Creates a driver that uses `ledger`.
     #[must_use]
-    pub fn new(line: Line) -> Self {
-        Self { line, told: Mutex::default(), stop: AtomicBool::new(false) }
+    pub fn new(ledger: LedgerClient) -> Self {
+        Self { ledger, status: Mutex::default(), stop: AtomicBool::new(false) }
     }
 
-    /// This bank's line to the ledger.
+    /// Returns the ledger client.
     #[must_use]
-    pub fn line(&self) -> &Line {
-        &self.line
+    pub fn ledger(&self) -> &LedgerClient {
+        &self.ledger
     }
 
-    /// How rounds stand.
+    /// Returns the current status.
     #[must_use]
-    pub fn told(&self) -> Told {
-        self.told.lock().clone()
+    pub fn status(&self) -> RoundStatus {
+        self.status.lock().clone()
     }
 
-    /// Ends the thread at its next look.
+    /// Stops the polling thread before its next poll.
     pub fn stop(&self) {
         self.stop.store(true, Ordering::Relaxed);
     }
 
-    /// Looks at the ledger until the terminal stops.
-    pub(crate) fn work(&self, service: &Weak<Service>) {
+    /// Polls the ledger until the terminal stops.
+    pub(crate) fn run(&self, service: &Weak<Service>) {
         let mut state = State::default();
         while !self.stop.load(Ordering::Relaxed) {
             let Some(service) = service.upgrade() else { return };
-            let looked = self.look(&service, &mut state);
+            let polled = self.poll(&service, &mut state);
             drop(service);
-            let pause = if looked.is_ok() { LOOK_EVERY } else { AGAIN };
-            let trouble = looked.err().map(|error| error.to_string());
+            let pause = if polled.is_ok() { POLL_INTERVAL } else { RETRY_DELAY };
+            let trouble = polled.err().map(|error| error.to_string());
             if let Some(why) = &trouble {
-                tracing::debug!(why, "rounds don't go on; it is tried again");
+                tracing::debug!(why, "polling the ledger failed; retrying");
             }
-            self.told.lock().trouble = trouble;
+            self.status.lock().error = trouble;
             std::thread::sleep(pause);
         }
     }
 
-    fn look(&self, service: &Service, state: &mut State) -> Result<(), RoundError> {
+    fn poll(&self, service: &Service, state: &mut State) -> Result<(), RoundError> {
         if !state.is_registered {
-            self.line.register()?;
+            self.ledger.register()?;
             state.is_registered = true;
         }
-        // Before the board is read: then everything up to this time has been read.
-        let time_ms = self.line.time_ms()?;
-        let netting = self.line.newest()?;
-        let seen = *state.seen.get_or_insert_with(|| service.seen());
+        // Read the time before the board, so that all events up to that time are included.
+        let time_ms = self.ledger.time_ms()?;
+        let netting = self.ledger.newest()?;
+        let seen = *state.seen.get_or_insert_with(|| service.applied_version());
         if netting.links.version > seen {
-            let items = self.line.since(seen, &netting)?;
+            let items = self.ledger.entries_since(seen, &netting)?;
             for items in items.chunk_by(|a, b| a.version == b.version) {
-                self.take_all(service, state, &netting, items)?;
+                self.apply_version(service, state, &netting, items)?;
             }
             state.seen = Some(netting.links.version);
         }
@@ -179,7 +183,7 @@ impl Rounds {
             round.tick(time_ms);
         }
         let now_ms = state.now_ms(time_ms).saturating_sub(GRACE_MS);
-        if let Some(round) = state.round.take_if(|round| round.phase() == Phase::Nothing) {
+        if let Some(round) = state.round.take_if(|round| round.phase() == Phase::Empty) {
             self.end(&round, "had nothing to settle");
         } else if !netting.is_open(time_ms.max(now_ms))
             && let Some(round) = state.round.take()
@@ -187,95 +191,96 @@ impl Rounds {
             self.end(&round, "ended without a settlement");
         }
         {
-            let mut told = self.told.lock();
-            told.phase = state.round.as_ref().map(Round::phase);
+            let mut status = self.status.lock();
+            status.phase = state.round.as_ref().map(Round::phase);
             let left = Duration::from_millis(netting.until_ms().saturating_sub(now_ms));
-            told.until = told.phase.and_then(|_| Instant::now().checked_add(left));
-            told.netting = Some(netting);
+            status.until = status.phase.and_then(|_| Instant::now().checked_add(left));
+            status.netting = Some(netting);
         }
-        self.speak(service, state, now_ms)
+        self.respond(service, state, now_ms)
     }
 
     fn end(&self, round: &Round, how: &str) {
-        let out = round.out().iter().map(|(party, fault)| format!("; {party} {fault}"));
+        let out = round.excluded().iter().map(|(party, fault)| format!("; {party} {fault}"));
         let last = format!("round {} {how}{}", round.number(), out.collect::<String>());
-        self.told.lock().last = Some(last);
+        self.status.lock().last = Some(last);
     }
 
-    /// Takes all that happened in one version of the netting's row. What concerns this bank's money
-    /// is on disk before anything else comes of it, and can be read again.
-    fn take_all(
+    /// Processes all events of one version of the netting's row. Changes to this bank's balance are
+    /// journaled first, and reprocessing them is idempotent.
+    fn apply_version(
         &self,
         service: &Service,
         state: &mut State,
         netting: &NettingRecord,
-        items: &[Item],
+        items: &[BoardEntry],
     ) -> Result<(), RoundError> {
         let Some(version) = items.first().map(|item| item.version) else { return Ok(()) };
-        // Read before anything is noted: afterwards this version does not come again.
-        let opened = items.iter().rfind(|item| matches!(item.happened, Happened::Opened));
-        // An earlier round that this look has only now read is over.
+        // Fetch the books before journaling anything: afterwards this version would not be retried.
+        let opened = items.iter().rfind(|item| matches!(item.event, BoardEvent::Opened));
+        // Ignore an earlier round, which has already ended.
         let opened = opened.filter(|item| item.time_ms == netting.opened_ms);
-        let books = opened.map(|item| self.line.books(item.at)).transpose()?;
+        let books = opened.map(|item| self.ledger.books(item.at)).transpose()?;
         let changes = items.iter().filter_map(|item| self.change(item)).collect();
-        service.on_ledger(version, changes)?;
+        service.apply_ledger_changes(version, changes)?;
         for item in items {
-            self.take(state, netting, item, books.as_ref());
+            self.apply_entry(state, netting, item, books.as_ref());
         }
         state.seen = Some(version);
         Ok(())
     }
 
-    /// What something means for this bank's money.
-    fn change(&self, item: &Item) -> Option<Change> {
+    /// Returns the effect of an event on this bank's balance.
+    fn change(&self, item: &BoardEntry) -> Option<BalanceChange> {
         let units = |amount: &Amount| u64::try_from(amount.0).unwrap_or(u64::MAX);
-        match &item.happened {
-            Happened::PaidIn(amount) if item.by == self.line.me => {
-                Some(Change::PaidIn(units(amount)))
+        match &item.event {
+            BoardEvent::PaidIn(amount) if item.author == self.ledger.me => {
+                Some(BalanceChange::PaidIn(units(amount)))
             }
-            Happened::PaidOut(amount) if item.by == self.line.me => {
-                Some(Change::PaidOut(units(amount)))
+            BoardEvent::PaidOut(amount) if item.author == self.ledger.me => {
+                Some(BalanceChange::PaidOut(units(amount)))
             }
-            Happened::Settled(all) => {
-                part_of(all, self.line.me).map(|own| Change::Settled(Box::new(own)))
+            BoardEvent::Settled(all) => {
+                part_of(all, self.ledger.me).map(|own| BalanceChange::Settled(Box::new(own)))
             }
             _ => None,
         }
     }
 
-    /// Takes something that happened on the board into the round.
-    fn take(
+    /// Applies an event to the current round.
+    fn apply_entry(
         &self,
         state: &mut State,
         netting: &NettingRecord,
-        item: &Item,
+        item: &BoardEntry,
         books: Option<&Arc<Books>>,
     ) {
-        let Item { time_ms, by, .. } = *item;
-        match &item.happened {
-            Happened::Opened => {
-                let times = Times {
+        let BoardEntry { time_ms, author: by, .. } = *item;
+        match &item.event {
+            BoardEvent::Opened => {
+                let times = Timeouts {
                     gathering_ms: netting.times.gathering_ms,
                     proving_ms: netting.times.proving_ms,
                 };
                 let open =
                     |books: &Arc<Books>| Round::open(books.clone(), netting.round, times, time_ms);
-                (state.round, state.said, state.proven) = (books.map(open), None, None);
+                (state.round, state.posted, state.proven) = (books.map(open), None, None);
             }
-            Happened::Said(message) => {
+            BoardEvent::Posted(message) => {
                 let message = codec::from_bytes::<Message>(message);
                 if let (Some(round), Ok(message)) = (&mut state.round, message)
-                    && let Err(Refused::Out(party, fault)) = round.take(by, message, time_ms)
+                    && let Err(MessageError::Excluded(party, fault)) =
+                        round.apply(by, message, time_ms)
                 {
                     tracing::warn!("{party} {fault}");
                 }
             }
-            Happened::PaidIn(_) | Happened::PaidOut(_) => {
+            BoardEvent::PaidIn(_) | BoardEvent::PaidOut(_) => {
                 if let Some(round) = &mut state.round {
                     round.changed(by, time_ms);
                 }
             }
-            Happened::Settled(settlement) => self.settled(state, time_ms, settlement),
+            BoardEvent::Settled(settlement) => self.settled(state, time_ms, settlement),
         }
     }
 
@@ -288,104 +293,117 @@ impl Rounds {
             let word = if debts == 1 { "debt" } else { "debts" };
             return self.end(&round, &format!("settled {debts} {word} between banks"));
         }
-        // Some have settled among themselves, and can't prove anything to the others any more.
+        // A subset settled among themselves, which invalidates their proofs for the others.
         settlement.parties.iter().for_each(|one| round.changed(one.party, time_ms));
         state.round = Some(round);
     }
 
-    /// Says what the round waits for, or brings its settlement.
-    fn speak(&self, service: &Service, state: &mut State, now_ms: u64) -> Result<(), RoundError> {
+    /// Posts the message that the round is waiting for, or submits the settlement.
+    fn respond(&self, service: &Service, state: &mut State, now_ms: u64) -> Result<(), RoundError> {
         let Some(round) = &state.round else { return Ok(()) };
-        // A phase whose time is over ends with the next block. When nobody else makes one, this
-        // bank's answer does: it is what would be right then.
-        let mut then = round.clone();
-        then.tick(now_ms);
-        if let Some(settlement) = then.settlement() {
-            return self.bring(state, &settlement);
+        // An expired phase ends only with the next block, which this bank's message may have to
+        // trigger. So respond to the state that the round will have then.
+        let mut advanced = round.clone();
+        advanced.tick(now_ms);
+        if let Some(settlement) = advanced.settlement() {
+            return self.submit_settlement(state, &settlement);
         }
         state.proven = None;
-        let Some(message) = service.speak(&then, &random()?)? else { return Ok(()) };
-        let me = self.line.me;
-        let about = (then.phase(), then.consent(me), then.is_last_short(me));
-        let is_said = |(last, at): (About, Instant)| last == about && at.elapsed() < SAY_AGAIN;
-        if state.said.is_some_and(is_said) {
+        let Some(message) = service.round_message(&advanced, &random()?)? else { return Ok(()) };
+        let me = self.ledger.me;
+        let subject = (advanced.phase(), advanced.consent(me), advanced.must_defer_all(me));
+        let is_posted =
+            |(last, at): (ResponseSubject, Instant)| last == subject && at.elapsed() < REPOST_AFTER;
+        if state.posted.is_some_and(is_posted) {
             return Ok(());
         }
-        let said = self.line.post(then.number(), codec::to_bytes(&message));
-        state.said = Some((about, Instant::now()));
-        match said {
-            // The round's time is over.
+        let posted = self.ledger.post(advanced.number(), codec::to_bytes(&message));
+        state.posted = Some((subject, Instant::now()));
+        match posted {
+            // The round has expired.
             Err(LedgerError::Failed(ResultCode::NoSuchRound)) => Ok(()),
-            said => Ok(said?),
+            posted => Ok(posted?),
         }
     }
 
-    fn bring(&self, state: &mut State, settlement: &Settlement) -> Result<(), RoundError> {
+    fn submit_settlement(
+        &self,
+        state: &mut State,
+        settlement: &Settlement,
+    ) -> Result<(), RoundError> {
         let since = *state.proven.get_or_insert_with(Instant::now);
-        let turn = settlement.parties.iter().position(|one| one.party == self.line.me);
+        let turn = settlement.parties.iter().position(|one| one.party == self.ledger.me);
         let Some(turn) = turn.and_then(|turn| u32::try_from(turn).ok()) else { return Ok(()) };
-        if since.elapsed() < TURN * turn {
+        if since.elapsed() < SUBMIT_STAGGER * turn {
             return Ok(());
         }
-        match self.line.settle(settlement) {
-            // Another one was faster, or somebody has changed its account: the board tells.
+        match self.ledger.settle(settlement) {
+            // Another member submitted first, or an account has changed. The next poll will show
+            // which.
             Err(LedgerError::Failed(_) | LedgerError::Refused(_)) => Ok(()),
             done => Ok(done?),
         }
     }
 
-    /// Refuses while a round is under way that this bank's money is part of.
+    /// Fails if a round is in progress.
     fn must_be_idle(&self) -> Result<(), RoundError> {
-        let Some(until) = self.told().until else { return Ok(()) };
+        let Some(until) = self.status().until else { return Ok(()) };
         let left = until.saturating_duration_since(Instant::now());
-        Err(RoundError::UnderWay(left.as_secs() + 1))
+        Err(RoundError::InProgress(left.as_secs() + 1))
     }
 
-    /// Pays from this bank's wallet into the netting; in a round only when `now` says so.
+    /// Deposits `amount` from this bank's wallet into the netting. During a round this requires
+    /// `force`.
     ///
     /// # Errors
-    /// [`RoundError`].
-    pub fn pay_in(&self, amount: u64, now: bool) -> Result<(), RoundError> {
-        if !now {
+    /// [`RoundError`] if a round is in progress or the transaction fails.
+    pub fn pay_in(&self, amount: u64, force: bool) -> Result<(), RoundError> {
+        if !force {
             self.must_be_idle()?;
         }
-        Ok(self.line.pay_in(amount)?)
+        Ok(self.ledger.pay_in(amount)?)
     }
 
-    /// Pays out of the netting into this bank's wallet; in a round only when `now` says so.
+    /// Withdraws `amount` from the netting to this bank's wallet. During a round this requires
+    /// `force`.
     ///
     /// # Errors
-    /// [`RoundError`].
-    pub fn pay_out(&self, service: &Service, amount: u64, now: bool) -> Result<(), RoundError> {
-        if !now {
+    /// [`RoundError`] if a round is in progress, the balance is too low or the transaction fails.
+    pub fn pay_out(&self, service: &Service, amount: u64, force: bool) -> Result<(), RoundError> {
+        if !force {
             self.must_be_idle()?;
         }
-        let payout = service.payout(amount, &random()?)?.ok_or(RoundError::TooLittle)?;
-        Ok(self.line.pay_out(amount, &payout)?)
+        let payout = service.payout(amount, &random()?)?.ok_or(RoundError::InsufficientBalance)?;
+        Ok(self.ledger.pay_out(amount, &payout)?)
     }
 
-    /// Takes what the bank wants of rounds; in one only when `now` says so, and then the bank is
-    /// out of that.
+    /// Changes a limit or priority. During a round this requires `force`, and a changed limit keeps
+    /// the bank out of that round.
     ///
     /// # Errors
-    /// [`RoundError`].
-    pub fn wish(&self, service: &Service, wish: &Wish, now: bool) -> Result<(), RoundError> {
-        if !now {
+    /// [`RoundError`] if a round is in progress, or the change is invalid or cannot be saved.
+    pub fn set_preference(
+        &self,
+        service: &Service,
+        wish: &PreferenceChange,
+        force: bool,
+    ) -> Result<(), RoundError> {
+        if !force {
             self.must_be_idle()?;
         }
-        Ok(service.wish(wish)?)
+        Ok(service.set_preference(wish)?)
     }
 
-    /// Opens a round, in which all banks whose terminals run take part.
+    /// Opens a round, which all running terminals join.
     ///
     /// # Errors
-    /// [`RoundError`].
+    /// [`RoundError`] if the transaction fails.
     pub fn open(&self) -> Result<(), RoundError> {
-        Ok(self.line.open()?)
+        Ok(self.ledger.open()?)
     }
 }
 
-/// What of a settlement concerns one member; nothing when none of it does.
+/// Returns the part of a settlement that concerns `me`, or `None` if there is none.
 fn part_of(settlement: &Settlement, me: Party) -> Option<Settlement> {
     let concerns = |chain: &&SettledChain| chain.payer == me || chain.payee == me;
     let chains: Vec<SettledChain> = settlement.chains.iter().filter(concerns).copied().collect();
@@ -395,8 +413,8 @@ fn part_of(settlement: &Settlement, me: Party) -> Option<Settlement> {
 }
 
 /// Starts the thread that takes part in rounds.
-pub(crate) fn start(rounds: &Arc<Rounds>, service: &Arc<Service>) -> std::io::Result<()> {
+pub(crate) fn start(rounds: &Arc<RoundDriver>, service: &Arc<Service>) -> std::io::Result<()> {
     let (rounds, service) = (rounds.clone(), Arc::downgrade(service));
-    let work = move || rounds.work(&service);
+    let work = move || rounds.run(&service);
     std::thread::Builder::new().name("rounds".to_owned()).spawn(work).map(drop)
 }

@@ -1,23 +1,26 @@
-//! A running terminal: it sends what the desk has to say until it is answered, and answers others.
+//! The running terminal: delivers this bank's offers with retries, and responds to those of other
+//! banks.
 //!
 //! ```text
-//!  one task for each other bank:  wait for instructions ─▶ offer ─▶ link ─▶ answer ─▶ journal ─┐
-//!                                   ▲                                                          │
-//!                                   └──────────── again after a while when it fails ◀──────────┘
+//!  one task per other bank:  wait for instructions ─▶ offer ─▶ send ─▶ acceptance ─▶ journal ─┐
+//!                              ▲                                                              │
+//!                              └──────────── retry with back-off on failure ◀─────────────────┘
 //! ```
 
-use crate::arrangement::{Arrangement, Card, SetupError, secret};
-use crate::control::{self, Controls};
-use crate::desk::{Change, Desk, DeskError, Event, Standing, TOGETHER_MAX};
+use crate::arrangement::{Arrangement, PeerInfo, SetupError, secret};
+use crate::control::{self, ControlSocket};
+use crate::desk::{
+    BalanceChange, BilateralAmounts, Event, OFFER_BATCH_MAX, StateMachine, StateMachineError,
+};
 use crate::journal::{Journal, JournalError};
-use crate::ledger::Line;
+use crate::ledger::LedgerClient;
 use crate::rings::Rings;
-use crate::rounds::{self, Rounds};
-use crate::wishes::{Wish, WishFile};
+use crate::rounds::{self, RoundDriver};
+use crate::wishes::{PreferenceChange, PreferencesFile};
 use bytes::Bytes;
 use kanjo_client::Client;
 use kanjo_link::mesh::Limits;
-use kanjo_link::{BoxFuture, Bus, Handler, LinkError, Mesh, MeshConfig, Peer, Topic};
+use kanjo_link::{BoxFuture, Bus, ConnectionError, Handler, Mesh, MeshConfig, Peer, Topic};
 use kanjo_netting::chain::{Acceptance, Offer};
 use kanjo_netting::obligation::REFERENCE_MAX;
 use kanjo_netting::round::{Message, Round};
@@ -33,386 +36,391 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 
-/// Longest wait for another terminal's answer.
-pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// Between two attempts to reach one that does not answer.
-const AGAIN_FIRST: Duration = Duration::from_millis(200);
-const AGAIN_MAX: Duration = Duration::from_secs(10);
-/// Longest offer of another bank that is read.
+/// Timeout for another terminal's response.
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Initial and maximum delay of the exponential back-off between delivery attempts.
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
+/// Maximum size of an incoming offer, in bytes.
 const OFFER_BYTES_MAX: usize = 512 << 10;
-// Terminals offer less: an obligation has 16 bytes beside its reference, an offer 152.
-const _: () = assert!(TOGETHER_MAX * (REFERENCE_MAX + 16) + 152 <= OFFER_BYTES_MAX);
-/// Most obligations of one payer that are kept before they are settled: a quarter of a gigabyte.
+// Our own offers fit: the overhead is 16 bytes per obligation and 152 bytes per offer.
+const _: () = assert!(OFFER_BATCH_MAX * (REFERENCE_MAX + 16) + 152 <= OFFER_BYTES_MAX);
+/// Maximum number of unsettled obligations stored per payer: about 250 MB.
 const UNSETTLED_MAX: u64 = 1_000_000;
-/// The same for offers, however small: each is checked and signed anew when the terminal starts.
+/// Maximum number of unsettled offers per payer. Each is verified and signed again at start-up,
+/// however small it is.
 const OFFERS_MAX: usize = 100_000;
-/// Longest text of what is wrong with another bank, in characters.
-const TROUBLE_MAX: usize = 300;
-/// What other banks hear of a fault here: it is not theirs to know, and they send again anyway.
-const NOT_NOW: &str = "this bank's terminal can't take anything now: send it again later";
+/// Maximum length of another bank's error text, in characters.
+const PEER_ERROR_CHARS_MAX: usize = 300;
+/// The generic error sent to other banks for a local fault. It reveals no details, and they retry
+/// anyway.
+const UNAVAILABLE: &str = "this bank's terminal is temporarily unavailable: retry later";
 
-/// A terminal can't start.
+/// The reason a terminal failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Its directory is not in order.
+    /// The configuration is missing or invalid.
     #[error(transparent)]
     Setup(#[from] SetupError),
-    /// Its journal is not.
+    /// The journal could not be opened.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// It can't listen for other terminals.
+    /// Listening for other terminals failed.
     #[error("{0}: {1}")]
-    Listen(String, LinkError),
-    /// It can't listen for commands.
+    Listen(String, ConnectionError),
+    /// Listening on the control socket failed.
     #[error("control socket: {0}")]
     Control(std::io::Error),
-    /// The system gives no more threads.
-    #[error("no thread for rounds: {0}")]
+    /// The polling thread could not be spawned.
+    #[error("could not start the thread for rounds: {0}")]
     Thread(std::io::Error),
 }
 
-/// Something is not done. What is refused has changed nothing.
+/// The reason a terminal operation failed. A rejected operation changes nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum TerminalError {
-    /// A rule forbids it.
+    /// The state machine rejected the operation.
     #[error(transparent)]
-    Desk(#[from] DeskError),
-    /// It could not be written down, as far as is known. The terminal takes nothing more.
+    Rejected(#[from] StateMachineError),
+    /// Writing the journal failed, so the outcome is unknown. The terminal halts.
     #[error(
-        "{0}. This may have been kept or not: mend the cause, start the terminal again, and see \
-        what it has before you repeat it"
+        "{0}. The change may or may not have been saved: fix the cause, restart the \
+            terminal, and check its obligations before you retry"
     )]
-    Unsure(String),
-    /// Something before this could not be written down.
-    #[error("the terminal takes nothing more ({0}): mend the cause and start it again")]
-    Broken(String),
-    /// Others would fill memory and disk.
+    OutcomeUnknown(String),
+    /// The terminal has halted after an earlier journal failure.
+    #[error("the terminal has halted ({0}): fix the cause and restart it")]
+    Halted(String),
+    /// The payer has reached its limit of unsettled offers or obligations, which protects memory
+    /// and disk.
     #[error(
-        "{0} offers with {1} obligations of yours are not settled, and this bank keeps no more: \
-        settle, then send this again"
+        "{0} of your offers with {1} obligations are unsettled, and this bank cannot store \
+            more: settle, then resend this offer"
     )]
     Full(usize, u64),
-    /// A limit or a priority that can't be.
+    /// A limit or priority is invalid.
     #[error("{0}")]
-    NoOther(String),
-    /// It could not be kept.
+    InvalidPreference(String),
+    /// A limit or priority could not be saved.
     #[error("{0}; nothing has changed")]
-    Wish(String),
-    /// The terminal is stopping.
+    SavePreferences(String),
+    /// The terminal has stopped.
     #[error("the terminal has stopped: start it with 'kanjo terminal run'")]
     Stopped,
 }
 
 impl TerminalError {
-    fn for_others(&self) -> String {
+    fn peer_message(&self) -> String {
         match self {
-            Self::Desk(_) | Self::Full(..) => self.to_string(),
-            Self::Unsure(_)
-            | Self::Broken(_)
-            | Self::NoOther(_)
-            | Self::Wish(_)
-            | Self::Stopped => NOT_NOW.to_owned(),
+            Self::Rejected(_) | Self::Full(..) => self.to_string(),
+            Self::OutcomeUnknown(_)
+            | Self::Halted(_)
+            | Self::InvalidPreference(_)
+            | Self::SavePreferences(_)
+            | Self::Stopped => UNAVAILABLE.to_owned(),
         }
     }
 }
 
-/// The desk and its journal, which never part.
-struct Books {
-    desk: Desk,
-    /// None once the terminal has stopped, whoever still holds on to it.
+/// The state machine and its journal, which share one lock.
+struct DurableState {
+    state: StateMachine,
+    /// `None` once the terminal has stopped, even if other references to the service remain.
     journal: Option<Journal>,
-    broken: Option<String>,
+    halted: Option<String>,
 }
 
-impl Books {
-    /// Writes down what was done before anybody hears of it.
-    fn note(&mut self, event: Option<&Event>) -> Result<(), TerminalError> {
+impl DurableState {
+    /// Journals an event. This must happen before its effects become visible.
+    fn persist(&mut self, event: Option<&Event>) -> Result<(), TerminalError> {
         let Some(event) = event else { return Ok(()) };
         let journal = self.journal.as_mut().ok_or(TerminalError::Stopped)?;
         journal.append(event).map_err(|error| {
             let why = error.to_string();
-            tracing::error!(why, "the terminal takes nothing more until it is started again");
-            self.broken = Some(why.clone());
-            TerminalError::Unsure(why)
+            tracing::error!(why, "the terminal has halted and must be restarted");
+            self.halted = Some(why.clone());
+            TerminalError::OutcomeUnknown(why)
         })
     }
 
-    fn desk(&mut self) -> Result<&mut Desk, TerminalError> {
-        match &self.broken {
-            Some(why) => Err(TerminalError::Broken(why.clone())),
+    fn state(&mut self) -> Result<&mut StateMachine, TerminalError> {
+        match &self.halted {
+            Some(why) => Err(TerminalError::Halted(why.clone())),
             None if self.journal.is_none() => Err(TerminalError::Stopped),
-            None => Ok(&mut self.desk),
+            None => Ok(&mut self.state),
         }
     }
 }
 
-/// Another bank, as long as the terminal runs.
-struct Other {
-    /// There is something new for it.
+/// The runtime state for one other bank.
+struct PeerState {
+    /// Signalled when there are new instructions for this bank.
     instructed: Notify,
-    /// Why it has not signed what it was offered last.
-    trouble: Mutex<Option<String>>,
-    /// Held while an offer of it is worked on, which may outlast its call.
-    asks: Arc<Semaphore>,
+    /// The error from the last delivery attempt.
+    last_error: Mutex<Option<String>>,
+    /// A permit held while one of its offers is processed, which may outlast the request.
+    offer_permit: Arc<Semaphore>,
 }
 
-impl Other {
+impl PeerState {
     fn new() -> Self {
-        let (instructed, trouble) = (Notify::new(), Mutex::default());
-        Self { instructed, trouble, asks: Arc::new(Semaphore::new(1)) }
+        let (instructed, last_error) = (Notify::new(), Mutex::default());
+        Self { instructed, last_error, offer_permit: Arc::new(Semaphore::new(1)) }
     }
 }
 
-/// What all tasks of a terminal share.
+/// The state shared by all tasks of a terminal.
 pub struct Service {
     dir: PathBuf,
     arrangement: Arrangement,
     me: Party,
-    books: Mutex<Books>,
-    link: OnceLock<Arc<Mesh>>,
-    others: BTreeMap<Party, Other>,
-    rounds: Option<Arc<Rounds>>,
+    durable: Mutex<DurableState>,
+    mesh: OnceLock<Arc<Mesh>>,
+    counterparties: BTreeMap<Party, PeerState>,
+    rounds: Option<Arc<RoundDriver>>,
     pub(crate) rings: Rings,
-    wishes: Mutex<WishFile>,
+    preferences: Mutex<PreferencesFile>,
 }
 
 impl Service {
-    /// Who takes part.
+    /// Returns the arrangement.
     #[must_use]
     pub fn arrangement(&self) -> &Arrangement {
         &self.arrangement
     }
 
-    /// Whose terminal it is.
+    /// Returns this bank's party index.
     #[must_use]
     pub fn me(&self) -> Party {
         self.me
     }
 
-    /// Takes instructions, all or none. They are on disk when this returns, and on their way.
+    /// Adds instructions atomically. When this returns, they are durable and queued for delivery.
     ///
     /// # Errors
-    /// [`TerminalError`].
+    /// [`TerminalError`] if an instruction is invalid or the journal cannot be written.
     pub fn owe(&self, all: Vec<Obligation>) -> Result<(), TerminalError> {
         let payees: Vec<Party> = all.iter().map(|one| one.payee).collect();
-        let mut books = self.books.lock();
-        let event = books.desk()?.instruct(all)?;
-        books.note(Some(&event))?;
-        drop(books);
+        let mut durable = self.durable.lock();
+        let event = durable.state()?.instruct(all)?;
+        durable.persist(Some(&event))?;
+        drop(durable);
         for payee in payees {
-            if let Some(other) = self.others.get(&payee) {
+            if let Some(other) = self.counterparties.get(&payee) {
                 other.instructed.notify_one();
             }
         }
         Ok(())
     }
 
-    /// Its part in rounds on the ledger, if the arrangement names one.
+    /// Returns the driver of netting rounds, if the arrangement has a ledger.
     #[must_use]
-    pub fn rounds(&self) -> Option<&Rounds> {
+    pub fn rounds(&self) -> Option<&RoundDriver> {
         self.rounds.as_deref()
     }
 
-    /// What the bank wants of rounds.
+    /// Returns the bank's limits and priorities.
     #[must_use]
-    pub fn wishes(&self) -> WishFile {
-        self.wishes.lock().clone()
+    pub fn preferences(&self) -> PreferencesFile {
+        self.preferences.lock().clone()
     }
 
-    /// Takes what the bank wants from the next round on. It is on disk when this returns.
-    pub(crate) fn wish(&self, wish: &Wish) -> Result<(), TerminalError> {
-        let mut wishes = self.wishes.lock();
-        let new = wishes.clone().with(wish, &self.arrangement, self.me);
-        let new = new.map_err(TerminalError::NoOther)?;
-        let mut books = self.books.lock();
-        let desk = books.desk()?;
-        new.write(&self.dir).map_err(|error| TerminalError::Wish(error.to_string()))?;
-        desk.wish(new.wishes(&self.arrangement));
-        *wishes = new;
+    /// Changes a limit or priority for future rounds. The change is durable when this returns.
+    pub(crate) fn set_preference(&self, wish: &PreferenceChange) -> Result<(), TerminalError> {
+        let mut preferences = self.preferences.lock();
+        let new = preferences.clone().with(wish, &self.arrangement, self.me);
+        let new = new.map_err(TerminalError::InvalidPreference)?;
+        let mut durable = self.durable.lock();
+        let state = durable.state()?;
+        new.write(&self.dir).map_err(|error| TerminalError::SavePreferences(error.to_string()))?;
+        state.set_preferences(new.resolve(&self.arrangement));
+        *preferences = new;
         Ok(())
     }
 
-    pub(crate) fn link(&self) -> Option<&Arc<Mesh>> {
-        self.link.get()
+    pub(crate) fn mesh(&self) -> Option<&Arc<Mesh>> {
+        self.mesh.get()
     }
 
-    /// What it gets less what it owes.
+    /// Returns the net position: receivables minus payables.
     pub(crate) fn position(&self) -> i128 {
-        self.books.lock().desk.terminal().position()
+        self.durable.lock().state.terminal().position()
     }
 
-    /// Money that it has in the netting.
+    /// Returns the bank's balance in the netting, in smallest units.
     #[must_use]
     pub fn balance(&self) -> i128 {
-        self.books.lock().desk.terminal().balance()
+        self.durable.lock().state.terminal().balance()
     }
 
-    /// Newest version of the netting's row that changed this bank's money.
-    pub(crate) fn seen(&self) -> u64 {
-        self.books.lock().desk.seen()
+    /// Returns the latest version of the netting's row that changed this bank's balance.
+    pub(crate) fn applied_version(&self) -> u64 {
+        self.durable.lock().state.applied_version()
     }
 
-    /// Takes what the ledger says that happened to this bank's money.
-    pub(crate) fn on_ledger(
+    /// Applies and journals balance changes read from the ledger.
+    pub(crate) fn apply_ledger_changes(
         &self,
         version: u64,
-        changes: Vec<Change>,
+        changes: Vec<BalanceChange>,
     ) -> Result<(), TerminalError> {
-        let mut books = self.books.lock();
-        let event = books.desk()?.on_ledger(version, changes)?;
-        books.note(event.as_ref())
+        let mut durable = self.durable.lock();
+        let event = durable.state()?.apply_ledger_changes(version, changes)?;
+        durable.persist(event.as_ref())
     }
 
-    /// What it says in a round now.
-    pub(crate) fn speak(
+    /// Returns the message that this bank should post in `round` now.
+    pub(crate) fn round_message(
         &self,
         round: &Round,
         random: &[u8; 32],
     ) -> Result<Option<Message>, TerminalError> {
-        let mut books = self.books.lock();
-        let answer = books.desk()?.terminal().answer(round, random);
-        Ok(answer.map_err(DeskError::from)?)
+        let mut durable = self.durable.lock();
+        let answer = durable.state()?.terminal().answer(round, random);
+        Ok(answer.map_err(StateMachineError::from)?)
     }
 
-    /// Proves that it has `amount` in the netting; nothing when it has not.
+    /// Proves that the balance covers `amount`, or returns `None` if it does not.
     pub(crate) fn payout(
         &self,
         amount: u64,
         random: &[u8; 32],
     ) -> Result<Option<Payout>, TerminalError> {
-        let mut books = self.books.lock();
-        Ok(books.desk()?.terminal().payout(amount, random))
+        let mut durable = self.durable.lock();
+        Ok(durable.state()?.terminal().payout(amount, random))
     }
 
     fn offer(&self, payee: Party) -> Result<Option<Offer>, TerminalError> {
-        let mut books = self.books.lock();
-        let Some((offer, event)) = books.desk()?.offer(payee)? else { return Ok(None) };
-        books.note(event.as_ref())?;
+        let mut durable = self.durable.lock();
+        let Some((offer, event)) = durable.state()?.offer(payee)? else { return Ok(None) };
+        durable.persist(event.as_ref())?;
         Ok(Some(offer))
     }
 
-    fn accepted(&self, answer: &Acceptance) -> Result<(), TerminalError> {
-        let mut books = self.books.lock();
-        let event = books.desk()?.accepted(answer)?;
-        books.note(event.as_ref())
+    fn record_acceptance(&self, answer: &Acceptance) -> Result<(), TerminalError> {
+        let mut durable = self.durable.lock();
+        let event = durable.state()?.record_acceptance(answer)?;
+        durable.persist(event.as_ref())
     }
 
-    fn take(&self, from: Party, offer: &Offer) -> Result<Acceptance, TerminalError> {
-        let mut books = self.books.lock();
-        let desk = books.desk()?;
-        // Not a rule of the desk: what is in the journal was taken, whatever the bounds are now.
-        let chain = desk.terminal().chain((from, self.me));
+    fn accept_offer(&self, from: Party, offer: &Offer) -> Result<Acceptance, TerminalError> {
+        let mut durable = self.durable.lock();
+        let state = durable.state()?;
+        // Checked here rather than in the state machine, so that journal replay does not depend on
+        // the current limits.
+        let chain = state.terminal().chain((from, self.me));
         if chain.is_none_or(|chain| chain.signed(offer.tally.count).is_none()) {
-            check_room(desk.taken(from), offer.obligations.len())?;
+            check_capacity(state.unsettled_offers(from), offer.obligations.len())?;
         }
-        let (answer, event) = desk.take(from, offer)?;
-        books.note(event.as_ref())?;
+        let (answer, event) = state.accept_offer(from, offer)?;
+        durable.persist(event.as_ref())?;
         Ok(answer)
     }
 
-    /// Answers what another bank sent. An error is told to it.
-    fn answer(&self, from: Party, body: &[u8]) -> Result<Bytes, String> {
+    /// Handles an offer from another bank. An error is sent back to that bank.
+    fn handle_offer(&self, from: Party, body: &[u8]) -> Result<Bytes, String> {
         let offer: Offer = codec::from_bytes(body).map_err(|error| error.to_string())?;
-        let answer = self.take(from, &offer).map_err(|error| error.for_others())?;
+        let answer = self.accept_offer(from, &offer).map_err(|error| error.peer_message())?;
         Ok(Bytes::from(codec::to_bytes(&answer)))
     }
 
-    /// What it gets less what it owes, and how things stand with each bank.
+    /// Returns the net position and the unsettled amounts for each counterparty.
     #[must_use]
-    pub fn standings(&self) -> (i128, BTreeMap<Party, Standing>) {
-        let books = self.books.lock();
-        (books.desk.terminal().position(), books.desk.standings())
+    pub fn positions(&self) -> (i128, BTreeMap<Party, BilateralAmounts>) {
+        let durable = self.durable.lock();
+        (durable.state.terminal().position(), durable.state.positions())
     }
 
-    /// Why the terminal takes nothing more, if it doesn't.
+    /// Returns the journal error that halted the terminal, if any.
     #[must_use]
-    pub fn broken(&self) -> Option<String> {
-        self.books.lock().broken.clone()
+    pub fn halted(&self) -> Option<String> {
+        self.durable.lock().halted.clone()
     }
 
-    /// Why another bank has not signed what it was offered last.
+    /// Returns the error from the last attempt to deliver an offer to `party`.
     #[must_use]
-    pub fn trouble(&self, party: Party) -> Option<String> {
-        self.others.get(&party)?.trouble.lock().clone()
+    pub fn last_error(&self, party: Party) -> Option<String> {
+        self.counterparties.get(&party)?.last_error.lock().clone()
     }
 
-    /// Is the terminal of this bank connected?
+    /// Returns whether the terminal of `party` is connected.
     #[must_use]
-    pub fn reaches(&self, party: Party) -> bool {
-        let peers = self.link.get().map(|link| link.peers()).unwrap_or_default();
+    pub fn is_connected(&self, party: Party) -> bool {
+        let peers = self.mesh.get().map(|mesh| mesh.peers()).unwrap_or_default();
         peers.iter().any(|one| one.peer.number == party.0 && one.connected.iter().all(|is| *is))
     }
 
-    /// Every obligation that this bank is in, and whether both have signed it.
+    /// Returns every obligation of this bank, and whether both parties have signed it.
     ///
     /// # Errors
-    /// [`TerminalError`] when the newest may not be on disk.
+    /// [`TerminalError`] if the terminal has halted or stopped, since the latest obligations may
+    /// not be durable.
     pub fn obligations(&self) -> Result<Vec<(Obligation, bool)>, TerminalError> {
-        let mut books = self.books.lock();
-        let desk = books.desk()?;
-        let terminal = desk.terminal();
+        let mut durable = self.durable.lock();
+        let state = durable.state()?;
+        let terminal = state.terminal();
         let mut all = Vec::new();
-        for (pair, _) in terminal.open() {
+        for (pair, _) in terminal.unsettled_amounts() {
             let Some(chain) = terminal.chain(pair) else { continue };
             let signed = (0..).map(|place: u64| place < chain.agreed());
             all.extend(chain.obligations().iter().cloned().zip(signed));
         }
-        all.extend(desk.waiting().map(|one| (one.clone(), false)));
+        all.extend(state.waiting().map(|one| (one.clone(), false)));
         Ok(all)
     }
 
     /// Sends offers to one bank for as long as the terminal runs.
     async fn deliver(self: Arc<Self>, payee: Party) {
-        let Some(other) = self.others.get(&payee) else { return };
-        let mut pause = AGAIN_FIRST;
+        let Some(other) = self.counterparties.get(&payee) else { return };
+        let mut pause = RETRY_DELAY_MIN;
         loop {
             let delivered = self.clone().deliver_next(payee).await;
-            *other.trouble.lock() = delivered.as_ref().err().cloned();
+            *other.last_error.lock() = delivered.as_ref().err().cloned();
             match delivered {
-                Ok(true) => pause = AGAIN_FIRST,
+                Ok(true) => pause = RETRY_DELAY_MIN,
                 Ok(false) => other.instructed.notified().await,
                 Err(why) => {
                     let name = self.arrangement.name_of(payee);
-                    tracing::info!(why, "{name} has not signed yet; it is asked again");
+                    tracing::info!(why, "{name} has not accepted the offer yet; retrying");
                     tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(AGAIN_MAX);
+                    pause = (pause * 2).min(RETRY_DELAY_MAX);
                 }
             }
         }
     }
 
-    /// Has something been delivered? An error when it was not.
+    /// Delivers the next offer. Returns `false` if there is nothing to deliver.
     async fn deliver_next(self: Arc<Self>, payee: Party) -> Result<bool, String> {
         let service = self.clone();
         let offer = blocking(move || service.offer(payee)).await?;
-        let (Some(offer), Some(link)) = (offer, self.link.get()) else { return Ok(false) };
+        let (Some(offer), Some(mesh)) = (offer, self.mesh.get()) else { return Ok(false) };
         let body = Bytes::from(codec::to_bytes(&offer));
-        let answer = link.call(payee.0, Topic::Netting, body, ANSWER_MAX).await;
-        let answer = answer.map_err(|error| one_line(&error.to_string()))?;
+        let answer = mesh.call(payee.0, Topic::Netting, body, RESPONSE_TIMEOUT).await;
+        let answer = answer.map_err(|error| sanitize(&error.to_string()))?;
         let answer: Acceptance = codec::from_bytes(&answer).map_err(|error| error.to_string())?;
         let asked = (self.me, payee, offer.tally.count);
         if (answer.payer, answer.payee, answer.count) != asked {
-            return Err("it signed something else than it was offered".to_owned());
+            return Err("its acceptance does not match the offer".to_owned());
         }
-        blocking(move || self.accepted(&answer)).await?;
+        blocking(move || self.record_acceptance(&answer)).await?;
         Ok(true)
     }
 }
 
-/// A text of another bank, so that it can do nothing to a screen.
-pub(crate) fn one_line(text: &str) -> String {
-    text.chars().filter(|letter| !letter.is_control()).take(TROUBLE_MAX).collect()
+/// Sanitises another bank's text for display: removes control characters and limits the length.
+pub(crate) fn sanitize(text: &str) -> String {
+    text.chars().filter(|letter| !letter.is_control()).take(PEER_ERROR_CHARS_MAX).collect()
 }
 
-/// `offers` with `obligations` of a bank are kept, and it sends `more`.
-fn check_room((offers, obligations): (usize, u64), more: usize) -> Result<(), TerminalError> {
+/// Checks that another offer with `more` obligations fits within a payer's limits.
+fn check_capacity((offers, obligations): (usize, u64), more: usize) -> Result<(), TerminalError> {
     if offers < OFFERS_MAX && obligations.saturating_add(more as u64) <= UNSETTLED_MAX {
         return Ok(());
     }
     Err(TerminalError::Full(offers, obligations))
 }
 
-/// Work that waits for the disk, off the tasks that serve connections.
+/// Runs disk I/O on the blocking pool, away from the tasks that serve connections.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, TerminalError> + Send + 'static,
 ) -> Result<T, String> {
@@ -420,10 +428,11 @@ async fn blocking<T: Send + 'static>(
     done.map_err(|error| error.to_string())
 }
 
-/// What other terminals ask. The service has the link, and the link this.
-struct Answers(Weak<Service>);
+/// The handler for requests from other terminals. Its reference is weak because the service owns
+/// the mesh, which owns the handler.
+struct PeerHandler(Weak<Service>);
 
-impl Handler for Answers {
+impl Handler for PeerHandler {
     fn call(
         &self,
         from: u16,
@@ -433,73 +442,84 @@ impl Handler for Answers {
         let service = self.0.clone();
         Box::pin(async move {
             if topic == Topic::Ring {
-                let service = service.upgrade().ok_or(NOT_NOW)?;
+                let service = service.upgrade().ok_or(UNAVAILABLE)?;
                 let work = move || service.ring_message(Party(from), &body);
                 let done = tokio::task::spawn_blocking(work).await;
-                return done.unwrap_or_else(|_| Err(NOT_NOW.to_owned()));
+                return done.unwrap_or_else(|_| Err(UNAVAILABLE.to_owned()));
             }
             if topic != Topic::Netting {
-                return Err(format!("a terminal knows nothing of {topic}"));
+                return Err(format!("a terminal does not support the topic {topic}"));
             }
             if body.len() > OFFER_BYTES_MAX {
-                let most = format!("an offer has at most {OFFER_BYTES_MAX} bytes");
-                return Err(format!("{most}; this one has {}: send less at once", body.len()));
+                let most = format!("an offer can have at most {OFFER_BYTES_MAX} bytes");
+                return Err(format!(
+                    "{most}; this one has {}: send fewer obligations at a time",
+                    body.len()
+                ));
             }
-            let service = service.upgrade().ok_or(NOT_NOW)?;
+            let service = service.upgrade().ok_or(UNAVAILABLE)?;
             let from = Party(from);
-            let asks = service.others.get(&from).map(|other| other.asks.clone()).ok_or(NOT_NOW)?;
-            // It goes with the work, which can't be stopped: a call can end before it does.
-            let turn = asks.try_acquire_owned();
-            let turn = turn.map_err(|_| "your offer before is worked on: send this one again")?;
+            let offer_permit = service
+                .counterparties
+                .get(&from)
+                .map(|other| other.offer_permit.clone())
+                .ok_or(UNAVAILABLE)?;
+            // Move the permit into the blocking task, which cannot be cancelled and may outlive the
+            // request.
+            let permit = offer_permit.try_acquire_owned();
+            let permit = permit
+                .map_err(|_| "your previous offer is still being processed: resend this one")?;
             let work = move || {
-                let _turn = turn;
-                service.answer(from, &body)
+                let _permit = permit;
+                service.handle_offer(from, &body)
             };
-            tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err(NOT_NOW.to_owned()))
+            tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err(UNAVAILABLE.to_owned()))
         })
     }
 
     fn message(&self, _: u16, _: Topic, _: Bytes) {}
 }
 
-/// A terminal that runs. It stops when it is dropped; nothing is lost by that.
-pub struct Running {
-    /// What it does.
+/// A handle to a running terminal. Dropping it stops the terminal without losing data.
+pub struct RunningTerminal {
+    /// The terminal's shared state.
     pub service: Arc<Service>,
-    link: Arc<Mesh>,
+    mesh: Arc<Mesh>,
     tasks: Vec<JoinHandle<()>>,
-    controls: Option<Controls>,
+    controls: Option<ControlSocket>,
 }
 
-impl Running {
-    /// Where it listens for other terminals.
+impl RunningTerminal {
+    /// Returns the address on which the terminal listens for peers.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
-        self.link.address()
+        self.mesh.address()
     }
 
-    /// Ends all connections and waits until the address is free.
+    /// Closes all connections and waits until the address is released.
     pub async fn stop(self) {
-        self.link.shut_down().await;
+        self.mesh.shut_down().await;
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningTerminal {
     fn drop(&mut self) {
-        // Before the journal is free: the next terminal's socket has the same name.
+        // Remove the socket before unlocking the journal, since the next terminal uses the same
+        // path.
         drop(self.controls.take());
         if let Some(rounds) = self.service.rounds() {
             rounds.stop();
         }
-        // Tasks end when they next wait; the journal is free for the next terminal at once.
-        self.service.books.lock().journal = None;
+        // Tasks stop only at their next await point, so release the journal explicitly.
+        self.service.durable.lock().journal = None;
         self.tasks.iter().for_each(JoinHandle::abort);
-        self.link.close();
+        self.mesh.close();
     }
 }
 
-/// Starts the terminal in `dir`, inside a tokio runtime. It listens on the address of its card, or
-/// on `listen`. Over `node` it takes part in rounds, if the arrangement is one on a ledger.
+/// Starts the terminal in `dir`. Must be called inside a tokio runtime. The terminal listens on
+/// `listen`, or else on the address in its card. If the arrangement has a ledger, it takes part in
+/// rounds through `node`.
 ///
 /// # Errors
 /// [`StartError`].
@@ -507,45 +527,48 @@ pub async fn start(
     dir: &Path,
     listen: Option<&str>,
     node: Option<Client>,
-) -> Result<Running, StartError> {
+) -> Result<RunningTerminal, StartError> {
     let secret = secret(dir)?;
     let arrangement = Arrangement::read(dir)?;
-    let mut desk = Desk::new(secret.terminal(dir, &arrangement)?);
-    let me = desk.terminal().me();
-    let roster = *desk.terminal().roster().id();
-    let journal = Journal::open(&dir.join("journal"), &roster, &mut desk)?;
-    let wishes = WishFile::read(dir, &arrangement)?;
-    desk.wish(wishes.wishes(&arrangement));
-    let others = || (0..).map(Party).zip(&arrangement.banks).filter(|(party, _)| *party != me);
-    let peer = |(party, card): (Party, &Card)| Peer {
+    let mut state = StateMachine::new(secret.terminal(dir, &arrangement)?);
+    let me = state.terminal().me();
+    let roster = *state.terminal().roster().id();
+    let journal = Journal::open(&dir.join("journal"), &roster, &mut state)?;
+    let preferences = PreferencesFile::read(dir, &arrangement)?;
+    state.set_preferences(preferences.resolve(&arrangement));
+    let counterparties =
+        || (0..).map(Party).zip(&arrangement.banks).filter(|(party, _)| *party != me);
+    let peer = |(party, card): (Party, &PeerInfo)| Peer {
         number: party.0,
         key: card.connects,
         address: card.address.clone(),
     };
-    let peers = others().map(peer).collect();
-    let others = others().map(|(party, _)| (party, Other::new())).collect();
+    let peers = counterparties().map(peer).collect();
+    let counterparties = counterparties().map(|(party, _)| (party, PeerState::new())).collect();
     let own = arrangement.card(me).map(|card| card.address.clone()).unwrap_or_default();
-    let books = Mutex::new(Books { desk, journal: Some(journal), broken: None });
-    let link = OnceLock::new();
+    let durable = Mutex::new(DurableState { state, journal: Some(journal), halted: None });
+    let mesh = OnceLock::new();
     let rounds = match (arrangement.ledger, node) {
-        (Some(about), Some(node)) => {
+        (Some(ledger_config), Some(node)) => {
             let roster = Arc::new(arrangement.roster());
-            let line = Line::new(node, about, secret.signing()?, me, roster);
-            Some(Arc::new(Rounds::new(line)))
+            let ledger_client =
+                LedgerClient::new(node, ledger_config, secret.signing()?, me, roster);
+            Some(Arc::new(RoundDriver::new(ledger_client)))
         }
         _ => None,
     };
-    let (rings, wishes, dir_of) = (Rings::new(), Mutex::new(wishes), dir.to_path_buf());
+    let (rings, preferences, owned_dir) =
+        (Rings::new(), Mutex::new(preferences), dir.to_path_buf());
     let service = Arc::new(Service {
-        dir: dir_of,
+        dir: owned_dir,
         arrangement,
         me,
-        books,
-        link,
-        others,
+        durable,
+        mesh,
+        counterparties,
         rounds,
         rings,
-        wishes,
+        preferences,
     });
     let config = MeshConfig {
         chain: roster.0,
@@ -556,16 +579,16 @@ pub async fn start(
         limits: Limits::default(),
     };
     let address = config.listen.clone();
-    let link = Mesh::start(config, Arc::new(Answers(Arc::downgrade(&service)))).await;
-    let link = link.map_err(|error| StartError::Listen(address, error))?;
-    let _ = service.link.set(link.clone());
+    let mesh = Mesh::start(config, Arc::new(PeerHandler(Arc::downgrade(&service)))).await;
+    let mesh = mesh.map_err(|error| StartError::Listen(address, error))?;
+    let _ = service.mesh.set(mesh.clone());
     let controls = Some(control::listen(dir, &service).map_err(StartError::Control)?);
     if let Some(rounds) = &service.rounds {
         rounds::start(rounds, &service).map_err(StartError::Thread)?;
     }
     let deliver = |payee: &Party| tokio::spawn(service.clone().deliver(*payee));
-    let tasks = service.others.keys().map(deliver).collect();
-    Ok(Running { service, link, tasks, controls })
+    let tasks = service.counterparties.keys().map(deliver).collect();
+    Ok(RunningTerminal { service, mesh, tasks, controls })
 }
 
 #[cfg(test)]
@@ -573,15 +596,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bank_cant_fill_this_ones_disk_with_what_is_not_settled() {
-        assert!(check_room((OFFERS_MAX - 1, UNSETTLED_MAX - 1), 1).is_ok());
-        assert!(check_room((OFFERS_MAX, 0), 1).is_err());
-        assert!(check_room((1, UNSETTLED_MAX), 1).is_err());
+    fn unsettled_offers_per_payer_are_bounded() {
+        assert!(check_capacity((OFFERS_MAX - 1, UNSETTLED_MAX - 1), 1).is_ok());
+        assert!(check_capacity((OFFERS_MAX, 0), 1).is_err());
+        assert!(check_capacity((1, UNSETTLED_MAX), 1).is_err());
     }
 
     #[test]
-    fn what_others_write_can_do_nothing_to_a_screen() {
-        assert_eq!(one_line("no\u{1b}[2J\nroom"), "no[2Jroom");
-        assert_eq!(one_line(&"x".repeat(1_000)).len(), TROUBLE_MAX);
+    fn peer_text_is_sanitized() {
+        assert_eq!(sanitize("no\u{1b}[2J\nroom"), "no[2Jroom");
+        assert_eq!(sanitize(&"x".repeat(1_000)).len(), PEER_ERROR_CHARS_MAX);
     }
 }

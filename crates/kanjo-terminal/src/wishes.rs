@@ -1,50 +1,50 @@
-//! What a bank wants of rounds: limits and priorities, in a file of its own. Other banks never see
-//! it, only that there are limits.
+//! A bank's limits and priorities for netting rounds, stored in their own file. Other banks learn
+//! only which limits exist, not their values.
 
 use crate::arrangement::{Arrangement, SetupError, read_json, write_json};
 use kanjo_netting::Party;
 use kanjo_netting::round::LIMITS_MAX;
-use kanjo_netting::terminal::Wishes;
+use kanjo_netting::terminal::Preferences;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
 
 const FILE: &str = "wishes.json";
 
-/// As it is kept: by the banks' names, so that it outlives an arrangement. Amounts in smallest
-/// units.
+/// The stored limits and priorities. Banks are identified by name, so the file outlives an
+/// arrangement. Amounts are in smallest units.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct WishFile {
-    /// Of which currency and how many decimal places amounts are; as in the arrangement.
+pub struct PreferencesFile {
+    /// The currency and decimal places of the amounts, which must match the arrangement.
     #[serde(default)]
     pub currency: Option<(String, u8)>,
-    /// Most that the bank pays net to all others together in a round.
+    /// Multilateral limit: the maximum net payment to all other banks in a round.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to_all: Option<u64>,
-    /// Most that it pays net to one bank in a round.
+    /// Bilateral limits: the maximum net payment to each bank in a round.
     #[serde(default)]
     pub to_one: BTreeMap<String, u64>,
-    /// When not all can be paid, payments to banks with a higher number leave last.
+    /// Priority per payee. Payments with a higher priority are deferred last.
     #[serde(default)]
     pub priorities: BTreeMap<String, u8>,
 }
 
-/// Something that a bank wants otherwise from now on.
+/// A change to a limit or priority.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Wish {
-    /// Pay at most so much, to one bank or to all; without an amount, whatever there is.
+pub enum PreferenceChange {
+    /// Sets the limit for one bank, or for all together. An amount of `None` removes the limit.
     Limit(Option<String>, Option<u64>),
-    /// Leave out payments to this bank later than those to banks with a lower number.
+    /// Sets a bank's priority. Payments with a higher priority are deferred later.
     Priority(String, u8),
 }
 
-impl WishFile {
-    /// Reads what the terminal in `dir` wants; nothing when there is no file.
+impl PreferencesFile {
+    /// Reads the file of the terminal in `dir`, or returns the defaults if there is none.
     ///
     /// # Errors
-    /// [`SetupError`] when it can't be read, or is of another currency.
+    /// [`SetupError`] if it cannot be read or is for another currency.
     pub fn read(dir: &Path, all: &Arrangement) -> Result<Self, SetupError> {
         let path = dir.join(FILE);
         if !path.exists() {
@@ -55,8 +55,9 @@ impl WishFile {
         match &file.currency {
             Some((of, places)) if (of, *places) != (currency, decimals) => {
                 let why = format!(
-                    "these limits are in {of} with {places} decimal places, the arrangement is in \
-                    {currency} with {decimals}: remove the file, start the terminal, and set them anew"
+                    "these limits are in {of} with {places} decimal places, but the \
+                        arrangement is in {currency} with {decimals}: remove the file, start \
+                        the terminal, and set them again"
                 );
                 Err(SetupError::Content { path, why })
             }
@@ -64,55 +65,61 @@ impl WishFile {
         }
     }
 
-    /// Keeps it.
+    /// Replaces the file atomically and durably.
     ///
     /// # Errors
-    /// [`SetupError::Io`]: then the file before is still there.
+    /// [`SetupError::Io`] if writing or syncing fails.
     pub fn write(&self, dir: &Path) -> Result<(), SetupError> {
         write_json(&dir.join(FILE), self)?;
         let synced = std::fs::File::open(dir).and_then(|dir| dir.sync_all());
         synced.map_err(|source| SetupError::Io { path: dir.to_path_buf(), source })
     }
 
-    /// The same with a change.
+    /// Returns the preferences with `change` applied.
     ///
     /// # Errors
-    /// What is wrong: a bank that is none of the others, or too many limits.
-    pub fn with(mut self, wish: &Wish, all: &Arrangement, me: Party) -> Result<Self, String> {
+    /// A description if the bank is not another member of the arrangement, or if there are too many
+    /// limits.
+    pub fn with(
+        mut self,
+        change: &PreferenceChange,
+        all: &Arrangement,
+        me: Party,
+    ) -> Result<Self, String> {
         let named = |name: &str| {
             let found = all.find(name).filter(|party| *party != me);
             let found = found.map(|party| all.name_of(party));
             found.ok_or_else(|| format!("there is no other bank '{name}'"))
         };
         self.currency = Some((all.currency.clone(), all.decimals));
-        match wish {
-            Wish::Limit(None, most) => self.to_all = *most,
-            Wish::Limit(Some(bank), Some(most)) => {
-                self.to_one.insert(named(bank)?, *most);
+        match change {
+            PreferenceChange::Limit(None, max) => self.to_all = *max,
+            PreferenceChange::Limit(Some(bank), Some(max)) => {
+                self.to_one.insert(named(bank)?, *max);
             }
-            Wish::Limit(Some(bank), None) => {
+            PreferenceChange::Limit(Some(bank), None) => {
                 self.to_one.remove(&named(bank)?);
             }
-            Wish::Priority(bank, 0) => {
+            PreferenceChange::Priority(bank, 0) => {
                 self.priorities.remove(&named(bank)?);
             }
-            Wish::Priority(bank, priority) => {
+            PreferenceChange::Priority(bank, priority) => {
                 self.priorities.insert(named(bank)?, *priority);
             }
         }
-        if self.wishes(all).to_one.len() > LIMITS_MAX {
-            return Err(format!("limits for at most {LIMITS_MAX} banks can be stated in a round"));
+        if self.resolve(all).to_one.len() > LIMITS_MAX {
+            return Err(format!("bilateral limits can be set for at most {LIMITS_MAX} banks"));
         }
         Ok(self)
     }
 
-    /// For the banks of an arrangement. Others are left out.
+    /// Resolves bank names against an arrangement, ignoring banks that are not in it.
     #[must_use]
-    pub fn wishes(&self, all: &Arrangement) -> Wishes {
+    pub fn resolve(&self, all: &Arrangement) -> Preferences {
         fn of<T: Copy>(named: &BTreeMap<String, T>, all: &Arrangement) -> BTreeMap<Party, T> {
             named.iter().filter_map(|(name, value)| Some((all.find(name)?, *value))).collect()
         }
-        Wishes {
+        Preferences {
             to_all: self.to_all,
             to_one: of(&self.to_one, all),
             priorities: of(&self.priorities, all),

@@ -1,14 +1,14 @@
-//! Who is who, and whose files they are.
+//! Tests of arrangement validation, file permissions and stored limits.
 
 use crate::banks::Banks;
 use kanjo_netting::Party;
-use kanjo_terminal::arrangement::{Arrangement, Card, create};
+use kanjo_terminal::arrangement::{Arrangement, PeerInfo, create};
 use kanjo_terminal::service::start;
-use kanjo_terminal::wishes::{Wish, WishFile};
+use kanjo_terminal::wishes::{PreferenceChange, PreferencesFile};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
-fn changed(all: &Arrangement, change: impl FnOnce(&mut Card)) -> Arrangement {
+fn changed(all: &Arrangement, change: impl FnOnce(&mut PeerInfo)) -> Arrangement {
     let mut all = all.clone();
     change(&mut all.banks[1]);
     all
@@ -24,12 +24,12 @@ fn no_bank_can_take_the_name_or_code_of_another() {
     }
     assert!(changed(&all, |card| card.name = "\u{1b}[2J".to_owned()).check().is_err());
     let own = changed(&all, |card| card.name = "botajpjt".to_owned());
-    own.check().expect("its own code");
+    own.check().expect("a bank may be named after its own code");
     assert_eq!(own.find("BOTAJPJTXXX"), Some(Party(1)));
-    assert_eq!(own.find("BOTAJPJT001"), None, "a branch is another one");
+    assert_eq!(own.find("BOTAJPJT001"), None, "a branch code does not match the head office");
 }
 
-/// Otherwise two banks could sign with different ideas of who the third is.
+/// Otherwise two banks could sign while disagreeing about the identity of a third.
 #[test]
 fn signatures_hold_for_one_arrangement_only() {
     let all = Banks::new().all;
@@ -46,38 +46,41 @@ fn signatures_hold_for_one_arrangement_only() {
 }
 
 #[tokio::test]
-async fn a_directory_that_others_may_open_is_not_used() {
+async fn a_directory_with_insecure_permissions_is_rejected() {
     let banks = Banks::new();
     let path = banks.path("Asa");
     assert_eq!(fs::metadata(&path).expect("there").permissions().mode() & 0o777, 0o700);
     let again = create(&path, "Asa", None, "127.0.0.1:1").expect_err("it is in use");
-    assert!(again.to_string().contains("has a terminal already"), "{again}");
+    assert!(again.to_string().contains("already contains a terminal"), "{again}");
     fs::set_permissions(&path, Permissions::from_mode(0o755)).expect("set");
-    let Err(refused) = start(&path, None, None).await else { panic!("others may read it") };
+    let Err(refused) = start(&path, None, None).await else {
+        panic!("the directory is accessible to other users")
+    };
     assert!(refused.to_string().contains("chmod 700"), "{refused}");
 }
 
 #[test]
-fn limits_and_priorities_are_for_other_banks_and_outlive_those() {
+fn preferences_apply_to_other_banks_and_outlive_the_arrangement() {
     let banks = Banks::new();
-    let with = |file: WishFile, wish: &Wish| file.with(wish, &banks.all, Party(0));
-    let limit = |bank: &str, most| Wish::Limit(Some(bank.to_owned()), most);
+    let with =
+        |file: PreferencesFile, change: &PreferenceChange| file.with(change, &banks.all, Party(0));
+    let limit = |bank: &str, most| PreferenceChange::Limit(Some(bank.to_owned()), most);
     for nobody in ["Asa", "Dango"] {
-        let refused = with(WishFile::default(), &limit(nobody, Some(1)));
+        let refused = with(PreferencesFile::default(), &limit(nobody, Some(1)));
         assert_eq!(refused, Err(format!("there is no other bank '{nobody}'")));
     }
-    let file = with(WishFile::default(), &limit("BOTAJPJT", Some(7))).expect("another bank");
-    let file = with(file, &Wish::Priority("cha".to_owned(), 3)).expect("another bank");
+    let file = with(PreferencesFile::default(), &limit("BOTAJPJT", Some(7))).expect("another bank");
+    let file = with(file, &PreferenceChange::Priority("cha".to_owned(), 3)).expect("another bank");
     file.write(&banks.path("Asa")).expect("written");
-    let read = WishFile::read(&banks.path("Asa"), &banks.all).expect("it is there");
+    let read = PreferencesFile::read(&banks.path("Asa"), &banks.all).expect("the file exists");
     let yen = Arrangement { currency: "JPY".to_owned(), ..banks.all.clone() };
-    assert!(WishFile::read(&banks.path("Asa"), &yen).is_err(), "other amounts");
-    let wishes = read.wishes(&banks.all);
-    assert_eq!(wishes.to_one.into_iter().collect::<Vec<_>>(), [(Party(1), 7)]);
-    assert_eq!(wishes.priorities.into_iter().collect::<Vec<_>>(), [(Party(2), 3)]);
+    assert!(PreferencesFile::read(&banks.path("Asa"), &yen).is_err(), "the currency differs");
+    let preferences = read.resolve(&banks.all);
+    assert_eq!(preferences.to_one.into_iter().collect::<Vec<_>>(), [(Party(1), 7)]);
+    assert_eq!(preferences.priorities.into_iter().collect::<Vec<_>>(), [(Party(2), 3)]);
     let mut fewer = banks.all.clone();
     fewer.banks.remove(1);
-    assert!(read.wishes(&fewer).to_one.is_empty(), "it is in this arrangement no more");
+    assert!(read.resolve(&fewer).to_one.is_empty(), "the bank has left the arrangement");
     let lifted = with(read, &limit("Botan", None)).expect("another bank");
     assert!(lifted.to_one.is_empty() && lifted.priorities.len() == 1);
 }

@@ -1,10 +1,12 @@
-//! Three banks with their terminals' directories, and what a user asks them.
+//! Test harness: three banks with terminal directories, and helpers to send them commands.
 
 use kanjo_client::Client;
 use kanjo_terminal::arrangement::{Arrangement, create, secret, write_json};
-use kanjo_terminal::control::{Answer, Instruction, Listed, Request, With, ask};
-use kanjo_terminal::desk::Desk;
-use kanjo_terminal::service::{Running, start};
+use kanjo_terminal::control::{
+    BilateralPosition, Instruction, ListedObligation, Request, Response, send_request,
+};
+use kanjo_terminal::desk::StateMachine;
+use kanjo_terminal::service::{RunningTerminal, start};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
@@ -12,14 +14,14 @@ use tempfile::TempDir;
 pub struct Banks {
     dir: TempDir,
     pub all: Arrangement,
-    /// A node of the ledger that they settle on.
+    /// A node of the settlement ledger.
     pub node: Option<Client>,
 }
 
 pub const NAMES: [&str; 3] = ["Asa", "Botan", "Cha"];
 
 impl Banks {
-    /// Asa, Botan and Cha, with the codes ASAAJPJT, BOTAJPJT and CHAAJPJT.
+    /// Creates Asa, Botan and Cha, with the codes ASAAJPJT, BOTAJPJT and CHAAJPJT.
     pub fn new() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let card = |name: &&str| {
@@ -35,52 +37,55 @@ impl Banks {
         banks
     }
 
-    /// Gives all banks this arrangement.
+    /// Installs this arrangement at all banks.
     pub fn arrange(&self, all: &Arrangement) {
         for name in NAMES {
             write_json(&self.path(name).join("arrangement.json"), all).expect("written");
         }
     }
 
-    pub async fn run(&self, name: &str) -> Running {
+    pub async fn run(&self, name: &str) -> RunningTerminal {
         start(&self.path(name), None, self.node.clone()).await.expect("starts")
     }
 
-    /// The desk of a bank on which nothing has happened.
-    pub fn desk(&self, name: &str) -> Desk {
+    /// Returns a bank's initial state machine.
+    pub fn state_machine(&self, name: &str) -> StateMachine {
         let dir = self.path(name);
-        Desk::new(secret(&dir).expect("made").terminal(&dir, &self.all).expect("it is in it"))
+        StateMachine::new(
+            secret(&dir).expect("made").terminal(&dir, &self.all).expect("the bank is a member"),
+        )
     }
 
-    pub fn ask(&self, name: &str, request: &Request) -> Answer {
-        ask(&self.path(name), self.all.roster().id(), request).expect("it runs")
+    pub fn request(&self, name: &str, request: &Request) -> Response {
+        send_request(&self.path(name), self.all.roster().id(), request)
+            .expect("the terminal is running")
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    pub fn owe(&self, from: &str, to: &str, amount: u64, reference: &str) -> Answer {
+    pub fn owe(&self, from: &str, to: &str, amount: u64, reference: &str) -> Response {
         let (to, reference) = (to.to_owned(), reference.to_owned());
-        self.ask(from, &Request::Owe(vec![Instruction { to, amount, reference }]))
+        self.request(from, &Request::Owe(vec![Instruction { to, amount, reference }]))
     }
 
-    pub fn status(&self, name: &str) -> (i128, Vec<With>) {
-        match self.ask(name, &Request::Status) {
-            Answer::Status { position, with, .. } => (position, with),
+    pub fn status(&self, name: &str) -> (i128, Vec<BilateralPosition>) {
+        match self.request(name, &Request::Status) {
+            Response::Status { position, with, .. } => (position, with),
             other => panic!("{other:?}"),
         }
     }
 
-    pub fn list(&self, name: &str) -> Vec<Listed> {
-        match self.ask(name, &Request::List) {
-            Answer::List(listed) => listed,
+    pub fn list(&self, name: &str) -> Vec<ListedObligation> {
+        match self.request(name, &Request::List) {
+            Response::List(listed) => listed,
             other => panic!("{other:?}"),
         }
     }
 
-    /// Until this bank sees the others so.
-    pub async fn until(&self, name: &str, is: impl Fn(&[With]) -> bool) {
+    /// Waits until this bank's bilateral positions satisfy the predicate.
+    pub async fn wait_until(&self, name: &str, is: impl Fn(&[BilateralPosition]) -> bool) {
         let start = Instant::now();
         while !is(&self.status(name).1) {
             assert!(start.elapsed() < Duration::from_secs(60), "{:?}", self.status(name));
@@ -88,14 +93,16 @@ impl Banks {
         }
     }
 
-    /// Until this bank says so about another that has not signed.
-    pub async fn trouble(&self, name: &str, said: &str) {
-        let is = |other: &With| other.trouble.as_ref().is_some_and(|why| why.contains(said));
-        self.until(name, |others| others.iter().any(is)).await;
+    /// Waits until this bank reports a delivery error that contains `fragment`.
+    pub async fn wait_for_error(&self, name: &str, fragment: &str) {
+        let is = |other: &BilateralPosition| {
+            other.trouble.as_ref().is_some_and(|why| why.contains(fragment))
+        };
+        self.wait_until(name, |others| others.iter().any(is)).await;
     }
 
-    /// Until everything that this bank owes is signed.
-    pub async fn signed(&self, name: &str) {
-        self.until(name, |others| others.iter().all(|other| other.waiting == 0)).await;
+    /// Waits until all obligations of this bank have been accepted.
+    pub async fn wait_until_signed(&self, name: &str) {
+        self.wait_until(name, |others| others.iter().all(|other| other.waiting == 0)).await;
     }
 }

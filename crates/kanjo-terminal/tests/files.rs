@@ -1,8 +1,8 @@
-//! Obligations in files of banks.
+//! Tests of CSV and ISO 20022 import and export.
 
 use crate::banks::Banks;
 use kanjo_netting::Party;
-use kanjo_terminal::control::{Instruction, Listed};
+use kanjo_terminal::control::{Instruction, ListedObligation};
 use kanjo_terminal::files;
 
 #[test]
@@ -17,11 +17,11 @@ fn files_of_banks_are_read_and_written() {
     let capitals = files::read_csv("Reference,To,AMOUNT\nrent,Botan,1\n", &all).expect("good");
     assert_eq!(capitals[0].reference, "rent");
     for without in ["to,amount\nBotan,1\n", "to,amount,reference\nBotan,1, \n"] {
-        let why = files::read_csv(without, &all).expect_err("it could count twice").to_string();
+        let why = files::read_csv(without, &all).expect_err("a reference is required").to_string();
         assert!(why.contains("it has no"), "{why}");
     }
 
-    let listed = Listed {
+    let listed = ListedObligation {
         from: "Asa".to_owned(),
         to: "Botan".to_owned(),
         amount: 1_250,
@@ -30,9 +30,9 @@ fn files_of_banks_are_read_and_written() {
     };
     let text =
         files::write_iso20022(std::slice::from_ref(&listed), &all, "id-1", "2026-12-18T12:00:00Z");
-    let text = text.expect("all have codes");
+    let text = text.expect("all banks have a BIC");
     assert!(text.contains("<FICdtTrf>") && text.contains("<NbOfTxs>1</NbOfTxs>"), "{text}");
-    let read = files::read_iso20022(&text, &all, Party(0)).expect("its own");
+    let read = files::read_iso20022(&text, &all, Party(0)).expect("Asa is the payer");
     let same =
         Instruction { to: "BOTAJPJT".to_owned(), amount: 1_250, reference: listed.reference };
     assert_eq!(read, [same]);
@@ -40,7 +40,7 @@ fn files_of_banks_are_read_and_written() {
     assert!(of_other.to_string().contains("owed by ASAAJPJT"), "{of_other}");
 }
 
-/// As banks send it, with everything that is not looked at here.
+/// A realistic message, including fields that the importer ignores.
 #[test]
 fn a_customer_transfer_between_banks_is_read() {
     let all = Banks::new().all;
@@ -75,17 +75,18 @@ fn a_customer_transfer_between_banks_is_read() {
 }
 
 #[test]
-fn only_what_is_signed_is_written_and_fits_the_message() {
+fn only_signed_obligations_are_exported_and_long_references_are_truncated() {
     let all = Banks::new().all;
-    let listed = |reference: String, signed| Listed {
+    let listed = |reference: String, signed| ListedObligation {
         from: "Asa".to_owned(),
         to: "Botan".to_owned(),
         amount: 1,
         reference,
         signed,
     };
-    let write =
-        |listed: &[Listed]| files::write_iso20022(listed, &all, "id", "2026-12-18T12:00:00Z");
+    let write = |listed: &[ListedObligation]| {
+        files::write_iso20022(listed, &all, "id", "2026-12-18T12:00:00Z")
+    };
     let long = "é".repeat(36);
     let text = write(&[listed(long.clone(), true), listed("mine".to_owned(), false)]);
     let text = text.expect("one is signed");

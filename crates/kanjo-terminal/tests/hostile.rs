@@ -1,4 +1,4 @@
-//! A bank of the arrangement that does not keep to the protocol.
+//! Tests with a member bank that violates the protocol.
 
 use crate::banks::Banks;
 use bytes::Bytes;
@@ -6,15 +6,15 @@ use kanjo_link::mesh::Limits;
 use kanjo_link::{BoxFuture, Bus, BusError, Handler, Mesh, MeshConfig, Peer, Topic};
 use kanjo_netting::Party;
 use kanjo_netting::chain::{Acceptance, Offer};
-use kanjo_netting::circuit::{Call, Message, Word};
+use kanjo_netting::circuit::{Invitation, Message, Payload};
 use kanjo_terminal::arrangement::secret;
-use kanjo_terminal::control::Answer;
-use kanjo_terminal::rings::Joins;
+use kanjo_terminal::control::Response;
+use kanjo_terminal::rings::JoinPolicy;
 use kanjo_types::codec;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Signs for somebody else what it is offered.
+/// A fake terminal that answers offers with an acceptance in another bank's name.
 struct Botan;
 
 impl Handler for Botan {
@@ -32,7 +32,7 @@ impl Handler for Botan {
 }
 
 impl Botan {
-    /// Takes the place of Botan's terminal, with its keys, connected to Asa's.
+    /// Starts the fake terminal with Botan's keys, connected to Asa's terminal.
     async fn run(banks: &Banks) -> Arc<Mesh> {
         let [asa, botan, _] = banks.all.banks.as_slice() else { panic!("three banks") };
         let peer = Peer { number: 0, key: asa.connects, address: asa.address.clone() };
@@ -48,7 +48,7 @@ impl Botan {
     }
 }
 
-/// What Asa's terminal says to it, once it is connected.
+/// Sends `body` to Asa's terminal once it is connected, and returns the rejection.
 async fn refused(botan: &Mesh, body: Vec<u8>) -> String {
     let body = Bytes::from(body);
     loop {
@@ -71,29 +71,30 @@ async fn a_bank_that_breaks_the_rules_is_refused_and_named() {
     assert!(why.contains("at most 524288 bytes"), "{why}");
     let why = refused(&botan, vec![0; 100]).await;
     assert!(why.contains("not a canonical encoding"), "{why}");
-    assert_eq!(banks.owe("Asa", "Botan", 5, "rent"), Answer::Done(1));
-    banks.trouble("Asa", "it signed something else").await;
+    assert_eq!(banks.owe("Asa", "Botan", 5, "rent"), Response::Done(1));
+    banks.wait_for_error("Asa", "its acceptance does not match the offer").await;
     drop((asa, botan));
 }
 
-/// An answer can get lost: then the same call comes again, and the ring goes on.
+/// If a response is lost, the invitation is resent and the ring continues.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_ring_that_is_called_twice_is_one_ring() {
+async fn a_duplicate_invitation_is_idempotent() {
     let banks = Banks::new();
     let asa = banks.run("Asa").await;
-    asa.service.join_rings(Joins::Masked);
+    asa.service.join_rings(JoinPolicy::Masked);
     let botan = Botan::run(&banks).await;
     refused(&botan, vec![0; 100]).await;
-    let say = async |id, who: &[u16]| {
-        let who = who.iter().copied().map(Party).collect();
-        let word = Word::Call(Call { who, is_drawn: true, is_masked: true });
-        let body = Bytes::from(codec::to_bytes(&Message { id, word }));
+    let invite = async |id, participants: &[u16]| {
+        let participants = participants.iter().copied().map(Party).collect();
+        let payload =
+            Payload::Invitation(Invitation { participants, is_drawn: true, is_masked: true });
+        let body = Bytes::from(codec::to_bytes(&Message { id, payload }));
         let answer = botan.call(0, Topic::Ring, body, Duration::from_secs(10)).await;
         String::from_utf8_lossy(&answer.expect("answered")).into_owned()
     };
-    assert!(say(1, &[0, 1]).await.contains("of all banks"));
-    assert_eq!(say(2, &[0, 1, 2]).await, "");
-    assert_eq!(say(2, &[0, 1, 2]).await, "");
-    assert!(say(3, &[0, 1, 2]).await.contains("is in another ring"));
+    assert!(invite(1, &[0, 1]).await.contains("of all banks"));
+    assert_eq!(invite(2, &[0, 1, 2]).await, "");
+    assert_eq!(invite(2, &[0, 1, 2]).await, "");
+    assert!(invite(3, &[0, 1, 2]).await.contains("is in another ring"));
     drop(asa);
 }

@@ -1,4 +1,4 @@
-//! Terminals of three banks on loopback, with their files.
+//! Integration tests with the terminals of three banks on loopback.
 #![allow(missing_docs, reason = "tests")]
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "tests")]
 

@@ -1,41 +1,43 @@
 //! Rings among running terminals, over real connections.
 
 use crate::banks::{Banks, NAMES};
-use kanjo_terminal::control::{Answer, Request};
-use kanjo_terminal::rings::{Joins, RingOrder, RingTold};
-use kanjo_terminal::service::Running;
+use kanjo_terminal::control::{Request, Response};
+use kanjo_terminal::rings::{JoinPolicy, RingRequest, RingStatus};
+use kanjo_terminal::service::RunningTerminal;
 use std::time::{Duration, Instant};
 
-/// Positions of −400, +200 and +200.
-async fn banks() -> (Banks, Vec<Running>) {
+/// Starts three banks with positions of −400, +200 and +200.
+async fn banks() -> (Banks, Vec<RunningTerminal>) {
     let banks = Banks::new();
     let mut running = Vec::new();
     for name in NAMES {
         running.push(banks.run(name).await);
     }
     for (from, to, amount) in [("Asa", "Botan", 500), ("Botan", "Cha", 300), ("Cha", "Asa", 100)] {
-        assert_eq!(banks.owe(from, to, amount, "x"), Answer::Done(1));
+        assert_eq!(banks.owe(from, to, amount, "x"), Response::Done(1));
     }
     for name in NAMES {
-        banks.signed(name).await;
+        banks.wait_until_signed(name).await;
     }
     (banks, running)
 }
 
 fn begin(banks: &Banks, name: &str, request: &Request) -> u64 {
-    match banks.ask(name, request) {
-        Answer::Done(id) => id,
+    match banks.request(name, request) {
+        Response::Done(id) => id,
         other => panic!("{other:?}"),
     }
 }
 
-async fn told(banks: &Banks, name: &str, is: impl Fn(&RingTold) -> bool) -> RingTold {
+async fn ring_status(banks: &Banks, name: &str, is: impl Fn(&RingStatus) -> bool) -> RingStatus {
     let start = Instant::now();
     loop {
-        let Answer::Ring(told) = banks.ask(name, &Request::RingStatus) else { panic!("not told") };
-        match told {
-            Some(told) if is(&told) => return *told,
-            told => assert!(start.elapsed() < Duration::from_secs(60), "{told:?}"),
+        let Response::Ring(ring_status) = banks.request(name, &Request::RingStatus) else {
+            panic!("expected a ring status")
+        };
+        match ring_status {
+            Some(ring_status) if is(&ring_status) => return *ring_status,
+            ring_status => assert!(start.elapsed() < Duration::from_secs(60), "{ring_status:?}"),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -43,67 +45,73 @@ async fn told(banks: &Banks, name: &str, is: impl Fn(&RingTold) -> bool) -> Ring
 
 fn call(order: &[&str], is_masked: bool) -> Request {
     let order = order.iter().map(|name| (*name).to_owned()).collect();
-    Request::Ring(RingOrder::Call { order, is_masked })
+    Request::Ring(RingRequest::Call { order, is_masked })
 }
 
 const ORDER: [&str; 3] = ["Cha", "asa", "Botan"];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_ring_is_refused_where_banks_take_no_part() {
+async fn a_ring_fails_if_a_bank_has_not_opted_in() {
     let (banks, running) = banks().await;
     let refused = |id, why: &'static str| {
-        let is = move |told: &RingTold| {
-            told.id == id && told.trouble.as_ref().is_some_and(|told| told.contains(why))
+        let is = move |ring_status: &RingStatus| {
+            ring_status.id == id
+                && ring_status.trouble.as_ref().is_some_and(|ring_status| ring_status.contains(why))
         };
-        told(&banks, "Asa", is)
+        ring_status(&banks, "Asa", is)
     };
     let id = begin(&banks, "Asa", &call(&[], true));
-    refused(id, "takes no part in rings").await;
-    running.iter().for_each(|one| one.service.join_rings(Joins::Masked));
+    refused(id, "does not join rings").await;
+    running.iter().for_each(|one| one.service.join_rings(JoinPolicy::Masked));
     let id = begin(&banks, "Asa", &call(&ORDER, false));
-    refused(id, "with a mask only").await;
+    refused(id, "joins only masked rings").await;
 }
 
-// With banks of its own: a call that was refused by one may still be on its way to another.
+// Uses its own banks, since an invitation that one bank rejected may still be in flight to another.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_ring_goes_around_where_all_banks_take_part() {
     let (banks, running) = banks().await;
-    running.iter().for_each(|one| one.service.join_rings(Joins::Any));
-    let closed = |id| move |told: &RingTold| told.id == id && told.closed.as_deref() == Some("0");
+    running.iter().for_each(|one| one.service.join_rings(JoinPolicy::Any));
+    let closed = |id| {
+        move |ring_status: &RingStatus| {
+            ring_status.id == id && ring_status.closed.as_deref() == Some("0")
+        }
+    };
     let id = begin(&banks, "Asa", &call(&ORDER, false));
-    let asa = told(&banks, "Asa", closed(id)).await;
+    let asa = ring_status(&banks, "Asa", closed(id)).await;
     assert_eq!((asa.order.join(" "), asa.is_masked), ("Cha Asa Botan".to_owned(), false));
     assert_eq!((asa.got.as_deref(), asa.sent.as_deref()), (Some("-200"), Some("200")));
     for name in NAMES {
-        told(&banks, name, closed(id)).await;
+        ring_status(&banks, name, closed(id)).await;
     }
 
     let id = begin(&banks, "Botan", &call(&[], true));
-    let drawn = told(&banks, "Cha", closed(id)).await;
-    assert_eq!(drawn.order, told(&banks, "Asa", closed(id)).await.order);
+    let drawn = ring_status(&banks, "Cha", closed(id)).await;
+    assert_eq!(drawn.order, ring_status(&banks, "Asa", closed(id)).await.order);
     for (order, why) in
         [(vec!["Asa", "Botan"], "every bank"), (vec!["Asa", "Botan", "X"], "no bank 'X'")]
     {
-        match banks.ask("Asa", &call(&order, true)) {
-            Answer::Refused(said) => assert!(said.contains(why), "{said}"),
+        match banks.request("Asa", &call(&order, true)) {
+            Response::Refused(message) => assert!(message.contains(why), "{message}"),
             other => panic!("{other:?}"),
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_bank_may_be_told_its_successor_alone() {
+async fn a_ring_can_be_configured_with_successors_only() {
     let (banks, _running) = banks().await;
     for (name, next, begins) in
         [("Botan", "Cha", false), ("Cha", "Asa", false), ("Asa", "Botan", true)]
     {
         let next = Some(next.to_owned());
-        let order = RingOrder::Beside { id: 7, next, begins, is_masked: true };
+        let order = RingRequest::Beside { id: 7, next, begins, is_masked: true };
         assert_eq!(begin(&banks, name, &Request::Ring(order)), 7);
     }
     for name in NAMES {
-        let told = told(&banks, name, |told| told.closed.is_some()).await;
-        assert_eq!((told.id, told.closed.as_deref()), (7, Some("0")));
-        assert!(told.order.is_empty() && told.trouble.is_none());
+        let ring_status =
+            ring_status(&banks, name, |ring_status| ring_status.closed.is_some()).await;
+        assert_eq!((ring_status.id, ring_status.closed.as_deref()), (7, Some("0")));
+        assert!(ring_status.order.is_empty() && ring_status.trouble.is_none());
     }
 }

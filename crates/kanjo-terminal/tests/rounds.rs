@@ -1,14 +1,14 @@
-//! Rounds between terminals that run, with a ledger that runs.
+//! Netting rounds between running terminals on a real ledger node.
 
 use crate::banks::{Banks, NAMES};
-use kanjo_client::{Client, Draft};
+use kanjo_client::{Client, TransactionBuilder};
 use kanjo_node::{Config, RunningNode};
-use kanjo_terminal::arrangement::OnLedger;
-use kanjo_terminal::control::{self, Answer, Request};
-use kanjo_terminal::service::Running;
-use kanjo_terminal::wishes::Wish;
+use kanjo_terminal::arrangement::LedgerConfig;
+use kanjo_terminal::control::{self, Request, Response};
+use kanjo_terminal::service::RunningTerminal;
+use kanjo_terminal::wishes::PreferenceChange;
 use kanjo_types::genesis::{
-    Cluster, FirstToken, FirstUser, FirstWallet, GENESIS_VERSION, Rules, Voter,
+    Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
 use kanjo_types::netting::NettingTimes;
 use kanjo_types::signature::{KeyKind, SecretKey};
@@ -28,12 +28,12 @@ fn issuer() -> SecretKey {
     SecretKey::from_seed(KeyKind::Ed25519, [1; 32]).expect("any seed is a key")
 }
 
-/// A node of a ledger on which anybody may register.
+/// Starts a single-node ledger with open registration.
 fn node(dir: &TempDir) -> (Genesis, RunningNode) {
     let vote = SecretKey::from_seed(KeyKind::Ed25519, [2; 32]).expect("any seed is a key");
     let PublicKey::Ed25519(vote) = vote.public() else { panic!("an Ed25519 key") };
-    let issuer = FirstUser { name: "bank".to_owned(), access: Access::Single(issuer().public()) };
-    let token = FirstToken {
+    let issuer = GenesisUser { name: "bank".to_owned(), access: Access::Single(issuer().public()) };
+    let token = GenesisToken {
         symbol: "EUR".to_owned(),
         name: "euro".to_owned(),
         decimals: 2,
@@ -50,11 +50,11 @@ fn node(dir: &TempDir) -> (Genesis, RunningNode) {
             open_tokens: false,
             operators: vec!["bank".to_owned()],
         },
-        voters: vec![Voter::alone("node-1", vote)],
+        voters: vec![Voter::standalone("node-1", vote)],
         cluster: Cluster::default(),
         users: vec![issuer],
         tokens: vec![token],
-        wallets: vec![FirstWallet {
+        wallets: vec![GenesisWallet {
             owner: "bank".to_owned(),
             number: 0,
             balances: BTreeMap::new(),
@@ -68,9 +68,9 @@ fn node(dir: &TempDir) -> (Genesis, RunningNode) {
     (genesis, kanjo_node::start(config).expect("the node starts"))
 }
 
-fn on_ledger(banks: &Banks, name: &str) -> control::OnLedger {
-    match banks.ask(name, &Request::Status) {
-        Answer::Status { ledger: Some(ledger), .. } => *ledger,
+fn on_ledger(banks: &Banks, name: &str) -> control::LedgerStatus {
+    match banks.request(name, &Request::Status) {
+        Response::Status { ledger: Some(ledger), .. } => *ledger,
         other => panic!("{other:?}"),
     }
 }
@@ -83,7 +83,7 @@ async fn until(what: &str, is: impl Fn() -> bool) {
     }
 }
 
-/// Until this bank's last round ended with these words.
+/// Waits until this bank reports that `round` ended with an outcome containing `how`.
 async fn ended(banks: &Banks, name: &str, round: u64, how: &str) {
     let is = || {
         let last = on_ledger(banks, name).last.unwrap_or_default();
@@ -97,7 +97,7 @@ async fn ended(banks: &Banks, name: &str, round: u64, how: &str) {
 }
 
 fn done(banks: &Banks, name: &str, request: &Request) {
-    assert_eq!(banks.ask(name, request), Answer::Done(1), "{name}: {request:?}");
+    assert_eq!(banks.request(name, request), Response::Done(1), "{name}: {request:?}");
 }
 
 fn balance(client: &Client, wallet: WalletId) -> u128 {
@@ -105,11 +105,13 @@ fn balance(client: &Client, wallet: WalletId) -> u128 {
     view.balances.iter().find(|held| held.token == EUR).map_or(0, |held| held.balance.0)
 }
 
-/// Puts the arrangement on the ledger and gives each bank 1,000.
+/// Creates the netting on the ledger and issues 1,000 to each bank.
 fn arrange(banks: &Banks, genesis: &Genesis, client: &Client) {
     let author = genesis.user_id("bank").expect("the issuer");
     let submit = |operation: Operation| {
-        let signed = Draft::new(genesis.chain_id(), author).operation(operation).sign(&issuer());
+        let signed = TransactionBuilder::new(genesis.chain_id(), author)
+            .operation(operation)
+            .sign(&issuer());
         let outcome = client.submit(&signed.expect("a transaction")).expect("taken");
         assert!(format!("{outcome:?}").contains("Ok"), "{outcome:?}");
     };
@@ -124,23 +126,23 @@ fn arrange(banks: &Banks, genesis: &Genesis, client: &Client) {
 async fn owe(banks: &Banks, owed: &[(&str, &str, u64)]) {
     for (from, to, amount) in owed {
         let reference = format!("{from} {to} {amount}");
-        assert_eq!(banks.owe(from, to, *amount, &reference), Answer::Done(1));
+        assert_eq!(banks.owe(from, to, *amount, &reference), Response::Done(1));
     }
     for name in NAMES {
-        banks.signed(name).await;
+        banks.wait_until_signed(name).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn banks_settle_on_the_ledger_also_when_one_is_away() {
+async fn banks_settle_on_the_ledger_even_if_one_is_offline() {
     let dir = tempfile::tempdir().expect("a directory");
     let (genesis, node) = node(&dir);
     let client = Client::new(&format!("http://{}", node.address())).expect("an address");
     let mut banks = Banks::new();
     banks.node = Some(client.clone());
-    banks.all.ledger = Some(OnLedger { chain: genesis.chain_id(), token: EUR, times: TIMES });
+    banks.all.ledger = Some(LedgerConfig { chain: genesis.chain_id(), token: EUR, times: TIMES });
     banks.arrange(&banks.all);
-    let mut running: Vec<Running> = Vec::new();
+    let mut running: Vec<RunningTerminal> = Vec::new();
     for name in NAMES {
         running.push(banks.run(name).await);
     }
@@ -152,24 +154,25 @@ async fn banks_settle_on_the_ledger_also_when_one_is_away() {
     done(&banks, "Botan", &Request::PayIn(200, false));
     owe(&banks, &[("Asa", "Botan", 500), ("Botan", "Cha", 600), ("Cha", "Asa", 100)]).await;
     let has = |name| on_ledger(&banks, name).balance;
-    until("what was paid in is there", || has("Asa") == 500 && has("Botan") == 200).await;
+    until("the deposits are applied", || has("Asa") == 500 && has("Botan") == 200).await;
     done(&banks, "Cha", &Request::Net);
     for name in NAMES {
         ended(&banks, name, 1, "settled 3 debts between banks").await;
     }
     assert_eq!(NAMES.map(has), [100, 100, 500]);
     assert!(NAMES.iter().all(|name| banks.status(name).0 == 0), "nothing is owed any more");
-    assert!(matches!(banks.ask("Cha", &Request::PayOut(501, false)), Answer::Refused(_)));
+    assert!(matches!(banks.request("Cha", &Request::PayOut(501, false)), Response::Refused(_)));
     done(&banks, "Cha", &Request::PayOut(500, false));
     assert_eq!(wallets.map(|wallet| balance(&client, wallet)), [500, 800, 1_500]);
 
-    // Cha goes, and the others settle without it; it finds out when it comes back.
+    // Cha goes offline and the others settle without it. It catches up after restarting.
     owe(&banks, &[("Asa", "Botan", 60), ("Cha", "Asa", 10)]).await;
     running.pop().expect("Cha").stop().await;
     let netting = NettingId::derive(banks.all.roster().id(), EUR);
-    until("the next round can open", || banks.ask("Asa", &Request::Net) == Answer::Done(1)).await;
+    until("the next round can open", || banks.request("Asa", &Request::Net) == Response::Done(1))
+        .await;
     for name in ["Asa", "Botan"] {
-        ended(&banks, name, 2, "participant 3 posted nothing in time").await;
+        ended(&banks, name, 2, "participant 3 missed the deadline").await;
     }
     assert_eq!(["Asa", "Botan"].map(has), [40, 160]);
     running.push(banks.run("Cha").await);
@@ -177,15 +180,16 @@ async fn banks_settle_on_the_ledger_also_when_one_is_away() {
     assert_eq!((has("Cha"), banks.status("Cha").0, banks.status("Asa").0), (0, -10, 10));
     assert_eq!(on_ledger(&banks, "Cha").netting, netting);
 
-    // A terminal that starts again has what it had, and wants what it wanted.
-    done(&banks, "Asa", &Request::Wish(Wish::Limit(None, Some(5)), true));
+    // A restarted terminal keeps its balance and its limits.
+    done(&banks, "Asa", &Request::Wish(PreferenceChange::Limit(None, Some(5)), true));
     running.remove(0).stop().await;
     running.push(banks.run("Asa").await);
     assert_eq!(has("Asa"), 40);
     assert_eq!(on_ledger(&banks, "Asa").wishes.to_all, Some(5));
     owe(&banks, &[("Asa", "Botan", 4)]).await;
     owe(&banks, &[("Asa", "Botan", 3)]).await;
-    until("the third round can open", || banks.ask("Asa", &Request::Net) == Answer::Done(1)).await;
+    until("the third round can open", || banks.request("Asa", &Request::Net) == Response::Done(1))
+        .await;
     for name in ["Asa", "Botan"] {
         ended(&banks, name, 3, "settled 1 debt between banks").await;
     }

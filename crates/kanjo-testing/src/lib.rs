@@ -1,8 +1,8 @@
-//! What tests of several crates need: free ports, and a TPM simulator. Nothing that ships uses it,
-//! but for the program that puts faults on clusters.
+//! Test support shared by several crates: free ports and a TPM simulator. Apart from tests, only
+//! the chaos harness uses it.
 //!
 //! # Invariants
-//! - Everything listens on loopback, and ends with the test.
+//! - Everything listens on loopback and ends with the test.
 #![forbid(unsafe_code)]
 
 mod swtpm;
@@ -12,8 +12,8 @@ pub use swtpm::Swtpm;
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// A free port on loopback, below those that the system hands out for outgoing connections: one of
-/// those could be taken between here and the start of whatever is to listen.
+/// Returns a free loopback port below the kernel's ephemeral range. An ephemeral port could be
+/// taken by an outgoing connection before the caller binds it.
 #[must_use]
 pub fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);

@@ -1,4 +1,4 @@
-//! A TPM simulator of one's own.
+//! Runs a private `swtpm` TPM simulator for a test.
 
 use crate::free_port;
 use std::io::{self, Read, Write};
@@ -11,17 +11,17 @@ use std::time::{Duration, Instant};
 #[derive(Debug)]
 pub struct Swtpm {
     child: Child,
-    /// `swtpm:HOST:PORT:CONTROL_PORT`, as Kanjo's programs take it.
+    /// The address in the form that Kanjo's binaries accept: `swtpm:HOST:PORT:CONTROL_PORT`.
     pub address: String,
 }
 
 impl Swtpm {
-    /// Starts one, with its state in a directory that is there.
+    /// Starts a simulator with its state in the existing directory `state`.
     ///
     /// # Errors
-    /// When it is not installed, or does not start.
+    /// Fails if `swtpm` is not installed or does not start.
     pub fn start(state: &Path) -> io::Result<Self> {
-        // Another process may take a free port before it does: then with others.
+        // Another process may take a port before swtpm binds it, so retry with new ports.
         for _ in 0..10 {
             if let Some(running) = Self::start_once(state)? {
                 return Ok(running);
@@ -39,14 +39,16 @@ impl Swtpm {
         command.args(["--ctrl", &format!("type=tcp,bindaddr=127.0.0.1,port={control}")]);
         let child =
             command.stdin(Stdio::null()).stderr(Stdio::null()).spawn().map_err(|error| {
-                let needed = "swtpm is needed on PATH: apt-get install swtpm (cargo xtask does it)";
+                let needed =
+                    "swtpm must be on PATH: apt-get install swtpm (cargo xtask installs it)";
                 io::Error::new(error.kind(), format!("{needed}: {error}"))
             })?;
         let mut running = Self { child, address: format!("swtpm:127.0.0.1:{data}:{control}") };
-        let begun = Instant::now();
-        while begun.elapsed() < Duration::from_secs(10) && running.child.try_wait()?.is_none() {
-            // Not the data port: it takes one connection there, and would take this one.
-            if ask(control).is_ok() {
+        let started = Instant::now();
+        while started.elapsed() < Duration::from_secs(10) && running.child.try_wait()?.is_none() {
+            // Do not probe the data port: it accepts only one connection, and the probe would take
+            // it.
+            if probe(control).is_ok() {
                 return Ok(Some(running));
             }
             std::thread::sleep(Duration::from_millis(10));
@@ -55,9 +57,9 @@ impl Swtpm {
     }
 }
 
-/// Asks at the control port what it can do. That this port takes a connection says too little: it
-/// is opened before the data port. An answer comes only when both are open.
-fn ask(control: u16) -> io::Result<()> {
+/// Queries the capabilities on the control port. Connecting alone is not enough, because that port
+/// opens before the data port; a response arrives only once both are open.
+fn probe(control: u16) -> io::Result<()> {
     const GET_CAPABILITY: u32 = 1;
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, control))?;
     stream.set_read_timeout(Some(Duration::from_secs(10)))?;

@@ -1,21 +1,24 @@
-//! Speed of signature checks on one core, by kind and batch size: `cargo run --release -p
-//! kanjo-types --example signature_speed`. Prints the median of several runs in microseconds of a
-//! signature.
+//! Single-core benchmark of signature verification by algorithm and batch size. Prints the median
+//! of several runs, in microseconds per signature.
+//!
+//! ```text
+//! cargo run --release -p kanjo-types --example signature_speed
+//! ```
 #![allow(missing_docs, clippy::expect_used, clippy::float_arithmetic, reason = "an example")]
 
 use kanjo_types::Hash;
 use kanjo_types::hash::{TAG_TRANSACTION, digest};
-use kanjo_types::signature::{Check, KeyKind, SecretKey, verify, verify_batch};
+use kanjo_types::signature::{KeyKind, SecretKey, SignatureCheck, verify, verify_batch};
 use std::time::Instant;
 
 const RUNS: usize = 9;
 
-fn checks(kind: KeyKind, count: u32) -> Vec<Check> {
+fn checks(kind: KeyKind, count: u32) -> Vec<SignatureCheck> {
     let one = |number: u32| {
         let Hash(seed) = digest(TAG_TRANSACTION, &[b"seed", &number.to_le_bytes()]);
         let key = SecretKey::from_seed(kind, seed).expect("a key");
         let digest = digest(TAG_TRANSACTION, &[&number.to_le_bytes()]);
-        Check { key: key.public(), digest, signature: key.sign(&digest) }
+        SignatureCheck { key: key.public(), digest, signature: key.sign(&digest) }
     };
     (0..count).map(one).collect()
 }

@@ -1,11 +1,11 @@
-//! Who may act for a user: one key, or m of n keys.
+//! Access control for users: a single key or an m-of-n multisignature.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
 
-/// Most keys a user can have.
+/// Maximum number of keys of a user.
 pub const KEYS_MAX: usize = 16;
 
 /// A public key of an account. Text form: `ed25519:<hex>`, `p256:<hex>`, `secp256k1:<hex>`.
@@ -21,7 +21,7 @@ pub enum PublicKey {
     Secp256k1([u8; 33]),
 }
 
-/// The text was not a public key.
+/// An error in parsing a public key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("'{0}' is not a public key: expected ed25519:<64 hex digits>, p256:<66> or secp256k1:<66>")]
 pub struct ParseKeyError(String);
@@ -73,49 +73,51 @@ impl<'de> Deserialize<'de> for PublicKey {
     }
 }
 
-/// The keys of a user and how many of them must sign. One key has one form only:
-/// [`Access::Single`].
+/// The keys of a user and how many of them must sign. A single key must use [`Access::Single`], so
+/// that the encoding is canonical.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Access {
-    /// One key signs alone.
+    /// A single key.
     Single(PublicKey),
-    /// `threshold` of `keys` sign together.
+    /// A multisignature: `threshold` of `keys` must sign.
     Shared {
-        /// How many must sign: 1 … `keys.len()`.
+        /// Number of required signatures: 1 … `keys.len()`.
         threshold: u8,
         /// 2 … [`KEYS_MAX`] distinct keys, in ascending order.
         keys: Vec<PublicKey>,
     },
 }
 
-/// The keys of a user break a rule.
+/// An error in validating a user's keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AccessError {
-    /// A shared access of fewer than two or more than [`KEYS_MAX`] keys.
-    #[error("{0} keys; shared access has 2 to 16 keys, a single key uses the single form")]
+    /// Shared access has fewer than two or more than [`KEYS_MAX`] keys.
+    #[error("shared access needs 2 to 16 keys, got {0}; use the single form for one key")]
     KeyCount(usize),
-    /// Zero, or more than there are keys.
-    #[error("threshold {threshold} of {keys} keys; it must be 1 to the number of keys")]
+    /// The threshold is zero or exceeds the number of keys.
+    #[error(
+        "invalid threshold {threshold} for {keys} keys; it must be from 1 to the number of keys"
+    )]
     Threshold {
-        /// Given threshold.
+        /// The threshold.
         threshold: u8,
         /// Number of keys.
         keys: usize,
     },
-    /// Not strictly ascending.
+    /// The keys are not in strictly ascending order.
     #[error("keys must be distinct and in ascending order")]
     KeyOrder,
-    /// Bytes that are no key of the stated kind.
+    /// The key at this index is not a valid key of its kind.
     #[error("key {0} is not a point on its curve")]
-    NotAKey(usize),
+    InvalidKey(usize),
 }
 
 impl Access {
-    /// Shared access in canonical order; one key gives [`Access::Single`].
+    /// Creates an access with its keys in canonical order. One key yields [`Access::Single`].
     ///
     /// # Errors
-    /// [`AccessError`] when the keys or the threshold break a rule.
+    /// Returns [`AccessError`] if the keys or the threshold are invalid.
     pub fn new(threshold: u8, mut keys: Vec<PublicKey>) -> Result<Self, AccessError> {
         keys.sort_unstable();
         let access = match (keys.as_slice(), threshold) {
@@ -126,10 +128,11 @@ impl Access {
         Ok(access)
     }
 
-    /// Checks the rules stated at the variants, and that every key is a point on its curve.
+    /// Validates the key count, threshold and key order, and that every key is a point on its
+    /// curve.
     ///
     /// # Errors
-    /// The first rule broken.
+    /// Returns the first violation.
     pub fn check(&self) -> Result<(), AccessError> {
         if let Self::Shared { threshold, keys } = self {
             if !(2..=KEYS_MAX).contains(&keys.len()) {
@@ -143,12 +146,12 @@ impl Access {
             }
         }
         match self.keys().iter().position(|key| !crate::signature::is_key(key)) {
-            Some(position) => Err(AccessError::NotAKey(position)),
+            Some(position) => Err(AccessError::InvalidKey(position)),
             None => Ok(()),
         }
     }
 
-    /// All keys.
+    /// Returns all keys.
     #[must_use]
     pub fn keys(&self) -> &[PublicKey] {
         match self {
@@ -157,7 +160,7 @@ impl Access {
         }
     }
 
-    /// How many keys must sign.
+    /// Returns the number of keys that must sign.
     #[must_use]
     pub fn threshold(&self) -> u8 {
         match self {
@@ -167,11 +170,11 @@ impl Access {
     }
 }
 
-/// One signature over a transaction id, by the key at position `key` of the author's [`Access`].
+/// A signature over a transaction id by the key at index `key` of the author's [`Access`].
 #[derive(Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeySignature {
-    /// Position of the key, counted from 0.
+    /// Zero-based index of the key.
     pub key: u8,
     /// 64 bytes: Ed25519 `R ‖ s`, or ECDSA `r ‖ s` with low `s`. JSON form: 128 hexadecimal digits.
     #[serde(with = "hex::serde")]
@@ -206,7 +209,7 @@ mod tests {
         assert!(Access::new(0, vec![a, b]).is_err());
         assert_eq!(Access::new(1, vec![]), Err(AccessError::KeyCount(0)));
         let off_curve = Access::Single(PublicKey::P256([0xff; 33]));
-        assert_eq!(off_curve.check(), Err(AccessError::NotAKey(0)));
+        assert_eq!(off_curve.check(), Err(AccessError::InvalidKey(0)));
     }
 
     #[test]

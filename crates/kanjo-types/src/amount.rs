@@ -5,8 +5,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
 
-/// A number of smallest units of some token (0 … 2¹²⁸ − 1). JSON form: a string of decimal digits,
-/// because JSON numbers lose precision above 2⁵³.
+/// An amount in a token's smallest unit (0 … 2¹²⁸ − 1). The JSON form is a string of decimal
+/// digits, because JSON numbers lose precision above 2⁵³.
 #[derive(
     Debug,
     Clone,
@@ -22,50 +22,50 @@ use std::str::FromStr;
 )]
 pub struct Amount(pub u128);
 
-/// The text was not an amount.
+/// An error in parsing an amount.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParseAmountError {
-    /// Not digits with at most one decimal point.
+    /// The text is not a decimal number.
     #[error("'{0}' is not an amount: write digits, with at most one '.', such as 1250 or 12.50")]
     NotANumber(String),
-    /// More places than the token has.
+    /// The text has more decimal places than the token.
     #[error("'{text}' has {found} decimal places; this token has {allowed}")]
     TooPrecise {
-        /// What was given.
+        /// The input.
         text: String,
-        /// Places given.
+        /// Decimal places in the input.
         found: usize,
-        /// Places the token has.
+        /// Decimal places of the token.
         allowed: u8,
     },
-    /// Above 2¹²⁸ − 1 smallest units.
-    #[error("'{0}' is larger than a ledger amount can be (2^128 - 1 smallest units)")]
+    /// The amount exceeds 2¹²⁸ − 1 smallest units.
+    #[error("'{0}' exceeds the maximum amount (2^128 - 1 smallest units)")]
     TooLarge(String),
 }
 
 impl Amount {
-    /// Nothing.
+    /// The zero amount.
     pub const ZERO: Self = Self(0);
 
-    /// Sum, or `None` above 2¹²⁸ − 1.
+    /// Returns the sum, or `None` on overflow.
     #[must_use]
     pub fn checked_add(self, other: Self) -> Option<Self> {
         self.0.checked_add(other.0).map(Self)
     }
 
-    /// Difference, or `None` below zero.
+    /// Returns the difference, or `None` if it would be negative.
     #[must_use]
     pub fn checked_sub(self, other: Self) -> Option<Self> {
         self.0.checked_sub(other.0).map(Self)
     }
 
-    /// Reads an amount in whole tokens, such as `12.50` for a token with two decimals.
+    /// Parses an amount in whole tokens, such as `12.50` for a token with two decimals.
     ///
     /// # Errors
-    /// [`ParseAmountError`] names what is wrong with the text.
+    /// Returns [`ParseAmountError`] if the text is malformed, too precise or too large.
     pub fn parse_decimal(text: &str, decimals: u8) -> Result<Self, ParseAmountError> {
         let text = text.trim();
-        let shown = || text.chars().take(60).collect::<String>();
+        let excerpt = || text.chars().take(60).collect::<String>();
         let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
         let digits_only = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
         let no_fraction_after_point = text.contains('.') && fraction.is_empty();
@@ -74,11 +74,11 @@ impl Amount {
             || !digits_only(whole)
             || !digits_only(fraction)
         {
-            return Err(ParseAmountError::NotANumber(shown()));
+            return Err(ParseAmountError::NotANumber(excerpt()));
         }
         if fraction.len() > usize::from(decimals) {
             return Err(ParseAmountError::TooPrecise {
-                text: shown(),
+                text: excerpt(),
                 found: fraction.len(),
                 allowed: decimals,
             });
@@ -91,12 +91,12 @@ impl Amount {
             value = value
                 .checked_mul(10)
                 .and_then(|value| value.checked_add(u128::from(digit - b'0')))
-                .ok_or_else(|| ParseAmountError::TooLarge(shown()))?;
+                .ok_or_else(|| ParseAmountError::TooLarge(excerpt()))?;
         }
         Ok(Self(value))
     }
 
-    /// Writes the amount in whole tokens: `1250` with two decimals is `12.50`.
+    /// Formats the amount in whole tokens: `1250` with two decimals is `12.50`.
     #[must_use]
     pub fn to_decimal(self, decimals: u8) -> String {
         let places = usize::from(decimals);

@@ -10,7 +10,7 @@ use crate::outcome::ResultCode;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
-/// The only header version there is.
+/// The current header version.
 pub const HEADER_VERSION: u8 = 1;
 
 /// The supply of a token after a block that changed it.
@@ -18,11 +18,11 @@ pub const HEADER_VERSION: u8 = 1;
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 pub struct SupplyChange {
-    /// Which token.
+    /// The token.
     pub token: TokenId,
-    /// Ever issued.
+    /// Total ever issued.
     pub issued: Amount,
-    /// Ever redeemed.
+    /// Total ever redeemed.
     pub redeemed: Amount,
 }
 
@@ -31,72 +31,72 @@ pub struct SupplyChange {
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 pub struct TokenAmount {
-    /// Which token.
+    /// The token.
     pub token: TokenId,
-    /// How much.
+    /// The amount, in the token's smallest unit.
     pub amount: Amount,
 }
 
-/// What is agreed about a block; its hash is what voters sign.
+/// A block header. Voters sign its hash.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct Header {
     /// [`HEADER_VERSION`].
     pub version: u8,
-    /// Which ledger.
+    /// Chain id of the ledger.
     pub chain: ChainId,
-    /// 0 for the genesis block.
+    /// Block height; 0 for the genesis block.
     pub height: u64,
-    /// Hashes of the headers before it: one, or several where sub-chains re-join; none for the
+    /// Hashes of the parent headers: normally one, several where sub-chains merge, none for the
     /// genesis.
     pub parents: Vec<Hash>,
-    /// Ledger time, milliseconds since 1970-01-01 UTC; never less than the parents'.
+    /// Ledger time, in milliseconds since 1970-01-01 UTC. Never earlier than a parent's time.
     pub time_ms: u64,
-    /// Number in the membership of the node that made the block.
+    /// Member number of the block's proposer.
     pub producer: u16,
-    /// Number of transactions, failed ones included.
+    /// Number of transactions, including failed ones.
     pub transactions: u32,
-    /// RFC 6962 tree over the hashes of the transaction records.
+    /// RFC 6962 root over the hashes of the transaction records.
     pub transactions_root: Hash,
-    /// RFC 6962 tree over the hashes of the receipts.
+    /// RFC 6962 root over the hashes of the receipts.
     pub receipts_root: Hash,
-    /// Root over all tables and partitions after the block.
+    /// State root over all tables and partitions after the block.
     pub state_root: Hash,
-    /// RFC 6962 tree over the hashes of all earlier headers, heights 0 … height − 1.
+    /// RFC 6962 root over the hashes of all earlier headers, heights 0 … height − 1.
     pub history_root: Hash,
-    /// Fees taken in the block.
+    /// Fees collected in the block.
     pub fees: Vec<TokenAmount>,
-    /// Supplies that the block changed, by ascending token.
+    /// The token supplies that the block changed, in ascending order of token id.
     pub supply: Vec<SupplyChange>,
 }
 
 impl Header {
-    /// The header's hash.
+    /// Returns the hash of the header.
     #[must_use]
     pub fn hash(&self) -> Hash {
         hash::digest(TAG_HEADER, &[&codec::to_bytes(self)])
     }
 }
 
-/// What came of a transaction, as the receipts tree commits it.
+/// The result of a transaction, as committed in the receipts tree.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct Receipt {
-    /// Digest of the signed body.
+    /// Transaction id: the digest of the signed body.
     pub id: TransactionId,
     /// Hash of the transaction record.
     pub transaction: Hash,
-    /// What came of it.
+    /// The result code.
     pub result: ResultCode,
-    /// The operation that failed, counted from 0.
+    /// Zero-based index of the operation that failed.
     pub failed_operation: Option<u32>,
-    /// RFC 6962 tree over the hashes of the new record versions.
+    /// RFC 6962 root over the hashes of the new record versions.
     pub rows_root: Hash,
-    /// How many there are.
+    /// Number of new record versions.
     pub rows: u32,
 }
 
 impl Header {
-    /// The header of a height at which nothing is done: a new leader's first entry, a change of the
-    /// engine's voters, or a proposal that turned out void. Every node makes the same.
+    /// Returns the header of an empty block, which every node derives identically. It fills the
+    /// height of a new leader's blank entry, a Raft membership change or a void proposal.
     #[must_use]
     pub fn empty(parent: &Self, parent_hash: Hash, history_root: Hash, producer: u16) -> Self {
         let none = hash::EMPTY_ROOT;
@@ -119,74 +119,75 @@ impl Header {
 }
 
 impl Receipt {
-    /// The receipt's hash.
+    /// Returns the hash of the receipt.
     #[must_use]
     pub fn hash(&self) -> Hash {
         hash::digest(TAG_RECEIPT, &[&codec::to_bytes(self)])
     }
 
-    /// [`Receipt::hash`] of many receipts.
+    /// Computes [`Receipt::hash`] for a batch of receipts.
     #[must_use]
     pub fn hashes(receipts: impl Iterator<Item = Self>) -> Vec<Hash> {
         hash::digests_of(TAG_RECEIPT, receipts)
     }
 }
 
-/// One voter's signature over a header, with its answer to the block's challenge.
+/// A voter's signature over a header, with its response to the block's integrity challenge.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 pub struct Vote {
-    /// Number of the voter in the membership.
+    /// Member number of the voter.
     pub voter: u16,
-    /// Answer of its sentinel to the block's challenge ([`integrity_answer`], mission M11).
+    /// The response of the voter's sentinel to the block's challenge ([`integrity_answer`]).
     pub answer: Hash,
     /// Ed25519 signature over [`vote_digest`].
     #[serde(with = "hex::serde")]
     pub signature: [u8; 64],
 }
 
-/// A quorum of equal votes over one header: the block is final.
+/// A quorum certificate: enough votes for one header to make its block final.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct Certificate {
-    /// Which membership voted; 0 is the genesis's.
+    /// Epoch of the membership that voted; 0 is the genesis membership.
     pub epoch: u64,
-    /// Votes by ascending voter.
+    /// The votes, in ascending order of voter.
     pub votes: Vec<Vote>,
 }
 
 impl Certificate {
-    /// Without votes: that of a block on its way, or empty.
+    /// Returns a certificate without votes, as a placeholder where a block's certificate does not
+    /// exist yet or is stored separately.
     #[must_use]
     pub fn no_votes() -> Self {
         Self { epoch: 0, votes: Vec::new() }
     }
 }
 
-/// What a voter signs for the header with hash `header` in membership `epoch`.
+/// Returns the digest that a voter signs for the header hash `header` in `epoch`.
 #[must_use]
 pub fn vote_digest(epoch: u64, height: u64, header: &Hash, answer: &Hash) -> Hash {
     let parts: [&[u8]; 4] = [&epoch.to_le_bytes(), &height.to_le_bytes(), &header.0, &answer.0];
     hash::digest(TAG_VOTE, &parts)
 }
 
-/// What the sentinel of a leader signs before anybody appends its entry: one for each (term,
-/// height). `content` is SHA-256 of the entry's kind and content.
+/// Returns the digest that the leader's sentinel signs before any node appends the entry. It signs
+/// one per (term, height). `content` is the SHA-256 of the entry's kind and content.
 #[must_use]
 pub fn proposal_digest(chain: ChainId, term: u64, height: u64, content: &Hash) -> Hash {
     let parts: [&[u8]; 4] = [&chain.0.0, &term.to_le_bytes(), &height.to_le_bytes(), &content.0];
     hash::digest(TAG_PROPOSAL, &parts)
 }
 
-/// The challenge of a block: nobody knows it before the leader's sentinel has signed the proposal.
-/// With one voter there is no proposal, and `proposal` is empty.
+/// Returns the integrity challenge of a block, which is unpredictable until the leader's sentinel
+/// has signed the proposal. With a single voter there is no proposal, and `proposal` is empty.
 #[must_use]
 pub fn challenge(parent: &Hash, proposal: &[u8]) -> Hash {
     hash::digest(TAG_CHALLENGE, &[&parent.0, proposal])
 }
 
-/// The answer to a challenge, over what mission M11 names: the hash of the node's program, its
-/// certificate, the seed and the data being processed.
+/// Returns the response to an integrity challenge. It binds the hash of the node's binary, the node
+/// certificate, the challenge and the header.
 #[must_use]
 pub fn integrity_answer(
     measurement: &Hash,

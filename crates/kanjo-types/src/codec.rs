@@ -1,24 +1,24 @@
-//! The canonical binary encoding (Borsh 1.x) and the compact integers of the block store.
+//! The canonical binary encoding (Borsh 1.x) and the variable-length integers of the block store.
 
 use borsh::io::{Error, ErrorKind, Read, Result as IoResult, Write};
 use borsh::{BorshDeserialize, BorshSerialize};
 
-/// The bytes were not the canonical encoding of the expected type.
+/// The bytes are not the canonical encoding of the expected type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// A field was cut short, out of its range, or of an unknown variant.
+    /// A field is truncated, out of range or an unknown variant.
     #[error("not a canonical encoding: {0}")]
     Malformed(String),
-    /// Bytes were left over after the value.
+    /// Extra bytes follow the value.
     #[error("{0} bytes left over after the value; send exactly one value")]
     TrailingBytes(usize),
 }
 
-/// Canonical bytes of `value`.
+/// Returns the canonical encoding of `value`.
 ///
 /// # Panics
-/// Never for the types of this crate: writing to memory does not fail and no collection exceeds
-/// `u32::MAX`.
+/// Does not panic for the types of this crate: writing to memory cannot fail, and no collection has
+/// more than `u32::MAX` items.
 #[must_use]
 pub fn to_bytes<T: BorshSerialize>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(256);
@@ -26,7 +26,7 @@ pub fn to_bytes<T: BorshSerialize>(value: &T) -> Vec<u8> {
     bytes
 }
 
-/// How many canonical bytes `value` has.
+/// Returns the length of the canonical encoding of `value`, in bytes.
 #[must_use]
 pub fn length<T: BorshSerialize>(value: &T) -> usize {
     borsh::object_length(value).unwrap_or(usize::MAX)
@@ -38,10 +38,10 @@ pub fn append<T: BorshSerialize>(value: &T, out: &mut Vec<u8>) {
     assert!(result.is_ok(), "encoding into memory can't fail: collections are far below 2^32");
 }
 
-/// Decodes exactly one value that fills `bytes`.
+/// Decodes one value that spans all of `bytes`.
 ///
 /// # Errors
-/// [`DecodeError`] when the bytes are not the canonical encoding of one `T`.
+/// Returns [`DecodeError`] if the bytes are not the canonical encoding of exactly one `T`.
 pub fn from_bytes<T: BorshDeserialize>(bytes: &[u8]) -> Result<T, DecodeError> {
     let mut rest = bytes;
     let value =
@@ -49,14 +49,13 @@ pub fn from_bytes<T: BorshDeserialize>(bytes: &[u8]) -> Result<T, DecodeError> {
     if rest.is_empty() { Ok(value) } else { Err(DecodeError::TrailingBytes(rest.len())) }
 }
 
-/// An unsigned integer in 7-bit groups, least significant first (LEB128), in its shortest form
-/// only.
+/// An unsigned LEB128 varint. Only the shortest encoding is accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Compact(pub u128);
 
 impl BorshSerialize for Compact {
     fn serialize<W: Write>(&self, writer: &mut W) -> IoResult<()> {
-        // Most are counts of a few things.
+        // Fast path: most values are small counts.
         if self.0 < 0x80 {
             return writer.write_all(&[self.0 as u8]);
         }
@@ -102,20 +101,20 @@ impl BorshDeserialize for Compact {
 }
 
 impl Compact {
-    /// Reads a compact integer that must fit 64 bits.
+    /// Reads a varint that must fit in 64 bits.
     ///
     /// # Errors
-    /// An `InvalidData` error when it is larger.
+    /// Returns an `InvalidData` error if the value is larger.
     pub fn read_u64<R: Read>(reader: &mut R) -> IoResult<u64> {
         let Self(value) = Self::deserialize_reader(reader)?;
         u64::try_from(value)
             .map_err(|_| Error::new(ErrorKind::InvalidData, "integer above 64 bits"))
     }
 
-    /// Reads a compact integer that must fit 32 bits.
+    /// Reads a varint that must fit in 32 bits.
     ///
     /// # Errors
-    /// An `InvalidData` error when it is larger.
+    /// Returns an `InvalidData` error if the value is larger.
     pub fn read_u32<R: Read>(reader: &mut R) -> IoResult<u32> {
         let Self(value) = Self::deserialize_reader(reader)?;
         u32::try_from(value)

@@ -1,44 +1,44 @@
-//! Expressions of CHECK constraints and defaults, as lists of steps.
+//! Stack machine programs for CHECK constraints and column defaults.
 //!
-//! An expression is in postfix order: each step takes its operands from the top of a stack and puts
-//! its result there; one value is left. `price >= 0` is `column 2`, `constant 0`, `greater_equal`.
-//! So no type contains itself, and length and depth have bounds. How steps are typed and evaluated
-//! is in `docs/tables.md`; the evaluator is in `kanjo-ledger`.
+//! An expression is a list of steps in postfix order. Each step pops its operands and pushes its
+//! result, and one value remains at the end. For example, `price >= 0` is `column 2`, `constant 0`,
+//! `greater_equal`. This avoids recursive types and makes length and depth easy to bound.
+//! `docs/tables.md` specifies typing and evaluation; the evaluator is in `kanjo-ledger`.
 
 use crate::relation::ColumnType;
 use crate::row::Value;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
-/// Most steps of an expression.
+/// Maximum number of steps in an expression.
 pub const STEPS_MAX: usize = 256;
-/// Most values on the stack at one time.
+/// Maximum depth of the stack.
 pub const DEPTH_MAX: usize = 32;
 
-/// One step.
+/// One instruction of an expression. The operands are named a, b and c in the order pushed.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Step {
-    /// Puts the row's value of a column.
+    /// Pushes the row's value of a column.
     Column(u16),
-    /// Puts a value.
+    /// Pushes a constant.
     Constant {
-        /// Its type.
+        /// The type of the constant.
         #[serde(rename = "type")]
         kind: ColumnType,
         /// The value, or null.
         value: Value,
     },
-    /// Makes a number of one type a number of another, a date a time (its midnight UTC), a time a
-    /// date (its day UTC), a text one with another length.
+    /// Converts between numeric types, from a date to a timestamp (midnight UTC), from a timestamp
+    /// to a date (UTC), or between text types of different length.
     Cast(ColumnType),
-    /// a + b, of numbers.
+    /// Numeric a + b.
     Add,
-    /// a − b, of numbers.
+    /// Numeric a − b.
     Subtract,
-    /// a × b, of numbers.
+    /// Numeric a × b.
     Multiply,
-    /// a ÷ b: of integers without fraction, toward zero; of numerics rounded.
+    /// a ÷ b. Integer division truncates toward zero; `numeric` division rounds.
     Divide,
     /// Remainder of a ÷ b; it has the sign of a.
     Remainder,
@@ -56,37 +56,38 @@ pub enum Step {
     Greater,
     /// a ≥ b.
     GreaterEqual,
-    /// a and b, of three values.
+    /// a AND b, in three-valued logic.
     And,
-    /// a or b, of three values.
+    /// a OR b, in three-valued logic.
     Or,
-    /// not a, of three values.
+    /// NOT a, in three-valued logic.
     Not,
-    /// Is a null? Never null itself.
+    /// a IS NULL. The result is never null.
     IsNull,
     /// b ≤ a and a ≤ c.
     Between,
-    /// Is a one of the next so many?
+    /// a IN (…), with the given number of further operands.
     In(u8),
-    /// Is text a of pattern b? `%` is any text, `_` any character, `\` takes the next as it is.
+    /// a LIKE b. `%` matches any text, `_` matches any character, and `\` escapes the next
+    /// character.
     Like,
     /// Number of characters (code points) of a text.
     CharLength,
-    /// ASCII letters made small.
+    /// Converts ASCII letters to lower case.
     Lower,
-    /// ASCII letters made capital.
+    /// Converts ASCII letters to upper case.
     Upper,
-    /// The first of so many that is not null.
+    /// The first non-null value among the given number of operands.
     Coalesce(u8),
-    /// In defaults only: the time at which a planner works.
+    /// The time of planning. Allowed only in defaults.
     Now,
-    /// In defaults only: a random UUID that a planner draws.
+    /// A random UUID that the planner generates. Allowed only in defaults.
     NewUuid,
-    /// In defaults only: the user's id as text.
+    /// The user's id as text. Allowed only in defaults.
     CurrentUser,
 }
 
-/// Steps in postfix order.
+/// An expression: its steps in postfix order.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Expression(pub Vec<Step>);

@@ -1,6 +1,7 @@
-//! The genesis: the readable file from which everything else can be checked.
+//! The genesis: the human-readable file that is the root of trust of a ledger.
 //!
-//! Its digest is the chain id. The digest covers the content, not the spacing of the file.
+//! Its digest is the chain id. The digest covers the canonical encoding, so the formatting of the
+//! file does not matter.
 
 use crate::access::{Access, AccessError, PublicKey};
 use crate::amount::Amount;
@@ -17,28 +18,30 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The only genesis version there is.
+/// The current genesis version.
 pub const GENESIS_VERSION: u8 = 1;
 
-/// Rules that hold for the life of the ledger.
+/// Rules that are fixed for the lifetime of the ledger.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rules {
-    /// How far ahead `valid_until_ms` may be, and so how long ids are remembered.
+    /// Replay window: how far `valid_until_ms` may lie in the future, and therefore how long
+    /// transaction ids are remembered.
     pub replay_window_ms: u64,
-    /// May anyone register a user and open wallets for it? Otherwise only operators register users.
+    /// Whether anyone may register a user and open wallets for it. Otherwise only operators may
+    /// register users.
     pub open_registration: bool,
-    /// May any user create tokens? Otherwise only operators.
+    /// Whether any user may create tokens. Otherwise only operators may.
     pub open_tokens: bool,
-    /// Names of users of this genesis that may always do both.
+    /// Names of the genesis users who may always register users and create tokens.
     pub operators: Vec<String>,
 }
 
-/// A voter of the first membership.
+/// A voter of the genesis membership.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Voter {
-    /// For people.
+    /// Human-readable name.
     pub name: String,
     /// Ed25519 vote key, 64 hexadecimal digits.
     #[serde(with = "hex::serde")]
@@ -46,40 +49,40 @@ pub struct Voter {
     /// Executor or witness.
     #[serde(default, skip_serializing_if = "is_executor")]
     pub kind: MemberKind,
-    /// How the others reach it; absent on a ledger of one node.
+    /// The voter's network endpoint; absent in a single-node ledger.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub link: Option<Link>,
+    pub link: Option<VoterEndpoint>,
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref)] // As serde calls it.
+#[allow(clippy::trivially_copy_pass_by_ref)] // serde passes a reference.
 fn is_executor(kind: &MemberKind) -> bool {
     *kind == MemberKind::Executor
 }
 
-/// How other nodes and clients reach a voter, and what vouches for its sentinel.
+/// The addresses and transport key of a voter, and the attestor of its sentinel.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Link {
-    /// X25519 key, 64 hexadecimal digits.
+pub struct VoterEndpoint {
+    /// X25519 transport key, 64 hexadecimal digits.
     #[serde(with = "hex::serde")]
     pub key: [u8; 32],
     /// `host:port` for other nodes.
     pub address: String,
     /// URL for clients.
     pub api: String,
-    /// What vouches for its sentinel.
+    /// The attestor of the voter's sentinel.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attestor: Option<Attestor>,
 }
 
 impl Voter {
-    /// A voter that executes, alone: nobody links to it.
+    /// Creates the executor of a single-node ledger, which has no endpoint.
     #[must_use]
-    pub fn alone(name: &str, key: [u8; 32]) -> Self {
+    pub fn standalone(name: &str, key: [u8; 32]) -> Self {
         Self { name: name.to_owned(), key, kind: MemberKind::Executor, link: None }
     }
 
-    /// The voter's certificate.
+    /// Returns the voter's node certificate.
     #[must_use]
     pub fn certificate(&self) -> NodeCertificate {
         let link = self.link.as_ref();
@@ -95,19 +98,19 @@ impl Voter {
     }
 }
 
-/// How the cluster is governed.
+/// The governance settings of the cluster.
 #[derive(
     Clone, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
-    /// Names of users of this genesis that change the membership.
+    /// Names of the genesis users who may change the membership.
     #[serde(default)]
     pub governors: Vec<String>,
-    /// How many of them must sign a change; 1 … their number.
+    /// Number of governors who must sign a change: from 1 to the number of governors.
     #[serde(default)]
     pub threshold: u8,
-    /// Programs that nodes may run; when empty, none is checked.
+    /// The binaries that nodes may run. If empty, binaries are not checked.
     #[serde(default)]
     pub measurements: Vec<Measurement>,
 }
@@ -118,20 +121,20 @@ impl Cluster {
     }
 }
 
-/// A first user.
+/// A user created by the genesis.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct FirstUser {
-    /// Name used inside this file.
+pub struct GenesisUser {
+    /// Name by which this file refers to the user.
     pub name: String,
-    /// Its keys.
+    /// The user's keys.
     pub access: Access,
 }
 
-/// A first token; they are numbered from 1 in the order of the file.
+/// A token created by the genesis. Tokens are numbered from 1 in file order.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct FirstToken {
+pub struct GenesisToken {
     /// Short unique name.
     pub symbol: String,
     /// Long name.
@@ -140,19 +143,19 @@ pub struct FirstToken {
     pub decimals: u8,
     /// Name of the issuing user.
     pub issuer: String,
-    /// What it permits, for good. Without a fee: its receiver would be a wallet of this ledger, and
-    /// the ledger's id depends on this file.
+    /// The token's charter. It cannot have a fee, because the receiver's wallet id would depend on
+    /// the chain id, which depends on this file.
     #[serde(default, skip_serializing_if = "Policy::is_plain")]
     pub policy: Policy,
 }
 
-/// A first wallet with its balances.
+/// A wallet created by the genesis, with its initial balances.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct FirstWallet {
+pub struct GenesisWallet {
     /// Name of the owning user.
     pub owner: String,
-    /// Which of its wallets.
+    /// Wallet number among the owner's wallets.
     #[serde(default)]
     pub number: u64,
     /// Amounts in smallest units by token symbol.
@@ -161,7 +164,8 @@ pub struct FirstWallet {
     pub balances: BTreeMap<String, Amount>,
 }
 
-/// Borsh by itself takes map entries in any order and twice; the canonical form is ascending.
+/// Reads a map in canonical (strictly ascending) order. Borsh alone accepts unordered and duplicate
+/// keys.
 fn read_ascending<R: Read>(reader: &mut R) -> IoResult<BTreeMap<String, Amount>> {
     let pairs = Vec::<(String, Amount)>::deserialize_reader(reader)?;
     if !pairs.is_sorted_by(|(a, _), (b, _)| a < b) {
@@ -171,94 +175,98 @@ fn read_ascending<R: Read>(reader: &mut R) -> IoResult<BTreeMap<String, Amount>>
     Ok(pairs.into_iter().collect())
 }
 
-/// The first state of a ledger and its rules.
+/// The initial state of a ledger and its rules.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(remote = "Self", deny_unknown_fields)]
 pub struct Genesis {
     /// [`GENESIS_VERSION`].
     pub version: u8,
-    /// Name of the ledger, for people.
+    /// Human-readable name of the ledger.
     pub name: String,
     /// Time of the genesis block, milliseconds since 1970-01-01 UTC.
     pub time_ms: u64,
-    /// Rules.
+    /// The ledger's fixed rules.
     pub rules: Rules,
-    /// First membership; a certificate needs more than half of it.
+    /// The initial voters. A certificate needs a majority of them.
     pub voters: Vec<Voter>,
-    /// How the cluster is governed.
+    /// Governance settings of the cluster.
     #[serde(default, skip_serializing_if = "Cluster::is_default")]
     pub cluster: Cluster,
-    /// First users.
-    pub users: Vec<FirstUser>,
-    /// First tokens.
-    pub tokens: Vec<FirstToken>,
-    /// First wallets.
-    pub wallets: Vec<FirstWallet>,
+    /// Initial users.
+    pub users: Vec<GenesisUser>,
+    /// Initial tokens.
+    pub tokens: Vec<GenesisToken>,
+    /// Initial wallets.
+    pub wallets: Vec<GenesisWallet>,
 }
 
 crate::compiled_once!(Genesis);
 
-/// The genesis breaks a rule.
+/// An error in validating a genesis.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GenesisError {
-    /// Another version.
-    #[error("genesis version {0}; this software knows version 1")]
+    /// The genesis version is not supported.
+    #[error("unsupported genesis version {0}; this software supports version 1")]
     Version(u8),
-    /// Outside 1 s … 7 days.
+    /// The replay window is outside 1 s … 7 days.
     #[error("rules.replay_window_ms is {0}; it must be 1,000 (1 s) to 604,800,000 (7 days)")]
     ReplayWindow(u64),
-    /// None, or too many.
-    #[error("{0} voters; a ledger has 1 to 1,024")]
+    /// There are no voters, or too many.
+    #[error("the genesis has {0} voters; it must have 1 to 1,024")]
     VoterCount(usize),
-    /// A name or key used twice, or a name that is empty or too long.
+    /// A name or key is duplicated, or a name is empty or too long.
     #[error("{0} '{1}' is used twice, empty, or longer than 64 bytes")]
     Name(&'static str, String),
-    /// A voter's texts or keys break a rule of certificates.
+    /// A field of a voter is not valid for a node certificate.
     #[error(
-        "voter '{0}': {1} breaks a rule; texts have 1 to 128 bytes without control characters, keys \
-         can be held by one party only"
+        "voter '{0}': invalid {1}; text fields must have 1 to 128 bytes without control \
+            characters, and keys must be valid and not of small order"
     )]
     Voter(String, &'static str),
-    /// Several voters, and no way to reach one of them.
-    #[error("voter '{0}' has no link; where there are several voters, each needs one")]
-    NoLink(String),
+    /// There are several voters, and one of them has no endpoint.
+    #[error("voter '{0}' has no 'link' section; every voter needs one if there are several")]
+    NoEndpoint(String),
     /// All voters are witnesses.
-    #[error("all voters are witnesses; at least one must execute")]
+    #[error("all voters are witnesses; at least one must be an executor")]
     NoExecutor,
-    /// A threshold that can't be reached, or that is none.
+    /// The governors' threshold is unreachable, or zero although there are governors.
     #[error(
-        "cluster.threshold is {threshold}, there are {governors} governors; it must be 1 to their number, or 0 without any"
+        "cluster.threshold is {threshold} with {governors} governors; it must be from 1 to \
+            the number of governors, or 0 if there are none"
     )]
     Governors {
-        /// How many must sign.
+        /// The threshold.
         threshold: u8,
-        /// How many there are.
+        /// Number of governors.
         governors: usize,
     },
-    /// Too many, twice the same, or a note that is too long.
-    #[error("cluster.measurements: at most 16 distinct ones, with notes of at most 128 bytes")]
+    /// There are too many measurements, a duplicate, or an invalid note.
+    #[error(
+        "cluster.measurements must have at most 16 distinct entries, with notes of at most 128 \
+        bytes"
+    )]
     Measurements,
-    /// A vote key that is no key, or one that anyone can sign for.
-    #[error("the key of voter '{0}' is not an Ed25519 key that can be held by one party")]
+    /// A vote key is invalid or weak, so that anyone could sign for it.
+    #[error("the key of voter '{0}' is not a valid Ed25519 key, or is a weak (small-order) key")]
     VoterKey(String),
-    /// Refers to a user or token that the file does not have.
+    /// A reference to a user or token that the file does not define.
     #[error("{0} refers to '{1}', which this genesis does not define")]
     Unknown(&'static str, String),
-    /// Keys that break a rule.
+    /// A user's keys are invalid.
     #[error("user '{0}': {1}")]
     Access(String, AccessError),
-    /// A token that breaks a rule.
+    /// A token is invalid.
     #[error("token '{0}': {1}")]
     Token(String, String),
-    /// Balances of a token add up to more than 2¹²⁸ − 1.
-    #[error("first balances of token '{0}' add up to more than 2^128 - 1")]
+    /// The balances of a token sum to more than 2¹²⁸ − 1.
+    #[error("the initial balances of token '{0}' add up to more than 2^128 - 1")]
     Supply(String),
 }
 
-/// Most bytes of a name in a genesis.
+/// Maximum length of a name in a genesis, in bytes.
 const NAME_MAX: usize = 64;
 
-fn claim<'a>(
+fn register_name<'a>(
     seen: &mut BTreeSet<&'a str>,
     what: &'static str,
     name: &'a str,
@@ -270,35 +278,36 @@ fn claim<'a>(
 }
 
 impl Genesis {
-    /// The chain id: digest of the canonical bytes of this value.
+    /// Returns the chain id: the digest of the canonical encoding of this genesis.
     #[must_use]
     pub fn chain_id(&self) -> ChainId {
         ChainId(hash::digest(TAG_GENESIS, &[&codec::to_bytes(self)]))
     }
 
-    /// The id of the first user with this name.
+    /// Returns the id of the genesis user with this name.
     #[must_use]
     pub fn user_id(&self, name: &str) -> Option<UserId> {
         let user = self.users.iter().find(|user| user.name == name)?;
         Some(UserId::derive(self.chain_id(), &user.access, 0))
     }
 
-    /// The id of a wallet of the first user with this name.
+    /// Returns the id of wallet `number` of the genesis user named `owner`.
     #[must_use]
     pub fn wallet_id(&self, owner: &str, number: u64) -> Option<WalletId> {
         Some(WalletId::derive(self.chain_id(), self.user_id(owner)?, number))
     }
 
-    /// Votes needed for a certificate of the first membership: 50 % + 1.
+    /// Returns the number of votes that a certificate of the genesis membership needs: a strict
+    /// majority.
     #[must_use]
     pub fn quorum(&self) -> usize {
         self.voters.len() / 2 + 1
     }
 
-    /// Checks every rule stated in this module.
+    /// Validates the genesis against all rules of this module.
     ///
     /// # Errors
-    /// The first rule broken.
+    /// Returns the first violation.
     pub fn check(&self) -> Result<(), GenesisError> {
         if self.version != GENESIS_VERSION {
             return Err(GenesisError::Version(self.version));
@@ -310,7 +319,7 @@ impl Genesis {
             return Err(GenesisError::VoterCount(self.voters.len()));
         }
         let mut names = BTreeSet::new();
-        claim(&mut names, "ledger name", &self.name)?;
+        register_name(&mut names, "ledger name", &self.name)?;
         self.check_voters()?;
         self.check_cluster()?;
         self.check_users_and_tokens()
@@ -320,7 +329,7 @@ impl Genesis {
         let (mut names, mut keys, mut link_keys) =
             (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for voter in &self.voters {
-            claim(&mut names, "voter", &voter.name)?;
+            register_name(&mut names, "voter", &voter.name)?;
             if !crate::signature::is_key(&PublicKey::Ed25519(voter.key)) {
                 return Err(GenesisError::VoterKey(voter.name.clone()));
             }
@@ -329,12 +338,12 @@ impl Genesis {
             }
             let Some(link) = &voter.link else {
                 if self.voters.len() > 1 {
-                    return Err(GenesisError::NoLink(voter.name.clone()));
+                    return Err(GenesisError::NoEndpoint(voter.name.clone()));
                 }
                 continue;
             };
-            let wrong = |(_, field)| GenesisError::Voter(voter.name.clone(), field);
-            voter.certificate().check().map_err(wrong)?;
+            let invalid = |(_, field)| GenesisError::Voter(voter.name.clone(), field);
+            voter.certificate().check().map_err(invalid)?;
             if !link_keys.insert(link.key) {
                 return Err(GenesisError::Name("link key", hex::encode(link.key)));
             }
@@ -347,7 +356,7 @@ impl Genesis {
         let Cluster { governors, threshold, measurements } = &self.cluster;
         let mut names = BTreeSet::new();
         for governor in governors {
-            claim(&mut names, "governor", governor)?;
+            register_name(&mut names, "governor", governor)?;
             if !self.users.iter().any(|user| user.name == *governor) {
                 let what = "cluster.governors";
                 return Err(GenesisError::Unknown(what, governor.clone()));
@@ -357,11 +366,11 @@ impl Genesis {
         if !(least..=governors.len()).contains(&usize::from(threshold)) {
             return Err(GenesisError::Governors { threshold, governors: governors.len() });
         }
-        let mut programs = BTreeSet::new();
-        let is_fine = |measurement: &Measurement| {
-            measurement.check().is_ok() && programs.insert(measurement.program)
+        let mut binaries = BTreeSet::new();
+        let is_valid = |measurement: &Measurement| {
+            measurement.check().is_ok() && binaries.insert(measurement.program)
         };
-        if measurements.len() > MEASUREMENTS_MAX || !measurements.iter().all(is_fine) {
+        if measurements.len() > MEASUREMENTS_MAX || !measurements.iter().all(is_valid) {
             return Err(GenesisError::Measurements);
         }
         Ok(())
@@ -371,28 +380,31 @@ impl Genesis {
         let mut users = BTreeSet::new();
         let mut accesses = BTreeSet::new();
         for user in &self.users {
-            claim(&mut users, "user", &user.name)?;
+            register_name(&mut users, "user", &user.name)?;
             user.access.check().map_err(|error| GenesisError::Access(user.name.clone(), error))?;
             if !accesses.insert(codec::to_bytes(&user.access)) {
                 return Err(GenesisError::Name("keys of user", user.name.clone()));
             }
         }
-        let known = |what, name: &String| {
+        let require_user = |what, name: &String| {
             if users.contains(name.as_str()) {
                 Ok(())
             } else {
                 Err(GenesisError::Unknown(what, name.clone()))
             }
         };
-        self.rules.operators.iter().try_for_each(|name| known("rules.operators", name))?;
+        self.rules.operators.iter().try_for_each(|name| require_user("rules.operators", name))?;
         let mut supplies = BTreeMap::new();
         for token in &self.tokens {
             check_token(&token.symbol, &token.name, token.decimals).map_err(|(refusal, _)| {
                 GenesisError::Token(token.symbol.clone(), refusal.sentence().to_owned())
             })?;
-            known("a token's issuer", &token.issuer)?;
+            require_user("a token's issuer", &token.issuer)?;
             let bad_policy = match token.policy.check() {
-                Ok(()) => token.policy.fee.map(|_| "fee: not in a genesis; create the token later"),
+                Ok(()) => token
+                    .policy
+                    .fee
+                    .map(|_| "fee: not allowed in a genesis; create the token later"),
                 Err(field) => Some(field),
             };
             if let Some(field) = bad_policy {
@@ -404,7 +416,7 @@ impl Genesis {
         }
         let mut wallets = BTreeSet::new();
         for wallet in &self.wallets {
-            known("a wallet's owner", &wallet.owner)?;
+            require_user("a wallet's owner", &wallet.owner)?;
             if !wallets.insert((wallet.owner.as_str(), wallet.number)) {
                 return Err(GenesisError::Name("wallet of", wallet.owner.clone()));
             }
@@ -438,7 +450,7 @@ mod tests {
             name: "test".to_owned(),
             time_ms: 0,
             rules,
-            voters: vec![Voter::alone("node-1", key)],
+            voters: vec![Voter::standalone("node-1", key)],
             cluster: Cluster::default(),
             users: Vec::new(),
             tokens: Vec::new(),
@@ -452,30 +464,38 @@ mod tests {
         key
     }
 
-    fn linked(number: u8, kind: MemberKind) -> Voter {
+    fn voter_with_endpoint(number: u8, kind: MemberKind) -> Voter {
         let text = |what: &str| format!("{what}-{number}");
-        let link =
-            Link { key: [number; 32], address: text("host"), api: text("http"), attestor: None };
-        Voter { kind, link: Some(link), ..Voter::alone(&text("node"), public(number)) }
+        let link = VoterEndpoint {
+            key: [number; 32],
+            address: text("host"),
+            api: text("http"),
+            attestor: None,
+        };
+        Voter { kind, link: Some(link), ..Voter::standalone(&text("node"), public(number)) }
     }
 
     #[test]
-    fn several_voters_need_links_and_one_that_executes() {
+    fn several_voters_need_endpoints_and_an_executor() {
         let checked = |change: &dyn Fn(&mut Vec<Voter>)| {
             let mut genesis = genesis(public(1));
-            genesis.voters = (1..=3).map(|n| linked(n, MemberKind::Executor)).collect();
+            genesis.voters =
+                (1..=3).map(|n| voter_with_endpoint(n, MemberKind::Executor)).collect();
             change(&mut genesis.voters);
             genesis.check()
         };
-        let link = |voters: &mut Vec<Voter>, change: &dyn Fn(&mut Link)| {
+        let link = |voters: &mut Vec<Voter>, change: &dyn Fn(&mut VoterEndpoint)| {
             change(voters[1].link.as_mut().expect("a link"));
         };
-        let wrong = |field| Err(GenesisError::Voter("node-2".to_owned(), field));
+        let invalid = |field| Err(GenesisError::Voter("node-2".to_owned(), field));
         assert_eq!(checked(&|_| ()), Ok(()));
-        assert_eq!(checked(&|all| all[1].link = None), Err(GenesisError::NoLink("node-2".into())));
-        assert_eq!(checked(&|all| link(all, &|link| link.address.clear())), wrong("address"));
-        assert_eq!(checked(&|all| link(all, &|link| link.api.push('\n'))), wrong("api"));
-        assert_eq!(checked(&|all| link(all, &|link| link.key = [0; 32])), wrong("link_key"));
+        assert_eq!(
+            checked(&|all| all[1].link = None),
+            Err(GenesisError::NoEndpoint("node-2".into()))
+        );
+        assert_eq!(checked(&|all| link(all, &|link| link.address.clear())), invalid("address"));
+        assert_eq!(checked(&|all| link(all, &|link| link.api.push('\n'))), invalid("api"));
+        assert_eq!(checked(&|all| link(all, &|link| link.key = [0; 32])), invalid("link_key"));
         let twice = checked(&|all| link(all, &|link| link.key = [1; 32]));
         assert!(matches!(twice, Err(GenesisError::Name("link key", _))));
         assert_eq!(checked(&|all| all[0].kind = MemberKind::Witness), Ok(()));
@@ -485,10 +505,10 @@ mod tests {
     }
 
     #[test]
-    fn governors_are_users_and_enough_of_them_can_sign() {
+    fn governors_must_be_users_with_a_reachable_threshold() {
         let checked = |governors: &[&str], threshold, measurements: &[u8]| {
             let mut genesis = genesis(public(1));
-            let user = |(name, seed): (&str, u8)| FirstUser {
+            let user = |(name, seed): (&str, u8)| GenesisUser {
                 name: name.to_owned(),
                 access: Access::Single(PublicKey::Ed25519(public(seed))),
             };
@@ -502,12 +522,13 @@ mod tests {
             };
             genesis.check()
         };
-        let few = |threshold, governors| Err(GenesisError::Governors { threshold, governors });
+        let bad_threshold =
+            |threshold, governors| Err(GenesisError::Governors { threshold, governors });
         assert_eq!(checked(&[], 0, &[]), Ok(()));
-        assert_eq!(checked(&[], 1, &[]), few(1, 0));
+        assert_eq!(checked(&[], 1, &[]), bad_threshold(1, 0));
         assert_eq!(checked(&["ann", "bob"], 2, &[1, 2]), Ok(()));
-        assert_eq!(checked(&["ann", "bob"], 0, &[]), few(0, 2));
-        assert_eq!(checked(&["ann", "bob"], 3, &[]), few(3, 2));
+        assert_eq!(checked(&["ann", "bob"], 0, &[]), bad_threshold(0, 2));
+        assert_eq!(checked(&["ann", "bob"], 3, &[]), bad_threshold(3, 2));
         assert!(matches!(checked(&["ann", "ann"], 1, &[]), Err(GenesisError::Name(..))));
         assert!(matches!(checked(&["eve"], 1, &[]), Err(GenesisError::Unknown(..))));
         assert_eq!(checked(&[], 0, &[7, 7]), Err(GenesisError::Measurements));
@@ -516,7 +537,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_key_that_anyone_can_sign_for_is_refused() {
+    fn a_weak_vote_key_is_rejected() {
         assert_eq!(genesis(public(1)).check(), Ok(()));
         let mut identity = [0; 32];
         identity[0] = 1;

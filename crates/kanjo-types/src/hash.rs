@@ -1,7 +1,8 @@
 //! SHA-256 with domain separation.
 //!
-//! A digest is `SHA-256(tag ‖ parts…)` where `tag` is 16 ASCII bytes padded with zeros. Tags never
-//! share a prefix relation, so no byte string hashed for one purpose can be read as another's.
+//! A digest is `SHA-256(tag ‖ parts…)`, where `tag` is ASCII padded with zeros to 16 bytes. No tag
+//! is a prefix of another, so an input hashed for one purpose can never be interpreted as an input
+//! for another.
 
 use crate::codec;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -18,10 +19,10 @@ use std::str::FromStr;
 pub struct Hash(pub [u8; 32]);
 
 impl Hash {
-    /// All zeros: "there is no previous version".
+    /// The all-zero hash, which means "no previous version".
     pub const ZERO: Self = Self([0; 32]);
 
-    /// True for [`Hash::ZERO`].
+    /// Returns `true` for [`Hash::ZERO`].
     #[must_use]
     pub fn is_zero(&self) -> bool {
         *self == Self::ZERO
@@ -40,7 +41,7 @@ impl fmt::Debug for Hash {
     }
 }
 
-/// The text was not a 32-byte hash.
+/// An error in parsing a hash.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("'{0}' is not a hash: expected 64 hexadecimal digits")]
 pub struct ParseHashError(String);
@@ -68,11 +69,11 @@ impl<'de> Deserialize<'de> for Hash {
     }
 }
 
-/// What a digest is for. The 16 bytes are the first bytes hashed.
+/// A domain separation tag: the first 16 bytes of the hash input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tag(pub &'static [u8; 16]);
 
-/// Transaction id: body of a transaction, as signed.
+/// A transaction body, whose digest is the transaction id.
 pub const TAG_TRANSACTION: Tag = Tag(b"kanjo/tx-id/v1\0\0");
 /// The signatures of a transaction.
 pub const TAG_WITNESS: Tag = Tag(b"kanjo/witness/1\0");
@@ -80,17 +81,17 @@ pub const TAG_WITNESS: Tag = Tag(b"kanjo/witness/1\0");
 pub const TAG_RECORD: Tag = Tag(b"kanjo/record/1\0\0");
 /// A block header.
 pub const TAG_HEADER: Tag = Tag(b"kanjo/header/1\0\0");
-/// What a voter signs.
+/// A vote for a header.
 pub const TAG_VOTE: Tag = Tag(b"kanjo/vote/1\0\0\0\0");
-/// What a leader signs for a block before anybody appends it.
+/// A leader's block proposal, signed before any node appends it.
 pub const TAG_PROPOSAL: Tag = Tag(b"kanjo/proposal/1");
-/// The challenge of a block for Proof of Integrity.
+/// A block's Proof of Integrity challenge.
 pub const TAG_CHALLENGE: Tag = Tag(b"kanjo/challeng/1");
-/// The answer to that challenge.
+/// The response to a Proof of Integrity challenge.
 pub const TAG_INTEGRITY: Tag = Tag(b"kanjo/integrit/1");
 /// A node's certificate.
 pub const TAG_MEMBER: Tag = Tag(b"kanjo/member/1\0\0");
-/// What members sign about each other or themselves.
+/// A membership notice that members sign.
 pub const TAG_NOTICE: Tag = Tag(b"kanjo/notice/1\0\0");
 /// A receipt.
 pub const TAG_RECEIPT: Tag = Tag(b"kanjo/receipt/1\0");
@@ -100,32 +101,32 @@ pub const TAG_GENESIS: Tag = Tag(b"kanjo/genesis/1\0");
 pub const TAG_USER: Tag = Tag(b"kanjo/user-id/1\0");
 /// A wallet id.
 pub const TAG_WALLET: Tag = Tag(b"kanjo/wallet/1\0\0");
-/// The id of something that an operation makes: a pending payment, a bundle, an act …
+/// The id of an item that an operation creates, such as a pending payment, bundle or action.
 pub const TAG_ITEM: Tag = Tag(b"kanjo/item/1\0\0\0\0");
 /// The id of a netting.
 pub const TAG_NETTING: Tag = Tag(b"kanjo/net-id/1\0\0");
 /// A salted commitment to a personal attribute.
 pub const TAG_ATTRIBUTE: Tag = Tag(b"kanjo/attrib/1\0\0");
-/// The records of all signers of a transaction that several sign.
+/// The user records of all signers of a multi-party transaction.
 pub const TAG_SIGNERS: Tag = Tag(b"kanjo/signers/1\0");
-/// The signatures of a block, and whose they must be: what members tell each other of them.
+/// A block's signatures and their signers, which members report to each other as verified.
 pub const TAG_CHECKED: Tag = Tag(b"kanjo/checked/1\0");
-/// The end of the key of a row of a table that users define.
+/// The digest suffix of a row key in a user-defined table.
 pub const TAG_ROW_KEY: Tag = Tag(b"kanjo/row-key/1\0");
-/// A range of such rows, as a condition names it.
+/// A range of rows of a user-defined table, as used in a condition.
 pub const TAG_RANGE: Tag = Tag(b"kanjo/range/1\0\0\0");
-/// The root over tables and partitions.
+/// The state root over all tables and partitions.
 pub const TAG_STATE: Tag = Tag(b"kanjo/state/1\0\0\0");
 /// The root of one partition of one table.
 pub const TAG_PARTITION: Tag = Tag(b"kanjo/part/1\0\0\0\0");
 
-/// RFC 6962 root of a tree without leaves: SHA-256 of nothing.
+/// RFC 6962 root of the empty tree: SHA-256 of the empty string.
 pub const EMPTY_ROOT: Hash = Hash([
     0xe3, 0xb0, 0xc4, 0x42, 0x98, 0xfc, 0x1c, 0x14, 0x9a, 0xfb, 0xf4, 0xc8, 0x99, 0x6f, 0xb9, 0x24,
     0x27, 0xae, 0x41, 0xe4, 0x64, 0x9b, 0x93, 0x4c, 0xa4, 0x95, 0x99, 0x1b, 0x78, 0x52, 0xb8, 0x55,
 ]);
 
-/// `SHA-256(tag ‖ parts…)`.
+/// Returns `SHA-256(tag ‖ parts…)`.
 #[must_use]
 pub fn digest(tag: Tag, parts: &[&[u8]]) -> Hash {
     let mut hasher = Sha256::new();
@@ -136,46 +137,46 @@ pub fn digest(tag: Tag, parts: &[&[u8]]) -> Hash {
     Hash(hasher.finalize().into())
 }
 
-/// Room for the record of a payment, or of a wallet state.
-const SHORT_BYTES: usize = 256;
+/// Size of the stack buffer; enough for the record of a payment or of a wallet state.
+const STACK_BUFFER_BYTES: usize = 256;
 
-/// [`digest`] of the canonical bytes of a value. A short one takes nothing from the heap.
+/// Returns the [`digest`] of a value's canonical encoding. Does not allocate for short values.
 #[must_use]
 pub fn digest_of<T: BorshSerialize>(tag: Tag, value: &T) -> Hash {
-    let mut bytes = [0; SHORT_BYTES];
+    let mut bytes = [0; STACK_BUFFER_BYTES];
     let mut free = bytes.as_mut_slice();
-    let length = value.serialize(&mut free).ok().map(|()| SHORT_BYTES - free.len());
+    let length = value.serialize(&mut free).ok().map(|()| STACK_BUFFER_BYTES - free.len());
     match length.and_then(|length| bytes.get(..length)) {
         Some(bytes) => digest(tag, &[bytes]),
         None => digest(tag, &[&codec::to_bytes(value)]),
     }
 }
 
-/// Values that are encoded before they are hashed: so many stay in the processor's caches.
-const ENCODED_MAX: usize = 256;
+/// Number of values encoded per hashing batch, chosen so that a batch stays in the CPU cache.
+const BATCH_VALUES_MAX: usize = 256;
 
-/// `SHA-256(prefix ‖ input)` of each input: several at a time where the processor can do it.
+/// Returns `SHA-256(prefix ‖ input)` for each input, using SIMD where the CPU supports it.
 #[must_use]
 pub fn sha256_all(prefix: &[u8], inputs: &[&[u8]]) -> Vec<Hash> {
     kanjo_sha256::digests(prefix, inputs).into_iter().map(Hash).collect()
 }
 
-/// `SHA-256(tag ‖ input)` of each input.
+/// Returns `SHA-256(tag ‖ input)` for each input.
 #[must_use]
 pub fn digests(tag: Tag, inputs: &[&[u8]]) -> Vec<Hash> {
     sha256_all(tag.0, inputs)
 }
 
-/// [`digests`] of the canonical bytes of values.
+/// Returns the [`digests`] of the canonical encodings of `values`.
 #[must_use]
 pub fn digests_of<T: BorshSerialize>(tag: Tag, values: impl Iterator<Item = T>) -> Vec<Hash> {
     let mut values = values.peekable();
-    let (mut out, mut bytes) = (Vec::new(), Vec::with_capacity(32 * SHORT_BYTES));
-    let mut ends = SmallVec::<[usize; ENCODED_MAX]>::new();
+    let (mut out, mut bytes) = (Vec::new(), Vec::with_capacity(32 * STACK_BUFFER_BYTES));
+    let mut ends = SmallVec::<[usize; BATCH_VALUES_MAX]>::new();
     while values.peek().is_some() {
         bytes.clear();
         ends.clear();
-        for value in values.by_ref().take(ENCODED_MAX) {
+        for value in values.by_ref().take(BATCH_VALUES_MAX) {
             codec::append(&value, &mut bytes);
             ends.push(bytes.len());
         }
@@ -197,7 +198,7 @@ mod tests {
 
     #[test]
     fn short_and_long_values_are_hashed_alike() {
-        for length in 0..2 * SHORT_BYTES {
+        for length in 0..2 * STACK_BUFFER_BYTES {
             let value = vec![7u8; length];
             let expected = digest(TAG_RECORD, &[&codec::to_bytes(&value)]);
             assert_eq!(digest_of(TAG_RECORD, &value), expected, "{length}");

@@ -1,9 +1,9 @@
-//! Names of things: chains, users, wallets, tokens, transactions.
+//! Identifiers of chains, users, wallets, tokens and transactions.
 //!
-//! User and wallet ids are the first 16 bytes of a digest over the chain and what defines them, so
-//! a client knows an id before the ledger does, and an id of one chain means nothing on another.
-//! Their text form is bech32m (BIP 350) with the prefixes `kju` and `kjw`: a typing error is caught
-//! before money moves.
+//! A user or wallet id is the first 16 bytes of a digest over the chain id and the defining fields.
+//! A client can therefore compute an id before the ledger creates it, and ids are not valid across
+//! chains. The text form is bech32m (BIP 350) with the prefixes `kju` and `kjw`, whose checksum
+//! catches typos before money moves.
 
 use crate::access::Access;
 use crate::codec;
@@ -13,29 +13,29 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
 
-/// The text was not an id of the expected kind.
+/// An error in parsing an id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParseIdError {
-    /// Not bech32m, or its checksum is wrong.
+    /// The text is not bech32m or has a wrong checksum.
     #[error("'{text}' is not a valid {expected} id (mistyped?); it looks like {expected_prefix}1…")]
     Mistyped {
-        /// What was given.
+        /// The input.
         text: String,
-        /// `user` or `wallet`.
+        /// The expected kind of id, such as `user` or `wallet`.
         expected: &'static str,
-        /// `kju` or `kjw`.
+        /// The expected prefix, such as `kju` or `kjw`.
         expected_prefix: &'static str,
     },
-    /// A good id of another kind.
+    /// The text is a valid id of a different kind.
     #[error("'{text}' is a '{found}' id; a {expected} id starts with {expected_prefix}1")]
-    OtherKind {
-        /// What was given.
+    WrongKind {
+        /// The input.
         text: String,
         /// The prefix found.
         found: String,
-        /// `user` or `wallet`.
+        /// The expected kind of id, such as `user` or `wallet`.
         expected: &'static str,
-        /// `kju` or `kjw`.
+        /// The expected prefix, such as `kju` or `kjw`.
         expected_prefix: &'static str,
     },
 }
@@ -45,15 +45,15 @@ fn parse_bech32(
     expected: &'static str,
     expected_prefix: &'static str,
 ) -> Result<[u8; 16], ParseIdError> {
-    let shown = || text.chars().take(80).collect::<String>();
-    let mistyped = || ParseIdError::Mistyped { text: shown(), expected, expected_prefix };
+    let excerpt = || text.chars().take(80).collect::<String>();
+    let mistyped = || ParseIdError::Mistyped { text: excerpt(), expected, expected_prefix };
     let parsed = bech32::primitives::decode::CheckedHrpstring::new::<bech32::Bech32m>(text.trim())
         .map_err(|_| mistyped())?;
     let found = parsed.hrp().to_lowercase();
     if found != expected_prefix {
-        return Err(ParseIdError::OtherKind { text: shown(), found, expected, expected_prefix });
+        return Err(ParseIdError::WrongKind { text: excerpt(), found, expected, expected_prefix });
     }
-    // Left-over bits must be zero and few, or one id would have several texts with right checksums.
+    // Require minimal, all-zero padding; otherwise one id would have several valid encodings.
     parsed.validate_segwit_padding().map_err(|_| mistyped())?;
     let bytes: Vec<u8> = parsed.byte_iter().collect();
     bytes.try_into().map_err(|_| mistyped())
@@ -102,13 +102,13 @@ macro_rules! bech32_id {
 }
 
 bech32_id!(
-    /// A person or company: keys and authorities. Text form `kju1…`.
+    /// The id of a user: a person or company with keys and roles. Text form `kju1…`.
     UserId,
     "user",
     "kju"
 );
 bech32_id!(
-    /// A wallet of a user: one balance for each token. Text form `kjw1…`.
+    /// The id of a wallet, which holds one balance per token. Text form `kjw1…`.
     WalletId,
     "wallet",
     "kjw"
@@ -119,9 +119,9 @@ macro_rules! item_id {
         bech32_id!($(#[$doc])* $name, $kind, $prefix);
 
         impl $name {
-            /// The id of what operation number `operation` of `transaction` makes; `part` tells
-            /// several things of one operation apart (0 for the first). A client knows it before
-            /// the ledger does.
+            /// Derives the id of the item that operation number `operation` of `transaction`
+            /// creates. `part` distinguishes several items of one operation, starting at 0. A
+            /// client can compute the id before submitting.
             #[must_use]
             pub fn derive(transaction: TransactionId, operation: u32, part: u32) -> Self {
                 let numbers = [operation.to_le_bytes(), part.to_le_bytes()];
@@ -133,38 +133,38 @@ macro_rules! item_id {
 }
 
 item_id!(
-    /// A pending payment. Text form `kjp1…`.
+    /// The id of a pending payment. Text form `kjp1…`.
     PendingId,
     "pending payment",
     "kjp"
 );
 item_id!(
-    /// A bundle that is collected on the ledger. Text form `kjb1…`.
+    /// The id of a bundle whose approvals are collected on the ledger. Text form `kjb1…`.
     BundleId,
     "bundle",
     "kjb"
 );
 item_id!(
-    /// A scheduled or standing payment. Text form `kjs1…`.
+    /// The id of a scheduled or recurring payment. Text form `kjs1…`.
     ScheduleId,
     "scheduled payment",
     "kjs"
 );
 item_id!(
-    /// An administrative act. Text form `kja1…`.
+    /// The id of an administrative action. Text form `kja1…`.
     ActId,
-    "administrative act",
+    "administrative action",
     "kja"
 );
 item_id!(
-    /// A claim that a reversal left on a wallet. Text form `kjc1…`.
+    /// The id of a claim that a reversal left on a wallet. Text form `kjc1…`.
     ClaimId,
     "claim",
     "kjc"
 );
 
 bech32_id!(
-    /// A netting of some members in a token. Text form `kjn1…`.
+    /// The id of a netting among a set of members in one token. Text form `kjn1…`.
     NettingId,
     "netting",
     "kjn"
@@ -203,11 +203,11 @@ macro_rules! hash_id {
 }
 
 hash_id!(
-    /// The digest of a genesis: names the ledger in everything that is signed.
+    /// The digest of a genesis. It binds everything that is signed to one ledger.
     ChainId
 );
 hash_id!(
-    /// The digest of a transaction's body: what its author signs.
+    /// The digest of a transaction's body, which its author signs.
     TransactionId
 );
 
@@ -230,18 +230,18 @@ macro_rules! numbered_id {
 }
 
 numbered_id!(
-    /// A currency or asset: the position of its creation, counted from 1 (the first token of the
-    /// genesis).
+    /// The id of a currency or asset, assigned in order of creation. The first token of the genesis
+    /// is 1.
     TokenId
 );
 numbered_id!(
-    /// A table or view that users define: the position of its creation, counted from 1.
+    /// The id of a user-defined table or view, assigned in order of creation from 1.
     RelationId
 );
 
 impl UserId {
-    /// The id of the user that `access` and `number` define on `chain`. `number` lets one set of
-    /// keys hold several users.
+    /// Derives the id of the user that `access` and `number` define on `chain`. `number` lets one
+    /// set of keys control several users.
     #[must_use]
     pub fn derive(chain: ChainId, access: &Access, number: u64) -> Self {
         let access = codec::to_bytes(access);
@@ -250,14 +250,14 @@ impl UserId {
 }
 
 impl WalletId {
-    /// The id of the `number`-th wallet of `owner` on `chain`.
+    /// Derives the id of wallet `number` of `owner` on `chain`.
     #[must_use]
     pub fn derive(chain: ChainId, owner: UserId, number: u64) -> Self {
         Self(first_16(hash::digest(TAG_WALLET, &[&chain.0.0, &owner.0, &number.to_le_bytes()])))
     }
 }
 
-/// The first half of a digest: an id.
+/// Truncates a digest to a 16-byte id.
 pub(crate) fn first_16(hash: Hash) -> [u8; 16] {
     let mut id = [0u8; 16];
     id.iter_mut().zip(hash.0).for_each(|(to, from)| *to = from);
@@ -289,7 +289,7 @@ mod tests {
         let last = wrong.pop().expect("not empty");
         wrong.push(if last == 'q' { 'p' } else { 'q' });
         assert!(matches!(wrong.parse::<WalletId>(), Err(ParseIdError::Mistyped { .. })));
-        assert!(matches!(text.parse::<UserId>(), Err(ParseIdError::OtherKind { .. })));
+        assert!(matches!(text.parse::<UserId>(), Err(ParseIdError::WrongKind { .. })));
     }
 
     #[test]

@@ -1,10 +1,12 @@
-//! Is a text well-formed JSON (RFC 8259)? Replicas must agree for ever, so this is written down
-//! here and does not change with a library. Nesting is bounded; numbers are looked at as text only.
+//! JSON syntax validation (RFC 8259).
+//!
+//! Replicas must always agree on the result, so it is implemented here and cannot change with a
+//! library upgrade. Nesting depth is bounded, and numbers are checked only for syntax.
 
-/// Deepest nesting of arrays and objects.
+/// Maximum nesting depth of arrays and objects.
 pub const JSON_DEPTH_MAX: usize = 64;
 
-/// Is `text` one JSON value, nested at most [`JSON_DEPTH_MAX`] deep?
+/// Returns whether `text` is exactly one JSON value, nested at most [`JSON_DEPTH_MAX`] deep.
 #[must_use]
 pub fn is_well_formed(text: &str) -> bool {
     let mut reader = Reader { rest: text.as_bytes(), open: Vec::new() };
@@ -13,7 +15,7 @@ pub fn is_well_formed(text: &str) -> bool {
 
 struct Reader<'a> {
     rest: &'a [u8],
-    /// The brackets that close what is open.
+    /// Stack of the closing brackets of the open arrays and objects.
     open: Vec<u8>,
 }
 
@@ -50,7 +52,8 @@ impl Reader<'_> {
     fn document(&mut self) -> Option<()> {
         loop {
             self.skip_space();
-            // True when a value has ended, false when another must follow at once.
+            // `value` returns `true` for a complete value, and `false` after opening a non-empty
+            // container.
             if self.value()? && !self.after_value()? {
                 self.skip_space();
                 return self.rest.is_empty().then_some(());
@@ -88,7 +91,7 @@ impl Reader<'_> {
         Some(false)
     }
 
-    /// After a value: closes what ends; true when another value follows.
+    /// Consumes closing brackets after a value. Returns `true` if another value follows.
     fn after_value(&mut self) -> Option<bool> {
         while let Some(close) = self.open.last().copied() {
             self.skip_space();
@@ -109,7 +112,7 @@ impl Reader<'_> {
         Some(false)
     }
 
-    /// `"name" :`
+    /// Consumes `"name" :`.
     fn name(&mut self) -> Option<()> {
         self.string()?;
         self.skip_space();
@@ -175,7 +178,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn json_is_told_from_what_only_looks_like_it() {
+    fn accepts_valid_and_rejects_malformed_json() {
         for good in [
             "null",
             " -0.5e+10 ",
@@ -216,9 +219,9 @@ mod tests {
     }
 
     proptest! {
-        /// Against a reader of another author, on texts of the bytes that matter.
+        /// Differential test against `serde_json`, on strings of JSON's significant characters.
         #[test]
-        fn it_agrees_with_a_library(text in "[\\[\\]{}\",: 0-9eE+.tfn\\\\u-]{0,14}|(\\[|\\{\"a\":|1|,|\\]|\\}| |\"\"|null){0,12}") {
+        fn agrees_with_serde_json(text in "[\\[\\]{}\",: 0-9eE+.tfn\\\\u-]{0,14}|(\\[|\\{\"a\":|1|,|\\]|\\}| |\"\"|null){0,12}") {
             let library = serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok();
             prop_assert_eq!(is_well_formed(&text), library, "{}", text);
         }

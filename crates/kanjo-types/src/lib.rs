@@ -1,10 +1,11 @@
-//! The words of a Kanjo ledger: ids, amounts, keys, transactions, records, blocks, genesis.
+//! Core data types of a Kanjo ledger: ids, amounts, keys, transactions, records, blocks and the
+//! genesis.
 //!
-//! Every other crate speaks in these types. They are plain data with one canonical binary encoding
-//! (Borsh), one hash for each meaning (SHA-256 with a domain tag, [`hash::Tag`]), and one readable
-//! form (JSON through serde). Nothing here does I/O, reads a clock or draws randomness.
+//! The types are plain data with one canonical binary encoding (Borsh), domain-separated hashes
+//! (SHA-256 with a [`hash::Tag`]) and one human-readable form (JSON through serde). The crate does
+//! no I/O and uses no clock or randomness.
 //!
-//! # Place in the flow
+//! # Crate dependencies
 //! ```text
 //! kanjo-types ◄── kanjo-proof ◄── kanjo-ledger ◄── kanjo-node ──► kanjo-store
 //!      ▲                                               │  ▲
@@ -12,16 +13,16 @@
 //!                        ▲                                │
 //!                   kanjo-client ◄──────── kanjo ─────────┘
 //! ```
-//! An arrow points to what is depended on. `kanjo-store` depends on no other Kanjo crate; the node
-//! joins it with the ledger.
+//! Arrows point to dependencies. `kanjo-store` depends on no other Kanjo crate; the node connects
+//! it to the ledger.
 //!
 //! # Invariants
-//! - Equal values have equal bytes and equal bytes have equal values: [`codec::from_bytes`] refuses
-//!   trailing bytes, and every variable-size field has a bound that
-//!   [`transaction::TransactionBody::check_shape`] states.
-//! - Whatever is signed is a 32-byte digest with a domain tag, so that a signature made for one
-//!   purpose can't be used for another.
-//! - Ed25519 follows ZIP 215, alone and in batches alike ([`signature`]).
+//! - The encoding is canonical: values are equal exactly when their bytes are.
+//!   [`codec::from_bytes`] rejects trailing bytes, and [`transaction::TransactionBody::validate`]
+//!   bounds every variable-size field.
+//! - Every signed message is a 32-byte digest with a domain tag, so a signature for one purpose
+//!   cannot be reused for another.
+//! - Ed25519 verification follows ZIP 215, for single signatures and batches alike ([`signature`]).
 #![forbid(unsafe_code)]
 
 pub mod access;

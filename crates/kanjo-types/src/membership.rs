@@ -1,15 +1,15 @@
-//! Who makes up the cluster: members, their keys and their standing, epoch by epoch.
+//! Cluster membership: the members, their keys and their status in each epoch.
 //!
-//! A [`Membership`] is a row of the ledger, one for each epoch, and it is whole: whoever holds the
-//! row of an epoch can check every certificate of that epoch (mission M11, C8). Epoch 0 is the
-//! genesis's and has no row. The row of epoch e + 1 is made in a block that the voters of epoch e
-//! certify, and it counts for all blocks above that one.
+//! Each epoch has one self-contained [`Membership`] row in the ledger, which is enough to verify
+//! every certificate of that epoch. Epoch 0 is defined by the genesis and has no row. The row of
+//! epoch e + 1 is created in a block that the voters of epoch e certify, and it applies to the
+//! blocks above that one.
 //!
 //! # Invariants
-//! - A member keeps its number (its place in [`Membership::members`]) for ever; votes and headers
-//!   name it by that number.
-//! - There is at least one voter that executes.
-//! - A certificate takes more than half of the voters, and at least one that executes.
+//! - A member's number (its index in [`Membership::members`]) never changes. Votes and headers
+//!   refer to members by number.
+//! - At least one voter is an executor.
+//! - A certificate needs a majority of the voters, including at least one executor.
 
 use crate::PublicKey;
 use crate::block::{Certificate, Vote, vote_digest};
@@ -24,14 +24,14 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Most members of a cluster, those included that left.
+/// Maximum number of members of a cluster, including former members.
 pub const MEMBERS_MAX: usize = 1_024;
-/// Most measurements that are allowed at one time.
+/// Maximum number of measurements allowed at the same time.
 pub const MEASUREMENTS_MAX: usize = 16;
-/// Most bytes of a name, an address or a reason.
+/// Maximum length of a name, address or reason, in bytes.
 pub const MEMBER_TEXT_MAX: usize = 128;
 
-/// What a member does.
+/// The kind of a member.
 #[derive(
     Clone,
     Copy,
@@ -46,54 +46,55 @@ pub const MEMBER_TEXT_MAX: usize = 128;
 )]
 #[serde(rename_all = "snake_case")]
 pub enum MemberKind {
-    /// Orders, executes, and vouches for results.
+    /// Replicates the log, executes blocks and certifies their results.
     #[default]
     Executor,
-    /// Orders and stores the log, and holds no balances: its vote says that a block is the
-    /// committed one at its height, nothing about results.
+    /// Replicates the log but holds no ledger state. Its vote attests that a block is the one
+    /// committed at its height, not that the results are correct.
     Witness,
 }
 
-/// How a member stands.
+/// The status of a member.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum MemberStatus {
-    /// Its votes count.
+    /// The member's votes count.
     Voting,
-    /// Admitted, and not voting yet: it follows until it asks for its vote.
+    /// Admitted but not voting yet. The member replicates the log until it requests its vote.
     Standby,
-    /// It stopped as planned; it comes back by itself.
+    /// Shut down gracefully. The member rejoins automatically.
     Left,
-    /// A majority could not reach it; it comes back by itself.
+    /// Unreachable for a majority of the voters. The member rejoins automatically.
     Ejected,
-    /// It voted for another result, or its integrity failed; only governors readmit it.
+    /// Quarantined after voting for a wrong result or failing an integrity check. Only governors
+    /// can readmit the member.
     Doubted,
-    /// Governors took it out, for good.
+    /// Permanently removed by the governors.
     Removed,
 }
 
-/// Registers that a TPM has.
+/// Number of platform configuration registers (PCRs) in a TPM.
 pub const REGISTERS_MAX: usize = 24;
 
-/// What vouches for a sentinel, as it was seen when the node was admitted: what its evidence is
-/// compared with. It is no secret.
+/// The public identity of a sentinel's attestor, pinned when the node was admitted. Attestation
+/// reports are verified against it.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Attestor {
-    /// Files: proves nothing against whoever owns the machine.
+    /// A key stored in a file, which gives no protection against the machine's owner.
     Software {
-        /// Ed25519 key that it signs with.
+        /// Ed25519 attestation key.
         #[serde(with = "hex::serde")]
         key: [u8; 32],
     },
     /// A TPM 2.0.
     Tpm2 {
-        /// Its attestation key on P-256: x, then y.
+        /// P-256 attestation key: x, then y.
         #[serde(with = "hex::serde")]
         key: [u8; 64],
-        /// What its registers must hold, by ascending number.
+        /// The expected PCR values, in ascending order of register number.
         registers: Vec<Register>,
     },
 }
@@ -102,14 +103,14 @@ pub enum Attestor {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Register {
-    /// 0 … 23.
+    /// Register number: 0 … 23.
     pub number: u8,
-    /// In the SHA-256 bank.
+    /// Value in the SHA-256 bank.
     pub value: Hash,
 }
 
 impl Attestor {
-    /// As in options and evidence.
+    /// Returns the name used in command-line options and attestation reports.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -132,35 +133,36 @@ impl Attestor {
     }
 }
 
-/// What a node is to the cluster: the content of its certificate.
+/// The identity of a node in the cluster: its name, keys and addresses.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeCertificate {
-    /// For people; unique.
+    /// Unique human-readable name.
     pub name: String,
     /// Executor or witness.
     #[serde(default)]
     pub kind: MemberKind,
-    /// Ed25519 key of its sentinel.
+    /// Ed25519 key of the node's sentinel.
     #[serde(with = "hex::serde")]
     pub vote_key: [u8; 32],
-    /// X25519 key of its links to other nodes.
+    /// X25519 key for connections to other nodes.
     #[serde(with = "hex::serde")]
     pub link_key: [u8; 32],
-    /// `host:port` of its links to other nodes.
+    /// `host:port` for connections from other nodes.
     pub address: String,
-    /// URL of its API.
+    /// URL of the node's HTTP API.
     pub api: String,
-    /// What vouches for its sentinel. Without it nobody can tell whose word its evidence is.
+    /// The attestor of the node's sentinel. Without it, attestation reports cannot be attributed to
+    /// the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attestor: Option<Attestor>,
 }
 
 impl NodeCertificate {
-    /// Checks texts and keys: every key must be one that a single party can hold.
+    /// Validates the text fields and keys. Weak keys, which anyone could use, are rejected.
     ///
     /// # Errors
-    /// The refusal and the field that caused it.
+    /// Returns the refusal and the offending field.
     pub fn check(&self) -> Result<(), (Refusal, &'static str)> {
         let texts = [(&self.name, "name"), (&self.address, "address"), (&self.api, "api")];
         for (text, field) in texts {
@@ -181,55 +183,55 @@ impl NodeCertificate {
         Ok(())
     }
 
-    /// What an answer to a challenge covers.
+    /// Returns the hash that responses to integrity challenges cover.
     #[must_use]
     pub fn hash(&self, chain: ChainId) -> Hash {
         hash::digest(TAG_MEMBER, &[&chain.0.0, &codec::to_bytes(self)])
     }
 }
 
-/// A member and how it stands.
+/// A member and its status.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct Member {
     /// Keys and addresses.
     pub certificate: NodeCertificate,
-    /// How it stands.
+    /// The member's status.
     pub status: MemberStatus,
-    /// Since which epoch it stands so.
+    /// The epoch since which the member has had this status.
     pub since_epoch: u64,
-    /// Why; empty when nothing needs saying.
+    /// The reason for the status; may be empty.
     pub reason: String,
 }
 
 impl Member {
-    /// Do its votes count?
+    /// Returns whether the member's votes count.
     #[must_use]
     pub fn votes(&self) -> bool {
         self.status == MemberStatus::Voting
     }
 
-    /// Does it execute what it votes for?
+    /// Returns whether the member is an executor.
     #[must_use]
     pub fn executes(&self) -> bool {
         self.certificate.kind == MemberKind::Executor
     }
 }
 
-/// A program that nodes may run.
+/// A binary that nodes may run.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Measurement {
-    /// SHA-256 of the program file.
+    /// SHA-256 of the executable file.
     pub program: Hash,
-    /// For people: version, who built it.
+    /// Free-form description, such as the version and who built it.
     pub note: String,
 }
 
 impl Measurement {
-    /// Checks the note.
+    /// Validates the note.
     ///
     /// # Errors
-    /// The refusal and the field that caused it.
+    /// Returns the refusal and the offending field.
     pub fn check(&self) -> Result<(), (Refusal, &'static str)> {
         check_text(&self.note, "note")
     }
@@ -239,80 +241,78 @@ impl Measurement {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Membership {
-    /// Which epoch; 0 is the genesis's.
+    /// The epoch; 0 is the genesis membership.
     pub epoch: u64,
-    /// Hash links; version 1, no previous version: each epoch has a row of its own.
+    /// Hash links. Each epoch has its own row, so this is version 1 with no previous version.
     pub links: Links,
-    /// The block that made it; it counts above.
+    /// Height of the block that created this membership. It applies to the blocks above.
     pub height: u64,
-    /// All members there ever were; a member's number is its place.
+    /// All current and former members, indexed by member number.
     pub members: Vec<Member>,
-    /// Programs that nodes may run; when empty, none is checked.
+    /// The binaries that nodes may run. If empty, binaries are not checked.
     pub measurements: Vec<Measurement>,
 }
 
 crate::compiled_once!(Membership);
 
-/// Who stands behind a certificate.
+/// The signers of a verified certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Vouched {
-    /// Names of the voters whose votes were checked, by ascending number.
+pub struct CertificateSigners {
+    /// Names of the voters whose votes were verified, in ascending order of member number.
     pub signed_by: Vec<String>,
-    /// How many of them executed the block.
+    /// Number of signers that executed the block.
     pub executors: usize,
-    /// How many voters the epoch has.
+    /// Number of voters in the epoch.
     pub voters: usize,
 }
 
-/// A certificate that does not certify.
+/// An error in verifying a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
-    /// Of another epoch.
-    #[error(
-        "the certificate is of membership epoch {found}, the membership at hand is epoch {known}"
-    )]
+    /// The certificate is from a different epoch.
+    #[error("the certificate is from epoch {found}, but the membership is from epoch {known}")]
     Epoch {
-        /// The certificate's.
+        /// Epoch of the certificate.
         found: u64,
-        /// That of the membership it is checked against.
+        /// Epoch of the membership that it was verified against.
         known: u64,
     },
-    /// Fewer votes than more than half.
+    /// The votes are not a majority.
     #[error("{found} votes; the quorum is {needed}")]
     NotEnoughVotes {
-        /// Votes there must be.
+        /// Required number of votes.
         needed: usize,
-        /// Votes there are.
+        /// Actual number of votes.
         found: usize,
     },
-    /// Not ascending, or twice.
-    #[error("the vote of voter {0} is out of order or there twice")]
+    /// A vote is out of order or duplicated.
+    #[error("the vote of voter {0} is out of order or duplicated")]
     VoteOrder(u16),
-    /// Not a voter of the epoch.
-    #[error("voter {voter} is none of the {voters} voters of this epoch")]
+    /// A vote is from a member that is not a voter in this epoch.
+    #[error("voter {voter} is not one of the {voters} voters of this epoch")]
     UnknownVoter {
-        /// Which number.
+        /// Member number in the vote.
         voter: u16,
-        /// How many voters there are.
+        /// Number of voters in the epoch.
         voters: usize,
     },
     /// Only witnesses signed.
-    #[error("only witnesses signed; at least one voter that executed the block must")]
+    #[error("only witnesses signed; at least one signer must be an executor")]
     NoExecutor,
-    /// A wrong signature.
+    /// A vote's signature is invalid.
     #[error("the signature of voter {0} is wrong")]
     BadVote(u16),
 }
 
-/// More than half of `voters`.
+/// Returns the smallest strict majority of `voters`.
 const fn quorum_of(voters: usize) -> usize {
     voters / 2 + 1
 }
 
 impl Membership {
-    /// The membership that a genesis defines: epoch 0.
+    /// Returns the membership of epoch 0, which the genesis defines.
     #[must_use]
-    pub fn of_genesis(genesis: &Genesis) -> Self {
+    pub fn from_genesis(genesis: &Genesis) -> Self {
         let members = genesis.voters.iter().map(|voter| Member {
             certificate: voter.certificate(),
             status: MemberStatus::Voting,
@@ -328,69 +328,71 @@ impl Membership {
         }
     }
 
-    /// The member with this number.
+    /// Returns the member with this number.
     #[must_use]
     pub fn member(&self, number: u16) -> Option<&Member> {
         self.members.get(usize::from(number))
     }
 
-    /// The number of the member with this name.
+    /// Returns the number of the member with this name.
     #[must_use]
     pub fn number_of(&self, name: &str) -> Option<u16> {
-        let place = self.members.iter().position(|member| member.certificate.name == name)?;
-        u16::try_from(place).ok()
+        let index = self.members.iter().position(|member| member.certificate.name == name)?;
+        u16::try_from(index).ok()
     }
 
-    /// Members by number.
+    /// Iterates over all members with their numbers.
     pub fn numbered(&self) -> impl Iterator<Item = (u16, &Member)> {
         (0u16..).zip(&self.members)
     }
 
-    /// Those whose votes count, by number.
+    /// Iterates over the voting members with their numbers.
     pub fn voters(&self) -> impl Iterator<Item = (u16, &Member)> {
         self.numbered().filter(|(_, member)| member.votes())
     }
 
-    /// Could those of the other voters who are `there` make blocks final if `member` left?
+    /// Returns whether the other voters that are `reachable` could finalize blocks if `member`
+    /// left.
     #[must_use]
-    pub fn goes_on_without(&self, member: u16, there: &BTreeSet<u16>) -> bool {
+    pub fn has_quorum_without(&self, member: u16, reachable: &BTreeSet<u16>) -> bool {
         let others = || self.voters().filter(|(number, _)| *number != member);
-        let present = || others().filter(|(number, _)| there.contains(number));
+        let present = || others().filter(|(number, _)| reachable.contains(number));
         present().count() >= quorum_of(others().count())
             && present().any(|(_, member)| member.executes())
     }
 
-    /// Votes needed for a certificate: 50 % + 1 (mission M3, C8).
+    /// Returns the number of votes that a certificate needs: a strict majority of the voters.
     #[must_use]
     pub fn quorum(&self) -> usize {
         quorum_of(self.voters().count())
     }
 
-    /// Those of `down` whose ejection makes the quorum smaller; nothing when it would not (mission
-    /// M3: 4 → 3, 5 → 3, not 3 → 2), or when those who are left can't decide it.
+    /// Returns the voters in `down` if ejecting them lowers the quorum (4 → 3 voters or 5 → 3, but
+    /// not 3 → 2). Returns none if it does not, or if the remaining voters lack a quorum or an
+    /// executor.
     #[must_use]
     pub fn ejectable(&self, down: &BTreeSet<u16>) -> Vec<u16> {
-        let (gone, left): (Vec<_>, Vec<_>) =
+        let (ejected, remaining): (Vec<_>, Vec<_>) =
             self.voters().partition(|(number, _)| down.contains(number));
-        let lowers = quorum_of(left.len()) < self.quorum();
-        let is_executed = left.iter().any(|(_, member)| member.executes());
-        if !lowers || !is_executed || left.len() < self.quorum() {
+        let lowers = quorum_of(remaining.len()) < self.quorum();
+        let has_executor = remaining.iter().any(|(_, member)| member.executes());
+        if !lowers || !has_executor || remaining.len() < self.quorum() {
             return Vec::new();
         }
-        gone.into_iter().map(|(number, _)| number).collect()
+        ejected.into_iter().map(|(number, _)| number).collect()
     }
 
-    /// May a node run this program?
+    /// Returns whether nodes may run the binary with this hash.
     #[must_use]
     pub fn allows(&self, program: &Hash) -> bool {
         self.measurements.is_empty()
             || self.measurements.iter().any(|measurement| measurement.program == *program)
     }
 
-    /// Checks one vote for a header: a voter's, and rightly signed.
+    /// Verifies that a vote for a header comes from a voter and is correctly signed.
     ///
     /// # Errors
-    /// [`CertificateError::UnknownVoter`] or [`CertificateError::BadVote`].
+    /// Returns [`CertificateError::UnknownVoter`] or [`CertificateError::BadVote`].
     pub fn check_vote(
         &self,
         height: u64,
@@ -408,17 +410,17 @@ impl Membership {
         Ok(member)
     }
 
-    /// Checks a certificate over a header.
+    /// Verifies a certificate for a header.
     ///
     /// # Errors
-    /// The first thing wrong, in this order: epoch, number of votes, their order, the voters and
-    /// signatures by vote, an executor among them.
+    /// Returns the first failure, in this order: epoch, number of votes, their order, voter and
+    /// signature of each vote, presence of an executor.
     pub fn check(
         &self,
         height: u64,
         header: &Hash,
         certificate: &Certificate,
-    ) -> Result<Vouched, CertificateError> {
+    ) -> Result<CertificateSigners, CertificateError> {
         if certificate.epoch != self.epoch {
             let (found, known) = (certificate.epoch, self.epoch);
             return Err(CertificateError::Epoch { found, known });
@@ -443,50 +445,50 @@ impl Membership {
         if executors == 0 {
             return Err(CertificateError::NoExecutor);
         }
-        Ok(Vouched { signed_by, executors, voters: self.voters().count() })
+        Ok(CertificateSigners { signed_by, executors, voters: self.voters().count() })
     }
 }
 
-/// A change of the membership by governors.
+/// A membership change that the governors order.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case", deny_unknown_fields)]
 pub enum MembershipChange {
-    /// Admits a node; it follows as standby until it asks for its vote.
+    /// Admits a node, which stays on standby until it requests its vote.
     Admit {
         /// Keys and addresses.
         certificate: Box<NodeCertificate>,
     },
-    /// Takes a member out for good.
+    /// Removes a member permanently.
     Remove {
-        /// Which.
+        /// Member number.
         member: u16,
-        /// Why.
+        /// The reason for the removal.
         reason: String,
     },
-    /// Lets a doubted member back as standby.
+    /// Returns a quarantined member to standby.
     Readmit {
-        /// Which.
+        /// Member number.
         member: u16,
-        /// What was found and mended.
+        /// The cause that was found and fixed.
         reason: String,
     },
-    /// Allows a program.
+    /// Adds a binary to the allow-list.
     Allow {
-        /// Which.
+        /// The binary.
         measurement: Measurement,
     },
-    /// Allows a program no more.
+    /// Removes a binary from the allow-list.
     Disallow {
-        /// SHA-256 of the program file.
+        /// SHA-256 of the executable file.
         program: Hash,
     },
 }
 
 impl MembershipChange {
-    /// Checks texts and keys.
+    /// Validates the text fields and keys.
     ///
     /// # Errors
-    /// The refusal and the field that caused it.
+    /// Returns the refusal and the offending field.
     pub fn check(&self) -> Result<(), (Refusal, &'static str)> {
         match self {
             Self::Admit { certificate } => certificate.check(),
@@ -506,57 +508,59 @@ fn check_text(text: &str, field: &'static str) -> Result<(), (Refusal, &'static 
     Ok(())
 }
 
-/// What members say about themselves or each other; the ledger checks their signatures.
+/// A status change that members request for themselves or for others. The ledger verifies their
+/// signatures.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Notice {
-    /// A voter stops as planned. Signed by itself.
+    /// A voter shuts down gracefully. Signed by that voter.
     Leave {
-        /// Which.
+        /// Member number.
         member: u16,
     },
-    /// A standby, or one that left or was ejected, is up to date and votes again. Signed by itself.
+    /// A member that is on standby, left or was ejected has caught up and votes again. Signed by
+    /// that member.
     Return {
-        /// Which.
+        /// Member number.
         member: u16,
     },
-    /// Voters that could not be reached for the set time. Signed by a majority of the voters, the
-    /// ejected ones not among them.
+    /// Ejects voters that were unreachable for the configured time. Signed by a majority of the
+    /// voters, which must not include the ejected ones.
     Eject {
-        /// Which, ascending.
+        /// Member numbers, in ascending order.
         members: Vec<u16>,
     },
-    /// A voter signed another header than the certified one at a height, of this epoch. Its own
-    /// vote is the evidence; signed by nobody else.
+    /// Quarantines a voter that signed a header other than the certified one at a height of this
+    /// epoch. Its own vote is the proof, so no other signature is needed.
     Doubt {
         /// The height.
         height: u64,
-        /// The header it voted for.
+        /// Hash of the header that the voter signed.
         voted: Hash,
-        /// Its vote.
+        /// The conflicting vote.
         vote: Vote,
-        /// The header that was certified.
+        /// Hash of the certified header.
         certified: Hash,
-        /// By whom.
+        /// The certificate of that header.
         certificate: Certificate,
     },
 }
 
-/// A member's signature under a notice.
+/// A member's signature on a notice.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(deny_unknown_fields)]
-pub struct Statement {
-    /// Who signs.
+pub struct NoticeSignature {
+    /// Member number of the signer.
     pub member: u16,
-    /// Ed25519 signature of its sentinel over [`notice_digest`].
+    /// Ed25519 signature of the member's sentinel over [`notice_digest`].
     #[serde(with = "hex::serde")]
     pub signature: [u8; 64],
 }
 
-/// What a member signs for a notice. The epoch makes it good once: every notice that is taken
-/// begins a new epoch.
+/// Returns the digest that a member signs for a notice. Including the epoch prevents replay,
+/// because every accepted notice starts a new epoch.
 #[must_use]
 pub fn notice_digest(chain: ChainId, epoch: u64, notice: &Notice) -> Hash {
     let parts: [&[u8]; 3] = [&chain.0.0, &epoch.to_le_bytes(), &codec::to_bytes(notice)];

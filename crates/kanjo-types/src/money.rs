@@ -1,5 +1,5 @@
-//! What the operations of the rules of money carry: conditions, legs, schedules, administrative
-//! acts and the evidence for reversals.
+//! Payloads of the money and governance operations: conditions, legs, schedules, administrative
+//! actions and reversal proofs.
 
 use crate::access::Access;
 use crate::amount::Amount;
@@ -9,97 +9,98 @@ use crate::id::{RelationId, TokenId, TransactionId, UserId, WalletId};
 use crate::outcome::Refusal;
 use crate::policy::{CLASSES_MAX, Policy};
 use crate::record::{Record, RowKey, TransactionRecord};
-use crate::shape::{Field, Flaw, Shape};
+use crate::shape::{FieldResult, ValidationError, ValidationResult};
 use crate::transaction::REFERENCE_BYTES_MAX;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Most parties beside the author.
+/// Maximum number of parties in addition to the author.
 pub const PARTIES_MAX: usize = 15;
-/// Most legs and most conditions of a bundle on the ledger.
+/// Maximum number of legs, and of conditions, in an on-ledger bundle.
 pub const LEGS_MAX: usize = 64;
-/// Most pending payments in a chain.
+/// Maximum number of pending payments in a chain.
 pub const CHAIN_MAX: usize = 64;
-/// Most holders of a role, and most guardians of a user.
+/// Maximum number of holders of a role or guardians of a user.
 pub const HOLDERS_MAX: usize = 16;
-/// Most roles granted when a token is created.
+/// Maximum number of roles granted when a token is created.
 pub const GRANTS_MAX: usize = 6;
-/// Most transactions in a reversal, those that are followed included.
+/// Maximum number of transactions in a reversal, including those in its trail.
 pub const ORIGINALS_MAX: usize = 256;
-/// Most wallets that one operation pays interest to.
+/// Maximum number of wallets that one operation pays interest to.
 pub const INTEREST_WALLETS_MAX: usize = 1_000;
-/// Shortest time between two dates, and between two tries, of a scheduled payment: the ledger makes
-/// them without being asked again, so they must stay rare.
+/// Minimum interval between two due dates or two retries of a scheduled payment. The ledger runs
+/// these on its own, so their rate must be limited.
 pub const INTERVAL_MIN_MS: u64 = 60_000;
-/// Most characters of a reason code.
+/// Maximum length of a reason code, in characters.
 pub const REASON_CODE_MAX: usize = 16;
-/// Most bytes of the name of an attribute.
+/// Maximum length of an attribute name, in bytes.
 pub const ATTRIBUTE_NAME_MAX: usize = 32;
 
-/// What must hold when its turn in the transaction comes; otherwise the whole transaction fails.
+/// A precondition, evaluated at its position in the transaction. If it does not hold, the whole
+/// transaction fails.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(tag = "if", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Condition {
-    /// The wallet holds at least this (without reserved money; an overdrawn wallet holds nothing).
+    /// The wallet's balance is at least `amount`. Reserved funds do not count, and an overdrawn
+    /// wallet has a balance of zero.
     BalanceAtLeast {
-        /// Which wallet.
+        /// The wallet.
         wallet: WalletId,
-        /// In which token.
+        /// The token.
         token: TokenId,
-        /// How much.
+        /// The minimum balance.
         amount: Amount,
     },
-    /// The wallet holds at most this (without reserved money).
+    /// The wallet's balance, excluding reserved funds, is at most `amount`.
     BalanceAtMost {
-        /// Which wallet.
+        /// The wallet.
         wallet: WalletId,
-        /// In which token.
+        /// The token.
         token: TokenId,
-        /// How much.
+        /// The maximum balance.
         amount: Amount,
     },
-    /// Before this transaction, the newest state of the wallet had this hash (zero: there was no
-    /// state).
+    /// Before this transaction, the wallet's latest state had this hash (zero if it had no state).
     StateIs {
-        /// Which wallet.
+        /// The wallet.
         wallet: WalletId,
-        /// In which token.
+        /// The token.
         token: TokenId,
         /// Hash of the wallet state.
         state: Hash,
     },
     /// The wallet is approved for the token.
     Approved {
-        /// Which wallet.
+        /// The wallet.
         wallet: WalletId,
-        /// For which token.
+        /// The token.
         token: TokenId,
     },
-    /// The block's time is at or after this.
+    /// The block's time is at or after `time_ms`.
     NotBefore {
         /// Ledger time, milliseconds since 1970-01-01 UTC.
         time_ms: u64,
     },
-    /// The block's time is at or before this.
+    /// The block's time is at or before `time_ms`.
     NotAfter {
         /// Ledger time, milliseconds since 1970-01-01 UTC.
         time_ms: u64,
     },
-    /// Before this transaction, a row had this record (zero: it was not there, or deleted).
+    /// Before this transaction, the row's record had this hash (zero if it was absent or deleted).
     RowIs {
-        /// Of which table.
+        /// The table.
         relation: RelationId,
-        /// Which row.
+        /// Key of the row.
         key: RowKey,
-        /// Hash of its record.
+        /// Hash of the row's record.
         hash: Hash,
     },
-    /// Before this transaction, the live rows of a table between two keys were these.
+    /// Before this transaction, the live rows of a table between two keys had this digest.
     RangeIs {
-        /// Of which table.
+        /// The table.
         relation: RelationId,
         /// First key.
         from: RowKey,
@@ -108,11 +109,12 @@ pub enum Condition {
         /// [`crate::row::range_digest`] of the rows.
         digest: Hash,
     },
-    /// Before this transaction, a relation had this record (zero: it was not there, or dropped).
+    /// Before this transaction, the relation's record had this hash (zero if it was absent or
+    /// dropped).
     RelationIs {
-        /// Which.
+        /// The table or view.
         relation: RelationId,
-        /// Hash of its record.
+        /// Hash of the relation's record.
         hash: Hash,
     },
 }
@@ -121,61 +123,61 @@ pub enum Condition {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Leg {
-    /// Which token.
+    /// The token.
     pub token: TokenId,
     /// Paying wallet; its owner must be a party.
     pub from: WalletId,
     /// Receiving wallet.
     pub to: WalletId,
-    /// How much.
+    /// The amount.
     pub amount: Amount,
-    /// What for, at most 64 bytes; public for ever.
+    /// Payment reference of at most 64 bytes. It is public and permanent.
     #[serde(default)]
     pub reference: String,
 }
 
-/// Most that a payment can be for that waits to be netted: sums of many still fit 127 bits.
+/// Maximum amount of a payment queued for netting, chosen so that sums of many fit in 127 bits.
 pub const WAITING_MAX: Amount = Amount(1 << 106);
 
-/// How often a standing payment is due.
+/// The period of a recurring payment.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
-pub enum Every {
-    /// Each so many milliseconds.
+pub enum Recurrence {
+    /// A fixed interval in milliseconds.
     Milliseconds(u64),
-    /// Each so many months, on the day of the month of the first date (the last day of shorter
-    /// months), UTC.
+    /// An interval in calendar months (UTC), on the day of the month of the first date, or on the
+    /// last day of a shorter month.
     Months(u16),
 }
 
-/// What a scheduled payment does when it can't be made at its time.
+/// The behaviour of a scheduled payment that cannot be paid when it is due.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum WhenShort {
-    /// Leaves this date out.
+pub enum OnInsufficientFunds {
+    /// Skips this due date.
     Skip,
-    /// Ends.
+    /// Ends the schedule.
     Stop,
-    /// Tries again after `after_ms`, at most `times` times for one date; then leaves it out.
+    /// Retries after `after_ms`, at most `times` times per due date, then skips that date.
     Retry {
-        /// Milliseconds to the next try.
+        /// Delay before the next attempt, in milliseconds.
         after_ms: u64,
-        /// Most tries after the first.
+        /// Maximum number of retries.
         times: u8,
     },
-    /// Waits to be netted with others ([`Operation::NetPayments`](crate::Operation::NetPayments)).
-    /// Only for a single date, and at most [`WAITING_MAX`].
+    /// Queues the payment for netting ([`Operation::NetPayments`](crate::Operation::NetPayments)).
+    /// Allowed only for one-off payments of at most [`WAITING_MAX`].
     Wait {
-        /// When not all that are netted can be paid, higher ones leave last.
+        /// If not all queued payments can settle, those with a higher priority are dropped last.
         priority: u8,
     },
 }
 
-/// What a user may do for a token, or for another user.
+/// A set of permissions over a token or over another user.
 #[derive(
     Clone,
     Copy,
@@ -191,25 +193,25 @@ pub enum WhenShort {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// Issues, redeems, pays interest.
+    /// Issues and redeems the token, and pays interest.
     Issuer,
     /// Freezes and unfreezes.
     Freezer,
     /// Reverses payments.
     Reverser,
-    /// Approves wallets, sets their class, credit limit and floor.
+    /// Approves wallets and sets their class, credit limit and floor.
     Approver,
-    /// Records findings.
+    /// Records audit results.
     Auditor,
     /// Changes the policy and the holders of roles.
     Governor,
-    /// Gives a user who lost its keys new ones.
+    /// Replaces the lost keys of a user.
     Guardian,
 }
 
 impl Role {
     /// The roles of a token, in order.
-    pub const OF_TOKENS: [Self; 6] = [
+    pub const TOKEN_ROLES: [Self; 6] = [
         Self::Issuer,
         Self::Freezer,
         Self::Reverser,
@@ -218,7 +220,7 @@ impl Role {
         Self::Governor,
     ];
 
-    /// The name, as in JSON.
+    /// Returns the role's name as it appears in JSON.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -233,7 +235,7 @@ impl Role {
     }
 }
 
-/// Of what a role is.
+/// The object that a role applies to.
 #[derive(
     Clone,
     Copy,
@@ -249,25 +251,26 @@ impl Role {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Scope {
-    /// Of a token.
+    /// A token.
     Token(TokenId),
-    /// Of a user: its guardians.
+    /// A user, for the guardian role.
     User(UserId),
 }
 
-/// Who holds a role, and how many of them must agree.
+/// The holders of a role and its approval threshold.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Grant {
-    /// Which role.
+    /// The role.
     pub role: Role,
-    /// 1 … [`HOLDERS_MAX`] users, ascending.
+    /// 1 … [`HOLDERS_MAX`] users, in ascending order.
     pub holders: Vec<UserId>,
-    /// How many of them must agree: 1 … their number. Two or more is maker and checker.
+    /// Number of holders who must approve an action: from 1 to the number of holders. Two or more
+    /// gives maker-checker approval.
     pub threshold: u8,
 }
 
-/// What is frozen.
+/// The target of a freeze.
 #[derive(
     Clone,
     Copy,
@@ -287,168 +290,169 @@ pub enum FreezeTarget {
     Wallet(WalletId),
     /// All wallets of a user.
     User(UserId),
-    /// Everything in the token.
+    /// All wallets in the token.
     Token,
 }
 
-/// Which payments a freeze stops.
+/// The direction of the payments that a freeze blocks.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
-    /// Those to the wallet.
+    /// Payments to the wallet.
     Incoming,
-    /// Those from the wallet.
+    /// Payments from the wallet.
     Outgoing,
-    /// Both.
+    /// Payments in both directions.
     Both,
 }
 
 impl Direction {
-    /// Does it stop payments to the wallet?
+    /// Returns whether payments to the wallet are blocked.
     #[must_use]
     pub fn stops_incoming(self) -> bool {
         matches!(self, Self::Incoming | Self::Both)
     }
 
-    /// Does it stop payments from the wallet?
+    /// Returns whether payments from the wallet are blocked.
     #[must_use]
     pub fn stops_outgoing(self) -> bool {
         matches!(self, Self::Outgoing | Self::Both)
     }
 }
 
-/// Why an administrative act is done.
+/// The justification of an administrative action.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Reason {
     /// 1 to 16 characters of `A`-`Z`, `0`-`9`, `_`, such as `COURT_ORDER`.
     pub code: String,
-    /// A file number or the like, at most 64 bytes; public for ever, so no personal data.
+    /// A case number or similar, of at most 64 bytes. It is public and permanent, so it must not
+    /// contain personal data.
     #[serde(default)]
     pub reference: String,
 }
 
-/// An administrative act.
+/// An administrative action, which requires a role.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(remote = "Self", tag = "act", rename_all = "snake_case", deny_unknown_fields)]
-pub enum Act {
-    /// Brings new money into being. Issuer.
+pub enum AdminAction {
+    /// Mints new money. Requires the issuer role.
     Issue {
-        /// Which token.
+        /// The token.
         token: TokenId,
-        /// Into which wallet.
+        /// The receiving wallet.
         to: WalletId,
-        /// How much.
+        /// The amount.
         amount: Amount,
     },
-    /// Takes money out of being, from a wallet of one of those who agree. Issuer.
+    /// Burns money from a wallet owned by one of the approving holders. Requires the issuer role.
     Redeem {
-        /// Which token.
+        /// The token.
         token: TokenId,
-        /// From which wallet.
+        /// The paying wallet.
         from: WalletId,
-        /// How much.
+        /// The amount.
         amount: Amount,
     },
-    /// Freezes. Freezer.
+    /// Freezes a wallet, a user or the token. Requires the freezer role.
     Freeze {
-        /// In which token.
+        /// The token.
         token: TokenId,
-        /// What.
+        /// The target to freeze.
         target: FreezeTarget,
-        /// Which payments.
+        /// The payments to block.
         direction: Direction,
-        /// Up to and including this ledger time; without end when absent.
+        /// Last ledger time at which the freeze applies; indefinite if absent.
         #[serde(default)]
         until_ms: Option<u64>,
     },
-    /// Ends a freeze. Freezer.
+    /// Lifts a freeze. Requires the freezer role.
     Unfreeze {
-        /// In which token.
+        /// The token.
         token: TokenId,
-        /// What.
+        /// The target to unfreeze.
         target: FreezeTarget,
     },
-    /// Sets what holds for one wallet. Approver.
+    /// Sets the terms of one wallet. Requires the approver role.
     SetTerms {
-        /// In which token.
+        /// The token.
         token: TokenId,
-        /// Which wallet.
+        /// The wallet.
         wallet: WalletId,
-        /// May it receive, where the token has an allow-list?
+        /// Whether the wallet may receive payments if the token has an allow-list.
         approved: bool,
-        /// Its class, below [`CLASSES_MAX`].
+        /// The wallet's class, below [`CLASSES_MAX`].
         #[serde(default)]
         class: u8,
-        /// How far it may be overdrawn.
+        /// Credit limit: the maximum overdraft.
         #[serde(default)]
         credit: Amount,
-        /// What must stay in it.
+        /// Minimum balance that must remain in the wallet.
         #[serde(default)]
         floor: Amount,
     },
-    /// Undoes what transactions did in a token (mission M5). Reverser. The operation brings their
-    /// evidence.
+    /// Undoes the effect of transactions in one token. The operation must carry their inclusion
+    /// proofs. Requires the reverser role.
     Reverse {
-        /// In which token.
+        /// The token.
         token: TokenId,
-        /// What is undone, newest first.
+        /// The transactions to undo, newest first.
         originals: Vec<TransactionId>,
-        /// Where the policy says to follow the money: the payments by which it moved on, oldest
-        /// first.
+        /// The onward payments to claw back, oldest first, if the policy follows spent funds.
         #[serde(default)]
         trail: Vec<TransactionId>,
     },
-    /// Changes the policy, within the charter. Governor.
+    /// Changes the policy within the limits of the charter. Requires the governor role.
     SetPolicy {
-        /// Of which token.
+        /// The token.
         token: TokenId,
-        /// The whole new policy.
+        /// The complete new policy.
         policy: Box<Policy>,
     },
-    /// Gives a role to others. Governor.
+    /// Reassigns a role. Requires the governor role.
     SetRole {
-        /// Of which token.
+        /// The token.
         token: TokenId,
-        /// Role, holders, threshold.
+        /// The role with its new holders and threshold.
         grant: Grant,
     },
-    /// Gives a user new keys. Guardians of that user, after a delay in which it may object.
+    /// Replaces a user's keys after a delay in which the user can veto. Requires that user's
+    /// guardians.
     Recover {
-        /// Which user.
+        /// The user.
         user: UserId,
-        /// Its new keys.
+        /// The new keys.
         access: Box<Access>,
     },
-    /// Records that a block was audited. Auditor.
+    /// Records that a block was audited. Requires the auditor role.
     Audit {
-        /// Whose auditor speaks.
+        /// The token whose auditor signs.
         token: TokenId,
         /// Height of the block.
         height: u64,
-        /// Hash of its header, as the auditor found it.
+        /// The header hash that the auditor found.
         header: Hash,
     },
 }
 
-crate::compiled_once!(Act);
+crate::compiled_once!(AdminAction);
 
-/// An act as ordered.
+/// A request to perform an administrative action.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Order {
-    /// What.
-    pub act: Act,
-    /// Why.
+pub struct ActionRequest {
+    /// The action.
+    pub act: AdminAction,
+    /// The justification.
     pub reason: Reason,
-    /// Until when others may agree, when more must.
+    /// Deadline for further approvals, if the role requires them.
     pub expires_ms: u64,
 }
 
-impl Act {
-    /// Which role it takes.
+impl AdminAction {
+    /// Returns the role that the action requires.
     #[must_use]
     pub fn role(&self) -> Role {
         match self {
@@ -462,7 +466,7 @@ impl Act {
         }
     }
 
-    /// Of what.
+    /// Returns the token or user that the action applies to.
     #[must_use]
     pub fn scope(&self) -> Scope {
         match self {
@@ -479,23 +483,23 @@ impl Act {
         }
     }
 
-    fn check_shape(&self) -> Shape {
+    fn validate(&self) -> ValidationResult {
         match self {
-            Self::Issue { amount, .. } | Self::Redeem { amount, .. } => Ok(positive(amount)?),
+            Self::Issue { amount, .. } | Self::Redeem { amount, .. } => Ok(check_positive(amount)?),
             Self::SetTerms { class, credit, floor, .. } => {
                 if usize::from(*class) >= CLASSES_MAX {
-                    return Err(Flaw::new(Refusal::InvalidTerms, "class"));
+                    return Err(ValidationError::new(Refusal::InvalidTerms, "class"));
                 }
                 if credit.0 > 0 && floor.0 > 0 {
-                    return Err(Flaw::new(Refusal::InvalidTerms, "floor"));
+                    return Err(ValidationError::new(Refusal::InvalidTerms, "floor"));
                 }
                 Ok(())
             }
             Self::Reverse { originals, trail, .. } => Ok(check_originals(originals, trail)?),
             Self::SetPolicy { policy, .. } => check_policy(policy),
-            Self::SetRole { grant, .. } => {
-                grant.check_of_token().map_err(|wrong| Flaw::from(wrong).within("grant"))
-            }
+            Self::SetRole { grant, .. } => grant
+                .check_token_role()
+                .map_err(|error| ValidationError::from(error).within("grant")),
             Self::Recover { access, .. } => {
                 Ok(access.check().map_err(|_| (Refusal::InvalidKeys, "access"))?)
             }
@@ -504,7 +508,7 @@ impl Act {
     }
 }
 
-fn check_originals(originals: &[TransactionId], trail: &[TransactionId]) -> Field {
+fn check_originals(originals: &[TransactionId], trail: &[TransactionId]) -> FieldResult {
     let distinct: BTreeSet<&TransactionId> = originals.iter().chain(trail).collect();
     if originals.is_empty()
         || originals.len() + trail.len() > ORIGINALS_MAX
@@ -515,35 +519,37 @@ fn check_originals(originals: &[TransactionId], trail: &[TransactionId]) -> Fiel
     Ok(())
 }
 
-pub(crate) fn positive(amount: &Amount) -> Field {
+pub(crate) fn check_positive(amount: &Amount) -> FieldResult {
     if amount.0 == 0 { Err((Refusal::ZeroAmount, "amount")) } else { Ok(()) }
 }
 
-pub(crate) fn check_reference(reference: &str) -> Field {
+pub(crate) fn check_reference(reference: &str) -> FieldResult {
     if reference.len() > REFERENCE_BYTES_MAX || reference.chars().any(char::is_control) {
         return Err((Refusal::InvalidReference, "reference"));
     }
     Ok(())
 }
 
-fn check_users(users: &[UserId], most: usize) -> bool {
-    (1..=most).contains(&users.len()) && users.is_sorted_by(|a, b| a < b)
+fn check_users(users: &[UserId], max: usize) -> bool {
+    (1..=max).contains(&users.len()) && users.is_sorted_by(|a, b| a < b)
 }
 
-/// Checks the parties of a bundle: 1 … [`PARTIES_MAX`], ascending and distinct.
-pub(crate) fn check_parties(parties: &[UserId], field: &'static str) -> Field {
+/// Validates the parties of a bundle: 1 … [`PARTIES_MAX`], distinct and in ascending order.
+pub(crate) fn check_parties(parties: &[UserId], field: &'static str) -> FieldResult {
     if check_users(parties, PARTIES_MAX) { Ok(()) } else { Err((Refusal::InvalidParties, field)) }
 }
 
-pub(crate) fn check_policy(policy: &Policy) -> Shape {
-    policy.check().map_err(|field| Flaw::new(Refusal::InvalidPolicy, field).within("policy"))
+pub(crate) fn check_policy(policy: &Policy) -> ValidationResult {
+    policy
+        .check()
+        .map_err(|field| ValidationError::new(Refusal::InvalidPolicy, field).within("policy"))
 }
 
 impl Grant {
-    /// Checks holders and threshold.
+    /// Validates the holders and the threshold.
     ///
     /// # Errors
-    /// The refusal and its field.
+    /// Returns the refusal and the offending field.
     pub fn check(&self) -> Result<(), (Refusal, &'static str)> {
         if !check_users(&self.holders, HOLDERS_MAX) {
             return Err((Refusal::InvalidRole, "holders"));
@@ -554,8 +560,9 @@ impl Grant {
         Ok(())
     }
 
-    /// As [`Grant::check`]; the guardians of a user have no role of a token.
-    pub(crate) fn check_of_token(&self) -> Field {
+    /// Validates like [`Grant::check`] and also rejects the guardian role, which tokens do not
+    /// have.
+    pub(crate) fn check_token_role(&self) -> FieldResult {
         if self.role == Role::Guardian {
             return Err((Refusal::InvalidRole, "role"));
         }
@@ -563,22 +570,22 @@ impl Grant {
     }
 }
 
-impl Order {
-    pub(crate) fn check(&self) -> Shape {
+impl ActionRequest {
+    pub(crate) fn check(&self) -> ValidationResult {
         let code = self.reason.code.as_bytes();
-        let fine = (1..=REASON_CODE_MAX).contains(&code.len())
+        let is_valid = (1..=REASON_CODE_MAX).contains(&code.len())
             && code.iter().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || *c == b'_');
-        if !fine {
-            return Err(Flaw::new(Refusal::InvalidReason, "reason.code"));
+        if !is_valid {
+            return Err(ValidationError::new(Refusal::InvalidReason, "reason.code"));
         }
         check_reference(&self.reason.reference)
-            .map_err(|wrong| Flaw::from(wrong).within("reason"))?;
-        self.act.check_shape().map_err(|flaw| flaw.within("act"))
+            .map_err(|wrong| ValidationError::from(wrong).within("reason"))?;
+        self.act.validate().map_err(|error| error.within("act"))
     }
 }
 
-impl Every {
-    pub(crate) fn check(self) -> Field {
+impl Recurrence {
+    pub(crate) fn check(self) -> FieldResult {
         match self {
             Self::Milliseconds(length) if length < INTERVAL_MIN_MS => {
                 Err((Refusal::InvalidSchedule, "every.milliseconds"))
@@ -589,8 +596,8 @@ impl Every {
     }
 }
 
-impl WhenShort {
-    pub(crate) fn check(self) -> Field {
+impl OnInsufficientFunds {
+    pub(crate) fn check(self) -> FieldResult {
         match self {
             Self::Retry { after_ms, times } if after_ms < INTERVAL_MIN_MS || times == 0 => {
                 Err((Refusal::InvalidSchedule, "when_short"))
@@ -600,38 +607,39 @@ impl WhenShort {
     }
 }
 
-/// What a transaction did, provable against the hash of its block's header: for reversals.
+/// Inclusion proof of a transaction's effects, verifiable against its block's header hash. A
+/// reversal carries one for each transaction.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(remote = "Self", deny_unknown_fields)]
-pub struct Evidence {
+pub struct ReversalEvidence {
     /// Header of the block.
     pub header: Header,
-    /// The transaction's record; it says the position.
+    /// The transaction record, which contains the position in the block.
     pub record: TransactionRecord,
-    /// What came of it.
+    /// The transaction's receipt.
     pub receipt: Receipt,
-    /// RFC 6962 path of the receipt, lowest first, among as many leaves as the header has
-    /// transactions.
+    /// RFC 6962 path of the receipt, lowest first. The tree has one leaf per transaction of the
+    /// block.
     pub path: Vec<Hash>,
-    /// All record versions it made, in order.
+    /// All record versions that the transaction created, in order.
     pub rows: Vec<Record>,
-    /// The versions before those wallet states and claims in `rows` that have one, in the same
+    /// The previous versions of the wallet states and claims in `rows` that have one, in the same
     /// order.
     pub before: Vec<Record>,
 }
 
-crate::compiled_once!(Evidence);
+crate::compiled_once!(ReversalEvidence);
 
-/// The commitment to a personal attribute: its name and value stay off the ledger together with the
-/// salt, and once these are deleted the commitment says nothing.
+/// Returns the salted commitment to a personal attribute. The value and the salt stay off the
+/// ledger; once they are deleted, the commitment reveals nothing.
 #[must_use]
 pub fn attribute_commitment(salt: &[u8; 32], name: &str, value: &str) -> Hash {
     let length = (name.len() as u64).to_le_bytes();
     hash::digest(TAG_ATTRIBUTE, &[salt, &length, name.as_bytes(), value.as_bytes()])
 }
 
-pub(crate) fn check_attribute_name(name: &str) -> Field {
-    let fine = (1..=ATTRIBUTE_NAME_MAX).contains(&name.len())
+pub(crate) fn check_attribute_name(name: &str) -> FieldResult {
+    let is_valid = (1..=ATTRIBUTE_NAME_MAX).contains(&name.len())
         && name.bytes().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'_');
-    if fine { Ok(()) } else { Err((Refusal::InvalidAttribute, "name")) }
+    if is_valid { Ok(()) } else { Err((Refusal::InvalidAttribute, "name")) }
 }

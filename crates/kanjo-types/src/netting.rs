@@ -1,34 +1,34 @@
-//! Netting on the ledger (mission H): who nets, what each member has, and the round under way.
+//! On-ledger records of netting: the members, their balances and the current round.
 //!
-//! What a member has is hidden: it stands as a commitment, whose meaning and proofs are in
-//! `kanjo-netting`. What all members have together is public and part of the token's supply.
-//! Messages and settlements are bytes here; `kanjo-netting` reads them.
+//! Each member's balance is confidential and stored as a commitment; `kanjo-netting` defines the
+//! commitments and their proofs. The total of all members is public and counts toward the token's
+//! supply. Messages and settlements are opaque bytes here, which `kanjo-netting` decodes.
 //!
-//! Payments that are public anyway and wait for money ([`crate::money::WhenShort::Wait`]) are
-//! netted without any of that; payers can limit what they pay then ([`NettingLimit`]).
+//! Public payments that are queued for lack of funds ([`crate::money::OnInsufficientFunds::Wait`])
+//! are netted without commitments. Payers can cap their net outflow with a [`NettingLimit`].
 
 use crate::access::PublicKey;
 use crate::amount::Amount;
 use crate::hash::{self, Hash, TAG_NETTING};
 use crate::id::{NettingId, ScheduleId, TokenId, UserId, WalletId, first_16};
 use crate::outcome::Refusal;
-use crate::shape::Field;
+use crate::shape::FieldResult;
 use crate::standing::Links;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Most members: a settlement among all of them must fit a transaction.
+/// Maximum number of members, so that a settlement among all of them fits in one transaction.
 pub const MEMBERS_MAX: usize = 128;
-/// Most bytes of a message: what a member owes and is owed, with all others.
+/// Maximum size of a message in bytes; enough for a member's obligations to and from all others.
 pub const MESSAGE_BYTES_MAX: usize = 65_536;
-/// Most messages of one member in a round.
+/// Maximum number of messages per member and round.
 pub const MESSAGES_MAX: u8 = 200;
-/// Most decimal places of a token that is netted: hidden amounts have 63 bits.
+/// Maximum decimal places of a netted token, because committed amounts have 63 bits.
 pub const DECIMALS_MAX: u8 = 8;
-/// Most waiting payments that are netted at once.
+/// Maximum number of queued payments netted in one operation.
 pub const NETTED_MAX: usize = 2_048;
-/// Longest round, in milliseconds: a day.
+/// Maximum duration of a round, in milliseconds: one day.
 pub const ROUND_MAX_MS: u64 = 86_400_000;
 
 /// A hidden amount: a Pedersen commitment on ristretto255. JSON form: 64 hexadecimal digits.
@@ -49,166 +49,169 @@ pub const ROUND_MAX_MS: u64 = 86_400_000;
 pub struct Commitment(#[serde(with = "crate::row::hexadecimal")] pub [u8; 32]);
 
 impl Commitment {
-    /// To zero, without blinding.
+    /// The commitment to zero with no blinding factor.
     pub const ZERO: Self = Self([0; 32]);
 }
 
-/// A member of a netting. Its place in the list is its number.
+/// A member of a netting. Its index in the member list is its number.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(deny_unknown_fields)]
 pub struct NettingMember {
-    /// Speaks for it on the ledger: posts, pays in, is paid out.
+    /// The ledger user who posts messages, deposits and withdraws for this member.
     pub user: UserId,
-    /// Signs what it owes and is owed (Ed25519).
+    /// Ed25519 key that signs the member's obligations.
     pub key: PublicKey,
-    /// Agrees on secrets with others (X25519). JSON form: 64 hexadecimal digits.
+    /// X25519 key for key agreement with other members. JSON form: 64 hexadecimal digits.
     #[serde(with = "crate::row::hexadecimal")]
     pub agreement: [u8; 32],
 }
 
-/// How long the parts of a round may take, in milliseconds.
+/// The time limits of a round's phases, in milliseconds.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(deny_unknown_fields)]
 pub struct NettingTimes {
-    /// For tallies.
+    /// Time limit for posting tallies.
     pub gathering_ms: u64,
-    /// For proofs, from the last change of what must be proven.
+    /// Time limit for posting proofs, counted from the last change to the statement to prove.
     pub proving_ms: u64,
-    /// From the opening until nothing can be settled any more; then the next round can open.
+    /// Time from the opening of a round to its settlement deadline, after which the next round can
+    /// open.
     pub round_ms: u64,
 }
 
-/// A netting and its newest round.
+/// A netting and its latest round.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct NettingRecord {
-    /// Which.
+    /// The netting id.
     pub id: NettingId,
     /// Version and hash links.
     pub links: Links,
-    /// In which token.
+    /// The token.
     pub token: TokenId,
-    /// Digest of context and members: what signatures between them are for.
+    /// Digest of the context and the members. Signatures between members are bound to it.
     pub roster: Hash,
-    /// Digest of what the members agreed on beside the ledger.
+    /// Digest of the members' off-ledger agreement.
     pub context: Hash,
-    /// How many members.
+    /// Number of members.
     pub members: u16,
-    /// How long rounds may take.
+    /// Time limits of each round.
     pub times: NettingTimes,
-    /// What all members have in it together.
+    /// Total funds of all members.
     pub held: Amount,
-    /// Rounds that were opened.
+    /// Number of rounds opened so far.
     pub round: u64,
-    /// Ledger time at which the newest one was.
+    /// Ledger time at which the latest round opened.
     pub opened_ms: u64,
-    /// Messages of each member in it.
+    /// Number of messages that each member has posted in the latest round.
     pub said: Vec<u8>,
-    /// Settlements so far.
+    /// Number of settlements so far.
     pub settled: u64,
-    /// Root over what the newest one settled; zero without one.
+    /// Root over the content of the latest settlement; zero if there is none.
     pub settlement: Hash,
 }
 
 impl NettingRecord {
-    /// Last ledger time at which the newest round can settle.
+    /// Returns the last ledger time at which the latest round can settle.
     #[must_use]
     pub fn until_ms(&self) -> u64 {
         self.opened_ms.saturating_add(self.times.round_ms)
     }
 
-    /// Is a round open at a ledger time?
+    /// Returns whether a round is open at the given ledger time.
     #[must_use]
     pub fn is_open(&self, time_ms: u64) -> bool {
         self.round > 0 && time_ms <= self.until_ms()
     }
 }
 
-/// How much of what a member owes another is settled.
+/// The settled part of one member's obligations to another.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
-pub struct Settled {
-    /// Number of the other member.
+pub struct SettledObligations {
+    /// Number of the creditor member.
     pub to: u16,
-    /// Obligations.
+    /// Number of settled obligations.
     pub count: u64,
-    /// Their sum, hidden.
+    /// Commitment to their sum.
     pub total: Commitment,
 }
 
-/// What a member has in a netting.
+/// A member's account in a netting.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct NettingAccount {
-    /// In which netting.
+    /// The netting.
     pub netting: NettingId,
-    /// Its number.
+    /// The member's number.
     pub number: u16,
     /// Version and hash links.
     pub links: Links,
-    /// Its user and keys.
+    /// The member's user and keys.
     pub member: NettingMember,
-    /// Its money, hidden.
+    /// Commitment to the member's balance.
     pub balance: Commitment,
-    /// What is settled of what it owes, by ascending number of the other.
-    pub owes: Vec<Settled>,
+    /// The member's settled obligations, in ascending order of creditor.
+    pub owes: Vec<SettledObligations>,
 }
 
-/// Most that a wallet pays net when its waiting payments are netted, from when it was set on.
+/// A cap on a wallet's net outflow through the netting of queued payments, cumulative since it was
+/// set.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct NettingLimit {
-    /// In which token.
+    /// The token.
     pub token: TokenId,
-    /// Whose limit.
+    /// The wallet that the limit applies to.
     pub from: WalletId,
-    /// To which wallet (bilateral); to all together when absent (multilateral).
+    /// The counterparty of a bilateral limit; absent for a multilateral limit.
     pub to: Option<WalletId>,
     /// Version and hash links.
     pub links: Links,
-    /// As it was set; none when it was lifted.
+    /// The limit as set; `None` if it was lifted.
     pub most: Option<Amount>,
-    /// What is left of it: less by what was paid since, more by what came back.
+    /// The remaining allowance: the limit minus payments made since, plus payments received.
     pub left: Amount,
 }
 
 impl NettingId {
-    /// The netting of these members in a token: there is one.
+    /// Derives the id of the netting of this roster in `token`. There is at most one.
     #[must_use]
     pub fn derive(roster: &Hash, token: TokenId) -> Self {
         Self(first_16(hash::digest(TAG_NETTING, &[&roster.0, &token.0.to_le_bytes()])))
     }
 }
 
-fn wrong(field: &'static str) -> Field {
+fn invalid(field: &'static str) -> FieldResult {
     Err((Refusal::InvalidNetting, field))
 }
 
-/// Checks members and times of a new netting.
-pub(crate) fn check_netting(members: &[NettingMember], times: &NettingTimes) -> Field {
+/// Validates the members and time limits of a new netting.
+pub(crate) fn check_netting(members: &[NettingMember], times: &NettingTimes) -> FieldResult {
     let users: BTreeSet<UserId> = members.iter().map(|member| member.user).collect();
     let are_ed25519 = members.iter().all(|member| matches!(member.key, PublicKey::Ed25519(_)));
     if !(2..=MEMBERS_MAX).contains(&members.len()) || users.len() < members.len() || !are_ed25519 {
-        return wrong("members");
+        return invalid("members");
     }
     let NettingTimes { gathering_ms, proving_ms, round_ms } = *times;
-    let least = gathering_ms.checked_add(proving_ms);
-    let fits = gathering_ms > 0 && proving_ms > 0 && least.is_some_and(|least| least <= round_ms);
+    let minimum = gathering_ms.checked_add(proving_ms);
+    let fits =
+        gathering_ms > 0 && proving_ms > 0 && minimum.is_some_and(|minimum| minimum <= round_ms);
     if !fits || round_ms > ROUND_MAX_MS {
-        return wrong("times");
+        return invalid("times");
     }
     Ok(())
 }
 
-/// Checks a list of waiting payments.
-pub(crate) fn check_netted(schedules: &[ScheduleId]) -> Field {
+/// Validates a list of queued payments.
+pub(crate) fn check_netted(schedules: &[ScheduleId]) -> FieldResult {
     let fits = (1..=NETTED_MAX).contains(&schedules.len()) && schedules.is_sorted_by(|a, b| a < b);
-    if fits { Ok(()) } else { wrong("schedules") }
+    if fits { Ok(()) } else { invalid("schedules") }
 }
 
-/// Checks a message to a round.
-pub(crate) fn check_message(message: &[u8]) -> Field {
-    if (1..=MESSAGE_BYTES_MAX).contains(&message.len()) { Ok(()) } else { wrong("message") }
+/// Validates the size of a round message.
+pub(crate) fn check_message(message: &[u8]) -> FieldResult {
+    if (1..=MESSAGE_BYTES_MAX).contains(&message.len()) { Ok(()) } else { invalid("message") }
 }

@@ -1,15 +1,16 @@
-//! Readable forms that are compiled once.
+//! Type-erased serde implementations, which avoid repeated monomorphisation.
 //!
-//! What serde derives is generic, so every crate that reads or writes an operation as JSON would
-//! compile the code for all of them again: minutes, for the largest types.
-//! [`compiled_once!`](crate::compiled_once) keeps the derived code here, behind one call, and gives
-//! the type what others need.
+//! Derived serde code is generic, so every crate that reads or writes an operation as JSON would
+//! compile it again, which takes minutes for the largest types.
+//! [`compiled_once!`](crate::compiled_once) instantiates the derived code once, behind a
+//! non-generic function, and implements `Serialize` and `Deserialize` on top of that.
 
 #[doc(hidden)]
 pub use erased_serde;
 
-/// Makes a type with `#[serde(remote = "Self")]` readable through code that is compiled in the
-/// crate of the type alone. Texts and errors are those of the derived code.
+/// Implements `Serialize` and `Deserialize` for a type with `#[serde(remote = "Self")]` through
+/// code that is compiled only in the type's own crate. Output and error messages are those of the
+/// derived code.
 #[macro_export]
 macro_rules! compiled_once {
     ($type:ty) => {
@@ -24,7 +25,8 @@ macro_rules! compiled_once {
                 }
             }
 
-            // Whoever names the derived code compiles it. These two do, and are not generic.
+            // Generic code is compiled where it is instantiated. These two non-generic functions
+            // instantiate it here.
             #[inline(never)]
             fn written<'a>(value: &'a Derived<'a>) -> &'a dyn erased_serde::Serialize {
                 value

@@ -1,23 +1,23 @@
-//! What a token permits: set at creation, bounds everything later (mission M5, M6: opt-in).
+//! Token policies: the opt-in features and limits of a token.
 //!
-//! The policy at creation is the token's *charter*. A policy in force may be kinder to holders than
-//! the charter, never harsher: what the charter does not permit can never be switched on.
-//! [`Policy::harsher_than`] states the order, field by field.
+//! The policy at creation is the token's *charter*, which bounds all later policies. The policy in
+//! force may be more lenient for holders than the charter but never stricter, so a feature that the
+//! charter omits can never be enabled. [`Policy::stricter_than`] defines this order field by field.
 
 use crate::amount::Amount;
 use crate::id::WalletId;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
-/// Most wallet classes of a token.
+/// Maximum number of wallet classes of a token.
 pub const CLASSES_MAX: usize = 8;
-/// A whole in basis points.
+/// 100 %, in basis points.
 pub const BASIS_POINTS: u16 = 10_000;
-/// Longest reversal window and longest notice: ten years of 366 days.
+/// Maximum reversal window and maximum notice period: ten years of 366 days.
 pub const DURATION_MAX_MS: u64 = 10 * 366 * 86_400_000;
 
-/// What happens when money that a reversal wants back was paid on. From kind to harsh for those who
-/// received money.
+/// The handling of funds that a reversal should recover but that were already spent. Variants are
+/// ordered from most lenient to strictest for recipients.
 #[derive(
     Clone,
     Copy,
@@ -32,53 +32,54 @@ pub const DURATION_MAX_MS: u64 = 10 * 366 * 86_400_000;
     Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
-pub enum MovedOn {
-    /// The reversal is refused.
+pub enum ClawbackPolicy {
+    /// The reversal fails.
     Refuse,
-    /// What is there is taken; for the rest a claim is left on the wallet.
+    /// The available balance is taken, and the shortfall becomes a claim on the wallet.
     Claim,
-    /// What is missing is taken from those the wallet paid on to.
+    /// The shortfall is taken from the wallets that received the funds next.
     Follow,
 }
 
-/// Whether payments can be reversed.
+/// The conditions under which payments can be reversed.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(deny_unknown_fields)]
 pub struct ReversalRule {
-    /// For how long after the payment, in milliseconds of ledger time.
+    /// How long a payment stays reversible, in milliseconds of ledger time.
     pub window_ms: u64,
-    /// When the money was paid on.
-    pub moved_on: MovedOn,
+    /// The handling of funds that were already spent.
+    pub moved_on: ClawbackPolicy,
 }
 
-/// What a payment costs its payer, on top of the amount.
+/// The fee that the payer pays on top of the amount.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(deny_unknown_fields)]
 pub struct Fee {
-    /// A fixed part, smallest units.
+    /// Fixed part, in the token's smallest unit.
     pub flat: Amount,
-    /// A part of the amount, in 1/10,000; rounded down to the smallest unit.
+    /// Proportional part, in 1/10,000 of the amount, rounded down to the smallest unit.
     pub basis_points: u16,
-    /// Who gets it.
+    /// The wallet that receives the fee.
     pub receiver: WalletId,
 }
 
 impl Fee {
-    /// The fee for paying `amount`: `flat + ⌊amount × basis_points / 10,000⌋`; `None` above
-    /// 2¹²⁸ − 1.
+    /// Returns the fee for paying `amount`, `flat + ⌊amount × basis_points / 10,000⌋`, or `None` on
+    /// overflow.
     #[must_use]
-    pub fn of(&self, amount: Amount) -> Option<Amount> {
+    pub fn for_amount(&self, amount: Amount) -> Option<Amount> {
         let share = share_of(amount, u64::from(self.basis_points), u64::from(BASIS_POINTS))?;
         self.flat.checked_add(share)
     }
 }
 
-/// `⌊amount × numerator / denominator⌋` without loss on the way; `None` above 2¹²⁸ − 1 or for a
-/// denominator of zero. Rounded down: whoever pays never pays a fraction that is not owed.
+/// Returns `⌊amount × numerator / denominator⌋` without intermediate overflow or rounding. Returns
+/// `None` if the result overflows or the denominator is zero. Rounding down ensures that a payer is
+/// never overcharged.
 #[must_use]
 pub fn share_of(amount: Amount, numerator: u64, denominator: u64) -> Option<Amount> {
     let (numerator, denominator) = (u128::from(numerator), u128::from(denominator));
@@ -88,7 +89,7 @@ pub fn share_of(amount: Amount, numerator: u64, denominator: u64) -> Option<Amou
     whole.checked_add(rest.checked_div(denominator)?).map(Amount)
 }
 
-/// Limits of one class of wallets; `None`: no limit.
+/// The limits of one wallet class. `None` means no limit.
 #[derive(
     Clone,
     Copy,
@@ -103,51 +104,51 @@ pub fn share_of(amount: Amount, numerator: u64, denominator: u64) -> Option<Amou
 )]
 #[serde(deny_unknown_fields, default)]
 pub struct ClassLimits {
-    /// Most that a wallet may hold, reserved money included.
+    /// Maximum balance, including reserved funds.
     pub max_balance: Option<Amount>,
-    /// Most in one payment, without its fee.
+    /// Maximum amount of one payment, excluding its fee.
     pub max_payment: Option<Amount>,
-    /// Most in all payments of one UTC day, without fees.
+    /// Maximum total of all payments in one UTC day, excluding fees.
     pub max_day: Option<Amount>,
 }
 
-/// What a token permits. The default permits nothing beyond issuing, redeeming and paying.
+/// The features and limits of a token. The default permits only issuing, redeeming and paying.
 #[derive(
     Clone, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(remote = "Self", deny_unknown_fields, default)]
 pub struct Policy {
-    /// Most that may be in circulation (issued − redeemed).
+    /// Maximum amount in circulation (issued − redeemed).
     pub supply_cap: Option<Amount>,
-    /// May the freezer freeze wallets, users and the token?
+    /// Whether the freezer may freeze wallets, users and the token.
     pub freezable: bool,
-    /// May the reverser reverse payments?
+    /// The rule for reversals; `None` if payments are irreversible.
     pub reversal: Option<ReversalRule>,
-    /// Fee of a payment.
+    /// The fee per payment.
     pub fee: Option<Fee>,
-    /// Must a wallet be approved before it can receive?
+    /// Whether a wallet must be approved before it can receive payments.
     pub allow_list: bool,
-    /// May the approver let wallets overdraw?
+    /// Whether the approver may grant overdrafts.
     pub credit: bool,
-    /// May the approver set floors below which a wallet can't pay?
+    /// Whether the approver may set minimum balances.
     pub floors: bool,
-    /// Limits by wallet class; a wallet is in class 0 unless the approver says otherwise. No entry:
-    /// no limits.
+    /// Limits by wallet class. A wallet is in class 0 unless the approver assigns another. A class
+    /// without an entry has no limits.
     pub classes: Vec<ClassLimits>,
-    /// How long before a change against holders takes effect, in milliseconds. Fixed at creation.
+    /// Notice period before a stricter policy takes effect, in milliseconds. Fixed at creation.
     pub notice_ms: u64,
 }
 
 crate::compiled_once!(Policy);
 
 impl Policy {
-    /// Checks bounds that need no ledger.
+    /// Validates the bounds that do not depend on ledger state.
     ///
     /// # Errors
-    /// The field that is out of its bounds.
+    /// Returns the name of the field that is out of range.
     pub fn check(&self) -> Result<(), &'static str> {
-        let long = |duration: u64| duration > DURATION_MAX_MS;
-        if self.reversal.is_some_and(|rule| rule.window_ms == 0 || long(rule.window_ms)) {
+        let too_long = |duration: u64| duration > DURATION_MAX_MS;
+        if self.reversal.is_some_and(|rule| rule.window_ms == 0 || too_long(rule.window_ms)) {
             return Err("reversal.window_ms");
         }
         if self.fee.is_some_and(|fee| fee.basis_points > BASIS_POINTS) {
@@ -159,33 +160,36 @@ impl Policy {
         if self.classes.len() > CLASSES_MAX {
             return Err("classes");
         }
-        if long(self.notice_ms) {
+        if too_long(self.notice_ms) {
             return Err("notice_ms");
         }
         Ok(())
     }
 
-    /// True for a policy that asks nothing of a plain payment.
+    /// Returns `true` for the default policy, which adds no checks to a payment.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Limits of a class.
+    /// Returns the limits of a wallet class.
     #[must_use]
     pub fn limits(&self, class: u8) -> ClassLimits {
         self.classes.get(usize::from(class)).copied().unwrap_or_default()
     }
 
-    /// The first field in which this policy is harsher to holders than `other`; `None` when it is
-    /// nowhere harsher.
+    /// Returns the first field in which this policy is stricter for holders than `other`, or `None`
+    /// if there is none.
     ///
-    /// Harsher is: a higher supply cap; freezing, an allow-list, credit or floors where there were
-    /// none; a reversal rule where there was none, a longer window, a harsher
-    /// [`MovedOn`]; a higher fee (its receiver does not matter); a lower limit of a class; another
-    /// notice.
+    /// Each of these counts as stricter:
+    /// - a higher supply cap, or its removal;
+    /// - newly enabled freezing, allow-list, credit or floors;
+    /// - a new reversal rule, a longer window or a stricter [`ClawbackPolicy`];
+    /// - a higher fee, whoever receives it;
+    /// - a lower limit for any class;
+    /// - a different notice period.
     #[must_use]
-    pub fn harsher_than(&self, other: &Self) -> Option<&'static str> {
+    pub fn stricter_than(&self, other: &Self) -> Option<&'static str> {
         let newly = |new: bool, old: bool| new && !old;
         let lower = |new: Option<Amount>, old: Option<Amount>| match (new, old) {
             (Some(new), Some(old)) => new < old,
@@ -218,42 +222,42 @@ impl Policy {
             ("classes", classes),
             ("notice_ms", self.notice_ms != other.notice_ms),
         ];
-        checks.into_iter().find(|(_, harsher)| *harsher).map(|(field, _)| field)
+        checks.into_iter().find(|(_, stricter)| *stricter).map(|(field, _)| field)
     }
 }
 
-/// A change of policy that is announced and not yet in force.
+/// A policy change that has been announced but is not in force yet.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
-pub struct ComingPolicy {
-    /// What will hold.
+pub struct ScheduledPolicy {
+    /// The new policy.
     pub policy: Policy,
-    /// From this ledger time on.
+    /// Ledger time at which it takes effect.
     pub from_ms: u64,
 }
 
-/// The policy part of a token that has one. Absent for a token whose charter is plain.
+/// The policies of a token. A token with the default charter has none.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct TokenRules {
-    /// As created; bounds every later policy.
+    /// The policy at creation, which bounds every later policy.
     pub charter: Policy,
-    /// In force, unless `coming` has come.
+    /// The policy in force, unless `coming` has taken effect.
     pub policy: Policy,
-    /// Announced.
-    pub coming: Option<ComingPolicy>,
+    /// An announced policy change.
+    pub coming: Option<ScheduledPolicy>,
 }
 
 crate::compiled_once!(TokenRules);
 
 impl TokenRules {
-    /// The rules of a new token; `None` when its policy is plain.
+    /// Returns the rules of a new token, or `None` if its charter is the default policy.
     #[must_use]
     pub fn new(charter: &Policy) -> Option<Box<Self>> {
         let rules = || Self { charter: charter.clone(), policy: charter.clone(), coming: None };
         (!charter.is_plain()).then(|| Box::new(rules()))
     }
 
-    /// The policy in force at a ledger time.
+    /// Returns the policy in force at the given ledger time.
     #[must_use]
     pub fn at(&self, time_ms: u64) -> &Policy {
         match &self.coming {
@@ -272,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn harsher_is_what_takes_from_holders() {
+    fn stricter_than_names_the_stricter_field() {
         let plain = Policy::default();
         let fee = |flat, basis_points| Policy {
             fee: Some(Fee { flat: Amount(flat), basis_points, receiver: WalletId([1; 16]) }),
@@ -284,13 +288,13 @@ mod tests {
         };
         let cap = |cap| Policy { supply_cap: Some(Amount(cap)), ..Policy::default() };
         let classes = |classes| Policy { classes, ..Policy::default() };
-        let harsher = [
+        let stricter = [
             (plain.clone(), cap(5), "supply_cap"),
             (cap(6), cap(5), "supply_cap"),
             (Policy { freezable: true, ..plain.clone() }, plain.clone(), "freezable"),
-            (reversal(1, MovedOn::Refuse), plain.clone(), "reversal"),
-            (reversal(2, MovedOn::Refuse), reversal(1, MovedOn::Follow), "reversal"),
-            (reversal(1, MovedOn::Follow), reversal(1, MovedOn::Claim), "reversal"),
+            (reversal(1, ClawbackPolicy::Refuse), plain.clone(), "reversal"),
+            (reversal(2, ClawbackPolicy::Refuse), reversal(1, ClawbackPolicy::Follow), "reversal"),
+            (reversal(1, ClawbackPolicy::Follow), reversal(1, ClawbackPolicy::Claim), "reversal"),
             (fee(1, 0), plain.clone(), "fee"),
             (fee(1, 9), fee(2, 8), "fee"),
             (Policy { allow_list: true, ..plain.clone() }, plain.clone(), "allow_list"),
@@ -298,14 +302,14 @@ mod tests {
             (classes(vec![limits(4), limits(1)]), classes(vec![limits(4)]), "classes"),
             (Policy { notice_ms: 1, ..plain.clone() }, plain.clone(), "notice_ms"),
         ];
-        for (new, old, field) in harsher {
-            assert_eq!(new.harsher_than(&old), Some(field), "{new:?} against {old:?}");
-            assert_eq!(new.harsher_than(&new), None);
+        for (new, old, field) in stricter {
+            assert_eq!(new.stricter_than(&old), Some(field), "{new:?} against {old:?}");
+            assert_eq!(new.stricter_than(&new), None);
         }
-        assert_eq!(cap(5).harsher_than(&plain), None);
-        assert_eq!(plain.harsher_than(&fee(1, 1)), None);
-        assert_eq!(fee(1, 8).harsher_than(&fee(1, 9)), None);
-        assert_eq!(classes(vec![limits(6)]).harsher_than(&classes(vec![limits(5)])), None);
+        assert_eq!(cap(5).stricter_than(&plain), None);
+        assert_eq!(plain.stricter_than(&fee(1, 1)), None);
+        assert_eq!(fee(1, 8).stricter_than(&fee(1, 9)), None);
+        assert_eq!(classes(vec![limits(6)]).stricter_than(&classes(vec![limits(5)])), None);
     }
 
     #[test]

@@ -1,10 +1,9 @@
-//! Records: hash-linked versions of the rows of the ledger's tables (mission M1).
+//! Records: hash-linked versions of the rows of the ledger's tables.
 //!
-//! Every record is *chainable*: it carries the hash of its own previous version and the hash of the
-//! transaction it came from, and the hashes of the records it refers to. A transaction's record
-//! carries the wallet states it spends and, for each, the transaction before it. So every record
-//! leads back through its whole history, and every operation certifies the earlier ones that
-//! concern it.
+//! Every record contains the hashes of its previous version, of the transaction that created it,
+//! and of the records that it references. A transaction record contains the hashes of the wallet
+//! states that it spends and of the transactions that created them. Every record therefore commits
+//! to its entire history, and every transaction commits to the earlier ones that it depends on.
 
 use crate::access::Access;
 use crate::amount::Amount;
@@ -18,7 +17,7 @@ use crate::policy::TokenRules;
 use crate::relation::RelationRecord;
 use crate::row::RowRecord;
 use crate::standing::{
-    ActRecord, AttributeRecord, AuthorityRecord, BundleRecord, ClaimRecord, FreezeRecord, Links,
+    ActionRecord, AttributeRecord, AuthorityRecord, BundleRecord, ClaimRecord, FreezeRecord, Links,
     PendingRecord, ReversalRecord, ScheduleRecord, TermsRecord,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -53,19 +52,19 @@ pub enum Table {
     WalletStates = 3,
     /// Pending payments by id.
     Pendings = 4,
-    /// Bundles collected on the ledger, by id.
+    /// On-ledger bundles by id.
     Bundles = 5,
-    /// Scheduled and standing payments by id.
+    /// Scheduled and recurring payments by id.
     Schedules = 6,
     /// Holders of roles by scope and role.
     Authorities = 7,
-    /// Administrative acts by id.
+    /// Administrative actions by id.
     Acts = 8,
-    /// What approvers set, by wallet id and token number.
+    /// Wallet terms by wallet id and token number.
     Terms = 9,
     /// Freezes by target and token number.
     Freezes = 10,
-    /// Transactions that were reversed, by a digest of transaction and token.
+    /// Reversed transactions, by a digest of the transaction id and token.
     Reversals = 11,
     /// Claims by id.
     Claims = 12,
@@ -73,16 +72,15 @@ pub enum Table {
     Attributes = 13,
     /// The membership of the cluster by epoch.
     Memberships = 14,
-    /// Tables and views that users define, by number.
+    /// User-defined tables and views by number.
     Relations = 15,
-    /// Rows of those tables, by a key made of the primary key ([`crate::row`]).
+    /// Rows of user-defined tables, by a key derived from the primary key ([`crate::row`]).
     Rows = 16,
     /// Nettings by id.
     Nettings = 17,
-    /// What members have in nettings, by netting id and number.
+    /// Netting accounts by netting id and member number.
     NettingAccounts = 18,
-    /// What wallets pay at most when their waiting payments are netted, by a digest of both wallets
-    /// and the token.
+    /// Netting limits, by a digest of both wallets and the token.
     NettingLimits = 19,
 }
 
@@ -111,8 +109,8 @@ impl Table {
         Self::NettingLimits,
     ];
 
-    /// The tables of what stands beside the balances ([`crate::standing`]), in order.
-    pub const STANDING: [Self; 16] = [
+    /// The auxiliary tables ([`crate::standing`]), in the order of the state root.
+    pub const AUXILIARY: [Self; 16] = [
         Self::Pendings,
         Self::Bundles,
         Self::Schedules,
@@ -132,11 +130,11 @@ impl Table {
     ];
 }
 
-/// How many partitions each table has. A row's partition is the top six bits of its key.
+/// Number of partitions per table. A row's partition is the top six bits of its key.
 pub const PARTITIONS: usize = 64;
 
-/// The key of a row in its table's tree: the row's own key, padded with zeros at the end. Unsigned
-/// bytes sort as the keys do.
+/// The key of a row in its table's tree: the row's natural key, right-padded with zeros. The byte
+/// order equals the key order.
 #[derive(
     Debug,
     Clone,
@@ -155,12 +153,13 @@ pub const PARTITIONS: usize = 64;
 pub struct RowKey(pub crate::hash::Hash);
 
 impl RowKey {
-    /// Below every row: the key of each partition's first leaf.
+    /// The key of each partition's bound leaf, which sorts below every row.
     pub const MIN: Self = Self(Hash([0; 32]));
-    /// Above every row: what the last row of a partition points to.
+    /// The successor of the last row of a partition, which sorts above every row.
     pub const MAX: Self = Self(Hash([0xff; 32]));
 
-    /// Every look-up makes a key: where the lengths are known, these are a few moves.
+    /// Concatenates and pads `parts`. Every lookup builds a key; when inlined with known lengths,
+    /// this compiles to a few moves.
     #[inline]
     fn padded(parts: [&[u8]; 2]) -> Self {
         let mut key = [0u8; 32];
@@ -173,41 +172,41 @@ impl RowKey {
         Self(crate::hash::Hash(key))
     }
 
-    /// Key of a user.
+    /// Returns the key of a user.
     #[inline]
     #[must_use]
     pub fn user(id: UserId) -> Self {
         Self::padded([&id.0, &[]])
     }
 
-    /// Key of a wallet.
+    /// Returns the key of a wallet.
     #[inline]
     #[must_use]
     pub fn wallet(id: WalletId) -> Self {
         Self::padded([&id.0, &[]])
     }
 
-    /// Key of a token (big-endian, so that bytes sort as numbers do).
+    /// Returns the key of a token (big-endian, so that byte order is numeric order).
     #[must_use]
     pub fn token(id: TokenId) -> Self {
         Self::padded([&id.0.to_be_bytes(), &[]])
     }
 
-    /// Key of a wallet's state in a token.
+    /// Returns the key of a wallet's state in a token.
     #[inline]
     #[must_use]
     pub fn wallet_state(wallet: WalletId, token: TokenId) -> Self {
         Self::padded([&wallet.0, &token.0.to_be_bytes()])
     }
 
-    /// Key of what has an id of its own: a pending payment, a bundle, a schedule, an act, a claim,
-    /// a netting.
+    /// Returns the key of an item with its own id: a pending payment, bundle, schedule, action,
+    /// claim or netting.
     #[must_use]
     pub fn item(id: [u8; 16]) -> Self {
         Self::padded([&id, &[]])
     }
 
-    /// Key of the holders of a role.
+    /// Returns the key of a role's authority record.
     #[must_use]
     pub fn authority(scope: Scope, role: Role) -> Self {
         match scope {
@@ -216,7 +215,7 @@ impl RowKey {
         }
     }
 
-    /// Key of a freeze.
+    /// Returns the key of a freeze.
     #[must_use]
     pub fn freeze(token: TokenId, target: FreezeTarget) -> Self {
         let (id, kind) = match target {
@@ -228,13 +227,13 @@ impl RowKey {
         Self::padded([&id, &[kind, a, b, c, d]])
     }
 
-    /// Key of a reversed transaction in a token.
+    /// Returns the key of a transaction's reversal in a token.
     #[must_use]
     pub fn reversal(original: TransactionId, token: TokenId) -> Self {
         Self(hash::digest(TAG_ITEM, &[&original.0.0, b"reversal", &token.0.to_be_bytes()]))
     }
 
-    /// Key of an attribute of a user.
+    /// Returns the key of a user's attribute.
     #[must_use]
     pub fn attribute(user: UserId, name: &str) -> Self {
         let name = hash::digest(TAG_ITEM, &[b"attribute", name.as_bytes()]);
@@ -243,25 +242,25 @@ impl RowKey {
         Self::padded([&user.0, &half])
     }
 
-    /// Key of the membership of an epoch (big-endian).
+    /// Returns the key of an epoch's membership (big-endian).
     #[must_use]
     pub fn epoch(epoch: u64) -> Self {
         Self::padded([&epoch.to_be_bytes(), &[]])
     }
 
-    /// Key of a relation (big-endian).
+    /// Returns the key of a relation (big-endian).
     #[must_use]
     pub fn relation(number: RelationId) -> Self {
         Self::padded([&number.0.to_be_bytes(), &[]])
     }
 
-    /// Key of what a member has in a netting (big-endian).
+    /// Returns the key of a member's netting account (big-endian member number).
     #[must_use]
     pub fn netting_account(netting: NettingId, number: u16) -> Self {
         Self::padded([&netting.0, &number.to_be_bytes()])
     }
 
-    /// Key of a limit for what is netted.
+    /// Returns the key of a netting limit.
     #[must_use]
     pub fn netting_limit(token: TokenId, from: WalletId, to: Option<WalletId>) -> Self {
         let (kind, to) = to.map_or((0, [0; 16]), |to| (1, to.0));
@@ -269,7 +268,7 @@ impl RowKey {
         Self(hash::digest(TAG_ITEM, &[&from.0, b"netting limit", &token, &[kind], &to]))
     }
 
-    /// The partition of the row: the top six bits of the key.
+    /// Returns the row's partition: the top six bits of the key.
     #[inline]
     #[must_use]
     pub fn partition(&self) -> u16 {
@@ -281,45 +280,46 @@ impl RowKey {
 /// A version of a user.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct UserRecord {
-    /// Which user.
+    /// The user id.
     pub id: UserId,
-    /// 1 for the first version.
+    /// Version number, starting at 1.
     pub version: u64,
-    /// Keys.
+    /// The user's keys.
     pub access: Access,
-    /// Who registered it; itself when it registered alone or in the genesis.
+    /// The user who registered this one; the user itself if self-registered or created by the
+    /// genesis.
     pub sponsor: UserId,
     /// Hash of the previous version, or zero.
     pub previous: Hash,
-    /// Hash of the transaction record this version came from.
+    /// Hash of the record of the transaction that created this version.
     pub transaction: Hash,
 }
 
 /// A version of a wallet.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct WalletRecord {
-    /// Which wallet.
+    /// The wallet id.
     pub id: WalletId,
-    /// 1 for the first version.
+    /// Version number, starting at 1.
     pub version: u64,
-    /// Whose.
+    /// The user who owns the wallet.
     pub owner: UserId,
-    /// Which of the owner's.
+    /// Wallet number among the owner's wallets.
     pub number: u64,
     /// Hash of the previous version, or zero.
     pub previous: Hash,
-    /// Hash of the transaction record this version came from.
+    /// Hash of the record of the transaction that created this version.
     pub transaction: Hash,
-    /// Relation: hash of the owner's record when this version was made.
+    /// Hash of the owner's record when this version was created.
     pub owner_record: Hash,
 }
 
 /// A version of a token.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct TokenRecord {
-    /// Which token.
+    /// The token id.
     pub id: TokenId,
-    /// 1 for the first version.
+    /// Version number, starting at 1.
     pub version: u64,
     /// Short unique name.
     pub symbol: String,
@@ -327,24 +327,24 @@ pub struct TokenRecord {
     pub name: String,
     /// Decimal places.
     pub decimals: u8,
-    /// Who issues and redeems.
+    /// The user who issues and redeems the token.
     pub issuer: UserId,
-    /// Ever issued.
+    /// Total ever issued.
     pub issued: Amount,
-    /// Ever redeemed.
+    /// Total ever redeemed.
     pub redeemed: Amount,
-    /// Charter and policy; absent when the charter is plain.
+    /// Charter and policy; absent if the charter is the default policy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules: Option<Box<TokenRules>>,
     /// Hash of the previous version, or zero.
     pub previous: Hash,
-    /// Hash of the transaction record this version came from.
+    /// Hash of the record of the transaction that created this version.
     pub transaction: Hash,
-    /// Relation: hash of the issuer's record when this version was made.
+    /// Hash of the issuer's record when this version was created.
     pub issuer_record: Hash,
 }
 
-/// What a wallet state has beside its balance. Absent when all of it is zero.
+/// The optional amounts of a wallet state besides its balance. Omitted if all are zero.
 #[derive(
     Clone,
     Copy,
@@ -358,127 +358,130 @@ pub struct TokenRecord {
     Deserialize,
 )]
 pub struct StateExtra {
-    /// Reserved for open pending payments; not in the balance.
+    /// Amount reserved for open pending payments; not included in the balance.
     pub reserved: Amount,
-    /// How far the wallet is overdrawn; the balance is zero then.
+    /// Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
     pub overdraft: Amount,
     /// Sum of the open claims that the wallet owes.
     pub claims: Amount,
-    /// UTC day (days since 1970-01-01) of `paid_today`; zero without it.
+    /// The UTC day (days since 1970-01-01) that `paid_today` refers to; zero if that amount is
+    /// zero.
     pub day: u32,
-    /// Paid and reserved on that day, where the token limits it.
+    /// Amount paid and reserved on that day. Tracked only if the token has a daily limit.
     pub paid_today: Amount,
 }
 
 /// A version of a wallet's balance in one token.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct WalletStateRecord {
-    /// Which wallet.
+    /// The wallet.
     pub wallet: WalletId,
-    /// Which token.
+    /// The token.
     pub token: TokenId,
-    /// 1 for the first version.
+    /// Version number, starting at 1.
     pub version: u64,
-    /// What it holds and can spend.
+    /// The balance, excluding reserved funds.
     pub balance: Amount,
-    /// Reserved money, overdraft, claims; `None` when there is none of it.
+    /// Reserved funds, overdraft, claims and daily total; `None` if all are zero.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub extra: Option<Box<StateExtra>>,
     /// Hash of the previous version, or zero.
     pub previous: Hash,
-    /// Hash of the transaction record this version came from.
+    /// Hash of the record of the transaction that created this version.
     pub transaction: Hash,
-    /// Relation: hash of the wallet's record when this version was made.
+    /// Hash of the wallet's record when this version was created.
     pub wallet_record: Hash,
 }
 
-/// A wallet state that a transaction spends, and the transaction that state came from: the two
-/// hashes of M1.
+/// Hash links to a wallet state that a transaction spends and to the transaction that created that
+/// state.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
-pub struct Spent {
+pub struct SpentState {
     /// Hash of the spent state.
     pub state: Hash,
-    /// Hash of the transaction record that made it.
+    /// Hash of the record of the transaction that created the state.
     pub transaction: Hash,
 }
 
-/// A transaction as the ledger took it. Its hash is what the records it makes refer to.
+/// The ledger's record of a transaction. The records that the transaction creates refer to its
+/// hash.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct TransactionRecord {
-    /// Digest of the signed body.
+    /// Transaction id: the digest of the signed body.
     pub id: TransactionId,
     /// Digest of the signatures.
     pub witness: Hash,
     /// Block height.
     pub height: u64,
-    /// Position in the block, counted from 0.
+    /// Zero-based position in the block.
     pub position: u32,
     /// Ledger time, milliseconds since 1970-01-01 UTC.
     pub time_ms: u64,
-    /// Relation: hash of the author's record whose keys the signatures were checked against; zero
-    /// for a user that registers itself and for the ledger. Where several sign, the digest with
-    /// [`crate::hash::TAG_SIGNERS`] of the record hashes of all, the author's first.
+    /// Hash of the author's record, whose keys the signatures were verified against. Zero for
+    /// self-registration and for system transactions. With several signers, it is the
+    /// [`crate::hash::TAG_SIGNERS`] digest of all their record hashes, the author's first.
     pub author_record: Hash,
-    /// Spent states: those that the operations pay from, in the order in which they first do, then
-    /// those that the rules of money change, in the order of their rows
-    /// ([`crate::stored::spent_states`]). Empty for a failed transaction.
-    pub spent: Few<[Spent; 1]>,
+    /// The spent states: first those that the operations pay from, in order of first payment, then
+    /// the other changed states in row order ([`crate::stored::spent_states`]). Empty for a failed
+    /// transaction.
+    pub spent: Few<[SpentState; 1]>,
 }
 
 /// A version of a row of any table.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(remote = "Self", tag = "table", rename_all = "snake_case")]
 pub enum Record {
-    /// In `users`.
+    /// A row of `users`.
     User(UserRecord),
-    /// In `wallets`.
+    /// A row of `wallets`.
     Wallet(WalletRecord),
-    /// In `tokens`.
+    /// A row of `tokens`.
     Token(Box<TokenRecord>),
-    /// In `wallet_states`.
+    /// A row of `wallet_states`.
     WalletState(WalletStateRecord),
-    /// In `transactions`.
+    /// A row of `transactions`.
     Transaction(Box<TransactionRecord>),
-    /// In `pendings`.
+    /// A row of `pendings`.
     Pending(Box<PendingRecord>),
-    /// In `bundles`.
+    /// A row of `bundles`.
     Bundle(Box<BundleRecord>),
-    /// In `schedules`.
+    /// A row of `schedules`.
     Schedule(Box<ScheduleRecord>),
-    /// In `authorities`.
+    /// A row of `authorities`.
     Authority(Box<AuthorityRecord>),
-    /// In `acts`.
-    Act(Box<ActRecord>),
-    /// In `terms`.
+    /// A row of `acts`.
+    Act(Box<ActionRecord>),
+    /// A row of `terms`.
     Terms(Box<TermsRecord>),
-    /// In `freezes`.
+    /// A row of `freezes`.
     Freeze(Box<FreezeRecord>),
-    /// In `reversals`.
+    /// A row of `reversals`.
     Reversal(Box<ReversalRecord>),
-    /// In `claims`.
+    /// A row of `claims`.
     Claim(Box<ClaimRecord>),
-    /// In `attributes`.
+    /// A row of `attributes`.
     Attribute(Box<AttributeRecord>),
-    /// In `memberships`.
+    /// A row of `memberships`.
     Membership(Box<Membership>),
-    /// In `relations`.
+    /// A row of `relations`.
     Relation(Box<RelationRecord>),
-    /// In `rows`.
+    /// A row of `rows`.
     Row(Box<RowRecord>),
-    /// In `nettings`.
+    /// A row of `nettings`.
     Netting(Box<NettingRecord>),
-    /// In `netting_accounts`.
+    /// A row of `netting_accounts`.
     NettingAccount(Box<NettingAccount>),
-    /// In `netting_limits`.
+    /// A row of `netting_limits`.
     NettingLimit(Box<NettingLimit>),
 }
 
 crate::compiled_once!(Record);
 
 impl StateExtra {
-    /// The one form: `None` when all is zero; no day without something paid on it.
+    /// Returns the canonical form: `day` is zero if nothing was paid, and the result is `None` if
+    /// all fields are zero.
     #[must_use]
     pub fn canonical(mut self) -> Option<Box<Self>> {
         if self.paid_today == Amount::ZERO {
@@ -487,40 +490,39 @@ impl StateExtra {
         (self != Self::default()).then(|| Box::new(self))
     }
 
-    /// What a wallet with this beside its balance is worth, modulo 2¹²⁸: balance + reserved −
-    /// overdraft.
+    /// Returns `balance` + reserved − overdraft, modulo 2¹²⁸.
     #[must_use]
-    pub fn worth(&self, balance: Amount) -> u128 {
+    pub fn net_position(&self, balance: Amount) -> u128 {
         balance.0.wrapping_add(self.reserved.0).wrapping_sub(self.overdraft.0)
     }
 }
 
 impl WalletStateRecord {
-    /// Everything beside the balance.
+    /// Returns the optional amounts, which are all zero if absent.
     #[must_use]
     pub fn extra(&self) -> StateExtra {
         self.extra.as_deref().copied().unwrap_or_default()
     }
 
-    /// What the wallet is worth in the token, modulo 2¹²⁸: balance + reserved − overdraft. Over all
-    /// wallets it adds up to issued − redeemed.
+    /// Returns balance + reserved − overdraft, modulo 2¹²⁸. Summed over all wallets of a token,
+    /// this equals issued − redeemed.
     #[must_use]
-    pub fn worth(&self) -> u128 {
-        self.extra().worth(self.balance)
+    pub fn net_position(&self) -> u128 {
+        self.extra().net_position(self.balance)
     }
 }
 
 impl TransactionRecord {
-    /// What stands before it in the encoding of a [`Record`].
+    /// The Borsh variant tag of a transaction in [`Record`].
     const KIND: u8 = 4;
 
-    /// Its [`Record::hash`].
+    /// Returns the [`Record::hash`] of this record.
     #[must_use]
     pub fn hash(&self) -> Hash {
         hash::digest_of(TAG_RECORD, &(Self::KIND, self))
     }
 
-    /// [`Record::hash`] of many transactions.
+    /// Computes [`Record::hash`] for a batch of transaction records.
     #[must_use]
     pub fn hashes<'a>(records: impl Iterator<Item = &'a Self>) -> Vec<Hash> {
         hash::digests_of(TAG_RECORD, records.map(|record| (Self::KIND, record)))
@@ -528,22 +530,22 @@ impl TransactionRecord {
 }
 
 impl Record {
-    /// The record's hash: `SHA-256("kanjo/record/1" ‖ canonical bytes)`.
+    /// Returns the record's hash: `SHA-256("kanjo/record/1" ‖ canonical bytes)`.
     #[must_use]
     pub fn hash(&self) -> Hash {
         hash::digest_of(TAG_RECORD, self)
     }
 
-    /// [`Record::hash`] of many records.
+    /// Computes [`Record::hash`] for a batch of records.
     #[must_use]
     pub fn hashes<'a>(records: impl Iterator<Item = &'a Self>) -> Vec<Hash> {
         hash::digests_of(TAG_RECORD, records)
     }
 
-    /// The table and key of the row, or `None` for a transaction (which is in the block's own
-    /// tree).
+    /// Returns the table and key of the row, or `None` for a transaction, which belongs to its
+    /// block's tree and not to the state.
     #[must_use]
-    pub fn place(&self) -> Option<(Table, RowKey)> {
+    pub fn table_and_key(&self) -> Option<(Table, RowKey)> {
         Some(match self {
             Self::User(record) => (Table::Users, RowKey::user(record.id)),
             Self::Wallet(record) => (Table::Wallets, RowKey::wallet(record.id)),
@@ -583,7 +585,7 @@ impl Record {
         })
     }
 
-    /// Version and links of a record of what stands beside the balances; `None` for the others.
+    /// Returns the version and hash links of an auxiliary record, or `None` for other records.
     #[must_use]
     pub fn links(&self) -> Option<&Links> {
         Some(match self {
@@ -611,7 +613,7 @@ impl Record {
         })
     }
 
-    /// As [`Record::links`], to be set.
+    /// Returns a mutable reference to [`Record::links`].
     pub fn links_mut(&mut self) -> Option<&mut Links> {
         Some(match self {
             Self::Pending(record) => &mut record.links,
@@ -638,7 +640,7 @@ impl Record {
         })
     }
 
-    /// Version number (0 for a transaction, which has one version only).
+    /// Returns the version number, or 0 for a transaction, which is not versioned.
     #[must_use]
     pub fn version(&self) -> u64 {
         match self {
@@ -651,7 +653,7 @@ impl Record {
         }
     }
 
-    /// Hash of the previous version (zero for a first version and for transactions).
+    /// Returns the hash of the previous version, or zero for a first version or a transaction.
     #[must_use]
     pub fn previous(&self) -> Hash {
         match self {
@@ -664,8 +666,8 @@ impl Record {
         }
     }
 
-    /// Hash of the transaction record it came from (its own hash has no such link for a
-    /// transaction: zero).
+    /// Returns the record hash of the transaction that created this record, or zero for a
+    /// transaction.
     #[must_use]
     pub fn transaction(&self) -> Hash {
         match self {

@@ -1,8 +1,8 @@
-//! Relations: tables and views that users of the ledger define for themselves, and the changes of a
-//! definition. What the rules about them are: `docs/tables.md`.
+//! Relations: user-defined tables and views, and their schema changes. `docs/tables.md` specifies
+//! the rules.
 //!
-//! A definition names columns by their position, counted from 0, which never changes: columns are
-//! only ever added. Constraints and indexes have names, distinct within their relation.
+//! A definition refers to columns by their zero-based position, which never changes because columns
+//! can only be appended. Constraints and indexes have names that are unique within their relation.
 
 use crate::expression::Expression;
 use crate::id::{RelationId, UserId};
@@ -13,27 +13,27 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Most relations of a ledger, those included that were dropped.
+/// Maximum number of relations in a ledger, including dropped ones.
 pub const RELATIONS_MAX: u32 = 4_096;
-/// Most columns of a table.
+/// Maximum number of columns in a table.
 pub const COLUMNS_MAX: usize = 256;
-/// Most columns of a key: primary, unique or foreign.
+/// Maximum number of columns in a primary, unique or foreign key.
 pub const KEY_COLUMNS_MAX: usize = 32;
-/// Most constraints, and most indexes, of a table.
+/// Maximum number of constraints, and of indexes, per table.
 pub const CONSTRAINTS_MAX: usize = 64;
-/// Most bytes of the name of a schema, relation, column, constraint or index.
+/// Maximum length of a schema, relation, column, constraint or index name, in bytes.
 pub const RELATION_NAME_MAX: usize = 63;
-/// Most bytes of a table's definition, encoded.
+/// Maximum size of an encoded table definition, in bytes.
 pub const DEFINITION_BYTES_MAX: usize = 65_536;
-/// Most bytes of a view's query.
+/// Maximum length of a view's query, in bytes.
 pub const QUERY_BYTES_MAX: usize = 65_536;
-/// Most grants of a relation.
+/// Maximum number of grants per relation.
 pub const TABLE_GRANTS_MAX: usize = 64;
-/// Most digits of a numeric.
+/// Maximum precision of a `numeric`, in digits.
 pub const PRECISION_MAX: u8 = 38;
-/// Most characters that a text type can name.
+/// Maximum declared length of a text type, in characters.
 pub const CHARACTERS_MAX: u32 = 65_536;
-/// Most rows that a new constraint is checked against.
+/// Maximum number of existing rows that a new constraint is validated against.
 pub const CHECKED_ROWS_MAX: usize = 100_000;
 
 // Columns are numbered in 16 bits.
@@ -53,30 +53,31 @@ pub enum ColumnType {
     Integer,
     /// −2⁶³ … 2⁶³ − 1.
     Bigint,
-    /// Decimal fraction, exact.
+    /// An exact decimal number.
     Numeric {
-        /// Digits in all: 1 … [`PRECISION_MAX`].
+        /// Total number of digits: 1 … [`PRECISION_MAX`].
         precision: u8,
-        /// Digits behind the point: 0 … `precision`.
+        /// Number of digits after the decimal point: 0 … `precision`.
         scale: u8,
     },
-    /// Unicode text without NUL; at most so many characters (code points) where one is given. Texts
-    /// are compared by their UTF-8 bytes.
+    /// Unicode text without NUL, with an optional maximum length in code points. Text is compared
+    /// by its UTF-8 bytes.
     Text(Option<u32>),
-    /// Bytes.
+    /// A byte string.
     Bytea,
-    /// 16 bytes.
+    /// A 16-byte UUID.
     Uuid,
     /// Days since 1970-01-01, proleptic Gregorian.
     Date,
     /// Microseconds since 1970-01-01 UTC.
     Timestamptz,
-    /// Well-formed JSON, kept as it was written.
+    /// Well-formed JSON, stored verbatim.
     Jsonb,
 }
 
 impl ColumnType {
-    /// May values of the two types be equal? What a foreign key and its target must agree in.
+    /// Returns whether values of the two types can be compared for equality, as a foreign key and
+    /// its target require.
     #[must_use]
     pub fn compares_with(self, other: Self) -> bool {
         match (self, other) {
@@ -87,15 +88,15 @@ impl ColumnType {
         }
     }
 
-    /// One of the three integer types?
+    /// Returns whether this is one of the three integer types.
     #[must_use]
     pub fn is_integer(self) -> bool {
         matches!(self, Self::Smallint | Self::Integer | Self::Bigint)
     }
 
-    /// Are its precision, scale and length within their bounds?
+    /// Returns whether the precision, scale and length are within their bounds.
     #[must_use]
-    pub fn is_sound(self) -> bool {
+    pub fn is_valid(self) -> bool {
         match self {
             Self::Numeric { precision, scale } => {
                 (1..=PRECISION_MAX).contains(&precision) && scale <= precision
@@ -106,17 +107,18 @@ impl ColumnType {
     }
 }
 
-/// Whether a planner numbers the rows in this column. The ledger gives no numbers.
+/// The identity (auto-increment) mode of a column. The SQL planner generates the values; the ledger
+/// does not.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Identity {
-    /// It does not.
+    /// Not an identity column.
     None,
-    /// Where the statement gives no value.
+    /// `GENERATED BY DEFAULT`: generated if the statement gives no value.
     ByDefault,
-    /// Always.
+    /// `GENERATED ALWAYS`.
     Always,
 }
 
@@ -124,21 +126,21 @@ pub enum Identity {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Column {
-    /// Its name.
+    /// The column name.
     pub name: String,
-    /// Its type.
+    /// The column type.
     #[serde(rename = "type")]
     pub kind: ColumnType,
-    /// Must every row have a value?
+    /// Whether the column is `NOT NULL`.
     #[serde(default)]
     pub not_null: bool,
-    /// What planners put where a statement gives no value.
+    /// The default that the planner uses if a statement gives no value.
     #[serde(default)]
     pub default: Option<Expression>,
-    /// Whether planners number the rows.
+    /// The identity mode.
     #[serde(default = "no_identity")]
     pub identity: Identity,
-    /// In a column added later: the value of rows that were written before; null when absent.
+    /// For a column added later, its value in rows written before that; null if absent.
     #[serde(default)]
     pub added: Option<Value>,
 }
@@ -147,8 +149,8 @@ fn no_identity() -> Identity {
     Identity::None
 }
 
-/// A table of the ledger's own that rows can reference, by the text form of an id. All that is in
-/// them stays, so such a reference never breaks.
+/// A built-in ledger table that rows can reference by id. Its rows are never deleted, so such a
+/// reference cannot dangle.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
@@ -166,77 +168,77 @@ pub enum LedgerTable {
     Bundles,
     /// Scheduled payments: text `kjs1…`.
     Schedules,
-    /// Administrative acts: text `kja1…`.
+    /// Administrative actions: text `kja1…`.
     Acts,
     /// Claims: text `kjc1…`.
     Claims,
 }
 
-/// What a foreign key references.
+/// The target of a foreign key.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Target {
-    /// Rows of a table.
+pub enum ForeignKeyTarget {
+    /// Rows of a user-defined table.
     Rows {
-        /// Which; 0 in an order: the table itself.
+        /// The referenced table. In an operation, 0 means the table itself.
         relation: RelationId,
-        /// Its primary key, or the columns of one of its unique constraints, in that order.
+        /// The columns of its primary key or of one of its unique constraints, in that key's order.
         columns: Vec<u16>,
     },
-    /// Rows of the ledger's own.
+    /// Rows of a built-in ledger table.
     Ledger(LedgerTable),
 }
 
-/// What a planner does with rows whose target is deleted. The ledger only sees the row changes that
-/// come of it, and refuses what would leave a reference without a target.
+/// The referential action for `ON DELETE`, which the SQL planner performs. The ledger sees only the
+/// resulting row changes and rejects any that leave a dangling reference.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum OnDelete {
-    /// Refuses.
+    /// Rejects the deletion.
     Restrict,
-    /// Deletes them, too.
+    /// Deletes the referencing rows too.
     Cascade,
-    /// Makes their references null.
+    /// Sets the referencing columns to null.
     SetNull,
 }
 
-/// A constraint of a table, beside its types, its primary key and NOT NULL.
+/// A table constraint other than column types, the primary key and `NOT NULL`.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Constraint {
     /// No two live rows have the same values.
     Unique {
-        /// Its name.
+        /// The constraint name.
         name: String,
-        /// In these columns.
+        /// The columns that must be unique together.
         columns: Vec<u16>,
-        /// Is a row with a null among them equal to no other?
+        /// Whether a row with a null in these columns is distinct from all others.
         nulls_distinct: bool,
     },
     /// The expression is true or null for every live row.
     Check {
-        /// Its name.
+        /// The constraint name.
         name: String,
-        /// Boolean.
+        /// A boolean expression.
         expression: Expression,
     },
     /// The target of every live row exists, unless one of the columns is null.
     Foreign {
-        /// Its name.
+        /// The constraint name.
         name: String,
         /// The referencing columns.
         columns: Vec<u16>,
-        /// What they reference.
-        target: Target,
-        /// What a planner does when the target is deleted.
+        /// The referenced table and columns.
+        target: ForeignKeyTarget,
+        /// The action that the planner takes when the target is deleted.
         on_delete: OnDelete,
     },
 }
 
 impl Constraint {
-    /// Its name.
+    /// Returns the constraint name.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
@@ -247,7 +249,7 @@ impl Constraint {
     }
 }
 
-/// What a table's rows are.
+/// The schema of a table.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Definition {
@@ -259,55 +261,56 @@ pub struct Definition {
     pub constraints: Vec<Constraint>,
 }
 
-/// An index that planners know. It has no constraint and no bytes on the ledger.
+/// An index declaration for SQL planners. It enforces no constraint, and the ledger stores no index
+/// data.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Index {
-    /// Its name.
+    /// The index name.
     pub name: String,
-    /// Over these columns.
+    /// The indexed columns.
     pub columns: Vec<u16>,
 }
 
-/// May read: told to nodes, which keep to it.
+/// Permission to read rows. Nodes enforce it, not the ledger.
 pub const RIGHT_SELECT: u8 = 1;
-/// May insert rows.
+/// Permission to insert rows.
 pub const RIGHT_INSERT: u8 = 2;
-/// May update rows.
+/// Permission to update rows.
 pub const RIGHT_UPDATE: u8 = 4;
-/// May delete rows.
+/// Permission to delete rows.
 pub const RIGHT_DELETE: u8 = 8;
-/// May reference rows from other tables, which keeps the rows from being deleted.
+/// Permission to reference rows from other tables, which prevents their deletion.
 pub const RIGHT_REFERENCE: u8 = 16;
-/// All rights.
+/// All permissions.
 pub const RIGHTS_ALL: u8 =
     RIGHT_SELECT | RIGHT_INSERT | RIGHT_UPDATE | RIGHT_DELETE | RIGHT_REFERENCE;
 
-/// What a user may do with a relation.
+/// The permissions granted on a relation.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TableGrant {
-    /// Who; everybody when absent.
+    /// The grantee; all users if absent.
     #[serde(default)]
     pub to: Option<UserId>,
-    /// Sum of `RIGHT_…`, not 0.
+    /// Non-zero bit set of `RIGHT_…` flags.
     pub rights: u8,
 }
 
-/// A relation's content.
+/// The kind and definition of a relation.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RelationKind {
     /// A table.
     Table(Definition),
-    /// A view: the text of its query, which only nodes understand.
+    /// A view, with the text of its query, which the ledger does not interpret.
     View(String),
 }
 
 impl RelationKind {
-    /// What people call it.
+    /// Returns `"table"` or `"view"`.
     #[must_use]
-    pub fn word(&self) -> &'static str {
+    pub fn label(&self) -> &'static str {
         match self {
             Self::Table(_) => "table",
             Self::View(_) => "view",
@@ -318,28 +321,28 @@ impl RelationKind {
 /// A version of a relation.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct RelationRecord {
-    /// Which: relations are numbered from 1 in the order of their making.
+    /// The relation id, assigned in order of creation from 1.
     pub number: RelationId,
     /// Version and hash links.
     pub links: Links,
-    /// Schema of the name.
+    /// The SQL schema that contains the relation.
     pub schema: String,
     /// Name, unique in its schema among relations that are not dropped.
     pub name: String,
-    /// Who may change it, and has all rights.
+    /// The owner, who may alter the relation and has all permissions.
     pub owner: UserId,
     /// Table or view.
     pub kind: RelationKind,
-    /// Who may do what, ascending, everybody first.
+    /// Grants in ascending order of user, with the grant to all users first.
     pub grants: Vec<TableGrant>,
-    /// Indexes that planners know.
+    /// The declared indexes.
     pub indexes: Vec<Index>,
-    /// Was it dropped? Its rows stay as they were and take no part in anything.
+    /// Whether the relation was dropped. Its rows remain in the state but are ignored.
     pub dropped: bool,
 }
 
 impl RelationRecord {
-    /// The definition of a table that is not dropped.
+    /// Returns the definition, or `None` for a view or a dropped table.
     #[must_use]
     pub fn table(&self) -> Option<&Definition> {
         match &self.kind {
@@ -348,7 +351,7 @@ impl RelationRecord {
         }
     }
 
-    /// Has the user all of `rights`?
+    /// Returns whether the user has all permissions in `rights`.
     #[must_use]
     pub fn permits(&self, user: &UserId, rights: u8) -> bool {
         let granted = self.grants.iter().filter(|grant| grant.to.is_none_or(|to| to == *user));
@@ -357,126 +360,128 @@ impl RelationRecord {
     }
 }
 
-/// What `define` does.
+/// The schema change of a `define` operation.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum RelationChange {
-    /// Makes a relation that the author owns.
+    /// Creates a relation owned by the author.
     Create {
-        /// Schema of the name.
+        /// The SQL schema.
         schema: String,
-        /// Name.
+        /// The relation name.
         name: String,
         /// Table or view.
         kind: RelationKind,
     },
-    /// Adds a column behind the others.
+    /// Appends a column.
     AddColumn {
         /// The column.
         column: Column,
     },
-    /// Adds a constraint that all live rows keep.
+    /// Adds a constraint, which all live rows must satisfy.
     AddConstraint {
         /// The constraint.
         constraint: Constraint,
     },
     /// Drops a constraint.
     DropConstraint {
-        /// Its name.
+        /// The constraint name.
         name: String,
     },
-    /// Tells planners of an index.
+    /// Declares an index.
     AddIndex {
         /// The index.
         index: Index,
     },
     /// Drops an index.
     DropIndex {
-        /// Its name.
+        /// The index name.
         name: String,
     },
     /// Replaces all grants.
     SetGrants {
-        /// At most [`TABLE_GRANTS_MAX`], ascending by user, everybody first.
+        /// At most [`TABLE_GRANTS_MAX`] grants in ascending order of user, with the grant to all
+        /// users first.
         grants: Vec<TableGrant>,
     },
-    /// Gives it another name.
+    /// Renames the relation.
     Rename {
-        /// Schema of the name.
+        /// The new SQL schema.
         schema: String,
-        /// Name.
+        /// The new name.
         name: String,
     },
-    /// Gives it to another user.
+    /// Transfers ownership.
     SetOwner {
-        /// To whom.
+        /// The new owner.
         owner: UserId,
     },
-    /// Drops it.
+    /// Drops the relation.
     Drop,
 }
 
-/// The result of a check of a definition.
-pub type Checked = Result<(), ResultCode>;
+/// The result of validating a definition or a value.
+pub type CheckResult = Result<(), ResultCode>;
 
-const BAD: Checked = Err(ResultCode::BadDefinition);
+const BAD_DEFINITION: CheckResult = Err(ResultCode::BadDefinition);
 
-fn check_if(fine: bool) -> Checked {
-    if fine { Ok(()) } else { BAD }
+fn ensure(is_valid: bool) -> CheckResult {
+    if is_valid { Ok(()) } else { BAD_DEFINITION }
 }
 
-/// Checks a name: 1 … [`RELATION_NAME_MAX`] bytes without control characters.
+/// Validates a name: 1 … [`RELATION_NAME_MAX`] bytes without control characters.
 ///
 /// # Errors
-/// [`ResultCode::BadDefinition`].
-pub fn check_relation_name(name: &str) -> Checked {
-    let fine = (1..=RELATION_NAME_MAX).contains(&name.len()) && !name.chars().any(char::is_control);
-    check_if(fine)
+/// Returns [`ResultCode::BadDefinition`].
+pub fn check_relation_name(name: &str) -> CheckResult {
+    let is_valid =
+        (1..=RELATION_NAME_MAX).contains(&name.len()) && !name.chars().any(char::is_control);
+    ensure(is_valid)
 }
 
-/// Checks grants: count, order, rights.
+/// Validates the number, order and permissions of grants.
 ///
 /// # Errors
-/// [`ResultCode::TooMany`] or [`ResultCode::BadDefinition`].
-pub fn check_table_grants(grants: &[TableGrant]) -> Checked {
+/// Returns [`ResultCode::TooMany`] or [`ResultCode::BadDefinition`].
+pub fn check_table_grants(grants: &[TableGrant]) -> CheckResult {
     if grants.len() > TABLE_GRANTS_MAX {
         return Err(ResultCode::TooMany);
     }
     let rights = grants.iter().all(|grant| (1..=RIGHTS_ALL).contains(&grant.rights));
-    check_if(rights && grants.is_sorted_by(|a, b| a.to < b.to))
+    ensure(rights && grants.is_sorted_by(|a, b| a.to < b.to))
 }
 
 impl Definition {
-    /// The type of a column.
+    /// Returns the type of a column.
     #[must_use]
     pub fn type_of(&self, column: u16) -> Option<ColumnType> {
         self.columns.get(usize::from(column)).map(|column| column.kind)
     }
 
-    /// The value that a row with these values has in a column: rows that were written before the
-    /// column was added have the one that came with it.
+    /// Returns a row's value in a column. Rows written before the column was added get its `added`
+    /// value.
     #[must_use]
     pub fn value<'a>(&'a self, values: &'a [Value], column: u16) -> &'a Value {
         let added = || self.columns.get(usize::from(column)).and_then(|of| of.added.as_ref());
         values.get(usize::from(column)).or_else(added).unwrap_or(&Value::Null)
     }
 
-    /// The constraint with a name.
+    /// Returns the constraint with this name.
     #[must_use]
     pub fn constraint(&self, name: &str) -> Option<&Constraint> {
         self.constraints.iter().find(|constraint| constraint.name() == name)
     }
 
-    /// The first unique constraint over exactly these columns, in this order.
+    /// Returns the first unique constraint over exactly these columns, in this order.
     #[must_use]
     pub fn unique_over(&self, columns: &[u16]) -> Option<&Constraint> {
         self.constraints.iter().find(|constraint| match constraint {
-            Constraint::Unique { columns: of_it, .. } => of_it == columns,
+            Constraint::Unique { columns: unique_columns, .. } => unique_columns == columns,
             _ => false,
         })
     }
 
-    /// The values of a row in some columns, in their order.
+    /// Iterates over a row's values in the given columns.
     pub fn values<'a>(
         &'a self,
         values: &'a [Value],
@@ -485,63 +490,63 @@ impl Definition {
         columns.iter().map(|column| self.value(values, *column))
     }
 
-    /// Checks what needs neither the ledger nor the types of expressions: names, counts, types, the
-    /// columns of keys.
+    /// Validates names, counts, types and key columns. Does not check anything that needs ledger
+    /// state or expression typing.
     ///
     /// # Errors
-    /// [`ResultCode::TooMany`], or [`ResultCode::BadDefinition`]; or what a column's `added` value
-    /// breaks.
-    pub fn check(&self) -> Checked {
+    /// Returns [`ResultCode::TooMany`], [`ResultCode::BadDefinition`], or the type error of a
+    /// column's `added` value.
+    pub fn check(&self) -> CheckResult {
         if self.columns.len() > COLUMNS_MAX || self.constraints.len() > CONSTRAINTS_MAX {
             return Err(ResultCode::TooMany);
         }
         self.columns.iter().try_for_each(Column::check)?;
         let names: BTreeSet<&str> = self.columns.iter().map(|column| &*column.name).collect();
-        check_if(names.len() == self.columns.len() && !names.is_empty())?;
+        ensure(names.len() == self.columns.len() && !names.is_empty())?;
         self.check_columns(&self.primary)?;
-        let of_key = self.primary.iter().filter_map(|at| self.columns.get(usize::from(*at)));
-        let keyed = of_key.clone().all(|column| column.kind != ColumnType::Jsonb);
-        check_if(keyed && of_key.clone().all(|column| column.added.is_none()))?;
+        let key_columns = self.primary.iter().filter_map(|at| self.columns.get(usize::from(*at)));
+        let keyed = key_columns.clone().all(|column| column.kind != ColumnType::Jsonb);
+        ensure(keyed && key_columns.clone().all(|column| column.added.is_none()))?;
         let names: BTreeSet<&str> = self.constraints.iter().map(Constraint::name).collect();
-        check_if(names.len() == self.constraints.len())?;
+        ensure(names.len() == self.constraints.len())?;
         self.constraints.iter().try_for_each(|constraint| self.check_constraint(constraint))
     }
 
-    /// Checks columns that make up a key: 1 … [`KEY_COLUMNS_MAX`], known, distinct.
+    /// Validates the columns of a key: 1 … [`KEY_COLUMNS_MAX`], existing and distinct.
     ///
     /// # Errors
-    /// [`ResultCode::BadDefinition`].
-    pub fn check_columns(&self, columns: &[u16]) -> Checked {
+    /// Returns [`ResultCode::BadDefinition`].
+    pub fn check_columns(&self, columns: &[u16]) -> CheckResult {
         let known = columns.iter().all(|column| usize::from(*column) < self.columns.len());
         let distinct: BTreeSet<&u16> = columns.iter().collect();
         let counted = (1..=KEY_COLUMNS_MAX).contains(&columns.len());
-        check_if(counted && known && distinct.len() == columns.len())
+        ensure(counted && known && distinct.len() == columns.len())
     }
 
-    fn check_constraint(&self, constraint: &Constraint) -> Checked {
+    fn check_constraint(&self, constraint: &Constraint) -> CheckResult {
         check_relation_name(constraint.name())?;
         match constraint {
             Constraint::Unique { columns, .. } => {
                 self.check_columns(columns)?;
                 let jsonb = |column: &u16| self.type_of(*column) == Some(ColumnType::Jsonb);
-                check_if(!columns.iter().any(jsonb))
+                ensure(!columns.iter().any(jsonb))
             }
             Constraint::Check { .. } => Ok(()),
             Constraint::Foreign { columns, target, .. } => {
                 self.check_columns(columns)?;
                 match target {
-                    Target::Rows { columns: of_target, .. } => {
-                        check_if(of_target.len() == columns.len())
+                    ForeignKeyTarget::Rows { columns: target_columns, .. } => {
+                        ensure(target_columns.len() == columns.len())
                     }
-                    Target::Ledger(table) => self.check_ledger_key(columns, *table),
+                    ForeignKeyTarget::Ledger(table) => self.check_ledger_key(columns, *table),
                 }
             }
         }
     }
 
-    fn check_ledger_key(&self, columns: &[u16], table: LedgerTable) -> Checked {
-        let [column] = columns else { return BAD };
-        check_if(self.type_of(*column).is_some_and(|kind| match kind {
+    fn check_ledger_key(&self, columns: &[u16], table: LedgerTable) -> CheckResult {
+        let [column] = columns else { return BAD_DEFINITION };
+        ensure(self.type_of(*column).is_some_and(|kind| match kind {
             ColumnType::Text(_) => true,
             _ => kind.is_integer() && table == LedgerTable::Tokens,
         }))
@@ -549,10 +554,10 @@ impl Definition {
 }
 
 impl Column {
-    fn check(&self) -> Checked {
+    fn check(&self) -> CheckResult {
         check_relation_name(&self.name)?;
-        check_if(self.kind.is_sound())?;
-        check_if(self.identity == Identity::None || self.kind.is_integer())?;
+        ensure(self.kind.is_valid())?;
+        ensure(self.identity == Identity::None || self.kind.is_integer())?;
         match &self.added {
             Some(value) => self.kind.check(value),
             None => Ok(()),

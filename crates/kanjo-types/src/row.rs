@@ -1,9 +1,9 @@
-//! Rows of tables that users define: values, their limits, changes, and where rows lie in the tree.
+//! Rows of user-defined tables: values, size limits, row changes and the row key encoding.
 //!
 //! ```text
-//! row key  relation, bits reversed, big-endian   4     so the rows of a table are in one partition
-//!          first bytes of the ordered key       12     sorts as the key does, up to here
-//!          start of a digest of the key         16     tells apart keys that agree so far
+//! row key  relation, bits reversed, big-endian   4     keeps a table's rows in one partition
+//!          prefix of the ordered key            12     preserves key order up to 12 bytes
+//!          prefix of a digest of the key        16     separates keys with equal prefixes
 //! ```
 
 use crate::codec;
@@ -12,31 +12,32 @@ use crate::id::RelationId;
 use crate::json;
 use crate::outcome::ResultCode;
 use crate::record::RowKey;
-use crate::relation::{Checked, ColumnType};
+use crate::relation::{CheckResult, ColumnType};
 use crate::standing::Links;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
-/// Most bytes of a row's values, encoded.
+/// Maximum size of a row's encoded values, in bytes.
 pub const ROW_BYTES_MAX: usize = 65_536;
-/// Most bytes of the ordered encoding of a primary key.
+/// Maximum size of the order-preserving encoding of a primary key, in bytes.
 pub const KEY_BYTES_MAX: usize = 1_024;
-/// Most rows that one condition covers.
+/// Maximum number of rows that one range condition covers.
 pub const RANGE_ROWS_MAX: usize = 65_536;
 
 /// A value of a column.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Value {
-    /// No value.
+    /// SQL `NULL`.
     Null,
     /// A boolean.
     Boolean(bool),
     /// A smallint, integer or bigint.
     Integer(i64),
-    /// A numeric: its digits without the point, which the column's scale places. JSON form: text.
+    /// A numeric as an unscaled integer; the column's scale places the decimal point. JSON form: a
+    /// string.
     Numeric(#[serde(with = "decimal")] i128),
-    /// A text.
+    /// A text value.
     Text(String),
     /// A bytea. JSON form: hexadecimal digits.
     Bytes(#[serde(with = "hexadecimal")] Vec<u8>),
@@ -46,7 +47,7 @@ pub enum Value {
     Date(i32),
     /// A timestamptz, in microseconds since 1970-01-01 UTC.
     Timestamp(i64),
-    /// A jsonb, as it was written.
+    /// A jsonb, stored verbatim.
     Json(String),
 }
 
@@ -62,7 +63,7 @@ mod decimal {
     }
 }
 
-/// Bytes as hexadecimal digits.
+/// Serializes bytes as hexadecimal digits.
 pub(crate) mod hexadecimal {
     use serde::{Deserialize, Deserializer, Serializer};
     use std::borrow::Cow;
@@ -77,66 +78,66 @@ pub(crate) mod hexadecimal {
     pub fn deserialize<'de, T: TryFrom<Vec<u8>>, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<T, D::Error> {
-        let wrong = || serde::de::Error::custom("not the expected number of hexadecimal digits");
+        let invalid = || serde::de::Error::custom("not the expected number of hexadecimal digits");
         let text = <Cow<'de, str> as Deserialize>::deserialize(deserializer)?;
-        let bytes = hex::decode(text.as_ref()).map_err(|_| wrong())?;
-        T::try_from(bytes).map_err(|_| wrong())
+        let bytes = hex::decode(text.as_ref()).map_err(|_| invalid())?;
+        T::try_from(bytes).map_err(|_| invalid())
     }
 }
 
 /// A version of a row.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct RowRecord {
-    /// Of which table.
+    /// The table.
     pub relation: RelationId,
-    /// Where it lies: [`row_key`] of its primary key.
+    /// The [`row_key`] of the row's primary key.
     pub key: RowKey,
     /// Version and hash links.
     pub links: Links,
-    /// Its values by column; fewer than columns when some were added later. `None`: deleted.
+    /// Values by column, without the columns that were added later. `None` marks a deleted row.
     pub values: Option<Vec<Value>>,
-    /// Relations: hash of the record of its table, then of the row that each foreign key
-    /// references, in the order of the constraints; zero for none.
+    /// Hash links: the table's record, then the row that each foreign key references, in constraint
+    /// order (zero if none).
     pub references: Vec<Hash>,
 }
 
-/// One change of a table's rows. `expected` is the hash of the record that the row had before the
-/// transaction; zero when it was not there, or deleted.
+/// A change to one row. For optimistic concurrency control, `expected` is the hash of the row's
+/// record before the transaction, or zero if the row was absent or deleted.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum RowChange {
-    /// A new row.
+    /// Inserts a row.
     Insert {
         /// One value for each column.
         values: Vec<Value>,
     },
-    /// New values for a row, with the same primary key.
+    /// Replaces a row's values. The primary key must not change.
     Update {
-        /// Which row.
+        /// Key of the row.
         key: RowKey,
-        /// Of the record before the transaction.
+        /// Hash of the row's record before the transaction.
         expected: Hash,
         /// One value for each column.
         values: Vec<Value>,
     },
     /// Deletes a row.
     Delete {
-        /// Which row.
+        /// Key of the row.
         key: RowKey,
-        /// Of the record before the transaction.
+        /// Hash of the row's record before the transaction.
         expected: Hash,
     },
 }
 
 impl Value {
-    /// Is there no value?
+    /// Returns whether the value is null.
     #[must_use]
     pub fn is_null(&self) -> bool {
         *self == Self::Null
     }
 
-    /// Appends the encoding that sorts as the values of one type do, byte by byte, and that no
-    /// other value's encoding starts with. `None` for null and JSON, which are in no key.
+    /// Appends the order-preserving (memcomparable), prefix-free encoding of the value. Returns
+    /// `None` for null and JSON, which cannot be part of a key.
     fn append_ordered(&self, out: &mut Vec<u8>) -> Option<()> {
         match self {
             Self::Null | Self::Json(_) => return None,
@@ -154,7 +155,7 @@ impl Value {
     }
 }
 
-/// Bytes with 00 as 00 ff, then 00 00.
+/// Appends `bytes` with each 00 escaped as 00 ff, then the terminator 00 00.
 fn append_terminated(bytes: &[u8], out: &mut Vec<u8>) {
     for byte in bytes {
         out.push(*byte);
@@ -166,12 +167,13 @@ fn append_terminated(bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 impl ColumnType {
-    /// Does the value fit the type? Null always does: NOT NULL is the column's.
+    /// Validates a value against this type. Null is always valid, because `NOT NULL` is a property
+    /// of the column.
     ///
     /// # Errors
-    /// [`ResultCode::WrongType`], [`ResultCode::OutOfRange`], [`ResultCode::TextTooLong`],
-    /// [`ResultCode::BadText`].
-    pub fn check(self, value: &Value) -> Checked {
+    /// Returns [`ResultCode::WrongType`], [`ResultCode::OutOfRange`], [`ResultCode::TextTooLong`]
+    /// or [`ResultCode::BadText`].
+    pub fn check(self, value: &Value) -> CheckResult {
         let within = |fits: bool| if fits { Ok(()) } else { Err(ResultCode::OutOfRange) };
         match (self, value) {
             (_, Value::Null)
@@ -184,10 +186,10 @@ impl ColumnType {
             (Self::Smallint, Value::Integer(value)) => within(i16::try_from(*value).is_ok()),
             (Self::Integer, Value::Integer(value)) => within(i32::try_from(*value).is_ok()),
             (Self::Numeric { precision, .. }, Value::Numeric(value)) => {
-                let most = 10u128.checked_pow(u32::from(precision));
-                within(most.is_some_and(|most| value.unsigned_abs() < most))
+                let max = 10u128.checked_pow(u32::from(precision));
+                within(max.is_some_and(|max| value.unsigned_abs() < max))
             }
-            (Self::Text(most), Value::Text(text)) => check_text(text, most),
+            (Self::Text(max), Value::Text(text)) => check_text(text, max),
             (Self::Jsonb, Value::Json(text)) if json::is_well_formed(text) => Ok(()),
             (Self::Jsonb, Value::Json(_)) => Err(ResultCode::BadText),
             _ => Err(ResultCode::WrongType),
@@ -195,17 +197,17 @@ impl ColumnType {
     }
 }
 
-fn check_text(text: &str, most: Option<u32>) -> Checked {
+fn check_text(text: &str, max: Option<u32>) -> CheckResult {
     if text.contains('\0') {
         return Err(ResultCode::BadText);
     }
-    // A character has a byte at least, so most texts need no count.
-    let too_long = |most: u32| text.len() > most as usize && text.chars().count() > most as usize;
-    if most.is_some_and(too_long) { Err(ResultCode::TextTooLong) } else { Ok(()) }
+    // A character takes at least one byte, so the byte length usually avoids counting characters.
+    let too_long = |max: u32| text.len() > max as usize && text.chars().count() > max as usize;
+    if max.is_some_and(too_long) { Err(ResultCode::TextTooLong) } else { Ok(()) }
 }
 
-/// The ordered encoding of a key: it sorts as the values do, one after the other. `None` when a
-/// value is null or JSON.
+/// Returns the order-preserving encoding of a key, whose bytes sort as the tuple of values does.
+/// Returns `None` if a value is null or JSON.
 #[must_use]
 pub fn ordered_key<'a>(values: impl IntoIterator<Item = &'a Value>) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(32);
@@ -213,8 +215,8 @@ pub fn ordered_key<'a>(values: impl IntoIterator<Item = &'a Value>) -> Option<Ve
     Some(out)
 }
 
-/// Where the row with a primary key lies. `None` when a value is null or JSON, or the ordered
-/// encoding is longer than [`KEY_BYTES_MAX`].
+/// Returns the row key for a primary key. Returns `None` if a value is null or JSON, or if the
+/// ordered encoding exceeds [`KEY_BYTES_MAX`].
 #[must_use]
 pub fn row_key<'a, I>(relation: RelationId, values: I) -> Option<RowKey>
 where
@@ -227,32 +229,32 @@ where
     let values: Vec<&Value> = values.into_iter().collect();
     let number = relation.0.to_le_bytes();
     let tail = hash::digest(TAG_ROW_KEY, &[&number, &codec::to_bytes(&values)]);
-    Some(placed(relation, &ordered, 0, &tail.0))
+    Some(build_row_key(relation, &ordered, 0, &tail.0))
 }
 
-/// The table that a row key is of: it begins with the table's number, bits reversed.
+/// Returns the table of a row key, which begins with the bit-reversed table number.
 #[must_use]
 pub fn relation_of_key(key: RowKey) -> RelationId {
     let number = key.0.0.first_chunk::<4>().copied().unwrap_or_default();
     RelationId(u32::from_be_bytes(number).reverse_bits())
 }
 
-/// The smallest and the largest row key of a table.
+/// Returns the smallest and the largest possible row key of a table.
 #[must_use]
 pub fn relation_bounds(relation: RelationId) -> (RowKey, RowKey) {
-    (placed(relation, &[], 0, &[0; 32]), placed(relation, &[], 0xff, &[0xff; 32]))
+    (build_row_key(relation, &[], 0, &[0; 32]), build_row_key(relation, &[], 0xff, &[0xff; 32]))
 }
 
-/// Row keys between which all rows lie whose primary key is at or after `from` and at or before
-/// `to`; each names as many leading values of the key as there are bounds for. Others may lie
-/// there, too: only the first 12 bytes of the encoding count. `None` when a value is null or JSON.
+/// Returns a row key range that covers all rows with a primary key from `from` to `to`, inclusive.
+/// Each bound may be a prefix of the key. The range can cover other rows too, because only the
+/// first 12 bytes of the encoding are ordered. Returns `None` if a value is null or JSON.
 #[must_use]
 pub fn key_bounds(relation: RelationId, from: &[Value], to: &[Value]) -> Option<(RowKey, RowKey)> {
-    let from = placed(relation, &ordered_key(from)?, 0, &[0; 32]);
-    Some((from, placed(relation, &ordered_key(to)?, 0xff, &[0xff; 32])))
+    let from = build_row_key(relation, &ordered_key(from)?, 0, &[0; 32]);
+    Some((from, build_row_key(relation, &ordered_key(to)?, 0xff, &[0xff; 32])))
 }
 
-fn placed(relation: RelationId, ordered: &[u8], filler: u8, tail: &[u8; 32]) -> RowKey {
+fn build_row_key(relation: RelationId, ordered: &[u8], filler: u8, tail: &[u8; 32]) -> RowKey {
     let number = relation.0.reverse_bits().to_be_bytes();
     let ordered = ordered.iter().chain(std::iter::repeat(&filler)).take(12);
     let bytes = number.iter().chain(ordered).chain(tail);
@@ -261,7 +263,8 @@ fn placed(relation: RelationId, ordered: &[u8], filler: u8, tail: &[u8; 32]) -> 
     RowKey(Hash(key))
 }
 
-/// The digest of a range of rows: of key and record hash of each live row, by ascending key.
+/// Returns the digest of a range, given the key and record hash of each live row in ascending key
+/// order.
 #[must_use]
 pub fn range_digest(rows: impl Iterator<Item = (RowKey, Hash)>) -> Hash {
     let bytes: Vec<[u8; 32]> = rows.flat_map(|(key, hash)| [key.0.0, hash.0]).collect();

@@ -1,14 +1,14 @@
 //! Signing and verification: Ed25519 (ZIP 215), P-256 and secp256k1.
 //!
-//! What is signed is always a 32-byte digest with a domain tag. Ed25519 signs the digest as its
-//! message; the two ECDSA curves take it as the pre-hash and demand low `s` (BIP 62), so a
-//! signature has one form.
+//! The signed message is always a 32-byte digest with a domain tag. Ed25519 signs the digest as its
+//! message. The two ECDSA curves use it as the prehash and require low `s` (BIP 62), so signatures
+//! are not malleable.
 //!
 //! # Why ZIP 215
-//! RFC 8032 leaves open whether verification multiplies by the cofactor and which encodings of
-//! points are accepted; implementations differ, and single and batch verification of one
-//! implementation differ too. On a replicated ledger that is a fork. ZIP 215 fixes both, and
-//! [`verify_batch`] accepts exactly what [`verify`] accepts.
+//! RFC 8032 does not specify whether verification multiplies by the cofactor or which point
+//! encodings are accepted. Implementations differ, as do single and batch verification within one
+//! implementation, and on a replicated ledger any difference causes a fork. ZIP 215 specifies both
+//! points, and [`verify_batch`] accepts exactly the signatures that [`verify`] accepts.
 
 use crate::access::PublicKey;
 use crate::hash::Hash;
@@ -19,7 +19,7 @@ use p256::ecdsa::signature::hazmat::{PrehashSigner, PrehashVerifier};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Kinds of account keys.
+/// The signature algorithm of an account key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum KeyKind {
@@ -31,12 +31,12 @@ pub enum KeyKind {
     Secp256k1,
 }
 
-/// The bytes are no secret key of the kind (zero or above the group order, ECDSA only).
+/// The bytes are not a valid ECDSA secret key: zero, or not below the group order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("these 32 bytes are not a {0:?} secret key; draw new random bytes")]
+#[error("these 32 bytes are not a valid {0:?} secret key; generate new random bytes")]
 pub struct SecretKeyError(KeyKind);
 
-/// A secret key. Never leaves the client; wiped from memory when dropped.
+/// A secret key. It never leaves the client and is zeroized on drop.
 pub enum SecretKey {
     /// Ed25519.
     Ed25519(zebra::SigningKey),
@@ -53,10 +53,10 @@ impl fmt::Debug for SecretKey {
 }
 
 impl SecretKey {
-    /// The secret key given by 32 bytes from a good source of randomness.
+    /// Creates a secret key from 32 cryptographically random bytes.
     ///
     /// # Errors
-    /// [`SecretKeyError`] for the few values that are no ECDSA key.
+    /// Returns [`SecretKeyError`] for the few values that are not valid ECDSA keys.
     pub fn from_seed(kind: KeyKind, seed: [u8; 32]) -> Result<Self, SecretKeyError> {
         match kind {
             KeyKind::Ed25519 => Ok(Self::Ed25519(zebra::SigningKey::from(seed))),
@@ -69,10 +69,10 @@ impl SecretKey {
         }
     }
 
-    /// The public half.
+    /// Returns the public key.
     ///
     /// # Panics
-    /// Never: a compressed SEC1 point has 33 bytes.
+    /// Does not panic: a compressed SEC1 point always has 33 bytes.
     #[must_use]
     pub fn public(&self) -> PublicKey {
         match self {
@@ -86,10 +86,10 @@ impl SecretKey {
         }
     }
 
-    /// Signs a digest. Deterministic (RFC 8032, RFC 6979).
+    /// Signs a digest deterministically (RFC 8032, RFC 6979).
     ///
     /// # Panics
-    /// Never: a 32-byte pre-hash is always signable.
+    /// Does not panic: a 32-byte prehash can always be signed.
     #[must_use]
     pub fn sign(&self, digest: &Hash) -> [u8; 64] {
         match self {
@@ -112,8 +112,9 @@ fn sec1(bytes: &[u8]) -> [u8; 33] {
     array.unwrap_or([0; 33])
 }
 
-/// True when the bytes may be the key of an account: a point on the curve of their kind, and for
-/// Ed25519 (any ZIP 215 encoding) none of small order, since anyone can sign for those.
+/// Returns whether `key` is acceptable as an account key. It must be a point on its curve. An
+/// Ed25519 key may use any ZIP 215 encoding but must not have small order, because anyone can sign
+/// for such a key.
 #[must_use]
 pub fn is_key(key: &PublicKey) -> bool {
     match key {
@@ -123,66 +124,68 @@ pub fn is_key(key: &PublicKey) -> bool {
     }
 }
 
-/// What members of a cluster tell each other, so that an R is decoded once for them all.
+/// Point-decompression hints that cluster members exchange, so that each signature's R is
+/// decompressed only once.
 pub use kanjo_ed25519::{Root, keep_roots, learn_roots, roots_of};
 
-/// Looks at many keys at a time, so that [`is_key`] is fast for each of them.
-pub fn learn_keys<'a>(keys: impl Iterator<Item = &'a PublicKey>) {
+/// Decompresses and caches Ed25519 keys in a batch, which makes [`is_key`] fast for each of them.
+pub fn cache_keys<'a>(keys: impl Iterator<Item = &'a PublicKey>) {
     let encodings = keys.filter_map(|key| match key {
         PublicKey::Ed25519(bytes) => Some(*bytes),
         _ => None,
     });
-    kanjo_ed25519::learn(&encodings.collect::<Vec<_>>());
+    kanjo_ed25519::cache_keys(&encodings.collect::<Vec<_>>());
 }
 
-/// What spares work when signatures by a key are checked: x of an Ed25519 key's point, which takes
-/// a square root to find. Zero when it is not known; no key has that.
+/// A cached x coordinate of an Ed25519 key, which saves a square root per signature verification.
+/// Zero means unknown; no valid key has x = 0.
 ///
-/// It follows from the key, is looked at before it is used, and changes no answer. So all are
-/// equal.
+/// A hint is derived from the key, is validated before use and never affects a result, so all hints
+/// compare equal.
 #[derive(Debug, Clone, Copy, Default, BorshSerialize, BorshDeserialize)]
-pub struct Hint(X);
+pub struct KeyHint(X);
 
-impl Hint {
-    /// What is remembered of a key that was looked at lately.
+impl KeyHint {
+    /// Returns the hint for `key` from the key cache, or the unknown hint on a cache miss.
     #[must_use]
-    pub fn of(key: &PublicKey) -> Self {
+    pub fn for_key(key: &PublicKey) -> Self {
         match key {
-            PublicKey::Ed25519(bytes) => Self(kanjo_ed25519::x_of_key(bytes).unwrap_or_default()),
+            PublicKey::Ed25519(bytes) => {
+                Self(kanjo_ed25519::cached_key_x(bytes).unwrap_or_default())
+            }
             _ => Self::default(),
         }
     }
 }
 
-impl PartialEq for Hint {
+impl PartialEq for KeyHint {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl Eq for Hint {}
+impl Eq for KeyHint {}
 
-/// Can only the holder of the private half agree on a secret with this X25519 key? Not so for the
-/// few points of low order, zero among them: whoever was admitted with such a key could be played
-/// by anybody.
+/// Returns whether an X25519 key is safe for key agreement. Low-order points, including zero, are
+/// not: anyone could impersonate a member admitted with such a key.
 #[must_use]
 pub fn is_agreement_key(key: &[u8; 32]) -> bool {
     use curve25519_dalek::{MontgomeryPoint, Scalar};
-    // The low orders of the curve and of its twist divide 8; points of low order, and no others,
-    // become the neutral one, whose u is written as zero.
+    // The low orders of the curve and of its twist divide 8, so exactly the low-order points map to
+    // the identity, whose u coordinate is encoded as zero.
     let times_eight = MontgomeryPoint(*key) * Scalar::from(8u8);
     times_eight.0 != [0; 32]
 }
 
-/// Is it a point of P-256, given as x, then y?
+/// Returns whether `point` (x, then y) is on P-256.
 #[must_use]
 pub fn is_p256_point(point: &[u8; 64]) -> bool {
     let sec1: Vec<u8> = std::iter::once(4).chain(*point).collect();
     p256::ecdsa::VerifyingKey::from_sec1_bytes(&sec1).is_ok()
 }
 
-/// SEC1 has a second 33-byte form (tag 5, x only). Were it taken, one key could count twice in
-/// shared access.
+/// Returns whether the key uses the compressed SEC1 form. Accepting the other 33-byte form (tag 5,
+/// x only) would let one key count twice in a multisignature.
 fn is_compressed(bytes: &[u8; 33]) -> bool {
     matches!(bytes, [2 | 3, ..])
 }
@@ -197,7 +200,7 @@ fn k256_key(bytes: &[u8; 33]) -> Option<k256::ecdsa::VerifyingKey> {
     key.filter(|_| is_compressed(bytes))
 }
 
-/// True when `signature` is `key`'s over `digest`.
+/// Returns whether `signature` is a valid signature of `digest` by `key`.
 #[must_use]
 pub fn verify(key: &PublicKey, digest: &Hash, signature: &[u8; 64]) -> bool {
     match key {
@@ -229,40 +232,40 @@ pub fn verify(key: &PublicKey, digest: &Hash, signature: &[u8; 64]) -> bool {
     }
 }
 
-/// One signature to check.
+/// A signature to verify.
 #[derive(Debug, Clone, Copy)]
-pub struct Check {
-    /// By whom.
+pub struct SignatureCheck {
+    /// The signer's public key.
     pub key: PublicKey,
-    /// Over what.
+    /// The signed digest.
     pub digest: Hash,
     /// The signature.
     pub signature: [u8; 64],
 }
 
-/// Checks many signatures; the answer at position i is [`verify`]'s for item i. Those of Ed25519
-/// are checked together: see `kanjo-ed25519`.
+/// Verifies many signatures and returns the result of [`verify`] for each, in order. Ed25519
+/// signatures are batch-verified by `kanjo-ed25519`.
 #[must_use]
-pub fn verify_batch(checks: &[Check]) -> Vec<bool> {
-    verify_batch_knowing(checks, &[])
+pub fn verify_batch(checks: &[SignatureCheck]) -> Vec<bool> {
+    verify_batch_with_hints(checks, &[])
 }
 
-/// As [`verify_batch`], when something is known of keys: of that of check i at position i.
+/// Verifies like [`verify_batch`], where `hints[i]` is the hint for the key of `checks[i]`.
 #[must_use]
-pub fn verify_batch_knowing(checks: &[Check], hints: &[Hint]) -> Vec<bool> {
-    let mut together = Vec::with_capacity(checks.len());
+pub fn verify_batch_with_hints(checks: &[SignatureCheck], hints: &[KeyHint]) -> Vec<bool> {
+    let mut batch = Vec::with_capacity(checks.len());
     let mut xs = Vec::with_capacity(hints.len());
-    let hints = hints.iter().copied().chain(std::iter::repeat(Hint::default()));
-    for (Check { key, digest, signature }, Hint(x)) in checks.iter().zip(hints) {
+    let hints = hints.iter().copied().chain(std::iter::repeat(KeyHint::default()));
+    for (SignatureCheck { key, digest, signature }, KeyHint(x)) in checks.iter().zip(hints) {
         if let PublicKey::Ed25519(key) = *key {
-            together.push(Signed { key, message: digest.0, signature: *signature });
+            batch.push(Signed { key, message: digest.0, signature: *signature });
             xs.push((x != X::default()).then_some(x));
         }
     }
-    let mut together = kanjo_ed25519::verify_batch_knowing(&together, &xs).into_iter();
-    let answer = |check: &Check| match check.key {
-        PublicKey::Ed25519(_) => together.next().unwrap_or(false),
+    let mut batch = kanjo_ed25519::verify_batch_with_hints(&batch, &xs).into_iter();
+    let result = |check: &SignatureCheck| match check.key {
+        PublicKey::Ed25519(_) => batch.next().unwrap_or(false),
         _ => verify(&check.key, &check.digest, &check.signature),
     };
-    checks.iter().map(answer).collect()
+    checks.iter().map(result).collect()
 }

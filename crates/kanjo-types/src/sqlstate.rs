@@ -1,10 +1,10 @@
-//! The SQLSTATE that a result becomes where a node speaks SQL.
+//! The mapping from result codes to SQLSTATE codes.
 
 use crate::outcome::ResultCode;
 
 impl ResultCode {
-    /// Five characters: PostgreSQL's where it has a word for the failure, otherwise one of the
-    /// class `KJ`, with the code's number.
+    /// Returns the five-character SQLSTATE: PostgreSQL's code if an equivalent exists, otherwise
+    /// class `KJ` followed by the result code's number.
     #[must_use]
     pub fn sqlstate(self) -> String {
         let standard = match self {
@@ -45,12 +45,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_code_has_five_characters_and_those_of_rows_are_postgresqls() {
+    fn sqlstates_have_five_characters_and_table_errors_use_postgresql_codes() {
         for code in ResultCode::ALL {
             let state = code.sqlstate();
             assert_eq!(state.len(), 5, "{code}");
-            let of_rows = (ResultCode::NoSuchRelation..=ResultCode::TooMany).contains(code);
-            assert!(!(of_rows && state.starts_with("KJ")), "{code}");
+            let is_table_error = (ResultCode::NoSuchRelation..=ResultCode::TooMany).contains(code);
+            assert!(!(is_table_error && state.starts_with("KJ")), "{code}");
         }
         assert_eq!(ResultCode::InsufficientFunds.sqlstate(), "KJ012");
     }

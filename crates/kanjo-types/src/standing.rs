@@ -1,8 +1,8 @@
-//! Records of what stands beside the balances: pending payments, bundles, schedules, authorities,
-//! acts, terms, freezes, reversals, claims, attributes.
+//! Records of the auxiliary tables: pending payments, bundles, schedules, authorities, actions,
+//! terms, freezes, reversals, claims and attributes.
 //!
-//! They are hash-linked and provable as every record is: [`Links`] has the version before and the
-//! transaction.
+//! Like all records, they are hash-linked and provable: [`Links`] refers to the previous version
+//! and to the creating transaction.
 
 use crate::amount::Amount;
 use crate::hash::Hash;
@@ -10,7 +10,8 @@ use crate::id::{
     ActId, BundleId, ClaimId, PendingId, ScheduleId, TokenId, TransactionId, UserId, WalletId,
 };
 use crate::money::{
-    Act, Condition, Direction, Every, FreezeTarget, Leg, Reason, Role, Scope, WhenShort,
+    AdminAction, Condition, Direction, FreezeTarget, Leg, OnInsufficientFunds, Reason, Recurrence,
+    Role, Scope,
 };
 use crate::outcome::ResultCode;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -30,369 +31,372 @@ use serde::{Deserialize, Serialize};
     Deserialize,
 )]
 pub struct Links {
-    /// 1 for the first version.
+    /// Version number, starting at 1.
     pub version: u64,
     /// Hash of the previous version, or zero.
     pub previous: Hash,
-    /// Hash of the transaction record this version came from.
+    /// Hash of the record of the transaction that created this version.
     pub transaction: Hash,
 }
 
-/// How a pending payment stands.
+/// The status of a pending payment.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum PendingStatus {
-    /// The money is reserved.
+    /// The funds are reserved.
     Open,
-    /// This much was paid; the rest went back.
+    /// This amount was paid, and the rest was released.
     Posted(Amount),
-    /// All went back, by decision.
+    /// The agent voided the payment, and all funds were released.
     Voided,
-    /// All went back, at its time.
+    /// The payment expired, and all funds were released.
     Expired,
 }
 
 /// A pending (two-phase) payment.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct PendingRecord {
-    /// Which.
+    /// The id of the pending payment.
     pub id: PendingId,
     /// Version and hash links.
     pub links: Links,
-    /// Which token.
+    /// The token.
     pub token: TokenId,
     /// Paying wallet.
     pub from: WalletId,
     /// Receiving wallet.
     pub to: WalletId,
-    /// Most that can be posted.
+    /// Maximum amount that can be posted.
     pub amount: Amount,
-    /// Reserved on top for the fee.
+    /// Additional amount reserved for the fee.
     pub fee: Amount,
-    /// Ledger time at which it was made.
+    /// Ledger time of creation.
     pub created_ms: u64,
-    /// Last ledger time at which it can be posted.
+    /// Last ledger time at which the payment can be posted.
     pub expires_ms: u64,
-    /// Who posts or voids it; the receiver's owner when absent.
+    /// The user who may post or void the payment; the receiving wallet's owner if absent.
     pub agent: Option<UserId>,
-    /// The first of its chain; itself when it stands alone.
+    /// The first payment of its chain; its own id if it is not linked.
     pub chain: PendingId,
-    /// In the first of a chain: the others.
+    /// The other payments of the chain. Set only in the first payment.
     pub members: Vec<PendingId>,
-    /// What for.
+    /// Payment reference.
     pub reference: String,
-    /// How it stands.
+    /// The current status.
     pub status: PendingStatus,
 }
 
-/// A party of a bundle on the ledger.
+/// A party to an on-ledger bundle.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 pub struct BundleParty {
-    /// Who.
+    /// The user.
     pub user: UserId,
-    /// Has agreed?
+    /// Whether the party has agreed.
     pub agreed: bool,
 }
 
-/// How a bundle stands.
+/// The status of a bundle.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum BundleStatus {
-    /// Waits for parties.
+    /// Waiting for parties to agree.
     Open,
-    /// All agreed, all legs are paid.
+    /// All parties agreed, and all legs are paid.
     Done,
     /// A party declined.
     Declined,
 }
 
-/// A bundle that is collected on the ledger.
+/// An atomic multi-party payment whose approvals are collected on the ledger.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct BundleRecord {
-    /// Which.
+    /// The bundle id.
     pub id: BundleId,
     /// Version and hash links.
     pub links: Links,
-    /// All parties by ascending id, the proposer included.
+    /// All parties, including the proposer, in ascending order of id.
     pub parties: Vec<BundleParty>,
-    /// What must hold when the last party agrees.
+    /// The conditions that must hold when the last party agrees.
     pub conditions: Vec<Condition>,
-    /// What is paid, in order.
+    /// The payments, in execution order.
     pub legs: Vec<Leg>,
     /// Last ledger time at which a party can agree.
     pub expires_ms: u64,
-    /// How it stands.
+    /// The current status.
     pub status: BundleStatus,
 }
 
-/// How a scheduled payment stands.
+/// The status of a scheduled payment.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum ScheduleStatus {
-    /// Will run at `next_ms`.
+    /// Runs next at `next_ms`.
     Active,
-    /// All its dates are done.
+    /// All due dates have been processed.
     Ended,
-    /// Ended because it could not pay.
+    /// Ended because a payment failed.
     Stopped,
-    /// Ended by the payer.
+    /// Cancelled by the payer.
     Cancelled,
-    /// Could not be paid at its time, and waits to be netted with others.
+    /// Could not be paid when due and is queued for netting.
     Waiting,
 }
 
-/// What came of a try of a scheduled payment.
+/// One attempt to make a scheduled payment.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
-pub struct Run {
-    /// The date it was for.
+pub struct ScheduleAttempt {
+    /// The due date, as ledger time.
     pub due_ms: u64,
-    /// When it was tried.
+    /// Ledger time of the attempt.
     pub at_ms: u64,
-    /// What came of it.
+    /// The result of the attempt.
     pub result: ResultCode,
 }
 
-/// A scheduled (once) or standing (again and again) payment.
+/// A one-off or recurring scheduled payment.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct ScheduleRecord {
-    /// Which.
+    /// The schedule id.
     pub id: ScheduleId,
     /// Version and hash links.
     pub links: Links,
-    /// Which token.
+    /// The token.
     pub token: TokenId,
     /// Paying wallet.
     pub from: WalletId,
     /// Receiving wallet.
     pub to: WalletId,
-    /// How much each time.
+    /// Amount of each payment.
     pub amount: Amount,
-    /// First date, ledger time.
+    /// First due date, as ledger time.
     pub first_ms: u64,
-    /// How often; once when absent.
-    pub every: Option<Every>,
-    /// How many dates in all; without end when absent.
+    /// The period; absent for a one-off payment.
+    pub every: Option<Recurrence>,
+    /// Total number of due dates; unlimited if absent.
     pub times: Option<u32>,
-    /// What happens when it can't be paid.
-    pub when_short: WhenShort,
-    /// What for.
+    /// The behaviour when a payment cannot be made.
+    pub when_short: OnInsufficientFunds,
+    /// Payment reference.
     pub reference: String,
-    /// Number of the date it stands at, counted from 0.
+    /// Zero-based index of the current due date.
     pub date: u32,
-    /// Tries already made for that date.
+    /// Number of attempts made for the current due date.
     pub tries: u8,
-    /// When it runs next.
+    /// Ledger time of the next attempt.
     pub next_ms: u64,
-    /// How often it was paid.
+    /// Number of successful payments.
     pub paid: u32,
-    /// The last try.
-    pub last: Option<Run>,
-    /// How it stands.
+    /// The latest attempt.
+    pub last: Option<ScheduleAttempt>,
+    /// The current status.
     pub status: ScheduleStatus,
 }
 
-/// Who holds a role.
+/// The holders of a role.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct AuthorityRecord {
-    /// Of what.
+    /// The token or user that the role applies to.
     pub scope: Scope,
-    /// Which role.
+    /// The role.
     pub role: Role,
     /// Version and hash links.
     pub links: Links,
-    /// Holders, ascending.
+    /// The holders, in ascending order.
     pub holders: Vec<UserId>,
-    /// How many must agree.
+    /// Number of holders who must approve an action.
     pub threshold: u8,
-    /// How long after they agree the act takes effect, in milliseconds (guardians; otherwise 0).
+    /// Delay between approval and execution of an action, in milliseconds. Zero except for
+    /// guardians.
     pub delay_ms: u64,
 }
 
-/// How an act stands.
+/// The status of an administrative action.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
-pub enum ActStatus {
-    /// More holders must agree.
+pub enum ActionStatus {
+    /// More holders must approve.
     Proposed,
-    /// Enough agreed; takes effect by `finish` from this ledger time on.
+    /// Approved; `finish_action` can execute it from this ledger time on.
     Waiting(u64),
-    /// Done.
+    /// Executed.
     Done,
     /// Rejected by a holder, withdrawn, or vetoed by the user it concerns.
     Rejected,
 }
 
-/// An administrative act: the table of its own that issue and audit look at.
+/// An administrative action with its approvals and outcome, which serves as the audit trail.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
-pub struct ActRecord {
-    /// Which.
+pub struct ActionRecord {
+    /// The action id.
     pub id: ActId,
     /// Version and hash links.
     pub links: Links,
-    /// What.
-    pub act: Act,
-    /// Why.
+    /// The action.
+    pub act: AdminAction,
+    /// The justification.
     pub reason: Reason,
-    /// Who ordered it.
+    /// The user who proposed the action.
     pub maker: UserId,
-    /// Holders of the role that agreed, in the order in which they did, the maker included.
+    /// The holders who approved, in order of approval, including the maker.
     pub agreed: Vec<UserId>,
-    /// Who rejected it.
+    /// The user who rejected the action, if any.
     pub rejected_by: Option<UserId>,
-    /// Last ledger time at which holders can agree.
+    /// Last ledger time at which holders can approve.
     pub expires_ms: u64,
-    /// Relation: hash of the record of the authority before the last change (zero: the token's
-    /// issuer alone, by its token record; or the token was made in the same transaction).
+    /// Hash of the authority record before the action's latest change. Zero if the issuer holds the
+    /// role by default, or if the token was created in the same transaction.
     pub authority: Hash,
-    /// Relation: hash of the token's record, with its policy, before the last change (zero for
-    /// acts on users).
+    /// Hash of the token record, with its policy, before the action's latest change. Zero for
+    /// actions on users.
     pub token_record: Hash,
-    /// How it stands.
-    pub status: ActStatus,
+    /// The current status.
+    pub status: ActionStatus,
 }
 
-/// What the approver set for a wallet in a token.
+/// The terms that the approver set for a wallet in one token.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct TermsRecord {
-    /// Which wallet.
+    /// The wallet.
     pub wallet: WalletId,
-    /// In which token.
+    /// The token.
     pub token: TokenId,
     /// Version and hash links.
     pub links: Links,
-    /// May it receive, where the token has an allow-list?
+    /// Whether the wallet may receive payments if the token has an allow-list.
     pub approved: bool,
-    /// Class.
+    /// The wallet's class.
     pub class: u8,
-    /// How far it may be overdrawn.
+    /// Credit limit: the maximum overdraft.
     pub credit: Amount,
-    /// What must stay in it.
+    /// Minimum balance that must remain in the wallet.
     pub floor: Amount,
-    /// By which act.
+    /// The action that set these terms.
     pub act: ActId,
 }
 
-/// A freeze in force.
+/// An active freeze.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 pub struct Freeze {
-    /// Which payments.
+    /// The payments that are blocked.
     pub direction: Direction,
-    /// Up to and including this ledger time; without end when absent.
+    /// Last ledger time at which the freeze applies; indefinite if absent.
     pub until_ms: Option<u64>,
 }
 
-/// Whether something is frozen.
+/// The freeze status of a target.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct FreezeRecord {
-    /// In which token.
+    /// The token.
     pub token: TokenId,
-    /// What.
+    /// The target.
     pub target: FreezeTarget,
     /// Version and hash links.
     pub links: Links,
-    /// How; `None` after the freeze was ended.
+    /// The freeze; `None` after it was lifted.
     pub freeze: Option<Freeze>,
-    /// By which act.
+    /// The action that created this version.
     pub act: ActId,
-    /// Why: as in the act.
+    /// The justification, copied from the action.
     pub reason: Reason,
 }
 
 impl FreezeRecord {
-    /// The freeze in force at a ledger time.
+    /// Returns the freeze in force at the given ledger time.
     #[must_use]
     pub fn at(&self, time_ms: u64) -> Option<Freeze> {
         self.freeze.filter(|freeze| freeze.until_ms.is_none_or(|until| time_ms <= until))
     }
 }
 
-/// What a reversal did with a transaction.
+/// The part that a transaction played in a reversal.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum ReversalKind {
-    /// Undid it.
+    /// The transaction was undone.
     Reversed,
-    /// Followed the money through it.
+    /// The transaction passed on reversed funds, which were clawed back from its recipients.
     Followed,
 }
 
-/// How much a reversal moved in one wallet on account of one transaction.
+/// The effect on one wallet of reversing one transaction.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 pub struct ReversalMove {
-    /// Which wallet.
+    /// The wallet.
     pub wallet: WalletId,
-    /// Hash of the wallet state that the transaction made and that is undone.
+    /// Hash of the wallet state that the transaction created and that is undone.
     pub undone: Hash,
-    /// What the transaction had given the wallet and is taken back.
+    /// Amount that the transaction had credited to the wallet and that is taken back.
     pub taken: Amount,
-    /// What the transaction had taken from the wallet and is given back.
+    /// Amount that the transaction had debited from the wallet and that is refunded.
     pub given: Amount,
 }
 
-/// A transaction that a reversal undid or followed, in one token. A transaction has at most one.
+/// The reversal or clawback of a transaction in one token. There is at most one per transaction and
+/// token.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct ReversalRecord {
-    /// Which transaction.
+    /// The original transaction.
     pub original: TransactionId,
-    /// In which token.
+    /// The token.
     pub token: TokenId,
     /// Version and hash links.
     pub links: Links,
-    /// Undone or followed.
+    /// Whether the transaction was undone or followed.
     pub kind: ReversalKind,
-    /// Relation: hash of the original's record.
+    /// Hash of the original transaction's record.
     pub original_record: Hash,
-    /// Relation: hash of the token's record, with its policy, before the reversal.
+    /// Hash of the token record, with its policy, before the reversal.
     pub token_record: Hash,
-    /// By which act: authority, reason.
+    /// The action that ordered the reversal, which records the authority and the reason.
     pub act: ActId,
-    /// What it meant, wallet by wallet. For a followed transaction: what was passed on by it.
+    /// The effect on each wallet. For a followed transaction, the amounts that it had passed on.
     pub moves: Vec<ReversalMove>,
 }
 
-/// What a wallet owes after a reversal.
+/// A debt that a wallet owes after a reversal.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct ClaimRecord {
-    /// Which.
+    /// The claim id.
     pub id: ClaimId,
     /// Version and hash links.
     pub links: Links,
-    /// In which token.
+    /// The token.
     pub token: TokenId,
-    /// Who owes.
+    /// The wallet that owes.
     pub debtor: WalletId,
-    /// To whom.
+    /// The wallet that is owed.
     pub creditor: WalletId,
-    /// At first.
+    /// The original amount.
     pub amount: Amount,
-    /// Paid since.
+    /// Amount repaid so far.
     pub paid: Amount,
-    /// From which reversal.
+    /// The reversal action that created the claim.
     pub act: ActId,
 }
 
-/// A salted commitment to a personal attribute of a user; the attribute itself is kept elsewhere.
+/// A salted commitment to a personal attribute of a user. The attribute itself is stored off the
+/// ledger.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct AttributeRecord {
-    /// Whose.
+    /// The user.
     pub user: UserId,
     /// Name, such as `legal_name`.
     pub name: String,
@@ -400,7 +404,7 @@ pub struct AttributeRecord {
     pub links: Links,
     /// [`crate::money::attribute_commitment`].
     pub commitment: Hash,
-    /// Who keeps the attribute, and says when it is erased.
+    /// The user who stores the attribute and reports its erasure.
     pub custodian: UserId,
     /// Ledger time at which the custodian declared the attribute erased.
     pub erased_ms: Option<u64>,

@@ -1,26 +1,26 @@
-//! The block as the log keeps it: everything needed to redo, to prove and to walk history, nothing
-//! twice.
+//! The block log encoding: everything needed for redo, proofs and history traversal, without
+//! redundancy.
 //!
-//! What follows from other bytes is left out and recomputed on reading: the chain id inside each
-//! transaction, transaction ids and hashes, which wallet a state belongs to (the operations say
-//! so), spent states. Layout (all integers little-endian or [`Compact`]; see `docs/format.md`):
+//! Derivable data is omitted and recomputed on reading: the chain id inside each transaction,
+//! transaction ids and hashes, the keys of wallet states that the operations imply, and the spent
+//! states. All integers are little-endian or [`Compact`] (see `docs/format.md`):
 //!
 //! ```text
 //! block  := format:u8=2  header:Header  certificate:Certificate  count:Compact  entry*count
 //!           rows:Compact  row*rows                 (rows of the genesis; none above height 0)
-//! entry  := length:Compact  transaction without its chain id, or 0 and a plain payment
-//!           (`stored/plain.rs`)
+//! entry  := length:Compact  transaction without its chain id, or 0 and a compact transfer
+//!           (`stored/compact_transfer.rs`)
 //!           result:u8  failed:Compact (0, or operation + 1)  author_record:32
 //!           spent:Compact  transaction_hash:32*spent  rows:Compact  row*rows
-//! row    := 0:u8 state                                      wallet state that the operations name
-//!         | 1:u8 record:Record at                           anything else
+//! row    := 0:u8 state                                      wallet state with an implied key
+//!         | 1:u8 record:Record at                           any other record
 //!         | 2:u8 wallet:16 token:Compact extra:Option<StateExtra> state    other wallet state
 //! state  := version:Compact balance:Compact wallet_record:32 [previous:32 at]
-//! at     := height:Compact position:Compact                 where the previous version was made
+//! at     := height:Compact position:Compact                 location of the previous version
 //! ```
-//! `previous` and `at` of a wallet state are there only when its version is above 1. A wallet state
-//! is of kind 0 when it is the next of [`touched_states`] and has nothing beside its balance, and
-//! of kind 2 otherwise; either way it uses up the next touched state when it is that one.
+//! A wallet state has `previous` and `at` only if its version is above 1. It is of kind 0 if it is
+//! the next of [`touched_states`] and has no `extra`, and of kind 2 otherwise. In both cases it
+//! consumes the next touched state if that is its key.
 
 use crate::amount::Amount;
 use crate::block::{Certificate, Header, Receipt};
@@ -29,7 +29,7 @@ use crate::few::Few;
 use crate::hash::{self, Hash, TAG_TRANSACTION, TAG_WITNESS};
 use crate::id::{ChainId, TokenId, TransactionId, WalletId};
 use crate::outcome::ResultCode;
-use crate::record::{Record, Spent, StateExtra, TransactionRecord, WalletStateRecord};
+use crate::record::{Record, SpentState, StateExtra, TransactionRecord, WalletStateRecord};
 use crate::transaction::{Operation, SignedTransaction, id_of_body_bytes};
 use borsh::BorshDeserialize;
 use borsh::io::{Error, ErrorKind};
@@ -40,56 +40,58 @@ mod compare;
 mod plain;
 mod skim;
 
-pub use compare::{Comparison, is_stored_as};
-pub use skim::{decode_transactions, makes_membership};
+pub use compare::{BlockComparison, is_stored_as};
+pub use skim::{changes_membership, decode_transactions};
 
-/// The only block format there is.
+/// The current block format version.
 pub const BLOCK_FORMAT: u8 = 2;
 
-/// Where a transaction stands.
+/// The location of a transaction in the ledger.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Location {
     /// Height of the block.
     pub height: u64,
-    /// Position in the block, counted from 0.
+    /// Zero-based position in the block.
     pub position: u32,
 }
 
-/// A new version of a row, and where the version before it was made.
+/// A new version of a row, with the location of its previous version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
-    /// The version.
+    /// The record.
     pub record: Record,
-    /// Its hash.
+    /// Hash of the record.
     pub hash: Hash,
-    /// Where the previous version was made; meaningless for a first version.
+    /// Location of the transaction that created the previous version; meaningless for a first
+    /// version.
     pub previous_at: Location,
-    /// True for a wallet state whose turn it is among [`touched_states`]: its key need not be kept.
-    pub named: bool,
+    /// Whether this is the wallet state that comes next in [`touched_states`], so that its key need
+    /// not be stored.
+    pub implied: bool,
 }
 
-/// A transaction in a block with what came of it.
+/// A transaction in a block, with its result and effects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     /// Canonical bytes of the [`SignedTransaction`].
     pub raw: Bytes,
-    /// Its record.
+    /// The transaction record.
     pub record: TransactionRecord,
     /// Hash of the record.
     pub hash: Hash,
-    /// What came of it.
+    /// The result code.
     pub result: ResultCode,
-    /// The operation that failed.
+    /// Zero-based index of the operation that failed.
     pub failed_operation: Option<u32>,
-    /// New versions: records of all other tables in the order in which the operations first touch
-    /// them, then wallet states in the order in which they are first touched.
+    /// The new row versions: first all records other than wallet states, then the wallet states,
+    /// each in order of first access.
     pub rows: Few<[Row; 2]>,
 }
 
 impl Entry {
-    /// The receipt, given the root over the hashes of `rows`.
+    /// Returns the receipt, given the Merkle root over the hashes of `rows`.
     #[must_use]
     pub fn receipt(&self, rows_root: Hash) -> Receipt {
         Receipt {
@@ -106,9 +108,9 @@ impl Entry {
 /// A block with its certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Block {
-    /// What is agreed.
+    /// The header.
     pub header: Header,
-    /// By whom.
+    /// The quorum certificate.
     pub certificate: Certificate,
     /// Transactions in order.
     pub entries: Vec<Entry>,
@@ -116,7 +118,8 @@ pub struct Block {
     pub genesis_rows: Vec<Row>,
 }
 
-/// The receipt of the genesis: its rows came from no transaction, the chain id stands for one.
+/// Returns the receipt of the genesis. No transaction created its rows, so the chain id takes the
+/// place of one.
 #[must_use]
 pub fn genesis_receipt(chain: ChainId, rows: usize, rows_root: Hash) -> Receipt {
     Receipt {
@@ -132,13 +135,13 @@ pub fn genesis_receipt(chain: ChainId, rows: usize, rows_root: Hash) -> Receipt 
 /// Keys of wallet states.
 pub type StateKeys = Few<[(WalletId, TokenId); 2]>;
 
-/// Distinct wallet states that `operations` touch, in the order of first touch.
+/// Returns the distinct wallet states that `operations` touch, in order of first access.
 #[must_use]
 pub fn touched_states(operations: &[Operation]) -> StateKeys {
     distinct(operations.iter().flat_map(|operation| operation.touches().into_iter().flatten()))
 }
 
-/// Distinct wallet states that `operations` pay from, in the order of first payment.
+/// Returns the distinct wallet states that `operations` pay from, in order of first payment.
 #[must_use]
 pub fn paying_states(operations: &[Operation]) -> StateKeys {
     distinct(operations.iter().filter_map(|operation| match operation {
@@ -149,19 +152,20 @@ pub fn paying_states(operations: &[Operation]) -> StateKeys {
     }))
 }
 
-/// Walks wallet states in the order of their rows and says which are named by the operations.
-pub struct Named {
+/// A cursor over the wallet state keys that a transaction's operations imply, advanced in row
+/// order.
+pub struct ImpliedKeys {
     touched: std::iter::Peekable<<StateKeys as IntoIterator>::IntoIter>,
 }
 
-impl Named {
-    /// For the rows of a transaction with these operations.
+impl ImpliedKeys {
+    /// Creates a cursor for a transaction with these operations.
     #[must_use]
     pub fn new(operations: &[Operation]) -> Self {
         Self { touched: touched_states(operations).into_iter().peekable() }
     }
 
-    /// Is `key` the next touched state? Then it is used up.
+    /// Consumes the next implied key if it equals `key`, and returns whether it did.
     pub fn is_next(&mut self, key: (WalletId, TokenId)) -> bool {
         self.touched.next_if_eq(&key).is_some()
     }
@@ -171,16 +175,16 @@ impl Named {
     }
 }
 
-/// The states whose earlier versions a transaction spends, in order: those the operations pay from,
-/// then those of rows whose keys are kept with them in the log (kind 2). `rows` are the wallet
-/// states of the transaction in order: key, and whether it is kept in the short form.
+/// Returns the states whose previous versions a transaction spends: first those that the operations
+/// pay from, then those stored with an explicit key (kind 2). `rows` yields the transaction's
+/// wallet states in order, each as its key and whether it is stored in the short form.
 #[must_use]
 pub fn spent_states(
     operations: &[Operation],
     rows: impl Iterator<Item = ((WalletId, TokenId), bool)>,
 ) -> StateKeys {
     let paying = paying_states(operations);
-    // Keys of rows are distinct, so only those that operations pay from can come twice.
+    // Row keys are distinct, so only the paying states can appear twice.
     let others = rows.filter_map(|(key, is_short)| (!is_short).then_some(key));
     distinct(paying.into_iter().chain(others))
 }
@@ -189,7 +193,7 @@ fn distinct(keys: impl Iterator<Item = (WalletId, TokenId)>) -> StateKeys {
     let mut found = StateKeys::default();
     let mut seen = std::collections::HashSet::new();
     for key in keys {
-        // A plain payment has two keys; a set only pays off for batches.
+        // A simple transfer has two keys; a hash set only pays off for batches.
         let is_new = if found.len() < 8 {
             !found.contains(&key)
         } else {
@@ -273,7 +277,7 @@ fn append_location(at: Location, out: &mut Vec<u8>) {
     codec::append(&Compact(u128::from(at.position)), out);
 }
 
-/// Appends the head of a block; its entries follow, then [`append_tail`].
+/// Appends the head of a block. The caller appends the entries next, then calls [`append_tail`].
 pub fn append_head(header: &Header, certificate: &Certificate, out: &mut Vec<u8>) {
     out.push(BLOCK_FORMAT);
     codec::append(header, out);
@@ -281,9 +285,9 @@ pub fn append_head(header: &Header, certificate: &Certificate, out: &mut Vec<u8>
     codec::append(&Compact(u128::from(header.transactions)), out);
 }
 
-/// Appends what follows the entries: the rows of the genesis.
+/// Appends the part of a block after its entries: the genesis rows.
 pub fn append_tail(genesis_rows: &[Row], out: &mut Vec<u8>) {
-    // States of the genesis have no operations that name their wallets, so they are kept in full.
+    // The genesis has no operations to imply keys, so its wallet states are stored in full.
     append_count(genesis_rows.len(), out);
     for row in genesis_rows {
         out.push(1);
@@ -292,7 +296,7 @@ pub fn append_tail(genesis_rows: &[Row], out: &mut Vec<u8>) {
     }
 }
 
-/// The bytes of a whole block.
+/// Encodes a whole block.
 #[must_use]
 pub fn encode_block(block: &Block) -> Vec<u8> {
     let mut out = Vec::with_capacity(512 + 420 * block.entries.len());
@@ -302,64 +306,68 @@ pub fn encode_block(block: &Block) -> Vec<u8> {
     out
 }
 
-type Reading<T> = Result<T, Error>;
+type ReadResult<T> = Result<T, Error>;
 
 fn invalid(text: impl Into<String>) -> Error {
     Error::new(ErrorKind::InvalidData, text.into())
 }
 
-fn take<'a>(input: &mut &'a [u8], length: usize) -> Reading<&'a [u8]> {
-    let (taken, rest) = input
-        .split_at_checked(length)
-        .ok_or_else(|| invalid(format!("{length} bytes expected, {} are left", input.len())))?;
+fn take<'a>(input: &mut &'a [u8], length: usize) -> ReadResult<&'a [u8]> {
+    let (taken, rest) = input.split_at_checked(length).ok_or_else(|| {
+        invalid(format!("expected {length} bytes, but only {} remain", input.len()))
+    })?;
     *input = rest;
     Ok(taken)
 }
 
-fn take_value<T: BorshDeserialize>(input: &mut &[u8]) -> Reading<T> {
+fn take_value<T: BorshDeserialize>(input: &mut &[u8]) -> ReadResult<T> {
     <T as BorshDeserialize>::deserialize(input)
 }
 
-/// A count of things that take at least one byte each, so that a lie can't reserve memory.
-fn take_count(input: &mut &[u8]) -> Reading<usize> {
+/// Reads an item count and bounds it by the remaining input (one byte per item), so that a forged
+/// count cannot cause a large allocation.
+fn take_count(input: &mut &[u8]) -> ReadResult<usize> {
     let count = Compact::read_u64(input)?;
     match usize::try_from(count) {
         Ok(count) if count <= input.len() => Ok(count),
-        _ => Err(invalid(format!("{count} items claimed, {} bytes are left", input.len()))),
+        _ => Err(invalid(format!(
+            "the count is {count} items, but only {} bytes remain",
+            input.len()
+        ))),
     }
 }
 
-fn take_location(input: &mut &[u8]) -> Reading<Location> {
+fn take_location(input: &mut &[u8]) -> ReadResult<Location> {
     Ok(Location { height: Compact::read_u64(input)?, position: Compact::read_u32(input)? })
 }
 
-/// Reads the header and certificate at the start of a block's bytes, without the rest.
+/// Decodes only the header and certificate at the start of a block.
 ///
 /// # Errors
-/// [`DecodeError`] when they are not canonical or of an unknown format.
+/// Returns [`DecodeError`] if they are not canonical or the format is unknown.
 pub fn decode_head(bytes: &[u8]) -> Result<(Header, Certificate), DecodeError> {
     let mut input = bytes;
     read_head(&mut input).map_err(|error| DecodeError::Malformed(error.to_string()))
 }
 
-fn read_head(input: &mut &[u8]) -> Reading<(Header, Certificate)> {
+fn read_head(input: &mut &[u8]) -> ReadResult<(Header, Certificate)> {
     let format = take_value::<u8>(input)?;
     if format != BLOCK_FORMAT {
         return Err(invalid(format!(
-            "block format {format}; this software knows format {BLOCK_FORMAT}, \
-             use the build that wrote it"
+            "unsupported block format {format}; this software supports format \
+                {BLOCK_FORMAT}, so use the build that wrote the block"
         )));
     }
     Ok((take_value::<Header>(input)?, take_value::<Certificate>(input)?))
 }
 
-/// Reads a block. `chain` restores the chain id of its transactions.
+/// Decodes a block. `chain` restores the chain id of its transactions.
 ///
-/// The hashes in the result are computed from the content; whether they are the ones the header
-/// commits to is for the caller to check.
+/// The hashes in the result are computed from the content. The caller must verify them against the
+/// header.
 ///
 /// # Errors
-/// [`DecodeError`] when the bytes are not the encoding of one block.
+/// Returns [`DecodeError`] if the bytes are not the encoding of exactly one block.
 pub fn decode_block(bytes: &[u8], chain: ChainId) -> Result<Block, DecodeError> {
     let mut input = bytes;
     let block =
@@ -367,7 +375,7 @@ pub fn decode_block(bytes: &[u8], chain: ChainId) -> Result<Block, DecodeError> 
     if input.is_empty() { Ok(block) } else { Err(DecodeError::TrailingBytes(input.len())) }
 }
 
-fn read_block(input: &mut &[u8], chain: ChainId) -> Reading<Block> {
+fn read_block(input: &mut &[u8], chain: ChainId) -> ReadResult<Block> {
     let (header, certificate) = read_head(input)?;
     let count = take_count(input)?;
     if count as u128 != u128::from(header.transactions) {
@@ -389,20 +397,20 @@ fn read_block(input: &mut &[u8], chain: ChainId) -> Reading<Block> {
         genesis_rows.push(read_row(input, None)?);
     }
     if header.height > 0 && !genesis_rows.is_empty() {
-        return Err(invalid("rows of a genesis above height 0"));
+        return Err(invalid("genesis rows in a block above height 0"));
     }
     hash_entries(&mut entries, &bodies);
     hash_rows(&mut genesis_rows);
     Ok(Block { header, certificate, entries, genesis_rows })
 }
 
-/// Reads an entry without its hashes, and the length of its signed body.
+/// Reads an entry without computing its hashes. Also returns the length of its signed body.
 fn read_entry(
     input: &mut &[u8],
     chain: ChainId,
     header: &Header,
     position: u32,
-) -> Reading<(Entry, usize)> {
+) -> ReadResult<(Entry, usize)> {
     let raw = read_raw(input, chain)?;
     let transaction: SignedTransaction = codec::from_bytes(&raw)
         .map_err(|error| invalid(format!("transaction {position}: {error}")))?;
@@ -415,14 +423,15 @@ fn read_entry(
     };
     let author_record = take_value::<Hash>(input)?;
     let spent_count = take_count(input)?;
-    let spent_transactions =
-        (0..spent_count).map(|_| take_value::<Hash>(input)).collect::<Reading<Few<[Hash; 1]>>>()?;
+    let spent_transactions = (0..spent_count)
+        .map(|_| take_value::<Hash>(input))
+        .collect::<ReadResult<Few<[Hash; 1]>>>()?;
     let row_count = take_count(input)?;
     let operations = &transaction.body.operations;
-    let mut named = Named::new(operations);
+    let mut implied = ImpliedKeys::new(operations);
     let mut rows = Few::with_capacity(row_count.min(65_536));
     for _ in 0..row_count {
-        rows.push(read_row(input, Some(&mut named))?);
+        rows.push(read_row(input, Some(&mut implied))?);
     }
     let record = TransactionRecord {
         id: TransactionId(Hash::ZERO),
@@ -437,8 +446,8 @@ fn read_entry(
     Ok((Entry { raw, record, hash: Hash::ZERO, result, failed_operation, rows }, body))
 }
 
-/// Sets the hashes of entries that were read without them. Those of rows stand on those of records,
-/// and these on ids, so there are three rounds. `bodies` are the lengths of the signed bodies.
+/// Computes the hashes of decoded entries in three batched passes, because row hashes depend on
+/// transaction record hashes, which depend on ids. `bodies` holds the lengths of the signed bodies.
 fn hash_entries(entries: &mut [Entry], bodies: &[usize]) {
     let raws = entries.iter().zip(bodies).map(|(entry, body)| (&entry.raw[..], *body));
     let digests = digest_transactions(raws);
@@ -460,10 +469,10 @@ fn hash_entries(entries: &mut [Entry], bodies: &[usize]) {
     rows.zip(hashes).for_each(|(row, hash)| row.hash = hash);
 }
 
-/// Sets the hashes of rows from their records.
+/// Computes the hash of each row from its record.
 pub fn hash_rows(rows: &mut [Row]) {
     if let [one, other] = rows {
-        // A plain payment: no list is needed.
+        // Fast path for a simple transfer: no allocation.
         (one.hash, other.hash) = (one.record.hash(), other.record.hash());
         return;
     }
@@ -471,15 +480,15 @@ pub fn hash_rows(rows: &mut [Row]) {
     rows.iter_mut().zip(hashes).for_each(|(row, hash)| row.hash = hash);
 }
 
-/// The bytes of a transaction, with its chain id put back.
-fn read_raw(input: &mut &[u8], chain: ChainId) -> Reading<Bytes> {
+/// Reads the canonical bytes of a transaction, restoring its chain id.
+fn read_raw(input: &mut &[u8], chain: ChainId) -> ReadResult<Bytes> {
     let mut raw = Vec::new();
     read_raw_into(input, chain, &mut raw)?;
     Ok(Bytes::from(raw))
 }
 
-/// The same, appended to `out`.
-fn read_raw_into(input: &mut &[u8], chain: ChainId, out: &mut Vec<u8>) -> Reading<()> {
+/// Appends the canonical bytes of a transaction to `out`, restoring its chain id.
+fn read_raw_into(input: &mut &[u8], chain: ChainId, out: &mut Vec<u8>) -> ReadResult<()> {
     let length = take_count(input)?;
     if length == 0 {
         return plain::read(input, chain, out);
@@ -489,8 +498,8 @@ fn read_raw_into(input: &mut &[u8], chain: ChainId, out: &mut Vec<u8>) -> Readin
         stripped.split_at_checked(CHAIN_START).ok_or_else(|| invalid("an empty transaction"))?;
     let start = out.len();
     append_parts([version, &chain.0.0, rest], out);
-    if out.get(start..).is_some_and(plain::is_plain) {
-        return Err(invalid("a plain payment in full; it has a shorter form"));
+    if out.get(start..).is_some_and(plain::is_compact) {
+        return Err(invalid("a simple transfer is stored in full although it has a shorter form"));
     }
     Ok(())
 }
@@ -500,33 +509,34 @@ fn append_parts<const N: usize>(parts: [&[u8]; N], out: &mut Vec<u8>) {
     parts.iter().for_each(|part| out.extend_from_slice(part));
 }
 
-/// Passes over the bytes of a transaction.
-fn skip_raw(input: &mut &[u8]) -> Reading<()> {
+/// Skips the bytes of a transaction.
+fn skip_raw(input: &mut &[u8]) -> ReadResult<()> {
     match take_count(input)? {
         0 => plain::skip(input),
         length => take(input, length).map(|_| ()),
     }
 }
 
-/// How much of the canonical bytes of a transaction is its signed body. The signatures are last: a
-/// 4-byte count and 65 bytes each.
+/// Returns the length of the signed body within a transaction's canonical bytes. The signatures
+/// follow it: a 4-byte count, then 65 bytes each.
 #[must_use]
 pub fn body_length(raw: &[u8], transaction: &SignedTransaction) -> usize {
     raw.len().saturating_sub(4 + 65 * transaction.signatures.len())
 }
 
-/// Decodes canonical bytes of a signed transaction and computes its id from them.
+/// Decodes a signed transaction and computes its id from the canonical bytes.
 ///
 /// # Errors
-/// [`DecodeError`] when the bytes are not the canonical encoding of one signed transaction.
+/// Returns [`DecodeError`] if the bytes are not the canonical encoding of exactly one signed
+/// transaction.
 pub fn decode_signed(raw: &[u8]) -> Result<(SignedTransaction, TransactionId), DecodeError> {
     let transaction: SignedTransaction = codec::from_bytes(raw)?;
     let body = raw.get(..body_length(raw, &transaction)).unwrap_or_default();
     Ok((transaction, id_of_body_bytes(body)))
 }
 
-/// Ids of transactions and digests of their signatures ([`SignedTransaction::witness`]), from their
-/// canonical bytes and [`body_length`].
+/// Computes the id and the signature digest ([`SignedTransaction::witness`]) of each transaction
+/// from its canonical bytes and [`body_length`].
 #[must_use]
 pub fn digest_transactions<'a>(
     raws: impl Iterator<Item = (&'a [u8], usize)>,
@@ -537,42 +547,44 @@ pub fn digest_transactions<'a>(
     ids.zip(hash::digests(TAG_WITNESS, &signatures)).collect()
 }
 
-/// Reads a row without its hash: of an entry, whose operations name the states in `named`, or of
-/// the genesis (`None`).
-fn read_row(input: &mut &[u8], named: Option<&mut Named>) -> Reading<Row> {
+/// Reads a row without computing its hash. `implied` holds the implied keys of the row's entry, or
+/// is `None` for a genesis row.
+fn read_row(input: &mut &[u8], implied: Option<&mut ImpliedKeys>) -> ReadResult<Row> {
     match take_value::<u8>(input)? {
         0 => {
-            let key = named
-                .and_then(Named::take)
+            let key = implied
+                .and_then(ImpliedKeys::take)
                 .ok_or_else(|| invalid("more wallet states than operations touch"))?;
             read_state(input, key, None, true)
         }
         1 => {
             let record = take_value::<Record>(input)?;
-            if record.place().is_none() {
+            if record.table_and_key().is_none() {
                 return Err(invalid("a transaction record among the rows"));
             }
-            if named.is_some() && matches!(record, Record::WalletState(_)) {
-                return Err(invalid("a wallet state in full in an entry; it has a shorter form"));
+            if implied.is_some() && matches!(record, Record::WalletState(_)) {
+                return Err(invalid(
+                    "a wallet state is stored in full in an entry although it has a shorter form",
+                ));
             }
             let previous_at = take_location(input)?;
-            Ok(Row { hash: Hash::ZERO, record, previous_at, named: false })
+            Ok(Row { hash: Hash::ZERO, record, previous_at, implied: false })
         }
         2 => {
-            let named = named.ok_or_else(|| invalid("a row of kind 2 in the genesis"))?;
+            let implied = implied.ok_or_else(|| invalid("a row of kind 2 in the genesis"))?;
             let wallet = take_value::<WalletId>(input)?;
             let token = TokenId(Compact::read_u32(input)?);
             let extra = take_value::<Option<Box<StateExtra>>>(input)?;
             if extra.as_ref().is_some_and(|extra| extra.canonical().as_ref() != Some(extra)) {
-                return Err(invalid("what a wallet state has beside its balance is not canonical"));
+                return Err(invalid("the extra amounts of a wallet state are not canonical"));
             }
-            let is_next = named.is_next((wallet, token));
+            let is_next = implied.is_next((wallet, token));
             if is_next && extra.is_none() {
                 return Err(invalid("a wallet state of kind 2 that has a shorter form"));
             }
             read_state(input, (wallet, token), extra, is_next)
         }
-        other => Err(invalid(format!("row kind {other}; this software knows 0, 1 and 2"))),
+        other => Err(invalid(format!("unknown row kind {other}; expected 0, 1 or 2"))),
     }
 }
 
@@ -580,8 +592,8 @@ fn read_state(
     input: &mut &[u8],
     (wallet, token): (WalletId, TokenId),
     extra: Option<Box<StateExtra>>,
-    named: bool,
-) -> Reading<Row> {
+    implied: bool,
+) -> ReadResult<Row> {
     let version = Compact::read_u64(input)?;
     let Compact(balance) = take_value::<Compact>(input)?;
     let wallet_record = take_value::<Hash>(input)?;
@@ -600,19 +612,19 @@ fn read_state(
         transaction: Hash::ZERO,
         wallet_record,
     });
-    Ok(Row { hash: Hash::ZERO, record, previous_at, named })
+    Ok(Row { hash: Hash::ZERO, record, previous_at, implied })
 }
 
-/// Is the state of this row kept without its key?
+/// Returns whether this wallet state is stored without its key (kind 0).
 fn is_short(row: &Row, state: &WalletStateRecord) -> bool {
-    row.named && state.extra.is_none()
+    row.implied && state.extra.is_none()
 }
 
 fn restore_spent(
     operations: &[Operation],
     rows: &[Row],
     transactions: &[Hash],
-) -> Reading<Few<[Spent; 1]>> {
+) -> ReadResult<Few<[SpentState; 1]>> {
     let all = rows.iter().filter_map(|row| match &row.record {
         Record::WalletState(state) => Some(((state.wallet, state.token), row, state)),
         _ => None,
@@ -621,20 +633,20 @@ fn restore_spent(
     let mut previous: Few<[_; 2]> = later.map(|(key, _, state)| (key, &state.previous)).collect();
     previous.sort_by_key(|(key, _)| *key);
     let previous_of = |key| {
-        let behind = previous.partition_point(|(other, _)| *other <= key);
-        let (other, hash) = previous.get(behind.checked_sub(1)?)?;
+        let after = previous.partition_point(|(other, _)| *other <= key);
+        let (other, hash) = previous.get(after.checked_sub(1)?)?;
         (*other == key).then_some(**hash)
     };
-    let kept = all.map(|(key, row, state)| (key, is_short(row, state)));
+    let stored_forms = all.map(|(key, row, state)| (key, is_short(row, state)));
     let states: Few<[Hash; 1]> =
-        spent_states(operations, kept).into_iter().filter_map(previous_of).collect();
+        spent_states(operations, stored_forms).into_iter().filter_map(previous_of).collect();
     if states.len() != transactions.len() {
         return Err(invalid(format!(
-            "{} spent states, {} links to earlier transactions",
+            "{} spent states, but {} links to earlier transactions",
             states.len(),
             transactions.len()
         )));
     }
     let pairs = states.into_iter().zip(transactions);
-    Ok(pairs.map(|(state, transaction)| Spent { state, transaction: *transaction }).collect())
+    Ok(pairs.map(|(state, transaction)| SpentState { state, transaction: *transaction }).collect())
 }

@@ -1,4 +1,4 @@
-//! What somebody signs: a body of one or more operations, all or nothing.
+//! Transactions: a signed body of one or more operations that execute atomically.
 
 use crate::access::{Access, KeySignature};
 use crate::amount::Amount;
@@ -9,60 +9,63 @@ use crate::id::{
     ActId, BundleId, ChainId, ClaimId, NettingId, PendingId, RelationId, ScheduleId, TokenId,
     TransactionId, UserId, WalletId,
 };
-use crate::membership::{MembershipChange, Notice, Statement};
-use crate::money::{Act, Condition, Every, Evidence, Grant, Leg, ORIGINALS_MAX, Order, WhenShort};
+use crate::membership::{MembershipChange, Notice, NoticeSignature};
+use crate::money::{
+    ActionRequest, AdminAction, Condition, Grant, Leg, ORIGINALS_MAX, OnInsufficientFunds,
+    Recurrence, ReversalEvidence,
+};
 use crate::netting::{NettingMember, NettingTimes};
 use crate::outcome::Refusal;
 use crate::policy::Policy;
 use crate::relation::RelationChange;
 use crate::row::RowChange;
-use crate::shape::Flaw;
+use crate::shape::ValidationError;
 use crate::signature::{self, SecretKey};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
-/// The only body version there is.
+/// The current version of the transaction body.
 pub const BODY_VERSION: u8 = 1;
-/// Most operations in one transaction (one signature over a batch).
+/// Maximum number of operations in one transaction.
 pub const OPERATIONS_MAX: usize = 8_190;
-/// Most keys that the operations of one transaction bring: each is checked to be a point on its
-/// curve.
+/// Maximum number of public keys in the operations of one transaction. It bounds the cost of
+/// validating them as curve points.
 pub const KEYS_MAX: usize = 8_190;
-/// Most bytes of one signed transaction: room for the largest batch of the largest operation of
-/// common kinds.
+/// Maximum size of a signed transaction, in bytes; enough for a full batch of the largest common
+/// operation.
 pub const TRANSACTION_BYTES_MAX: usize = 2 << 20;
-/// Most bytes of one that brings evidence: what a large batch made takes more room than the batch,
-/// and must not be irreversible for its size.
+/// Maximum size of a transaction that carries reversal proofs, in bytes. The records that a large
+/// batch creates are bigger than the batch, which must remain reversible.
 pub const REVERSAL_BYTES_MAX: usize = 24 << 20;
-/// Most bytes of a payment's reference.
+/// Maximum length of a payment reference, in bytes.
 pub const REFERENCE_BYTES_MAX: usize = 64;
-/// Most characters of a token symbol.
+/// Maximum length of a token symbol, in characters.
 pub const SYMBOL_CHARS_MAX: usize = 12;
-/// Most bytes of a token name.
+/// Maximum length of a token name, in bytes.
 pub const NAME_BYTES_MAX: usize = 64;
-/// Most decimal places of a token.
+/// Maximum decimal places of a token.
 pub const DECIMALS_MAX: u8 = 30;
 
-// A batch of plain payments with full references fits the byte limit.
+// A full batch of transfers with maximum-length references fits within the size limit.
 const _: () = assert!(OPERATIONS_MAX * (57 + REFERENCE_BYTES_MAX) + 4_096 <= TRANSACTION_BYTES_MAX);
 
-/// One thing to do.
+/// One operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(remote = "Self", tag = "type", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Operation {
-    /// Registers a user; its id follows from the keys and the number. The author becomes its
-    /// sponsor, who may also open wallets for it.
+    /// Registers a user, whose id is derived from the keys and the number. The author becomes its
+    /// sponsor and may also open wallets for it.
     CreateUser {
         /// Keys of the new user.
         access: Access,
-        /// Lets one set of keys hold several users; 0 for the first.
+        /// Distinguishes several users with the same keys; 0 for the first.
         number: u64,
     },
-    /// Opens a wallet. By its owner, or by the owner's sponsor.
+    /// Opens a wallet. Signed by its owner or the owner's sponsor.
     CreateWallet {
-        /// Whose wallet.
+        /// The owner of the wallet.
         owner: UserId,
-        /// Lets one user hold several wallets; 0 for the first.
+        /// Distinguishes several wallets of one user; 0 for the first.
         number: u64,
     },
     /// Creates a token.
@@ -73,316 +76,326 @@ pub enum Operation {
         name: String,
         /// Decimal places of the display unit.
         decimals: u8,
-        /// Who issues and redeems, and holds every role that is not granted to others.
+        /// The user who issues and redeems, and who holds every role not granted to others.
         issuer: UserId,
-        /// What the token permits, for good; plain when absent.
+        /// The token's charter, which is permanent. The default policy if absent.
         #[serde(default)]
         policy: Box<Policy>,
-        /// Who holds which role, by ascending role.
+        /// Initial role grants, in ascending order of role.
         #[serde(default)]
         grants: Vec<Grant>,
     },
-    /// Brings new money into being. By the issuer.
+    /// Mints new money. Signed by the issuer.
     Issue {
-        /// Which token.
+        /// The token.
         token: TokenId,
-        /// Into which wallet.
+        /// Receiving wallet.
         to: WalletId,
-        /// How much.
+        /// The amount.
         amount: Amount,
     },
-    /// Takes money out of being. By the issuer, from a wallet of its own.
+    /// Burns money. Signed by the issuer, who must own the wallet.
     Redeem {
-        /// Which token.
+        /// The token.
         token: TokenId,
-        /// From which wallet.
+        /// Paying wallet.
         from: WalletId,
-        /// How much.
+        /// The amount.
         amount: Amount,
     },
-    /// Pays. By the owner of the paying wallet.
+    /// Transfers money between two wallets. Signed by the owner of the paying wallet.
     Transfer {
-        /// Which token.
+        /// The token.
         token: TokenId,
         /// Paying wallet.
         from: WalletId,
         /// Receiving wallet.
         to: WalletId,
-        /// How much.
+        /// The amount.
         amount: Amount,
-        /// What for, at most 64 bytes; public for ever, so no personal data.
+        /// Payment reference of at most 64 bytes. It is public and permanent, so it must not
+        /// contain personal data.
         #[serde(default)]
         reference: String,
     },
-    /// Replaces the keys of a user. By the user itself, with its present keys.
+    /// Replaces a user's keys. Signed by that user with its current keys.
     RotateKeys {
-        /// Which user.
+        /// The user.
         user: UserId,
-        /// Its keys from the next transaction on.
+        /// The new keys, effective from the next transaction.
         access: Access,
     },
-    /// First in a bundle: these users sign the whole transaction too, and what follows may spend
-    /// from the wallets of any signer.
+    /// Declares co-signers of the whole transaction; must be its first operation. Later operations
+    /// may spend from the wallets of any signer.
     Parties {
-        /// Other signers, 1 … 15, ascending, without the author.
+        /// The 1 … 15 other signers in ascending order, excluding the author.
         users: Vec<UserId>,
     },
-    /// What must hold at this point, or the whole transaction fails.
+    /// Fails the whole transaction unless a condition holds at this point.
     Require {
-        /// What.
+        /// The condition.
         condition: Condition,
     },
-    /// Makes a pending payment: reserves the money. By the owner of the paying wallet.
+    /// Creates a pending payment, which reserves the funds. Signed by the owner of the paying
+    /// wallet.
     Reserve {
-        /// Which token.
+        /// The token.
         token: TokenId,
         /// Paying wallet.
         from: WalletId,
         /// Receiving wallet.
         to: WalletId,
-        /// How much, at most, can be posted.
+        /// Maximum amount that can be posted.
         amount: Amount,
-        /// Last ledger time at which it can be posted; then the money goes back.
+        /// Last ledger time at which the payment can be posted. The funds are released after that.
         expires_ms: u64,
-        /// Who posts or voids it; the receiver's owner when absent.
+        /// The user who may post or void the payment; the receiving wallet's owner if absent.
         #[serde(default)]
         agent: Option<UserId>,
-        /// Posts and voids as one with the reservation before it in this transaction.
+        /// Links this reservation to the previous one in the transaction, so that they are posted
+        /// or voided together.
         #[serde(default)]
         linked: bool,
-        /// What for, at most 64 bytes; public for ever.
+        /// Payment reference of at most 64 bytes. It is public and permanent.
         #[serde(default)]
         reference: String,
     },
-    /// Pays a pending payment, with its whole chain. By its agent.
+    /// Posts a pending payment and its whole chain. Signed by its agent.
     Post {
-        /// Which: the first of its chain.
+        /// The first payment of the chain.
         pending: PendingId,
-        /// How much of it; all when absent. The rest goes back.
+        /// The amount to post; the full amount if absent. The rest is released.
         #[serde(default)]
         amount: Option<Amount>,
     },
-    /// Gives a pending payment back, with its whole chain. By its agent.
+    /// Voids a pending payment and its whole chain, which releases the funds. Signed by its agent.
     Void {
-        /// Which: the first of its chain.
+        /// The first payment of the chain.
         pending: PendingId,
     },
-    /// Puts a bundle on the ledger for the others to agree to.
+    /// Proposes a bundle on the ledger for the other parties to agree to.
     ProposeBundle {
-        /// The other parties, 1 … 15, ascending, without the author.
+        /// The 1 … 15 other parties in ascending order, excluding the author.
         parties: Vec<UserId>,
-        /// What must hold when it is paid.
+        /// The conditions that must hold when the bundle is paid.
         #[serde(default)]
         conditions: Vec<Condition>,
-        /// What is paid, in order.
+        /// The payments, in execution order.
         legs: Vec<Leg>,
         /// Last ledger time at which a party can agree.
         expires_ms: u64,
     },
-    /// Agrees to a bundle; the last to agree makes it be paid. By a party.
+    /// Agrees to a bundle; the last agreement executes it. Signed by a party.
     AgreeBundle {
-        /// Which.
+        /// The bundle.
         bundle: BundleId,
     },
-    /// Ends an open bundle. By a party.
+    /// Declines an open bundle. Signed by a party.
     DeclineBundle {
-        /// Which.
+        /// The bundle.
         bundle: BundleId,
     },
-    /// Orders a payment for later, once or again and again; the ledger makes it. By the owner of
-    /// the paying wallet.
+    /// Schedules a one-off or recurring payment, which the ledger executes when due. Signed by the
+    /// owner of the paying wallet.
     Schedule {
-        /// Which token.
+        /// The token.
         token: TokenId,
         /// Paying wallet.
         from: WalletId,
         /// Receiving wallet.
         to: WalletId,
-        /// How much each time.
+        /// Amount of each payment.
         amount: Amount,
-        /// First date, ledger time.
+        /// First due date, as ledger time.
         first_ms: u64,
-        /// How often; once when absent.
+        /// The period; absent for a one-off payment.
         #[serde(default)]
-        every: Option<Every>,
-        /// How many dates in all; without end when absent. Only with `every`.
+        every: Option<Recurrence>,
+        /// Total number of due dates; unlimited if absent. Requires `every`.
         #[serde(default)]
         times: Option<u32>,
-        /// What happens when it can't be paid.
-        when_short: WhenShort,
-        /// What for, at most 64 bytes; public for ever.
+        /// The behaviour when a payment cannot be made.
+        when_short: OnInsufficientFunds,
+        /// Payment reference of at most 64 bytes. It is public and permanent.
         #[serde(default)]
         reference: String,
     },
-    /// Ends a scheduled payment. By the owner of the paying wallet.
+    /// Cancels a scheduled payment. Signed by the owner of the paying wallet.
     CancelSchedule {
-        /// Which.
+        /// The schedule.
         schedule: ScheduleId,
     },
-    /// Commits to a personal attribute that is kept elsewhere. By the user or its sponsor.
+    /// Commits to a personal attribute that is stored off the ledger. Signed by the user or its
+    /// sponsor.
     SetAttribute {
-        /// Whose.
+        /// The user.
         user: UserId,
         /// Name, such as `legal_name`: `a`-`z`, `0`-`9`, `_`.
         name: String,
         /// [`crate::money::attribute_commitment`].
         commitment: Hash,
     },
-    /// Declares that an attribute was erased where it was kept. By its custodian (who committed to
-    /// it) or by the user.
+    /// Declares that an attribute was erased from its off-ledger storage. Signed by the user or by
+    /// the custodian who committed to it.
     EraseAttribute {
-        /// Whose.
+        /// The user.
         user: UserId,
-        /// Which.
+        /// The attribute name.
         name: String,
     },
-    /// Names the guardians who can give the author new keys. By the user itself.
+    /// Appoints the guardians who can replace the author's keys.
     SetGuardians {
-        /// Role [`crate::money::Role::Guardian`], holders, threshold.
+        /// The holders and threshold of the role [`crate::money::Role::Guardian`].
         grant: Grant,
-        /// How long the user can object, in milliseconds.
+        /// Length of the user's veto period, in milliseconds.
         delay_ms: u64,
     },
-    /// Orders an administrative act. By holders of its role: done at once when enough of them sign,
-    /// otherwise proposed to the others.
+    /// Requests an administrative action. Signed by holders of its role. The action executes
+    /// immediately if enough of them sign; otherwise it becomes a proposal for the others to
+    /// approve.
     Act {
-        /// What and why.
-        order: Box<Order>,
-        /// For a reversal that is done at once: of the originals, then of the trail.
+        /// The action and its justification.
+        order: Box<ActionRequest>,
+        /// For a reversal that executes immediately: proofs of the originals, then of the trail.
         #[serde(default)]
-        evidence: Vec<Evidence>,
+        evidence: Vec<ReversalEvidence>,
     },
-    /// Agrees to a proposed act; when enough have, it is done. By a holder of its role.
+    /// Approves a proposed action, which executes once it has enough approvals. Signed by a holder
+    /// of its role.
     ApproveAct {
-        /// Which.
+        /// The action.
         act: ActId,
-        /// For a reversal that is done by this: of the originals, then of the trail.
+        /// For a reversal that this approval executes: proofs of the originals, then of the trail.
         #[serde(default)]
-        evidence: Vec<Evidence>,
+        evidence: Vec<ReversalEvidence>,
     },
-    /// Rejects a proposed or waiting act. By a holder of its role, by whoever ordered it, or by the
-    /// user whose keys it would replace.
+    /// Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by
+    /// the user whose keys it would replace.
     RejectAct {
-        /// Which.
+        /// The action.
         act: ActId,
     },
-    /// Does an act whose delay has passed. By anyone.
+    /// Executes an action whose delay has passed. Anyone may submit this.
     FinishAct {
-        /// Which.
+        /// The action.
         act: ActId,
     },
-    /// Pays a claim from what its debtor now holds. By anyone.
+    /// Pays a claim from the debtor's current balance. Anyone may submit this.
     SettleClaim {
-        /// Which.
+        /// The claim.
         claim: ClaimId,
     },
-    /// Pays interest on present balances, `⌊balance × rate × days / (1,000,000 × year)⌋` to each.
-    /// By the issuer.
+    /// Pays each wallet `⌊balance × rate × days / (1,000,000 × year)⌋` in interest on its current
+    /// balance. Signed by the issuer.
     PayInterest {
-        /// Which token.
+        /// The token.
         token: TokenId,
-        /// Paying wallet, of a signer.
+        /// Paying wallet, which a signer must own.
         from: WalletId,
-        /// Who gets interest; 1 … 1,000 wallets.
+        /// The 1 … 1,000 wallets that receive interest.
         to: Vec<WalletId>,
-        /// Millionths a year.
+        /// Annual rate, in parts per million.
         rate_ppm: u32,
-        /// For how many days.
+        /// Length of the interest period, in days.
         days: u16,
-        /// Days of a year: 360, 365 or 366.
+        /// Days per year: 360, 365 or 366.
         year: u16,
     },
-    /// By the ledger itself: gives an expired pending payment back, with its whole chain.
+    /// System operation: releases an expired pending payment and its whole chain.
     ExpirePending {
-        /// Which: the first of its chain.
+        /// The first payment of the chain.
         pending: PendingId,
     },
-    /// By the ledger itself: makes a scheduled payment.
+    /// System operation: executes a scheduled payment.
     RunSchedule {
-        /// Which.
+        /// The schedule.
         schedule: ScheduleId,
-        /// Version of its record that this run works on; makes each run's id its own.
+        /// Version of the schedule record that this run starts from, which gives each run a unique
+        /// transaction id.
         version: u64,
     },
-    /// Changes the membership of the cluster. By governors, as many as the genesis says.
+    /// Changes the cluster membership. Signed by as many governors as the genesis requires.
     ChangeMembership {
-        /// What.
+        /// The change.
         change: MembershipChange,
     },
-    /// By the ledger itself: takes what members say about themselves or each other.
+    /// System operation: applies a membership notice that members have signed.
     TakeNotice {
-        /// What they say.
+        /// The notice.
         notice: Box<Notice>,
-        /// Their signatures, by ascending member.
-        statements: Vec<Statement>,
+        /// The members' signatures, in ascending order of member.
+        statements: Vec<NoticeSignature>,
     },
-    /// Makes or changes a table or view of users. By its owner; made by operators, or by anyone
-    /// where tokens are open.
+    /// Creates or alters a user-defined table or view. Only its owner may alter it. Operators may
+    /// create one, as may any user if token creation is open.
     Define {
-        /// Which; when it is made, the number that it must get, if that matters.
+        /// The relation. On creation, optionally the number that it must be assigned.
         #[serde(default)]
         relation: Option<RelationId>,
-        /// Hash of its record before the transaction; zero when it is made in it.
+        /// Hash of the relation's record before the transaction; zero if this transaction creates
+        /// it.
         expected: Hash,
-        /// What.
+        /// The schema change.
         change: Box<RelationChange>,
     },
-    /// Changes rows of a table of users. By those who have the right.
+    /// Changes rows of a user-defined table. Requires the corresponding permissions.
     Write {
-        /// Which table.
+        /// The table.
         relation: RelationId,
-        /// Hash of the table's record before the transaction, under which the changes were planned;
-        /// zero when it is made in it.
+        /// Hash of the table record that the changes were planned against, as of before the
+        /// transaction; zero if this transaction creates the table.
         definition: Hash,
         /// The changes, in order.
         changes: Vec<RowChange>,
     },
-    /// Lets banks net in a token (`docs/netting.md`). By the token's issuer.
+    /// Creates a netting among banks in one token (`docs/netting.md`). Signed by the token's
+    /// issuer.
     CreateNetting {
-        /// Which token.
+        /// The token.
         token: TokenId,
-        /// Digest of what the members agreed on beside the ledger.
+        /// Digest of the members' off-ledger agreement.
         context: Hash,
         /// 2 … [`crate::netting::MEMBERS_MAX`] members, with distinct users.
         members: Vec<NettingMember>,
-        /// How long rounds may take.
+        /// Time limits of each round.
         times: NettingTimes,
     },
-    /// Pays into a member's hidden balance. By the member, from a wallet of a signer.
+    /// Deposits into a member's confidential balance. Signed by the member; a signer must own the
+    /// wallet.
     PayIntoNetting {
-        /// Which netting.
+        /// The netting.
         netting: NettingId,
         /// Number of the member.
         member: u16,
         /// Paying wallet.
         from: WalletId,
-        /// How much.
+        /// The amount.
         amount: Amount,
     },
-    /// Pays out of a member's hidden balance. By the member.
+    /// Withdraws from a member's confidential balance. Signed by the member.
     PayOutOfNetting {
-        /// Which netting.
+        /// The netting.
         netting: NettingId,
         /// Number of the member.
         member: u16,
         /// Receiving wallet.
         to: WalletId,
-        /// How much.
+        /// The amount.
         amount: Amount,
-        /// Shows that the member has that much. JSON form: hexadecimal digits.
+        /// Zero-knowledge proof that the balance covers the amount. JSON form: hexadecimal digits.
         #[serde(with = "crate::row::hexadecimal")]
         proof: Vec<u8>,
     },
-    /// Opens the next round of a netting. By a member.
+    /// Opens the next round of a netting. Signed by a member.
     OpenNettingRound {
-        /// Which netting.
+        /// The netting.
         netting: NettingId,
         /// Number of the member.
         member: u16,
     },
-    /// Says something in the round of a netting, for all members to see. By a member.
+    /// Broadcasts a message to all members in a netting round. Signed by a member.
     PostToNetting {
-        /// Which netting.
+        /// The netting.
         netting: NettingId,
         /// Number of the member.
         member: u16,
@@ -392,36 +405,37 @@ pub enum Operation {
         #[serde(with = "crate::row::hexadecimal")]
         message: Vec<u8>,
     },
-    /// Settles a round, for all that are in the settlement at once. By any member.
+    /// Settles a round atomically for all members in the settlement. Signed by any member.
     SettleNetting {
-        /// Which netting.
+        /// The netting.
         netting: NettingId,
-        /// Number of the member that brings it.
+        /// Number of the submitting member.
         member: u16,
-        /// What is settled, with the consent and a proof of each. JSON form: hexadecimal digits.
+        /// The settlement, with the consent and a proof of each member in it. JSON form:
+        /// hexadecimal digits.
         #[serde(with = "crate::row::hexadecimal")]
         settlement: Vec<u8>,
     },
-    /// Pays as many of these waiting payments as their payers can and want to pay together, each
-    /// wallet its net amount. By anyone; every node computes which they are (Bech and Soramäki
-    /// 2001). Those that don't wait any more are left out.
+    /// Settles as many of these queued payments as the payers' funds and netting limits allow,
+    /// moving only each wallet's net amount. Every node computes the same subset (Bech and Soramäki
+    /// 2001). Payments that are no longer queued are skipped. Anyone may submit this.
     NetPayments {
-        /// In which token.
+        /// The token.
         token: TokenId,
-        /// 1 … [`crate::netting::NETTED_MAX`] payments, ascending.
+        /// 1 … [`crate::netting::NETTED_MAX`] payments, in ascending order.
         schedules: Vec<ScheduleId>,
     },
-    /// Limits what a wallet pays net when its waiting payments are netted, from now on. By its
-    /// owner.
+    /// Caps a wallet's net outflow through the netting of queued payments from now on. Signed by
+    /// its owner.
     LimitNetting {
-        /// In which token.
+        /// The token.
         token: TokenId,
         /// Paying wallet.
         from: WalletId,
-        /// To which wallet; to all together when absent.
+        /// The counterparty of a bilateral limit; absent for a multilateral limit.
         #[serde(default)]
         to: Option<WalletId>,
-        /// How much; lifts the limit when absent.
+        /// The limit; absent to lift it.
         #[serde(default)]
         most: Option<Amount>,
     },
@@ -429,24 +443,26 @@ pub enum Operation {
 
 crate::compiled_once!(Operation);
 
-/// The author of what the ledger does by itself: it signs nothing, every node computes the same.
+/// The author of system transactions. They carry no signatures, because every node computes the
+/// same ones.
 pub const LEDGER: UserId = UserId([0; 16]);
 
-/// What is signed.
+/// The signed part of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TransactionBody {
     /// [`BODY_VERSION`].
     pub version: u8,
-    /// Which ledger.
+    /// Chain id of the ledger.
     pub chain: ChainId,
-    /// Who signs.
+    /// The user who signs.
     pub author: UserId,
-    /// Last ledger time (milliseconds since 1970-01-01 UTC) at which it may be taken.
+    /// Last ledger time at which the transaction can be accepted, in milliseconds since 1970-01-01
+    /// UTC.
     pub valid_until_ms: u64,
-    /// Tells otherwise equal transactions apart; draw it at random.
+    /// A random value that distinguishes otherwise identical transactions.
     pub salt: u64,
-    /// 1 … [`OPERATIONS_MAX`] operations; all are done, or none.
+    /// 1 … [`OPERATIONS_MAX`] operations, executed atomically.
     pub operations: Few<[Operation; 1]>,
 }
 
@@ -454,40 +470,40 @@ pub struct TransactionBody {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedTransaction {
-    /// What is signed.
+    /// The signed body.
     pub body: TransactionBody,
-    /// Exactly as many as the author's threshold, by ascending key position. With parties, key
-    /// positions are counted through: the author's keys first, then those of each party, and each
-    /// signer needs its own threshold. None when the author is [`LEDGER`].
+    /// Exactly as many signatures as the author's threshold, in ascending order of key position.
+    /// With parties, key positions run through the author's keys and then each party's, and every
+    /// signer must meet its own threshold. Empty if the author is [`LEDGER`].
     pub signatures: Few<[KeySignature; 1]>,
 }
 
 /// A refusal, with the field that caused it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{refusal} (field: {field})")]
-pub struct Refused {
-    /// Why.
+pub struct RefusalError {
+    /// The reason for the refusal.
     pub refusal: Refusal,
-    /// Which field, as a path such as `operations[3].amount`.
+    /// Path of the offending field, such as `operations[3].amount`.
     pub field: String,
 }
 
-impl Refused {
-    /// A refusal caused by `field`.
+impl RefusalError {
+    /// Creates a refusal caused by `field`.
     #[must_use]
     pub fn new(refusal: Refusal, field: impl Into<String>) -> Self {
         Self { refusal, field: field.into() }
     }
 }
 
-/// The transaction id of canonical body bytes.
+/// Computes the transaction id from the canonical bytes of a body.
 #[must_use]
 pub fn id_of_body_bytes(body: &[u8]) -> TransactionId {
     TransactionId(hash::digest(TAG_TRANSACTION, &[body]))
 }
 
 impl TransactionBody {
-    /// The users beside the author whose signatures it needs.
+    /// Returns the users other than the author who must sign.
     #[must_use]
     pub fn parties(&self) -> &[UserId] {
         match self.operations.first() {
@@ -496,25 +512,25 @@ impl TransactionBody {
         }
     }
 
-    /// Of how many transactions it brings evidence.
+    /// Returns the number of reversal proofs in all operations.
     #[must_use]
-    pub fn evidence(&self) -> usize {
+    pub fn evidence_count(&self) -> usize {
         self.operations.iter().map(Operation::evidence).sum()
     }
 
-    /// How many keys its operations bring.
+    /// Returns the number of public keys in all operations.
     #[must_use]
-    pub fn keys(&self) -> usize {
-        self.operations.iter().map(Operation::keys).sum()
+    pub fn key_count(&self) -> usize {
+        self.operations.iter().map(Operation::key_count).sum()
     }
 
-    /// The id: what the author signs.
+    /// Returns the transaction id, which is the digest that the author signs.
     #[must_use]
     pub fn id(&self) -> TransactionId {
         id_of_body_bytes(&codec::to_bytes(self))
     }
 
-    /// Signs alone with the first key.
+    /// Signs the body with a single key, at key position 0.
     #[must_use]
     pub fn sign(self, key: &SecretKey) -> SignedTransaction {
         let signature = key.sign(&self.id().0);
@@ -524,53 +540,64 @@ impl TransactionBody {
         }
     }
 
-    /// Checks everything that needs no ledger: version, counts, amounts, texts, keys.
+    /// Performs all stateless validation: version, counts, amounts, strings and keys.
     ///
     /// # Errors
-    /// The first rule broken, in the order of [`Refusal`] for each operation, with the field.
-    pub fn check_shape(&self) -> Result<(), Refused> {
+    /// Returns the first violation and its field. Within an operation, violations are reported in
+    /// the order of [`Refusal`].
+    pub fn validate(&self) -> Result<(), RefusalError> {
         if self.version != BODY_VERSION {
-            return Err(Refused::new(Refusal::UnsupportedVersion, "version"));
+            return Err(RefusalError::new(Refusal::UnsupportedVersion, "version"));
         }
         if self.operations.is_empty() {
-            return Err(Refused::new(Refusal::NoOperations, "operations"));
+            return Err(RefusalError::new(Refusal::NoOperations, "operations"));
         }
         if self.operations.len() > OPERATIONS_MAX {
-            return Err(Refused::new(Refusal::TooManyOperations, "operations"));
+            return Err(RefusalError::new(Refusal::TooManyOperations, "operations"));
         }
-        if self.keys() > KEYS_MAX {
-            return Err(Refused::new(Refusal::TooLarge, "operations: at most 8,190 keys"));
+        if self.key_count() > KEYS_MAX {
+            return Err(RefusalError::new(Refusal::TooLarge, "operations: at most 8,190 keys"));
         }
-        signature::learn_keys(
+        signature::cache_keys(
             self.operations.iter().filter_map(Operation::access).flat_map(Access::keys),
         );
         for (position, operation) in self.operations.iter().enumerate() {
             let parties = match operation {
                 Operation::Parties { .. } if position > 0 => Err("users"),
-                Operation::Parties { users } => self.check_others(users, "users"),
-                Operation::ProposeBundle { parties, .. } => self.check_others(parties, "parties"),
+                Operation::Parties { users } => self.check_excludes_author(users, "users"),
+                Operation::ProposeBundle { parties, .. } => {
+                    self.check_excludes_author(parties, "parties")
+                }
                 _ => Ok(()),
             };
             parties
-                .map_err(|field| Flaw::new(Refusal::InvalidParties, field))
-                .and_then(|()| operation.check_shape())
-                .map_err(|flaw| flaw.within(&format!("operations[{position}]")))?;
+                .map_err(|field| ValidationError::new(Refusal::InvalidParties, field))
+                .and_then(|()| operation.validate())
+                .map_err(|error| error.within(&format!("operations[{position}]")))?;
         }
-        // Each may need the header of another block.
-        if self.evidence() > ORIGINALS_MAX {
-            return Err(Refused::new(Refusal::TooLarge, "operations: at most 256 of evidence"));
+        // Each proof may require the header of a different block.
+        if self.evidence_count() > ORIGINALS_MAX {
+            return Err(RefusalError::new(
+                Refusal::TooLarge,
+                "operations: at most 256 reversal proofs",
+            ));
         }
         Ok(())
     }
 
-    /// The author is a party anyway and is not named again.
-    fn check_others(&self, users: &[UserId], field: &'static str) -> Result<(), &'static str> {
+    /// Verifies that `users` excludes the author, who is implicitly a party.
+    fn check_excludes_author(
+        &self,
+        users: &[UserId],
+        field: &'static str,
+    ) -> Result<(), &'static str> {
         if users.contains(&self.author) { Err(field) } else { Ok(()) }
     }
 }
 
 impl SignedTransaction {
-    /// Digest of the signatures; with the id it fixes every byte of the transaction.
+    /// Returns the digest of the signatures. Together with the id, it commits to every byte of the
+    /// transaction.
     #[must_use]
     pub fn witness(&self) -> Hash {
         let mut bytes = Vec::with_capacity(4 + 65 * self.signatures.len());
@@ -580,27 +607,27 @@ impl SignedTransaction {
 }
 
 impl Operation {
-    /// The keys of a user that it sets.
+    /// Returns the user keys that the operation sets, if any.
     fn access(&self) -> Option<&Access> {
         match self {
             Self::CreateUser { access, .. } | Self::RotateKeys { access, .. } => Some(access),
             Self::Act { order, .. } => match &order.act {
-                Act::Recover { access, .. } => Some(access),
+                AdminAction::Recover { access, .. } => Some(access),
                 _ => None,
             },
             _ => None,
         }
     }
 
-    /// How many keys it brings.
-    fn keys(&self) -> usize {
+    /// Returns the number of public keys in the operation.
+    fn key_count(&self) -> usize {
         match self {
             Self::CreateNetting { members, .. } => members.len(),
             _ => self.access().map_or(0, |access| access.keys().len()),
         }
     }
 
-    /// Of how many transactions it brings evidence.
+    /// Returns the number of reversal proofs in the operation.
     fn evidence(&self) -> usize {
         match self {
             Self::Act { evidence, .. } | Self::ApproveAct { evidence, .. } => evidence.len(),
@@ -608,8 +635,9 @@ impl Operation {
         }
     }
 
-    /// The wallet states that a plain payment changes, paying side first. What the other operations
-    /// change follows from the rules and is kept with the rows ([`crate::stored`]).
+    /// Returns the wallet states that an issue, redemption or transfer changes, payer first. The
+    /// states that other operations change depend on the ledger's rules, so their keys are stored
+    /// with the rows ([`crate::stored`]).
     #[must_use]
     pub fn touches(&self) -> [Option<(WalletId, TokenId)>; 2] {
         match self {
@@ -621,15 +649,15 @@ impl Operation {
     }
 }
 
-/// Checks the texts and the scale of a token.
+/// Validates a token's symbol, name and decimal places.
 ///
 /// # Errors
-/// The refusal and the field that caused it.
+/// Returns the refusal and the offending field.
 pub fn check_token(symbol: &str, name: &str, decimals: u8) -> Result<(), (Refusal, &'static str)> {
-    let symbol_fine = symbol.len() <= SYMBOL_CHARS_MAX
+    let symbol_is_valid = symbol.len() <= SYMBOL_CHARS_MAX
         && symbol.bytes().next().is_some_and(|byte| byte.is_ascii_uppercase())
         && symbol.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit());
-    if !symbol_fine {
+    if !symbol_is_valid {
         return Err((Refusal::InvalidSymbol, "symbol"));
     }
     if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) {

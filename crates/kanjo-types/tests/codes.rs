@@ -1,4 +1,4 @@
-//! The page of codes says what the code says.
+//! Checks that `docs/codes.md` matches the result and refusal codes.
 #![allow(missing_docs, reason = "tests")]
 #![allow(clippy::expect_used)]
 
@@ -6,13 +6,13 @@ use kanjo_types::{Refusal, ResultCode};
 use std::path::Path;
 
 #[test]
-fn every_code_stands_in_the_documentation_with_its_number_and_sentence() {
+fn every_code_is_documented_with_its_number_and_message() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/codes.md");
     let page = std::fs::read_to_string(page).expect("docs/codes.md");
     let results = ResultCode::ALL.iter().map(|code| (code.code(), *code as u8, code.sentence()));
     let refusals = Refusal::ALL.iter().map(|code| (code.code(), *code as u8, code.sentence()));
-    for (code, number, sentence) in results.chain(refusals) {
-        let row = format!("| `{code}` | {number} | {sentence} |");
+    for (code, number, message) in results.chain(refusals) {
+        let row = format!("| `{code}` | {number} | {message} |");
         assert!(page.contains(&row), "docs/codes.md has no row that starts with\n{row}");
     }
 }

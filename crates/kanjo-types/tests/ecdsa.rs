@@ -1,4 +1,4 @@
-//! ECDSA over P-256 and secp256k1: one signature has one form, one key has one form.
+//! ECDSA over P-256 and secp256k1: signatures are not malleable, and keys have a unique encoding.
 #![allow(
     missing_docs,
     clippy::expect_used,
@@ -10,7 +10,7 @@
 use crate::common;
 
 use kanjo_types::access::{Access, AccessError};
-use kanjo_types::signature::{Check, KeyKind, SecretKey, is_key, verify, verify_batch};
+use kanjo_types::signature::{KeyKind, SecretKey, SignatureCheck, is_key, verify, verify_batch};
 use kanjo_types::{Hash, PublicKey};
 use proptest::prelude::*;
 use sha2::{Digest, Sha256};
@@ -30,7 +30,7 @@ fn bytes<const N: usize>(text: &str) -> [u8; N] {
     hex::decode(text).expect("hex").try_into().expect("length")
 }
 
-/// `a − b` of big-endian numbers, `a ≥ b`.
+/// Subtracts big-endian numbers; requires `a ≥ b`.
 fn minus(a: &[u8; 32], b: &[u8]) -> [u8; 32] {
     let mut difference = [0; 32];
     let mut borrow = 0i16;
@@ -47,7 +47,7 @@ fn message(text: &str) -> Hash {
     Hash(Sha256::digest(text.as_bytes()).into())
 }
 
-struct Known {
+struct KnownAnswer {
     kind: KeyKind,
     secret: &'static str,
     public: &'static str,
@@ -56,10 +56,10 @@ struct Known {
     s: &'static str,
 }
 
-/// RFC 6979 A.2.5 (SHA-256), and the secp256k1 vectors that Bitcoin libraries share. `s` as
-/// published; where it is high, a ledger signature has `order − s`.
-const KNOWN: [Known; 4] = [
-    Known {
+/// Known-answer tests from RFC 6979 A.2.5 (SHA-256) and the secp256k1 vectors that Bitcoin
+/// libraries share. `s` is as published; if it is high, the ledger's signature has `order − s`.
+const KNOWN_ANSWERS: [KnownAnswer; 4] = [
+    KnownAnswer {
         kind: KeyKind::P256,
         secret: "c9afa9d845ba75166b5c215767b1d6934e50c3db36e89b127b8a622b120f6721",
         public: "0360fed4ba255a9d31c961eb74c6356d68c049b8923b61fa6ce669622e60f29fb6",
@@ -67,7 +67,7 @@ const KNOWN: [Known; 4] = [
         r: "efd48b2aacb6a8fd1140dd9cd45e81d69d2c877b56aaf991c34d0ea84eaf3716",
         s: "f7cb1c942d657c41d436c7a1b6e29f65f3e900dbb9aff4064dc4ab2f843acda8",
     },
-    Known {
+    KnownAnswer {
         kind: KeyKind::P256,
         secret: "c9afa9d845ba75166b5c215767b1d6934e50c3db36e89b127b8a622b120f6721",
         public: "0360fed4ba255a9d31c961eb74c6356d68c049b8923b61fa6ce669622e60f29fb6",
@@ -75,7 +75,7 @@ const KNOWN: [Known; 4] = [
         r: "f1abb023518351cd71d881567b1ea663ed3efcf6c5132b354f28d3b0b7d38367",
         s: "019f4113742a2b14bd25926b49c649155f267e60d3814b4c0cc84250e46f0083",
     },
-    Known {
+    KnownAnswer {
         kind: KeyKind::Secp256k1,
         secret: "0000000000000000000000000000000000000000000000000000000000000001",
         public: "0279be667ef9dcbbac55a06295ce870b07029bfcdb2dce28d959f2815b16f81798",
@@ -83,7 +83,7 @@ const KNOWN: [Known; 4] = [
         r: "934b1ea10a4b3c1757e2b0c017d0b6143ce3c9a7e6a4a49860d7a6ab210ee3d8",
         s: "2442ce9d2b916064108014783e923ec36b49743e2ffa1c4496f01a512aafd9e5",
     },
-    Known {
+    KnownAnswer {
         kind: KeyKind::Secp256k1,
         secret: "0000000000000000000000000000000000000000000000000000000000000001",
         public: "0279be667ef9dcbbac55a06295ce870b07029bfcdb2dce28d959f2815b16f81798",
@@ -94,8 +94,8 @@ const KNOWN: [Known; 4] = [
 ];
 
 #[test]
-fn known_rfc6979_signatures_come_out_with_low_s() {
-    for known in &KNOWN {
+fn signatures_match_rfc6979_vectors_with_low_s() {
+    for known in &KNOWN_ANSWERS {
         let secret = SecretKey::from_seed(known.kind, bytes(known.secret)).expect("secret key");
         let public = match secret.public() {
             PublicKey::P256(bytes) | PublicKey::Secp256k1(bytes) => hex::encode(bytes),
@@ -113,7 +113,7 @@ fn known_rfc6979_signatures_come_out_with_low_s() {
 }
 
 #[test]
-fn the_other_s_of_a_good_signature_is_refused() {
+fn a_high_s_signature_is_rejected() {
     for kind in ECDSA {
         for seed in 1..=16u8 {
             let secret = SecretKey::from_seed(kind, [seed; 32]).expect("secret key");
@@ -146,7 +146,7 @@ fn zero_and_oversized_r_and_s_are_refused() {
 }
 
 #[test]
-fn a_signature_is_not_taken_for_a_key_of_another_kind() {
+fn a_signature_does_not_verify_under_another_key_kind() {
     let digest = message("payment");
     for kind in KINDS {
         let secret = SecretKey::from_seed(kind, [9; 32]).expect("secret key");
@@ -167,7 +167,7 @@ fn a_signature_is_not_taken_for_a_key_of_another_kind() {
 }
 
 #[test]
-fn a_key_has_one_encoding_so_that_one_holder_cant_count_twice() {
+fn a_key_has_exactly_one_valid_encoding() {
     for kind in ECDSA {
         let secret = SecretKey::from_seed(kind, [5; 32]).expect("secret key");
         let (PublicKey::P256(good) | PublicKey::Secp256k1(good)) = secret.public() else {
@@ -184,10 +184,10 @@ fn a_key_has_one_encoding_so_that_one_holder_cant_count_twice() {
             };
             assert_eq!(is_key(&key), tag == 2 || tag == 3, "{kind:?} tag {tag}");
             assert_eq!(verify(&key, &digest, &signature), tag == good[0], "{kind:?} tag {tag}");
-            let expected = if is_key(&key) { Ok(()) } else { Err(AccessError::NotAKey(0)) };
+            let expected = if is_key(&key) { Ok(()) } else { Err(AccessError::InvalidKey(0)) };
             assert_eq!(Access::Single(key).check(), expected, "{kind:?} tag {tag}");
         }
-        // x at or above the field's prime is no second name of a point.
+        // An x at or above the field prime must not be accepted as an alias of a point.
         let mut too_large = [0xff; 33];
         too_large[0] = 2;
         assert!(!is_key(&PublicKey::P256(too_large)));
@@ -206,7 +206,7 @@ fn secret_keys_outside_the_group_are_refused() {
 }
 
 #[test]
-fn a_secret_key_does_not_print_itself() {
+fn debug_output_does_not_leak_the_secret_key() {
     for kind in KINDS {
         let secret = SecretKey::from_seed(kind, [0xab; 32]).expect("secret key");
         assert!(!format!("{secret:?}").contains("abababab"), "{kind:?}");
@@ -217,7 +217,7 @@ proptest! {
     #![proptest_config(common::config(48, 6979))]
 
     #[test]
-    fn what_is_signed_verifies_and_nothing_else_does(seed: [u8; 32], digest: [u8; 32], bit in 0usize..768) {
+    fn a_signature_verifies_and_any_bit_flip_fails(seed: [u8; 32], digest: [u8; 32], bit in 0usize..768) {
         for kind in KINDS {
             let Ok(secret) = SecretKey::from_seed(kind, seed) else { continue };
             let (key, digest) = (secret.public(), Hash(digest));
@@ -232,8 +232,8 @@ proptest! {
             }
             prop_assert!(!verify(&key, &digest_2, &signature_2));
             let checks = [
-                Check { key, digest, signature },
-                Check { key, digest: digest_2, signature: signature_2 },
+                SignatureCheck { key, digest, signature },
+                SignatureCheck { key, digest: digest_2, signature: signature_2 },
             ];
             prop_assert_eq!(verify_batch(&checks), vec![true, false]);
         }

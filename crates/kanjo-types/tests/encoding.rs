@@ -1,9 +1,9 @@
-//! The canonical encoding: fixed vectors for every type, in both directions, and properties of all
-//! values.
+//! Tests of the canonical encoding: fixed vectors for every type in both directions, and property
+//! tests.
 //!
-//! `vectors/encoding.json` is what implementations in other languages test against. It is remade
-//! with `cargo test --release -p kanjo-types --test types encoding -- --ignored`; a change in it
-//! is a change of the format, which breaks every ledger there is.
+//! Implementations in other languages test against `vectors/encoding.json`. Regenerate it with
+//! `cargo test --release -p kanjo-types --test types encoding -- --ignored`. Any change to it is a
+//! format change, which breaks all existing ledgers.
 #![allow(
     missing_docs,
     clippy::expect_used,
@@ -21,10 +21,10 @@ use kanjo_types::block::{
     Certificate, Header, Receipt, challenge, integrity_answer, proposal_digest, vote_digest,
 };
 use kanjo_types::codec::{Compact, from_bytes, to_bytes};
-use kanjo_types::genesis::{FirstWallet, Genesis};
+use kanjo_types::genesis::{Genesis, GenesisWallet};
 use kanjo_types::hash::{TAG_SIGNERS, digest};
 use kanjo_types::id::{ActId, BundleId, ClaimId, PendingId, ScheduleId};
-use kanjo_types::money::{Evidence, attribute_commitment};
+use kanjo_types::money::{ReversalEvidence, attribute_commitment};
 use kanjo_types::policy::Policy;
 use kanjo_types::record::{Record, RowKey};
 use kanjo_types::row::{Value, ordered_key, range_digest, row_key};
@@ -44,14 +44,14 @@ use values::*;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Vector {
-    /// The type, as in the Rust source.
+    /// The name of the type.
     r#type: String,
     name: String,
-    /// The readable form.
+    /// The JSON form.
     json: Json,
     /// Canonical bytes, hexadecimal.
     bytes: String,
-    /// What is computed from the value, by name.
+    /// Values derived from this one, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     derived: BTreeMap<String, String>,
 }
@@ -71,8 +71,8 @@ fn vector<T: BorshSerialize + Serialize>(
     }
 }
 
-/// What is computed from a header alone, or with fixed values: the measurement e1…, the certificate
-/// of node-4, the proposal's signature 5a….
+/// Returns the digests derived from a header, using fixed inputs where needed: the measurement e1…,
+/// the certificate of node-4 and the proposal signature 5a….
 fn derived_of(header: &Header) -> [(&'static str, Hash); 6] {
     let (hash, chain) = (header.hash(), header.chain);
     let seed = challenge(&header.parents[0], &[0x5a; 64]);
@@ -88,7 +88,7 @@ fn derived_of(header: &Header) -> [(&'static str, Hash); 6] {
     ]
 }
 
-fn made() -> Vec<Vector> {
+fn generate_vectors() -> Vec<Vector> {
     let mut all = Vec::new();
     simple_vectors(&mut all);
     let genesis = genesis();
@@ -98,10 +98,11 @@ fn made() -> Vec<Vector> {
     let chain = ruled.chain_id().to_string();
     all.push(vector("Genesis", "a token with a policy", &ruled, &[("chain_id", chain)]));
     let parties = [("parties", Operation::Parties { users: money::others() })];
-    let of_users = operations().into_iter().chain(parties).chain(money::operations());
-    let of_users = of_users.chain(cluster::operations()).chain(tables::operations());
-    let of_users = of_users.chain(netting::operations());
-    for (name, operation) in of_users.chain(money::of_the_ledger()).chain(cluster::notices()) {
+    let user_operations = operations().into_iter().chain(parties).chain(money::operations());
+    let user_operations = user_operations.chain(cluster::operations()).chain(tables::operations());
+    let user_operations = user_operations.chain(netting::operations());
+    for (name, operation) in user_operations.chain(money::of_the_ledger()).chain(cluster::notices())
+    {
         all.push(vector("Operation", name, &operation, &[]));
     }
     all.push(vector("Evidence", "of a payment", &money::evidence(), &[]));
@@ -117,11 +118,11 @@ fn made() -> Vec<Vector> {
         all.push(vector("SignedTransaction", name, &signed, &[id, witness]));
     }
     row_vectors(&mut all);
-    let of_rules = standing::records().into_iter().chain(cluster::records());
-    let of_rules = of_rules.chain(netting::records());
-    for (name, record) in records().into_iter().chain(of_rules).chain(tables::records()) {
+    let auxiliary_records = standing::records().into_iter().chain(cluster::records());
+    let auxiliary_records = auxiliary_records.chain(netting::records());
+    for (name, record) in records().into_iter().chain(auxiliary_records).chain(tables::records()) {
         let mut derived = vec![("hash", record.hash().to_string())];
-        if let Some((table, key)) = record.place() {
+        if let Some((table, key)) = record.table_and_key() {
             derived.push(("row_key", key.0.to_string()));
             derived.push(("partition", key.partition().to_string()));
             derived.push(("table", (table as u8).to_string()));
@@ -138,7 +139,7 @@ fn made() -> Vec<Vector> {
     all
 }
 
-/// Values, where rows with them as a key lie in table 3, and what a range of two rows digests to.
+/// Adds vectors for values, for their row keys in table 3, and for the digest of a two-row range.
 fn row_vectors(all: &mut Vec<Vector>) {
     for (kind, value) in tables::values() {
         let derived = derived_of_value(&value);
@@ -190,19 +191,19 @@ fn simple_vectors(all: &mut Vec<Vector>) {
     }
 }
 
-/// The token of the genesis under a policy; without a fee, whose receiver a genesis can't know.
+/// Gives the genesis token a policy. It has no fee, because a genesis cannot name a receiver.
 fn with_policy(mut genesis: Genesis) -> Genesis {
     genesis.tokens[0].policy = Policy { fee: None, ..money::policy() };
     genesis
 }
 
-/// What a transaction record says of the records of several signers.
+/// Returns the `author_record` digest for the records of several signers.
 fn digest_of(records: &[Hash]) -> Hash {
     let records: Vec<&[u8]> = records.iter().map(|record| &record.0[..]).collect();
     digest(TAG_SIGNERS, &records)
 }
 
-/// Ids of what the third operation of a transaction makes.
+/// Adds vectors for the ids of items that the third operation of a transaction creates.
 fn item_ids(all: &mut Vec<Vector>) {
     let transaction = TransactionId(filled(0xc1));
     let derived = |id: String| [("transaction", transaction.to_string()), ("text", id)];
@@ -218,7 +219,7 @@ fn item_ids(all: &mut Vec<Vector>) {
 
 macro_rules! derive_item {
     ($kind:ident, $vector:expr) => {{
-        let id: $kind = both_ways($vector);
+        let id: $kind = check_round_trip($vector);
         let transaction = $vector.derived["transaction"].parse().expect("a transaction id");
         assert_eq!(id, $kind::derive(transaction, 2, 1));
         vec![derived("transaction", transaction), derived("text", id)]
@@ -227,17 +228,17 @@ macro_rules! derive_item {
 
 #[test]
 #[ignore = "writes vectors/encoding.json"]
-fn remake_vectors() {
-    common::write_vectors("encoding.json", &made());
+fn regenerate_vectors() {
+    common::write_vectors("encoding.json", &generate_vectors());
 }
 
-// ---- The vectors, both ways ----
+// ---- Checking the vectors in both directions ----
 
 fn vectors() -> Vec<Vector> {
     serde_json::from_str(&common::read_vectors("encoding.json")).expect("vectors/encoding.json")
 }
 
-fn both_ways<T>(vector: &Vector) -> T
+fn check_round_trip<T>(vector: &Vector) -> T
 where
     T: BorshSerialize + BorshDeserialize + Serialize + DeserializeOwned + PartialEq + Debug,
 {
@@ -254,7 +255,7 @@ fn derived(name: &str, value: impl ToString) -> (String, String) {
 }
 
 fn derive_access(vector: &Vector) -> Vec<(String, String)> {
-    let access: Access = both_ways(vector);
+    let access: Access = check_round_trip(vector);
     let chain = vector.derived["chain"].parse().expect("chain id");
     let user = UserId::derive(chain, &access, 0);
     vec![
@@ -267,9 +268,9 @@ fn derive_access(vector: &Vector) -> Vec<(String, String)> {
 }
 
 fn derive_record(vector: &Vector) -> Vec<(String, String)> {
-    let record: Record = both_ways(vector);
+    let record: Record = check_round_trip(vector);
     let mut all = vec![derived("hash", record.hash())];
-    if let Some((table, key)) = record.place() {
+    if let Some((table, key)) = record.table_and_key() {
         all.push(derived("row_key", key.0));
         all.push(derived("partition", key.partition()));
         all.push(derived("table", table as u8));
@@ -280,14 +281,14 @@ fn derive_record(vector: &Vector) -> Vec<(String, String)> {
 fn derive(vector: &Vector) -> Vec<(String, String)> {
     match vector.r#type.as_str() {
         "Access" => derive_access(vector),
-        "UserId" => vec![derived("text", both_ways::<UserId>(vector))],
-        "WalletId" => vec![derived("text", both_ways::<WalletId>(vector))],
+        "UserId" => vec![derived("text", check_round_trip::<UserId>(vector))],
+        "WalletId" => vec![derived("text", check_round_trip::<WalletId>(vector))],
         "Amount" => {
-            both_ways::<Amount>(vector);
+            check_round_trip::<Amount>(vector);
             vec![]
         }
         "Genesis" => {
-            let genesis: Genesis = both_ways(vector);
+            let genesis: Genesis = check_round_trip(vector);
             assert_eq!(genesis.check(), Ok(()));
             vec![derived("chain_id", genesis.chain_id())]
         }
@@ -297,68 +298,68 @@ fn derive(vector: &Vector) -> Vec<(String, String)> {
         "ActId" => derive_item!(ActId, vector),
         "ClaimId" => derive_item!(ClaimId, vector),
         "NettingId" => {
-            let id: NettingId = both_ways(vector);
+            let id: NettingId = check_round_trip(vector);
             let roster = vector.derived["roster"].parse().expect("a hash");
             assert_eq!(id, NettingId::derive(&roster, TokenId(1)));
             vec![derived("roster", roster), derived("text", id)]
         }
-        "Signers" => vec![derived("digest", digest_of(&both_ways::<[Hash; 2]>(vector)))],
+        "Signers" => vec![derived("digest", digest_of(&check_round_trip::<[Hash; 2]>(vector)))],
         "Attribute" => {
-            let (salt, name, value) = both_ways::<(Hash, String, String)>(vector);
+            let (salt, name, value) = check_round_trip::<(Hash, String, String)>(vector);
             vec![derived("commitment", attribute_commitment(&salt.0, &name, &value))]
         }
         "Operation" => {
-            both_ways::<Operation>(vector);
+            check_round_trip::<Operation>(vector);
             vec![]
         }
         "Evidence" => {
-            both_ways::<Evidence>(vector);
+            check_round_trip::<ReversalEvidence>(vector);
             vec![]
         }
-        "TransactionBody" => vec![derived("id", both_ways::<TransactionBody>(vector).id())],
+        "TransactionBody" => vec![derived("id", check_round_trip::<TransactionBody>(vector).id())],
         "SignedTransaction" => {
-            let signed: SignedTransaction = both_ways(vector);
-            let refusal = signed.body.check_shape().err().map(|refused| refused.refusal);
-            let of_the_ledger = signed.body.author == LEDGER;
-            assert_eq!(refusal, of_the_ledger.then_some(Refusal::LedgerOnly));
+            let signed: SignedTransaction = check_round_trip(vector);
+            let refusal = signed.body.validate().err().map(|refused| refused.refusal);
+            let is_system = signed.body.author == LEDGER;
+            assert_eq!(refusal, is_system.then_some(Refusal::LedgerOnly));
             let decoded = decode_signed(&hex::decode(&vector.bytes).expect("hex"));
             assert_eq!(decoded, Ok((signed.clone(), signed.body.id())));
             vec![derived("id", signed.body.id()), derived("witness", signed.witness())]
         }
         "Record" => derive_record(vector),
         "Value" => {
-            let value: Value = both_ways(vector);
+            let value: Value = check_round_trip(vector);
             let found = derived_of_value(&value).into_iter();
             found.map(|(name, text)| derived(name, text)).collect()
         }
         "Range" => {
-            let range: [(RowKey, Hash); 2] = both_ways(vector);
+            let range: [(RowKey, Hash); 2] = check_round_trip(vector);
             vec![derived("digest", range_digest(range.into_iter()))]
         }
         "Header" => {
-            let header: Header = both_ways(vector);
+            let header: Header = check_round_trip(vector);
             derived_of(&header).map(|(name, hash)| derived(name, hash)).to_vec()
         }
         "Certificate" => {
-            both_ways::<Certificate>(vector);
+            check_round_trip::<Certificate>(vector);
             vec![]
         }
-        "Receipt" => vec![derived("hash", both_ways::<Receipt>(vector).hash())],
+        "Receipt" => vec![derived("hash", check_round_trip::<Receipt>(vector).hash())],
         other => panic!("a vector of unknown type {other}"),
     }
 }
 
 #[test]
-fn the_vectors_are_the_ones_this_file_makes() {
+fn stored_vectors_match_generated_vectors() {
     let vectors = vectors();
-    for (stored, made) in vectors.iter().zip(made()) {
-        assert_eq!(*stored, made);
+    for (stored, generate_vectors) in vectors.iter().zip(generate_vectors()) {
+        assert_eq!(*stored, generate_vectors);
     }
-    assert_eq!(vectors.len(), made().len());
+    assert_eq!(vectors.len(), generate_vectors().len());
 }
 
 #[test]
-fn every_vector_reads_and_writes_the_same_and_derives_the_same() {
+fn every_vector_round_trips_and_derived_values_match() {
     for vector in vectors() {
         let derived: BTreeMap<String, String> = derive(&vector).into_iter().collect();
         assert_eq!(derived, vector.derived, "{} {}", vector.r#type, vector.name);
@@ -412,8 +413,8 @@ fn signatures_in_the_vectors_verify() {
 }
 
 #[test]
-fn a_plain_payment_is_drawn_to_the_byte() {
-    // The drawing in docs/format.md.
+fn a_simple_transfer_matches_the_documented_layout() {
+    // Matches the byte diagram in docs/format.md.
     let bytes = to_bytes(&payment());
     let (chain, author, from, to) = ids();
     assert_eq!(bytes.len(), 195);
@@ -451,23 +452,24 @@ fn row_keys_sort_as_their_rows_and_stay_inside_the_bounds() {
     }
 }
 
-// ---- Canonical means one form ----
+// ---- Uniqueness of the encoding ----
 
 #[test]
 fn balances_out_of_order_or_twice_are_refused() {
     let balances = ["AAA", "BBB"].map(|symbol| (symbol.to_owned(), Amount(1))).into();
-    let wallet = FirstWallet { owner: "bank".to_owned(), number: 0, balances };
+    let wallet = GenesisWallet { owner: "bank".to_owned(), number: 0, balances };
     let good = to_bytes(&wallet);
-    assert_eq!(from_bytes::<FirstWallet>(&good), Ok(wallet));
-    let place = |symbol: &[u8]| good.windows(3).position(|bytes| bytes == symbol).expect("there");
-    let (a, b) = (place(b"AAA"), place(b"BBB"));
+    assert_eq!(from_bytes::<GenesisWallet>(&good), Ok(wallet));
+    let offset_of =
+        |symbol: &[u8]| good.windows(3).position(|bytes| bytes == symbol).expect("there");
+    let (a, b) = (offset_of(b"AAA"), offset_of(b"BBB"));
     let mut swapped = good.clone();
     swapped[a..a + 3].copy_from_slice(b"BBB");
     swapped[b..b + 3].copy_from_slice(b"AAA");
-    assert!(from_bytes::<FirstWallet>(&swapped).is_err(), "descending");
+    assert!(from_bytes::<GenesisWallet>(&swapped).is_err(), "descending");
     let mut twice = good.clone();
     twice[b..b + 3].copy_from_slice(b"AAA");
-    assert!(from_bytes::<FirstWallet>(&twice).is_err(), "twice");
+    assert!(from_bytes::<GenesisWallet>(&twice).is_err(), "twice");
 }
 
 #[test]
@@ -504,7 +506,7 @@ where
     for cut in [0, bytes.len() / 2, bytes.len().saturating_sub(1)] {
         prop_assert!(from_bytes::<T>(&bytes[..cut]).is_err(), "cut to {} bytes", cut);
     }
-    prop_assert!(from_bytes::<T>(&[&bytes[..], &[0]].concat()).is_err(), "a byte more");
+    prop_assert!(from_bytes::<T>(&[&bytes[..], &[0]].concat()).is_err(), "one trailing byte");
     let text = serde_json::to_string(value).expect("json");
     prop_assert_eq!(&serde_json::from_str::<T>(&text).expect("json"), value);
     let tree = serde_json::to_value(value).expect("json");
@@ -512,7 +514,7 @@ where
     Ok(())
 }
 
-/// Bytes near a valid encoding: what decodes must encode to the same bytes.
+/// Mutates a valid encoding and asserts that any bytes that still decode re-encode identically.
 fn canonical<T>(value: &T, changes: &[(prop::sample::Index, u8)]) -> Result<(), TestCaseError>
 where
     T: BorshSerialize + BorshDeserialize,
@@ -529,7 +531,7 @@ where
 }
 
 fn changes() -> impl Strategy<Value = Vec<(prop::sample::Index, u8)>> {
-    // Small changes hit tags and counts where large ones only break them.
+    // Small changes yield other valid tags and counts, whereas large ones only make them invalid.
     let change = prop_oneof![1u8..4, any::<u8>()];
     proptest::collection::vec((any::<prop::sample::Index>(), change), 1..40)
 }
@@ -551,13 +553,13 @@ proptest! {
     fn evidence_round_trips(value in common::money::evidence()) { round_trip(&value)?; }
 
     #[test]
-    fn standing_records_round_trip(value in common::standing::record()) { round_trip(&value)?; }
+    fn auxiliary_records_round_trip(value in common::standing::record()) { round_trip(&value)?; }
 
     #[test]
     fn operations_of_every_kind_round_trip(
         plain in common::plain_operation(),
         rules in common::money::operation(),
-        system in common::money::of_the_ledger(),
+        system in common::money::system_operation(),
         reversal in common::money::reversal(),
     ) {
         for value in [plain, rules, system, reversal] {

@@ -1,5 +1,5 @@
-//! The readable forms: what is left out has a default, what is unknown or wrong is refused and
-//! named.
+//! Tests of the JSON forms: omitted fields get defaults, and unknown or invalid fields are rejected
+//! by name.
 #![allow(
     missing_docs,
     clippy::expect_used,
@@ -24,13 +24,13 @@ fn refusal_of(change: impl FnOnce(&mut Value)) -> String {
 
 #[test]
 fn a_genesis_with_unknown_fields_is_refused_and_the_field_named() {
-    let places = ["", "/rules", "/voters/0", "/users/1", "/tokens/0", "/wallets/0"];
-    for place in places.into_iter().chain(["/users/2/access/shared"]) {
+    let pointers = ["", "/rules", "/voters/0", "/users/1", "/tokens/0", "/wallets/0"];
+    for pointer in pointers.into_iter().chain(["/users/2/access/shared"]) {
         let message = refusal_of(|value| {
-            let object = value.pointer_mut(place).and_then(Value::as_object_mut);
-            object.expect(place).insert("replay_windw".to_owned(), json!(1));
+            let object = value.pointer_mut(pointer).and_then(Value::as_object_mut);
+            object.expect(pointer).insert("replay_windw".to_owned(), json!(1));
         });
-        assert!(message.contains("unknown field `replay_windw`"), "{place}: {message}");
+        assert!(message.contains("unknown field `replay_windw`"), "{pointer}: {message}");
     }
 }
 
@@ -63,11 +63,11 @@ fn the_chain_id_depends_on_the_content_and_not_on_the_spacing() {
 // ---- Ids ----
 
 #[test]
-fn an_id_has_one_text_form_besides_its_capitals() {
+fn an_id_has_one_text_form_up_to_case() {
     use bech32::primitives::iter::{ByteIterExt, Fe32IterExt};
     let id = WalletId([7; 16]);
     let text = id.to_string();
-    assert_eq!(text.to_uppercase().parse::<WalletId>(), Ok(id), "as QR codes have it");
+    assert_eq!(text.to_uppercase().parse::<WalletId>(), Ok(id), "upper case, as in QR codes");
     let prefix = bech32::Hrp::parse("kjw").expect("prefix");
     let spell = |last: u8, more: usize| -> String {
         let mut groups: Vec<bech32::Fe32> = id.0.iter().copied().bytes_to_fes().collect();
@@ -79,9 +79,12 @@ fn an_id_has_one_text_form_besides_its_capitals() {
     assert_eq!(spell(0, 0), text);
     for (last, more) in [(1, 0), (2, 0), (3, 0), (0, 1), (3, 1)] {
         let other = spell(last, more);
-        assert!(other.parse::<WalletId>().is_err(), "{other} has a right checksum");
+        assert!(
+            other.parse::<WalletId>().is_err(),
+            "{other} has a valid checksum but must be rejected"
+        );
     }
-    // The older checksum (BIP 173) is not taken either.
+    // The older bech32 checksum (BIP 173) is rejected too.
     let old = bech32::encode::<bech32::Bech32>(prefix, &id.0).expect("encodes");
     assert!(old.parse::<WalletId>().is_err());
 }
@@ -100,7 +103,7 @@ fn every_single_wrong_character_of_an_id_is_noticed() {
 
 // ---- Operations ----
 
-/// Every object inside a value, by its path.
+/// Collects the JSON pointer of every object inside `value`.
 fn objects(value: &Value, path: &str, found: &mut Vec<String>) {
     match value {
         Value::Object(fields) => {
@@ -118,8 +121,9 @@ fn objects(value: &Value, path: &str, found: &mut Vec<String>) {
     }
 }
 
-/// What evidence repeats from the ledger is read as records are everywhere: leniently.
-fn repeated(path: &str) -> bool {
+/// Returns whether `path` is in ledger data embedded in a reversal proof. Like all records, that
+/// data tolerates unknown fields.
+fn is_embedded_record(path: &str) -> bool {
     ["/header", "/record", "/receipt", "/rows/", "/before/"].iter().any(|part| path.contains(part))
         && path.contains("/evidence/")
 }
@@ -132,14 +136,15 @@ fn a_body_with_an_unknown_field_anywhere_is_refused_and_the_field_named() {
         let body = serde_json::to_value(body(vec![operation])).expect("json");
         let mut paths = Vec::new();
         objects(&body, "", &mut paths);
-        for path in paths.iter().filter(|path| !repeated(path)) {
+        for path in paths.iter().filter(|path| !is_embedded_record(path)) {
             let mut changed = body.clone();
             let object = changed.pointer_mut(path).and_then(Value::as_object_mut).expect("object");
             object.insert("amont".to_owned(), json!("1"));
             let error = serde_json::from_value::<TransactionBody>(changed);
-            let error = error.expect_err(&format!("{name}: {path} takes a field 'amont'"));
+            let error =
+                error.expect_err(&format!("{name}: {path} accepts the unknown field 'amont'"));
             let text = error.to_string();
-            // A choice without fields of its own is told apart by its single key.
+            // An externally tagged enum reports an extra field as a violation of its single key.
             let single = text.contains("single key");
             assert!(text.contains("amont") || single, "{name}, {path}: {text}");
         }
@@ -151,7 +156,7 @@ fn read(value: Value) -> Operation {
 }
 
 #[test]
-fn what_is_left_out_has_its_default() {
+fn omitted_fields_get_their_defaults() {
     let (_, user, from, to) = ids();
     let order = |act: Value| {
         json!({"type": "act",
@@ -176,19 +181,19 @@ fn what_is_left_out_has_its_default() {
     ];
     for case in cases {
         let operation = read(case.clone());
-        // Written out it has every field, and is the same.
+        // Serializing writes the defaulted fields too, and the result parses to the same value.
         let full = serde_json::to_value(&operation).expect("json");
         assert_ne!(full, case);
         assert_eq!(read(full), operation);
     }
     let missing = json!({"type": "schedule", "token": 1, "from": from, "to": to, "amount": "1",
                          "first_ms": 1});
-    let error = serde_json::from_value::<Operation>(missing).expect_err("what if it is short?");
+    let error = serde_json::from_value::<Operation>(missing).expect_err("when_short is required");
     assert!(error.to_string().contains("when_short"), "{error}");
 }
 
 #[test]
-fn plain_records_are_written_without_what_they_do_not_have() {
+fn absent_optional_record_fields_are_omitted() {
     for (name, record) in records() {
         let value = serde_json::to_value(&record).expect("json");
         assert_eq!(value.get("rules").is_some(), name == "token with rules", "{name}");

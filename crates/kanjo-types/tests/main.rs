@@ -1,6 +1,6 @@
-//! Formats: fixed vectors, bounds, and properties of all values.
+//! Format tests: fixed vectors, bounds and property tests.
 //!
-//! One program: each file by itself would compile the same code again.
+//! They form one binary, so that the shared code is compiled only once.
 #![allow(missing_docs, dead_code, reason = "tests")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 

@@ -1,4 +1,4 @@
-//! Keys of rows: where they lie, and that they sort as the values that they are made of.
+//! Tests of row keys: partitioning and order preservation.
 #![allow(
     missing_docs,
     clippy::expect_used,
@@ -33,7 +33,7 @@ fn rows_of_a_table_lie_in_one_partition_and_tables_in_many() {
     assert_eq!(key_of(KEY_BYTES_MAX - 1), None);
 }
 
-/// Two keys of the same types.
+/// Generates two keys with the same column types.
 fn two_keys() -> impl Strategy<Value = (Vec<Value>, Vec<Value>)> {
     let bytes = || proptest::collection::vec(prop_oneof![Just(0u8), Just(1), Just(255)], 0..6);
     let text = || "[\u{0}\u{1}ab山]{0,5}";
@@ -79,21 +79,21 @@ proptest! {
     })]
 
     #[test]
-    fn ordered_keys_sort_as_their_values_and_row_keys_do_not_contradict(
-        (a, b) in two_keys(), taken in any::<prop::sample::Index>(),
+    fn ordered_keys_and_row_key_prefixes_preserve_value_order(
+        (a, b) in two_keys(), prefix_len in any::<prop::sample::Index>(),
     ) {
         let ordered = |values: &[Value]| ordered_key(values).expect("no null in it");
         prop_assert_eq!(ordered(&a).cmp(&ordered(&b)), order_of(&a, &b));
         let key = |values: &[Value]| row_key(RelationId(7), values).expect("short");
         prop_assert_eq!(key(&a) == key(&b), a == b);
-        // Only the first 12 bytes count beside equality.
+        // Only the first 12 bytes determine the order.
         if ordered(&a).iter().take(12).ne(ordered(&b).iter().take(12)) {
             let padded = |values: &[Value]| [&ordered(values)[..], &[0; 12]].concat()[..12].to_vec();
             prop_assert_eq!(key(&a).cmp(&key(&b)), padded(&a).cmp(&padded(&b)));
         }
         let (low, high) = if order_of(&a, &b).is_le() { (&a, &b) } else { (&b, &a) };
-        let taken = taken.index(a.len() + 1);
-        let bounds = key_bounds(RelationId(7), &low[..taken], &high[..taken]).expect("bounds");
+        let prefix_len = prefix_len.index(a.len() + 1);
+        let bounds = key_bounds(RelationId(7), &low[..prefix_len], &high[..prefix_len]).expect("bounds");
         for row in [low, high] {
             prop_assert!((bounds.0..=bounds.1).contains(&key(row)));
         }

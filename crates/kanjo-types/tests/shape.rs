@@ -1,5 +1,5 @@
-//! `TransactionBody::check_shape`: a table of what it refuses, with which field, and what goes
-//! first.
+//! Table-driven tests of `TransactionBody::validate`: which refusal it returns, for which field,
+//! and with what precedence.
 #![allow(
     missing_docs,
     clippy::expect_used,
@@ -15,9 +15,9 @@ use kanjo_types::access::{Access, PublicKey};
 use kanjo_types::membership::{
     Attestor, Measurement, MemberKind, MembershipChange, NodeCertificate, Notice, Register,
 };
-use kanjo_types::money::{Act, Order, Reason};
+use kanjo_types::money::{ActionRequest, AdminAction, Reason};
 use kanjo_types::signature::{KeyKind, SecretKey, is_agreement_key};
-use kanjo_types::transaction::{OPERATIONS_MAX, Operation, Refused, TransactionBody};
+use kanjo_types::transaction::{OPERATIONS_MAX, Operation, RefusalError, TransactionBody};
 use kanjo_types::{Amount, ChainId, Hash, Refusal, TokenId, UserId, WalletId};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
@@ -67,7 +67,7 @@ fn key(seed: u8) -> PublicKey {
     SecretKey::from_seed(KeyKind::Ed25519, [seed; 32]).expect("any seed").public()
 }
 
-/// `count` distinct keys in ascending order.
+/// Returns `count` distinct keys in ascending order.
 fn keys(count: u8) -> Vec<PublicKey> {
     let keys: BTreeSet<PublicKey> = (1..=count).map(key).collect();
     keys.into_iter().collect()
@@ -102,8 +102,16 @@ fn payments() -> Vec<Scenario> {
         ("a line break in it", pay(BOB, 1, "a\nb"), Some((InvalidReference, "reference"))),
         ("a zero byte in it", pay(BOB, 1, "a\0b"), Some((InvalidReference, "reference"))),
         ("a C1 control in it", pay(BOB, 1, "a\u{85}b"), Some((InvalidReference, "reference"))),
-        ("zero goes before oneself", pay(ALICE, 0, "\n"), Some((ZeroAmount, "amount"))),
-        ("oneself goes before reference", pay(ALICE, 1, "\n"), Some((SameWallet, "to"))),
+        (
+            "zero amount takes precedence over same wallet",
+            pay(ALICE, 0, "\n"),
+            Some((ZeroAmount, "amount")),
+        ),
+        (
+            "same wallet takes precedence over reference",
+            pay(ALICE, 1, "\n"),
+            Some((SameWallet, "to")),
+        ),
         ("issue", issue(1), None),
         ("issue nothing", issue(0), Some((ZeroAmount, "amount"))),
         ("redeem", redeem(1), None),
@@ -132,8 +140,8 @@ fn tokens() -> Vec<Scenario> {
         ("no name", token("A", "", 0), name),
         ("tab in name", token("A", "a\tb", 0), name),
         ("31 decimals", token("A", "a", 31), decimals),
-        ("symbol goes before name", token("a", "", 31), symbol),
-        ("name goes before decimals", token("A", "", 31), name),
+        ("symbol takes precedence over name", token("a", "", 31), symbol),
+        ("name takes precedence over decimals", token("A", "", 31), name),
     ]
 }
 
@@ -156,8 +164,8 @@ fn accesses() -> Vec<(&'static str, Access, bool)> {
     ]
 }
 
-/// u of every point of low order, in each of its writings: 0, 1, p − 1, and two of order 8; then
-/// p, p + 1, and 2p − 1 … 2p + 1 with the bit set that is not looked at.
+/// Returns every encoding of the u coordinate of a low-order point: 0, 1, p − 1, the two of order
+/// 8, and the non-canonical p and p + 1, each also with the ignored top bit set.
 fn low_order() -> Vec<[u8; 32]> {
     let eighths = [
         "e0eb7a7c3b41b8ae1656e3faf19fc46ada098deb9c32b1fd866205165f49b800",
@@ -186,11 +194,11 @@ fn low_order() -> Vec<[u8; 32]> {
 }
 
 #[test]
-fn keys_of_low_order_agree_on_nothing() {
+fn low_order_agreement_keys_are_rejected() {
     for key in low_order() {
         assert!(!is_agreement_key(&key), "{}", hex::encode(key));
     }
-    // The base point, and a u that lies on the twist.
+    // The base point, and a u coordinate on the twist.
     for first in [9, 2] {
         let mut key = [0; 32];
         key[0] = first;
@@ -203,7 +211,7 @@ fn software() -> Attestor {
     Attestor::Software { key }
 }
 
-/// The generator of P-256 stands for any point.
+/// Returns a TPM attestor that uses the P-256 generator as an arbitrary valid key.
 fn tpm2(registers: &[u8]) -> Attestor {
     let hex = "6b17d1f2e12c4247f8bce6e563a440f277037d812deb33a0f4a13945d898c296\
                4fe342e2fe1a7f9b8ee7eb4a7c0f9e162bce33576b315ececbb6406837bf51f5";
@@ -262,7 +270,7 @@ fn memberships() -> Vec<Scenario> {
             invalid("attestor"),
         ),
         ("no registers", change(admit(&|node| node.attestor = Some(tpm2(&[])))), bad_attestor),
-        ("a 25th", change(admit(&|node| node.attestor = Some(tpm2(&[24])))), bad_attestor),
+        ("register 24", change(admit(&|node| node.attestor = Some(tpm2(&[24])))), bad_attestor),
         ("twice", change(admit(&|node| node.attestor = Some(tpm2(&[7, 7])))), bad_attestor),
         (
             "off its curve",
@@ -302,15 +310,15 @@ fn every_operation_is_refused_for_the_stated_reason_and_field() {
             let mut operations = vec![issue(1); position];
             operations.push(operation.clone());
             let wanted = expected.map_or(Ok(()), |(refusal, field)| {
-                Err(Refused::new(refusal, format!("operations[{position}].{field}")))
+                Err(RefusalError::new(refusal, format!("operations[{position}].{field}")))
             });
-            assert_eq!(body(1, operations).check_shape(), wanted, "{name}");
+            assert_eq!(body(1, operations).validate(), wanted, "{name}");
         }
     }
 }
 
 #[test]
-fn every_shape_refusal_has_a_scenario() {
+fn every_stateless_refusal_has_a_scenario() {
     let seen: BTreeSet<Refusal> =
         scenarios().into_iter().filter_map(|(_, _, expected)| Some(expected?.0)).collect();
     let expected: BTreeSet<Refusal> =
@@ -322,10 +330,10 @@ fn every_shape_refusal_has_a_scenario() {
 fn parties_come_first_and_once_and_without_the_author() {
     let parties = |users| Operation::Parties { users };
     let users = shape_money::users;
-    let check = |operations| body(1, operations).check_shape();
+    let check = |operations| body(1, operations).validate();
     let refused = |position| {
         let field = format!("operations[{position}].users");
-        Err(Refused::new(Refusal::InvalidParties, field))
+        Err(RefusalError::new(Refusal::InvalidParties, field))
     };
     assert_eq!(check(vec![parties(users(1)), issue(1)]), Ok(()));
     assert_eq!(check(vec![parties(users(15)), issue(1)]), Ok(()));
@@ -345,9 +353,9 @@ fn parties_come_first_and_once_and_without_the_author() {
 fn keys_of_all_operations_are_counted_together() {
     let sixteen = || shared(1, keys(16));
     let recover = |access| {
-        let act = Act::Recover { user: UserId([1; 16]), access: Box::new(access) };
+        let act = AdminAction::Recover { user: UserId([1; 16]), access: Box::new(access) };
         let reason = Reason { code: "LOST".to_owned(), reference: String::new() };
-        let order = Box::new(Order { act, reason, expires_ms: 0 });
+        let order = Box::new(ActionRequest { act, reason, expires_ms: 0 });
         Operation::Act { order, evidence: vec![] }
     };
     // 511 × 16 + 14 = 8,190.
@@ -355,33 +363,33 @@ fn keys_of_all_operations_are_counted_together() {
         .map(|n| if n % 2 == 0 { recover(sixteen()) } else { create_user(sixteen()) })
         .collect();
     operations.push(rotate(shared(1, keys(14))));
-    assert_eq!(body(1, operations.clone()).keys(), 8_190);
-    assert_eq!(body(1, operations.clone()).check_shape(), Ok(()));
+    assert_eq!(body(1, operations.clone()).key_count(), 8_190);
+    assert_eq!(body(1, operations.clone()).validate(), Ok(()));
     operations.push(recover(Access::Single(key(1))));
-    let refused = body(1, operations).check_shape().expect_err("too many keys");
+    let refused = body(1, operations).validate().expect_err("too many keys");
     assert_eq!(refused.refusal, Refusal::TooLarge);
 }
 
 #[test]
-fn version_then_count_then_the_first_bad_operation_decides() {
-    let refused = |refusal, field: &str| Err(Refused::new(refusal, field));
+fn precedence_is_version_then_count_then_first_invalid_operation() {
+    let refused = |refusal, field: &str| Err(RefusalError::new(refusal, field));
     let too_many = vec![issue(0); OPERATIONS_MAX + 1];
     let version = refused(Refusal::UnsupportedVersion, "version");
-    assert_eq!(body(0, vec![]).check_shape(), version);
-    assert_eq!(body(2, too_many.clone()).check_shape(), version);
-    assert_eq!(body(255, vec![issue(1)]).check_shape(), version);
-    assert_eq!(body(1, vec![]).check_shape(), refused(Refusal::NoOperations, "operations"));
-    assert_eq!(body(1, too_many).check_shape(), refused(Refusal::TooManyOperations, "operations"));
-    assert_eq!(body(1, vec![issue(1); OPERATIONS_MAX]).check_shape(), Ok(()));
-    // A later operation with an earlier refusal code does not overtake an earlier operation.
+    assert_eq!(body(0, vec![]).validate(), version);
+    assert_eq!(body(2, too_many.clone()).validate(), version);
+    assert_eq!(body(255, vec![issue(1)]).validate(), version);
+    assert_eq!(body(1, vec![]).validate(), refused(Refusal::NoOperations, "operations"));
+    assert_eq!(body(1, too_many).validate(), refused(Refusal::TooManyOperations, "operations"));
+    assert_eq!(body(1, vec![issue(1); OPERATIONS_MAX]).validate(), Ok(()));
+    // The first invalid operation decides, even if a later one has a lower refusal code.
     let operations = vec![issue(1), pay(BOB, 1, "\n"), issue(0)];
     let expected = refused(Refusal::InvalidReference, "operations[1].reference");
-    assert_eq!(body(1, operations).check_shape(), expected);
+    assert_eq!(body(1, operations).validate(), expected);
 }
 
 #[test]
 fn a_refusal_says_what_is_wrong_and_where() {
-    let refused = body(1, vec![issue(1), issue(0)]).check_shape().expect_err("must refuse");
+    let refused = body(1, vec![issue(1), issue(0)]).validate().expect_err("must refuse");
     let text = refused.to_string();
     assert!(text.contains("zero_amount"), "{text}");
     assert!(text.contains("operations[1].amount"), "{text}");
@@ -391,26 +399,26 @@ proptest! {
     #![proptest_config(common::config(256, 8190))]
 
     #[test]
-    fn a_body_is_well_shaped_exactly_when_each_of_its_operations_is(body in common::body()) {
+    fn a_body_is_valid_exactly_when_all_its_operations_are(body in common::body()) {
         let mut body = body;
         body.version = 1;
         let alone = |operation: &Operation| {
             let operations = vec![operation.clone()];
-            TransactionBody { operations: operations.into(), ..body.clone() }.check_shape()
+            TransactionBody { operations: operations.into(), ..body.clone() }.validate()
         };
-        // Parties that are good alone still have to come first.
+        // A `parties` operation that is valid on its own must still come first.
         let good = |(at, operation): (usize, &Operation)| {
             alone(operation).is_ok() && (at == 0 || !matches!(operation, Operation::Parties { .. }))
         };
         let first = body.operations.iter().enumerate().position(|each| !good(each));
-        match (first, body.check_shape()) {
+        match (first, body.validate()) {
             (None, Ok(())) => {}
             (None, Err(refused)) => prop_assert_eq!(refused.refusal, Refusal::NoOperations),
             (Some(at), Err(refused)) => {
                 let place = format!("operations[{at}].");
                 prop_assert!(refused.field.starts_with(&place), "{}", refused);
             }
-            (Some(at), Ok(())) => prop_assert!(false, "operation {at} was let through"),
+            (Some(at), Ok(())) => prop_assert!(false, "invalid operation {at} was accepted"),
         }
     }
 }

@@ -1,7 +1,8 @@
-//! The block as the log keeps it: consistent blocks come back exactly, damaged ones never do harm.
+//! Tests of the block log encoding: consistent blocks round-trip exactly, and corrupt ones are
+//! handled safely.
 //!
-//! `vectors/blocks.json` holds three small blocks; it is remade with
-//! `cargo test --release -p kanjo-types --test types stored -- --ignored`.
+//! `vectors/blocks.json` holds five small blocks. Regenerate it with `cargo test --release -p
+//! kanjo-types --test types stored -- --ignored`.
 #![allow(
     missing_docs,
     clippy::expect_used,
@@ -65,7 +66,7 @@ fn rotate(n: u8) -> Operation {
     Operation::RotateKeys { user: user(n), access: key(n | 0x40) }
 }
 
-/// Three blocks with every kind of entry.
+/// Returns the genesis and four blocks that cover every kind of entry.
 fn samples() -> Vec<(&'static str, Block)> {
     let (mut ledger, genesis) = Ledger::genesis();
     let first = ledger.next(vec![
@@ -100,37 +101,41 @@ fn samples() -> Vec<(&'static str, Block)> {
     ]
 }
 
-/// How the wallet states of an entry are kept: true for the short form.
-fn forms(block: &Block, entry: usize) -> Vec<bool> {
+/// Returns, for each wallet state of an entry, whether it is stored in the short form.
+fn short_forms(block: &Block, entry: usize) -> Vec<bool> {
     let states = block.entries[entry].rows.iter().filter_map(|row| match &row.record {
-        Record::WalletState(state) => Some(row.named && state.extra.is_none()),
+        Record::WalletState(state) => Some(row.implied && state.extra.is_none()),
         _ => None,
     });
     states.collect()
 }
 
 #[test]
-fn states_that_the_operations_do_not_name_keep_their_keys() {
+fn states_without_an_implied_key_store_it_explicitly() {
     let samples = samples();
     let (third, fourth) = (&samples[3].1, &samples[4].1);
-    // Wallet 1 has reserved money; 2 and 3 are the next that the operations name.
-    assert_eq!(forms(third, 0), [false, true, true]);
-    assert!(third.entries[0].rows[1].named, "named, but with more than a balance");
-    // The payer of interest is named by the payment after it; 2 is, too; 4 is not.
-    assert_eq!(forms(third, 1), [false, true, false]);
-    assert_eq!(forms(third, 2), [false, true]);
-    // What the ledger does by itself names nothing.
+    // Wallet 1 has reserved funds; wallets 2 and 3 are the next implied keys.
+    assert_eq!(short_forms(third, 0), [false, true, true]);
+    assert!(
+        third.entries[0].rows[1].implied,
+        "the key is implied, but the state has extra amounts"
+    );
+    // The transfer that follows implies the keys of the interest payer and of wallet 2, but not of
+    // wallet 4.
+    assert_eq!(short_forms(third, 1), [false, true, false]);
+    assert_eq!(short_forms(third, 2), [false, true]);
+    // A system transaction implies no keys.
     let expiry = &fourth.entries[0];
-    assert_eq!((forms(fourth, 0), expiry.rows.len()), (vec![false], 2));
+    assert_eq!((short_forms(fourth, 0), expiry.rows.len()), (vec![false], 2));
     let (signed, _) = decode_signed(&expiry.raw).expect("a transaction");
     assert_eq!((signed.body.author, signed.signatures.len()), (LEDGER, 0));
     assert_eq!(expiry.record.author_record, Hash::ZERO);
-    assert_eq!(forms(fourth, 1), [true, false], "wallet 2 still has reserved money");
-    assert_eq!(forms(fourth, 2), [true, false]);
+    assert_eq!(short_forms(fourth, 1), [true, false], "wallet 2 still has reserved money");
+    assert_eq!(short_forms(fourth, 2), [true, false]);
 }
 
 #[test]
-fn what_is_kept_with_its_key_is_spent_after_what_the_operations_pay_from() {
+fn states_with_explicit_keys_are_spent_after_paying_states() {
     let samples = samples();
     let (third, fourth) = (&samples[3].1, &samples[4].1);
     let spent = |block: &Block, entry: usize| -> Vec<Hash> {
@@ -139,28 +144,29 @@ fn what_is_kept_with_its_key_is_spent_after_what_the_operations_pay_from() {
     let previous = |block: &Block, entry: usize, row: usize| -> Hash {
         block.entries[entry].rows[row].record.previous()
     };
-    // Rows: pending payment, then states 1, 2, 3. Both payers; wallet 1 once, though kept in full.
+    // Rows: the pending payment, then states 1, 2 and 3. Both payers are spent, wallet 1 only once
+    // although it has an explicit key.
     assert_eq!(spent(third, 0), [previous(third, 0, 1), previous(third, 0, 2)]);
-    // The payment names wallet 1 as payer; wallet 4 is kept with its key.
+    // Wallet 1 pays in the transfer; wallet 4 is stored with an explicit key.
     assert_eq!(spent(third, 1), [previous(third, 1, 0), previous(third, 1, 2)]);
     // Wallet 4 pays; then wallet 2, which the reservation changed.
     assert_eq!(spent(third, 2), [previous(third, 2, 2), previous(third, 2, 1)]);
     assert_eq!(spent(fourth, 0), [previous(fourth, 0, 1)]);
-    // Wallet 3 pays; wallet 2 only receives, but its state is kept in full.
+    // Wallet 3 pays; wallet 2 only receives, but is stored with an explicit key.
     assert_eq!(spent(fourth, 2), [previous(fourth, 2, 0), previous(fourth, 2, 1)]);
     let all = fourth.entries.iter().flat_map(|entry| &entry.record.spent);
     assert!(all.into_iter().all(|spent| !spent.transaction.is_zero()));
 }
 
 #[test]
-fn blocks_with_every_kind_of_entry_come_back_exactly() {
+fn blocks_with_every_kind_of_entry_round_trip() {
     for (_, block) in samples() {
         assert_round_trip(&block);
     }
 }
 
 #[test]
-fn samples_hold_what_they_are_meant_to_hold() {
+fn samples_cover_the_intended_cases() {
     let samples = samples();
     let (genesis, first, second) = (&samples[0].1, &samples[1].1, &samples[2].1);
     assert_eq!(genesis.genesis_rows.len(), 11);
@@ -176,7 +182,8 @@ fn samples_hold_what_they_are_meant_to_hold() {
     assert_eq!(first.entries[1].record.spent[0].state, first.entries[0].rows[0].hash);
     assert_eq!(first.entries[1].record.spent[0].transaction, first.entries[0].hash);
     assert_eq!(first.entries[0].record.spent[0].transaction, CHAIN.0);
-    // A wallet that is paid first and pays later in one transaction spends no earlier state.
+    // A wallet whose first state is created and paid from in one transaction spends no earlier
+    // state.
     let batch = &second.entries[0];
     assert_eq!((batch.rows.len(), batch.record.spent.len()), (3, 2));
     assert_eq!(second.entries[1].record.spent.len(), 0);
@@ -197,7 +204,7 @@ fn an_entry_appended_alone_is_the_same_as_in_a_whole_block() {
 }
 
 #[test]
-fn a_block_is_known_by_all_of_its_bytes() {
+fn is_stored_as_detects_any_changed_byte() {
     for (_, block) in samples().into_iter().filter(|(_, block)| block.genesis_rows.is_empty()) {
         let is =
             |bytes: &[u8]| is_stored_as(&block.header, &block.certificate, &block.entries, bytes);
@@ -213,7 +220,7 @@ fn a_block_is_known_by_all_of_its_bytes() {
 }
 
 #[test]
-fn receipts_repeat_the_entry() {
+fn receipts_match_their_entries() {
     let samples = samples();
     let entry = &samples[1].1.entries[2];
     let receipt = entry.receipt(Hash([9; 32]));
@@ -225,14 +232,14 @@ fn receipts_repeat_the_entry() {
 }
 
 #[test]
-fn another_chain_gives_other_transactions() {
+fn decoding_with_another_chain_id_changes_transaction_ids() {
     let block = &samples()[1].1;
     let other = decode_block(&encode_block(block), ChainId(Hash([1; 32]))).expect("a block");
     assert_ne!(other.entries[0].record.id, block.entries[0].record.id);
     assert_ne!(other.entries[0].hash, block.entries[0].hash);
 }
 
-// ---- The fixture ----
+// ---- Pinned vectors ----
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Fixture {
@@ -241,7 +248,7 @@ struct Fixture {
     header_hash: Hash,
     /// Hashes of the transaction records.
     transactions: Vec<Hash>,
-    /// Hashes of the rows, of all entries and of the genesis.
+    /// Hashes of the rows of all entries and of the genesis.
     rows: Vec<Hash>,
     bytes: String,
 }
@@ -266,7 +273,7 @@ const PINNED: &str = "097385a7527650798c2d36b390f1bc8b07f43661d708bbff10a223e5d7
 
 #[test]
 #[ignore = "writes vectors/blocks.json"]
-fn remake_vectors() {
+fn regenerate_vectors() {
     common::write_vectors("blocks.json", &fixtures());
 }
 
@@ -294,7 +301,7 @@ fn a_plain_payment_takes_at_most_400_bytes() {
         (0..count).map(|n| vec![pay(1, 1, 2, amount(n) % 7 + 1, reference)]).collect::<Vec<_>>()
     };
     ledger.next(block_of(1, ""));
-    // A young ledger, then one of ten million blocks, where heights take four bytes.
+    // Measure a young ledger, then one of ten million blocks, where heights take four bytes.
     for (height, count, reference) in
         [(2, 100, ""), (10_000_000, 100, ""), (10_000_100, 10_000, ""), (10_000_200, 100, "rent 7")]
     {
@@ -308,9 +315,9 @@ fn a_plain_payment_takes_at_most_400_bytes() {
     }
 }
 
-// ---- Damage ----
+// ---- Corruption ----
 
-fn assert_harmless(bytes: &[u8]) {
+fn assert_rejected_or_canonical(bytes: &[u8]) {
     if let Ok(block) = decode_block(bytes, CHAIN) {
         assert_eq!(encode_block(&block), bytes, "two encodings of one block");
     }
@@ -324,7 +331,7 @@ fn every_truncation_is_refused() {
             assert!(decode_block(&bytes[..length], CHAIN).is_err(), "{name} cut to {length}");
         }
         let longer = [bytes.as_slice(), &[0]].concat();
-        assert!(decode_block(&longer, CHAIN).is_err(), "{name} and a byte more");
+        assert!(decode_block(&longer, CHAIN).is_err(), "{name} with a trailing byte");
     }
 }
 
@@ -344,14 +351,14 @@ fn every_single_changed_byte_is_refused_or_gives_another_block() {
     }
 }
 
-/// One entry, with a hand-made row appended in place of its own.
+/// Encodes a block with one entry whose only row is `row`.
 fn block_with_row(row: &[u8]) -> Vec<u8> {
     let (mut ledger, _) = Ledger::genesis();
     let mut block = ledger.next(vec![vec![pay(1, 4, 3, 1, "fails, so it has no rows")]]);
     block.entries[0].result = ResultCode::Ok;
     block.entries[0].failed_operation = None;
     let mut bytes = encode_block(&block);
-    // The end: rows of the entry (0), rows of the genesis (0).
+    // The last two bytes are the row counts of the entry (0) and of the genesis (0).
     bytes.truncate(bytes.len() - 2);
     bytes.push(1);
     bytes.extend_from_slice(row);
@@ -368,7 +375,7 @@ fn full_row(record: &Record) -> Vec<u8> {
 
 #[test]
 fn a_wallet_state_written_in_full_inside_an_entry_is_refused() {
-    // It has a shorter form there, and one block must have one encoding.
+    // The state has a shorter form in an entry, and a block must have exactly one encoding.
     let record = Record::WalletState(WalletStateRecord {
         wallet: wallet(3),
         token: TokenId(1),
@@ -398,7 +405,7 @@ fn a_row_of_an_unknown_kind_is_refused() {
     assert!(error.to_string().contains("row kind 3"), "{error}");
 }
 
-/// A first version of a wallet state, kept with its key.
+/// Encodes the first version of a wallet state with an explicit key (kind 2).
 fn row_with_key(n: u8, extra: Option<StateExtra>) -> Vec<u8> {
     let mut row = vec![2];
     codec::append(&wallet(n), &mut row);
@@ -410,22 +417,22 @@ fn row_with_key(n: u8, extra: Option<StateExtra>) -> Vec<u8> {
 }
 
 #[test]
-fn a_state_has_one_form() {
+fn a_wallet_state_has_one_encoding() {
     // The only operation pays from wallet 4 to wallet 3.
     let decode = |row: &[u8]| decode_block(&block_with_row(row), CHAIN);
     let refused = |row: &[u8]| decode(row).expect_err("must refuse").to_string();
     let reserved = StateExtra { reserved: Amount(1), ..StateExtra::default() };
-    for (row, named) in [
+    for (row, implied) in [
         (row_with_key(3, None), false),
         (row_with_key(1, None), false),
         (row_with_key(1, Some(reserved)), false),
         (row_with_key(4, Some(reserved)), true),
     ] {
         let block = decode(&row).expect("a block");
-        assert_eq!(block.entries[0].rows[0].named, named);
+        assert_eq!(block.entries[0].rows[0].implied, implied);
         assert_eq!(encode_block(&block), block_with_row(&row));
     }
-    // Kind 0 is right for the first state that the operation names.
+    // The first implied state must use kind 0.
     assert!(refused(&row_with_key(4, None)).contains("has a shorter form"));
     let day_alone = StateExtra { day: 7, ..StateExtra::default() };
     for extra in [StateExtra::default(), day_alone, StateExtra { day: 7, ..reserved }] {
@@ -446,8 +453,8 @@ fn the_rows_of_a_genesis_have_no_short_form() {
 }
 
 #[test]
-fn a_state_without_its_key_takes_the_next_that_is_named() {
-    // Kind 0 twice: wallet 4, then wallet 3; a third has no name left.
+fn a_short_form_state_takes_the_next_implied_key() {
+    // Two rows of kind 0 take the keys of wallets 4 and 3. No key is left for a third.
     let state = |n: u8| [&[0, 1, n][..], &[3; 32]].concat();
     let rows = |count: u8| {
         let mut bytes = block_with_row(&state(1));
@@ -508,7 +515,7 @@ fn an_unknown_format_is_named() {
     bytes[0] = 1;
     for error in [decode_block(&bytes, CHAIN).err(), decode_head(&bytes).err()] {
         let text = error.expect("must refuse").to_string();
-        assert!(text.contains("block format 1; this software knows format 2"), "{text}");
+        assert!(text.contains("block format 1; this software supports format 2"), "{text}");
     }
 }
 
@@ -516,7 +523,7 @@ proptest! {
     #![proptest_config(common::config(96, 400))]
 
     #[test]
-    fn random_consistent_blocks_come_back_exactly(
+    fn random_consistent_blocks_round_trip(
         blocks in proptest::collection::vec(
             proptest::collection::vec(
                 proptest::collection::vec(operation(), 1..12), 0..8), 1..5),
@@ -529,7 +536,7 @@ proptest! {
     }
 
     #[test]
-    fn spliced_blocks_do_no_harm(
+    fn spliced_blocks_are_rejected_or_canonical(
         from: prop::sample::Index, to: prop::sample::Index, length in 1usize..200, changes: Vec<(prop::sample::Index, u8)>,
     ) {
         let samples = samples();
@@ -537,11 +544,11 @@ proptest! {
         let (from, to) = (from.index(a.len()), to.index(b.len()));
         let piece = &a[from..(from + length).min(a.len())];
         let mut spliced = [&b[..to], piece, &b[to..]].concat();
-        assert_harmless(&spliced);
+        assert_rejected_or_canonical(&spliced);
         for (at, byte) in changes.into_iter().take(16) {
             let at = at.index(spliced.len());
             spliced[at] = byte;
-            assert_harmless(&spliced);
+            assert_rejected_or_canonical(&spliced);
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Decoding a block, a transaction or a record asks for memory in proportion to the bytes it is
-//! given, whatever they claim.
+//! Checks that decoding a block, transaction or record allocates memory in proportion to the input
+//! size, whatever lengths the input claims.
 //!
-//! One test in a process of its own, because the allocator counts for the whole process.
+//! This test has its own binary, because the counting allocator is global to the process.
 #![allow(
     missing_docs,
     clippy::expect_used,
@@ -22,45 +22,50 @@ use std::alloc::System;
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// All bytes asked for, given back or not.
-fn asked_for(bytes: &[u8]) -> usize {
+/// Returns the total bytes allocated, including freed ones, while decoding `bytes` as a block.
+fn allocated_for_block(bytes: &[u8]) -> usize {
     let region = Region::new(ALLOCATOR);
     let _ = (decode_block(bytes, CHAIN).is_ok(), decode_head(bytes).is_ok());
     region.change().bytes_allocated
 }
 
-/// Borsh reserves up to 1 MiB for one text before it reads it; a text that is not there ends the
-/// decoding.
+/// Returns the allocation limit. Borsh preallocates up to 1 MiB for a string, but only once,
+/// because a truncated string ends decoding.
 fn bound(input: usize) -> usize {
     1_024 * 1_024 + 64 * 1_024 + 600 * input
 }
 
-/// As [`asked_for`], of the reader of one value that asks for more.
-fn asked_for_values(bytes: &[u8]) -> usize {
-    let asked = |read: &dyn Fn() -> bool| {
+/// Returns the bytes allocated while decoding `bytes` as a transaction or as a record, whichever is
+/// more.
+fn allocated_for_values(bytes: &[u8]) -> usize {
+    let allocated = |read: &dyn Fn() -> bool| {
         let region = Region::new(ALLOCATOR);
         let _ = read();
         region.change().bytes_allocated
     };
-    let transaction = asked(&|| codec::from_bytes::<SignedTransaction>(bytes).is_ok());
-    transaction.max(asked(&|| codec::from_bytes::<Record>(bytes).is_ok()))
+    let transaction = allocated(&|| codec::from_bytes::<SignedTransaction>(bytes).is_ok());
+    transaction.max(allocated(&|| codec::from_bytes::<Record>(bytes).is_ok()))
 }
 
 fn assert_bounded(name: &str, bytes: &[u8]) {
-    let asked = asked_for(bytes).max(asked_for_values(bytes));
-    assert!(asked <= bound(bytes.len()), "{name}: {} bytes ask for {asked}", bytes.len());
+    let allocated = allocated_for_block(bytes).max(allocated_for_values(bytes));
+    assert!(
+        allocated <= bound(bytes.len()),
+        "{name}: {} input bytes allocate {allocated}",
+        bytes.len()
+    );
 }
 
 #[test]
-fn a_lie_about_a_length_reserves_no_memory() {
+fn forged_lengths_do_not_cause_large_allocations() {
     let (mut ledger, genesis) = Ledger::genesis();
     let payments = |n: u32| (0..n).map(|_| vec![pay(1, 1, 2, 1, "rent")]).collect::<Vec<_>>();
     let small = ledger.next(payments(3));
     let reserved = ledger.next(vec![vec![reserve(1, 1, 2, 1), pay(1, 1, 2, 1, "")]]);
     for block in [&genesis, &small, &reserved] {
         let bytes = encode_block(block);
-        assert_bounded("as it is", &bytes);
-        // Every place, as a 1-, 4- or 8-byte length that lies as much as it can.
+        assert_bounded("unmodified block", &bytes);
+        // Overwrite every offset with a large 1-, 4- or 8-byte length.
         for at in 0..bytes.len() {
             for width in [1usize, 4, 8] {
                 for value in [0x7f, 0x80, 0xff] {
@@ -71,12 +76,12 @@ fn a_lie_about_a_length_reserves_no_memory() {
             }
         }
     }
-    // Operations of every kind, evidence among them, and records of every table.
+    // Operations of every kind, including reversal proofs, and records of every table.
     let mut values = vec![codec::to_bytes(&values::by_the_board())];
     let records = values::records().into_iter().chain(values::standing::records());
     values.extend(records.map(|(_, record)| codec::to_bytes(&record)));
     for bytes in values {
-        assert_bounded("a value as it is", &bytes);
+        assert_bounded("unmodified value", &bytes);
         for at in 0..bytes.len() {
             for (width, value) in [(1usize, 0xff), (4, 0x0f), (4, 0xff)] {
                 let mut changed = bytes.clone();
@@ -85,7 +90,7 @@ fn a_lie_about_a_length_reserves_no_memory() {
             }
         }
     }
-    // Counts that the bytes behind them make believable.
+    // Large counts, with enough padding to pass the check against the remaining input.
     for (padding, filler) in [(100_000usize, 0u8), (1_000_000, 0), (1_000_000, 1)] {
         let mut bytes = Vec::new();
         let mut header = small.header.clone();

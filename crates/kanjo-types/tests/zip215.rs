@@ -1,8 +1,9 @@
-//! Ed25519 under ZIP 215: the cases in which implementations differ, one by one and in batches.
+//! Ed25519 under ZIP 215: the edge cases on which implementations differ, verified singly and in
+//! batches.
 //!
-//! A replica that checks a signature alone and one that checks it in a batch must agree on every
-//! input, or a crafted signature splits the ledger. `vectors/zip215.json` is remade with
-//! `cargo test --release -p kanjo-types --test types zip215 -- --ignored`.
+//! Single and batch verification must agree on every input, or a crafted signature could fork the
+//! ledger. Regenerate `vectors/zip215.json` with `cargo test --release -p kanjo-types --test types
+//! zip215 -- --ignored`.
 #![allow(
     missing_docs,
     clippy::expect_used,
@@ -17,7 +18,7 @@ use curve25519_dalek::constants::{ED25519_BASEPOINT_POINT as BASE, EIGHT_TORSION
 use curve25519_dalek::edwards::{CompressedEdwardsY, EdwardsPoint};
 use curve25519_dalek::scalar::Scalar;
 use curve25519_dalek::traits::{Identity, IsIdentity};
-use kanjo_types::signature::{Check, KeyKind, SecretKey, verify, verify_batch};
+use kanjo_types::signature::{KeyKind, SecretKey, SignatureCheck, verify, verify_batch};
 use kanjo_types::{Hash, PublicKey, hash};
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
@@ -41,8 +42,8 @@ struct Vector {
 }
 
 impl Vector {
-    fn check(&self) -> Check {
-        Check {
+    fn check(&self) -> SignatureCheck {
+        SignatureCheck {
             key: PublicKey::Ed25519(self.key.0),
             digest: self.digest,
             signature: self.signature,
@@ -54,7 +55,7 @@ fn vectors() -> Vec<Vector> {
     serde_json::from_str(&common::read_vectors("zip215.json")).expect("vectors/zip215.json")
 }
 
-// ---- Making the vectors ----
+// ---- Generating the vectors ----
 
 fn digest_of(text: &str) -> Hash {
     hash::digest(hash::TAG_TRANSACTION, &[text.as_bytes()])
@@ -73,7 +74,7 @@ fn join(r: [u8; 32], s: [u8; 32]) -> [u8; 64] {
     signature
 }
 
-/// The 14 encodings of points of small order: 8 canonical ones and 6 that are not.
+/// Returns the 14 encodings of small-order points: 8 canonical and 6 non-canonical.
 fn small_order_encodings() -> Vec<[u8; 32]> {
     let mut found: Vec<[u8; 32]> = EIGHT_TORSION.iter().map(|p| p.compress().to_bytes()).collect();
     // y = 0 … 18 written as p + y, both signs; and y = 1, y = -1 (x = 0) with the sign bit set.
@@ -99,7 +100,7 @@ fn small_order_encodings() -> Vec<[u8; 32]> {
     found
 }
 
-/// A signature by secret scalar `a` for the key encoding `key`, with `R = rB + torsion`.
+/// Signs with secret scalar `a` for the key encoding `key`, using `R = rB + torsion`.
 fn sign_as(a: Scalar, key: [u8; 32], torsion: EdwardsPoint, digest: &Hash) -> [u8; 64] {
     let r = scalar_of(&[b"nonce", &a.to_bytes(), &digest.0]);
     let big_r = (BASE * r + torsion).compress().to_bytes();
@@ -107,7 +108,7 @@ fn sign_as(a: Scalar, key: [u8; 32], torsion: EdwardsPoint, digest: &Hash) -> [u
     join(big_r, (r + k * a).to_bytes())
 }
 
-/// The equation without the cofactor, as `verify_strict` and most libraries check it.
+/// Evaluates the cofactorless verification equation, which `verify_strict` and most libraries use.
 fn holds_without_cofactor(vector: &Vector) -> bool {
     let (r, s) = vector.signature.split_at(32);
     let r: [u8; 32] = r.try_into().expect("32 bytes");
@@ -174,8 +175,8 @@ fn torsion_vectors(out: &mut Vec<Vector>) {
             }
         }
     }
-    // A known R with a key of small order: kA vanishes under the cofactor, so any digest is
-    // "signed".
+    // With a small-order key, kA vanishes under the cofactor, so (R = rB, s = r) verifies for any
+    // digest.
     for (i, torsion) in EIGHT_TORSION.iter().enumerate() {
         let r = scalar_of(&[b"small key"]);
         let signature = join((BASE * r).compress().to_bytes(), r.to_bytes());
@@ -244,7 +245,7 @@ fn malformed_vectors(out: &mut Vec<Vector>) {
     changed("all zeros", good.key.0, [0; 64]);
 }
 
-fn made() -> Vec<Vector> {
+fn generate_vectors() -> Vec<Vector> {
     let mut out = Vec::new();
     small_order_vectors(&mut out);
     torsion_vectors(&mut out);
@@ -254,15 +255,15 @@ fn made() -> Vec<Vector> {
 
 #[test]
 #[ignore = "writes vectors/zip215.json"]
-fn remake_vectors() {
-    common::write_vectors("zip215.json", &made());
+fn regenerate_vectors() {
+    common::write_vectors("zip215.json", &generate_vectors());
 }
 
-// ---- Checking them ----
+// ---- Checking the vectors ----
 
 #[test]
-fn the_vectors_are_the_ones_this_file_makes() {
-    assert_eq!(vectors(), made());
+fn stored_vectors_match_generated_vectors() {
+    assert_eq!(vectors(), generate_vectors());
 }
 
 #[test]
@@ -285,12 +286,12 @@ fn single_verification_gives_the_zip215_answer() {
 #[test]
 fn no_flipped_bit_is_accepted_alone_or_in_a_batch() {
     let good = honest(10, "one bit");
-    let checks: Vec<Check> = (0..128 * 8).map(|bit| flipped(&good, bit).check()).collect();
+    let checks: Vec<SignatureCheck> = (0..128 * 8).map(|bit| flipped(&good, bit).check()).collect();
     for (bit, check) in checks.iter().enumerate() {
         assert!(!verify(&check.key, &check.digest, &check.signature), "bit {bit}");
     }
     assert!(verify_batch(&checks).iter().all(|answer| !answer));
-    // Each among honest ones, where only it may be refused.
+    // Put each bad signature among valid ones; only it may be rejected.
     for (bit, check) in checks.iter().enumerate().step_by(13) {
         let mut batch = vec![good.check(); 16];
         batch[bit % 16] = *check;
@@ -314,7 +315,8 @@ fn signatures_that_are_wrong_alone_but_cancel_in_a_sum_are_refused() {
     left.signature[32..].copy_from_slice(&more.to_bytes());
     right.signature[32..].copy_from_slice(&less.to_bytes());
     for size in [2usize, 8, 9, 64] {
-        let mut batch: Vec<Check> = (0..size).map(|_| honest(13, "between").check()).collect();
+        let mut batch: Vec<SignatureCheck> =
+            (0..size).map(|_| honest(13, "between").check()).collect();
         batch[0] = left.check();
         batch[size - 1] = right.check();
         let answers = verify_batch(&batch);
@@ -324,9 +326,9 @@ fn signatures_that_are_wrong_alone_but_cancel_in_a_sum_are_refused() {
 }
 
 #[test]
-fn every_vector_gets_its_answer_in_one_batch_of_all() {
+fn one_batch_of_all_vectors_gives_the_expected_results() {
     let vectors = vectors();
-    let checks: Vec<Check> = vectors.iter().map(Vector::check).collect();
+    let checks: Vec<SignatureCheck> = vectors.iter().map(Vector::check).collect();
     for (vector, answer) in vectors.iter().zip(verify_batch(&checks)) {
         assert_eq!(answer, vector.accept, "{}", vector.name);
     }
@@ -335,7 +337,8 @@ fn every_vector_gets_its_answer_in_one_batch_of_all() {
 
 #[test]
 fn a_batch_of_accepted_edge_cases_is_accepted_whole() {
-    let accepted: Vec<Check> = vectors().iter().filter(|v| v.accept).map(Vector::check).collect();
+    let accepted: Vec<SignatureCheck> =
+        vectors().iter().filter(|v| v.accept).map(Vector::check).collect();
     assert!(accepted.len() > 260);
     assert!(verify_batch(&accepted).iter().all(|answer| *answer));
 }
@@ -350,20 +353,21 @@ fn small_order_encodings_are_fourteen_and_distinct() {
     }
 }
 
-fn ecdsa(kind: KeyKind, seed: u8, good: bool) -> (Check, bool) {
+fn ecdsa(kind: KeyKind, seed: u8, good: bool) -> (SignatureCheck, bool) {
     let secret = SecretKey::from_seed(kind, [seed; 32]).expect("valid seed");
     let digest = digest_of("ecdsa");
     let mut signature = secret.sign(&digest);
     if !good {
         signature[40] ^= 1;
     }
-    (Check { key: secret.public(), digest, signature }, good)
+    (SignatureCheck { key: secret.public(), digest, signature }, good)
 }
 
-/// Checks and their answers.
-type Pool = Vec<(Check, bool)>;
+/// Signatures and their expected results.
+type Pool = Vec<(SignatureCheck, bool)>;
 
-/// What batches are drawn from: every vector, honest ones by few keys, and the two ECDSA kinds.
+/// Returns the pool that batches are drawn from: every vector, plus valid and invalid signatures on
+/// both ECDSA curves.
 fn pool() -> Pool {
     let mut pool: Pool = vectors().iter().map(|v| (v.check(), v.accept)).collect();
     for seed in 1..=4u8 {
@@ -381,7 +385,7 @@ fn honest_pool() -> Pool {
 proptest! {
     #![proptest_config(common::config(192, 215))]
 
-    /// Sizes 1 … 200, any order, from nearly all honest to none.
+    /// Batches of 1 … 200 signatures in any order, with varying shares of honest ones.
     #[test]
     fn a_batch_accepts_exactly_what_single_verification_accepts(
         honest_in_100 in prop_oneof![Just(0u32), Just(50), Just(90), Just(99), Just(100)],
@@ -390,21 +394,21 @@ proptest! {
         thread_local! {
             static POOLS: (Pool, Pool) = (pool(), honest_pool());
         }
-        let batch: Vec<(Check, bool)> = POOLS.with(|(any, honest)| {
+        let batch: Vec<(SignatureCheck, bool)> = POOLS.with(|(any, honest)| {
             let draw = |(roll, index): &(u32, prop::sample::Index)| {
                 *index.get(if *roll < honest_in_100 { honest } else { any })
             };
             picks.iter().map(draw).collect()
         });
-        let checks: Vec<Check> = batch.iter().map(|(check, _)| *check).collect();
+        let checks: Vec<SignatureCheck> = batch.iter().map(|(check, _)| *check).collect();
         let expected: Vec<bool> = batch.iter().map(|(_, accept)| *accept).collect();
         prop_assert_eq!(&verify_batch(&checks), &expected);
-        prop_assert_eq!(verify_batch(&checks), expected, "the same again");
+        prop_assert_eq!(verify_batch(&checks), expected, "verification is repeatable");
     }
 
-    /// One key signs many times, with wrong ones among them.
+    /// One key signs many times, and some of the signatures are invalid.
     #[test]
-    fn a_key_that_appears_many_times_is_answered_place_by_place(
+    fn signatures_by_a_repeated_key_get_individual_results(
         size in 1usize..=200,
         wrong in proptest::collection::vec(any::<prop::sample::Index>(), 0..4),
         torsion in 0usize..8,
@@ -412,12 +416,12 @@ proptest! {
         let a = scalar_of(&[b"busy wallet"]);
         let key = (BASE * a + EIGHT_TORSION[torsion]).compress().to_bytes();
         let wrong: BTreeSet<usize> = wrong.iter().map(|index| index.index(size)).collect();
-        let checks: Vec<Check> = (0..size)
+        let checks: Vec<SignatureCheck> = (0..size)
             .map(|n| {
                 let digest = digest_of(&format!("payment {n}"));
                 let signed = if wrong.contains(&n) { digest_of("another") } else { digest };
                 let signature = sign_as(a, key, EIGHT_TORSION[n % 8], &signed);
-                Check { key: PublicKey::Ed25519(key), digest, signature }
+                SignatureCheck { key: PublicKey::Ed25519(key), digest, signature }
             })
             .collect();
         let expected: Vec<bool> = (0..size).map(|n| !wrong.contains(&n)).collect();

@@ -1,43 +1,45 @@
-//! The versions of one row.
+//! The version chain of one row.
 
 use crate::version::Version;
 
-/// Older versions, oldest first. In a box of its own: almost no row has any.
+/// Older versions, oldest first. Boxed, because almost no row has any.
 #[derive(Debug, Default)]
-struct Older(Vec<Version>);
+struct OlderVersions(Vec<Version>);
 
-/// The newest version, and the older ones that a snapshot may still see.
+/// The newest version of a row, and the older ones that a snapshot may still see.
 #[derive(Debug)]
-pub(crate) struct Chain {
+pub(crate) struct VersionChain {
     newest: Version,
-    older: Option<Box<Older>>,
+    older: Option<Box<OlderVersions>>,
 }
 
-impl Chain {
+impl VersionChain {
     pub(crate) fn new(first: Version) -> Self {
         Self { newest: first, older: None }
     }
 
-    /// Puts a newer version on top. Of one made in the same block nobody can see the one below.
+    /// Adds a newer version. If the previous one is from the same block, no snapshot can see it, so
+    /// it is dropped.
     pub(crate) fn push(&mut self, version: Version) {
         let same_height = self.newest.at().height == version.at().height;
-        let below = std::mem::replace(&mut self.newest, version);
+        let previous = std::mem::replace(&mut self.newest, version);
         if !same_height {
-            self.older.get_or_insert_default().0.push(below);
+            self.older.get_or_insert_default().0.push(previous);
         }
     }
 
-    /// The version that a reader at `height` sees.
+    /// Returns the version visible at `height`.
     pub(crate) fn at(&self, height: u64) -> Option<&Version> {
         let older = self.older.iter().flat_map(|older| older.0.iter().rev());
         std::iter::once(&self.newest).chain(older).find(|version| version.at().height <= height)
     }
 
-    /// Drops the older versions that none of the readers sees. `readers` are heights, ascending;
-    /// later readers see the newest version. True when older versions are left.
+    /// Drops the older versions that no reader can see, and returns whether any remain. `readers`
+    /// holds the heights of the open snapshots in ascending order; later snapshots see the newest
+    /// version.
     pub(crate) fn prune(&mut self, readers: &[u64]) -> bool {
         let Some(older) = self.older.as_mut() else { return false };
-        // A version is seen from its own height up to below that of the next one.
+        // A version is visible from its own height up to, but excluding, that of the next one.
         let mut next = self.newest.at().height;
         let mut kept = Vec::new();
         while let Some(version) = older.0.pop() {

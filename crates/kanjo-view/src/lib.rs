@@ -1,4 +1,4 @@
-//! The final rows of a ledger in several versions, for readers that hold a height.
+//! MVCC store: an in-memory, multi-version copy of a ledger's final rows, for snapshot reads.
 //!
 //! ```text
 //!                 apply(height, rows)                          scan, get
@@ -6,11 +6,10 @@
 //!                                        key → newest version
 //!                                              └▶ older ones, as long as a snapshot can see them
 //! ```
-//! One thread applies blocks in order; any number of readers hold [`Snapshot`]s. A reader locks one
-//! partition for one batch of rows, so that neither waits for the other for long. Of the tables
-//! that have very many rows only the values are kept ([`Content`]); the hashes that link them stand
-//! in the log, at the place that [`Version::at`] names, and [`LogSource`] reads them when they are
-//! asked for.
+//! One thread applies blocks in order, while readers hold [`Snapshot`]s. A reader locks one
+//! partition at a time for one batch of rows, so neither side blocks the other for long. For the
+//! largest tables, only the values are stored ([`Content`]). Their hash links remain in the block
+//! log, at the location given by [`Version::at`], and are read on demand through [`LogSource`].
 
 mod chain;
 mod source;
@@ -19,4 +18,4 @@ mod view;
 
 pub use source::{LogError, LogSource};
 pub use version::{Content, Version};
-pub use view::{Batch, Limits, Snapshot, SnapshotError, View};
+pub use view::{Limits, MvccStore, ScanBatch, Snapshot, SnapshotError};

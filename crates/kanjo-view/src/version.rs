@@ -1,22 +1,22 @@
-//! A version of a row as the view keeps it.
+//! The representation of a row version in the MVCC store.
 
 use kanjo_types::record::{Record, StateExtra, Table};
 use kanjo_types::stored::Location;
 use kanjo_types::{Access, Amount, Hash, UserId};
 use std::sync::Arc;
 
-/// What a row holds. Users, wallets and wallet states, of which there can be millions, are kept
-/// without what their key says and without hash links.
+/// The content of a row. Users, wallets and wallet states can number in the millions, so they are
+/// stored without their key fields and hash links.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Content {
-    /// Of a user: its keys, and who registered it.
+    /// A user's keys, and the sponsor who registered the user.
     User(Arc<(Access, UserId)>),
-    /// Of a wallet: its owner.
+    /// A wallet's owner.
     Wallet(UserId),
-    /// Of a wallet in a token: its balance, as bytes because a number would be aligned to 16, and
-    /// what stands beside it.
+    /// A wallet's balance in one token, and the optional extra state. The balance is stored as
+    /// little-endian bytes to avoid the 16-byte alignment of `u128`.
     State([u8; 16], Option<Arc<StateExtra>>),
-    /// Of every other table: the whole record.
+    /// The full record, for all other tables.
     Record(Arc<Record>),
 }
 
@@ -24,25 +24,26 @@ pub enum Content {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Version {
     height: u64,
-    /// 1 for the first version.
+    /// The version number, starting at 1.
     pub number: u64,
     position: u32,
-    /// Hash of the record.
+    /// The hash of the record.
     pub hash: Hash,
-    /// What it holds.
+    /// The row's content.
     pub content: Content,
 }
 
 impl Version {
-    /// A version made at `at`.
+    /// Creates a version that was written at location `at`.
     #[must_use]
     pub fn new(number: u64, hash: Hash, at: Location, content: Content) -> Self {
         Self { height: at.height, position: at.position, number, hash, content }
     }
 
-    /// The version that `record` is. `None` for a transaction, which is no row.
+    /// Creates a version from a record. Returns `None` for a transaction record, which is not a
+    /// row.
     #[must_use]
-    pub fn of(record: &Record, hash: Hash, at: Location) -> Option<Self> {
+    pub fn from_record(record: &Record, hash: Hash, at: Location) -> Option<Self> {
         let content = match record {
             Record::Transaction(_) => return None,
             Record::User(user) => Content::User(Arc::new((user.access.clone(), user.sponsor))),
@@ -53,7 +54,7 @@ impl Version {
         Some(Self::new(record.version(), hash, at, content))
     }
 
-    /// Where it was made.
+    /// Returns the location in the block log at which it was written.
     #[must_use]
     pub fn at(&self) -> Location {
         Location { height: self.height, position: self.position }
@@ -61,20 +62,20 @@ impl Version {
 }
 
 impl Content {
-    /// Of a wallet in a token.
+    /// Creates the content of a wallet state.
     #[must_use]
     pub fn state(balance: Amount, extra: Option<&StateExtra>) -> Self {
         Self::State(balance.0.to_le_bytes(), extra.map(|extra| Arc::new(*extra)))
     }
 
-    /// Does a row of `table` hold such a thing?
+    /// Returns whether this content is valid for a row of `table`.
     #[must_use]
-    pub fn fits(&self, table: Table) -> bool {
+    pub fn belongs_to(&self, table: Table) -> bool {
         match self {
             Self::User(_) => table == Table::Users,
             Self::Wallet(_) => table == Table::Wallets,
             Self::State(..) => table == Table::WalletStates,
-            Self::Record(record) => record.place().is_some_and(|(place, _)| place == table),
+            Self::Record(record) => record.table_and_key().is_some_and(|(place, _)| place == table),
         }
     }
 }

@@ -1,15 +1,15 @@
-//! All tables, and the snapshots that are open.
+//! The MVCC store: all tables, and the registry of open snapshots.
 //!
 //! # Invariants
-//! - A snapshot sees of every row the newest version made at or below its height, and no other,
-//!   until it is dropped or expires.
-//! - [`View::apply`] raises the height after the block's last row is in, so no snapshot sees half a
-//!   block. Until then the versions below stay, because a snapshot may still be opened at the
-//!   height before.
-//! - An expired snapshot is marked before anything it needs is dropped, and a reader looks at the
-//!   mark while it holds the partition's lock: what it has read before the mark was whole.
+//! - Until it is dropped or expires, a snapshot sees exactly the newest version of each row written
+//!   at or below its height.
+//! - [`MvccStore::apply`] raises the height only after inserting the block's last row, so no
+//!   snapshot sees part of a block. Until then the previous versions are kept, because a snapshot
+//!   may still be opened at the previous height.
+//! - A snapshot is marked as expired before any version that it needs is dropped, and readers check
+//!   the mark while holding the partition lock. So every read that succeeds is consistent.
 
-use crate::chain::Chain;
+use crate::chain::VersionChain;
 use crate::version::Version;
 use kanjo_types::record::{PARTITIONS, RowKey, Table};
 use parking_lot::{Mutex, RwLock};
@@ -19,12 +19,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// How many snapshots there can be, and for how long.
+/// Limits on the number and age of snapshots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Most snapshots open at the same time.
+    /// Maximum number of open snapshots.
     pub snapshots_max: usize,
-    /// A snapshot that is older expires with the next block.
+    /// Maximum age of a snapshot. Older ones expire when the next block is applied.
     pub snapshot_age_max: Duration,
 }
 
@@ -34,76 +34,77 @@ impl Default for Limits {
     }
 }
 
-/// A snapshot can't be had or used.
+/// A snapshot cannot be opened or used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
-    /// As many as may be are open.
-    #[error(
-        "{0} snapshots are open, and no more are allowed; try again when statements have ended"
-    )]
+    /// The limit on open snapshots has been reached.
+    #[error("too many open snapshots ({0}); try again when other statements have finished")]
     TooMany(usize),
-    /// It was held for too long: rows that it needs may be gone.
-    #[error("the snapshot at height {0} was held for too long and has expired; run it again")]
+    /// The snapshot was held too long, and versions that it needs may have been dropped.
+    #[error(
+        "the snapshot at height {0} was held for too long and has expired; run the transaction \
+        again"
+    )]
     Expired(u64),
 }
 
-/// Rows in the order of their keys, and where to go on, unless these were the last.
-pub type Batch = (Vec<(RowKey, Version)>, Option<Bound<RowKey>>);
+/// Rows in key order, and the bound at which to resume if there are more.
+pub type ScanBatch = (Vec<(RowKey, Version)>, Option<Bound<RowKey>>);
 
-type Rows = BTreeMap<RowKey, Chain>;
+type Rows = BTreeMap<RowKey, VersionChain>;
 
 #[derive(Default)]
 struct Partition {
     rows: Rows,
-    /// Rows that have older versions.
-    layered: BTreeSet<RowKey>,
+    /// The keys of the rows that have older versions.
+    multi_version_rows: BTreeSet<RowKey>,
 }
 
-struct Open {
+struct OpenSnapshot {
     height: u64,
-    since: Instant,
+    opened_at: Instant,
     expired: Arc<AtomicBool>,
 }
 
 #[derive(Default)]
 struct State {
     height: u64,
-    /// By number.
-    open: BTreeMap<u64, Open>,
+    /// The open snapshots, by number.
+    open: BTreeMap<u64, OpenSnapshot>,
     next_number: u64,
-    /// Snapshots went since the last pruning.
+    /// Whether any snapshot was released since the last full pruning.
     pruning_due: bool,
 }
 
-/// Most changes of rows of users' tables that are remembered.
+/// Maximum number of entries in the change log.
 const CHANGES_MAX: usize = 1 << 18;
 
-/// Rows of users' tables that changed of late, for who keeps an index over them.
+/// The recently changed rows of user tables, for incremental index maintenance.
 #[derive(Default)]
-struct Changes {
-    /// Every change above this height is there.
+struct ChangeLog {
+    /// The log is complete for all heights above this one.
     above: u64,
-    /// By height.
+    /// Sorted by height.
     rows: VecDeque<(u64, RowKey)>,
 }
 
-/// The final rows of a ledger.
-pub struct View {
-    /// By table, then by partition.
+/// A multi-version store of a ledger's final rows.
+pub struct MvccStore {
+    /// Indexed by table, then by partition.
     partitions: Vec<RwLock<Partition>>,
-    /// Rows by table, those of later blocks included.
+    /// The row count of each table, including rows of a block that is still being applied.
     counts: Vec<AtomicUsize>,
     state: Mutex<State>,
-    changes: Mutex<Changes>,
+    changes: Mutex<ChangeLog>,
     limits: Limits,
 }
 
-fn place(table: Table, partition: u16) -> usize {
+fn partition_index(table: Table, partition: u16) -> usize {
     table as usize * PARTITIONS + usize::from(partition)
 }
 
-impl View {
-    /// An empty view; [`View::load`] fills it before [`View::start`].
+impl MvccStore {
+    /// Creates an empty store. Fill it with [`MvccStore::load`], then call [`MvccStore::start`].
     #[must_use]
     pub fn new(limits: Limits) -> Self {
         let tables = Table::ALL.len();
@@ -116,45 +117,47 @@ impl View {
         }
     }
 
-    /// Takes a row as it is when the view begins. Of a key that comes twice the last one counts.
+    /// Loads a row of the initial state. If a key is loaded twice, the last version wins.
     pub fn load(&self, table: Table, key: RowKey, version: Version) {
-        let Some(partition) = self.partitions.get(place(table, key.partition())) else { return };
-        if partition.write().rows.insert(key, Chain::new(version)).is_none() {
-            self.count(table);
+        let Some(partition) = self.partitions.get(partition_index(table, key.partition())) else {
+            return;
+        };
+        if partition.write().rows.insert(key, VersionChain::new(version)).is_none() {
+            self.increment_count(table);
         }
     }
 
-    /// All rows of `height` are in: the view begins.
+    /// Ends loading, and sets the height of the initial state.
     pub fn start(&self, height: u64) {
         self.state.lock().height = height;
         self.changes.lock().above = height;
     }
 
-    /// Takes the rows of the next block, in their order, and shows them all at once.
+    /// Applies the rows of the next block in order, and makes them visible atomically.
     ///
     /// # Panics
-    /// When `height` is not above that of the block before.
+    /// Panics if `height` is not above the current height.
     pub fn apply(&self, height: u64, rows: impl IntoIterator<Item = (Table, RowKey, Version)>) {
-        assert!(height > self.height(), "blocks come in order");
+        assert!(height > self.height(), "blocks must be applied in order");
         let mut touched = BTreeSet::new();
         let mut changed = Vec::new();
         for (table, key, version) in rows {
             if table == Table::Rows {
                 changed.push((height, key));
             }
-            let at = place(table, key.partition());
+            let at = partition_index(table, key.partition());
             let Some(partition) = self.partitions.get(at) else { continue };
             let mut partition = partition.write();
             if let Some(chain) = partition.rows.get_mut(&key) {
                 chain.push(version);
-                partition.layered.insert(key);
+                partition.multi_version_rows.insert(key);
                 touched.insert(at);
             } else {
-                partition.rows.insert(key, Chain::new(version));
-                self.count(table);
+                partition.rows.insert(key, VersionChain::new(version));
+                self.increment_count(table);
             }
         }
-        self.remember(changed);
+        self.log_changes(changed);
         let pruning_due = {
             let mut state = self.state.lock();
             state.height = height;
@@ -168,9 +171,9 @@ impl View {
         }
     }
 
-    /// Lets go of snapshots that are too old and of rows that nobody sees any more: for when no
-    /// block comes for a while.
-    pub fn tidy(&self) {
+    /// Expires old snapshots and drops versions that no snapshot can see. Call it when no block has
+    /// been applied for a while.
+    pub fn collect_garbage(&self) {
         let due = {
             let mut state = self.state.lock();
             self.expire(&mut state);
@@ -185,7 +188,7 @@ impl View {
         let age_max = self.limits.snapshot_age_max;
         let before = state.open.len();
         state.open.retain(|_, open| {
-            let keep = open.since.elapsed() <= age_max;
+            let keep = open.opened_at.elapsed() <= age_max;
             if !keep {
                 open.expired.store(true, Ordering::SeqCst);
             }
@@ -194,63 +197,65 @@ impl View {
         state.pruning_due |= state.open.len() < before;
     }
 
-    fn prune(&self, places: impl IntoIterator<Item = usize>) {
+    fn prune(&self, indexes: impl IntoIterator<Item = usize>) {
         let readers: Vec<u64> = {
             let state = self.state.lock();
             let heights: BTreeSet<u64> = state.open.values().map(|open| open.height).collect();
             heights.into_iter().collect()
         };
-        for partition in places.into_iter().filter_map(|at| self.partitions.get(at)) {
+        for partition in indexes.into_iter().filter_map(|at| self.partitions.get(at)) {
             let mut partition = partition.write();
-            let Partition { rows, layered } = &mut *partition;
-            layered.retain(|key| rows.get_mut(key).is_some_and(|chain| chain.prune(&readers)));
+            let Partition { rows, multi_version_rows } = &mut *partition;
+            multi_version_rows
+                .retain(|key| rows.get_mut(key).is_some_and(|chain| chain.prune(&readers)));
         }
     }
 
-    fn remember(&self, changed: Vec<(u64, RowKey)>) {
+    fn log_changes(&self, changed: Vec<(u64, RowKey)>) {
         let mut changes = self.changes.lock();
         changes.rows.extend(changed);
         while changes.rows.len() > CHANGES_MAX {
             let Some((height, _)) = changes.rows.pop_front() else { break };
-            // Of a height that is not all there any more nothing is.
+            // A height that has lost any entry counts as incomplete.
             changes.above = height;
         }
     }
 
-    fn count(&self, table: Table) {
+    fn increment_count(&self, table: Table) {
         if let Some(count) = self.counts.get(table as usize) {
             count.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// How many rows a table has, about: of the newest block, or of one that is being applied.
+    /// Returns the approximate number of rows in a table. It may include rows of a block that is
+    /// being applied.
     #[must_use]
     pub fn rows(&self, table: Table) -> usize {
         self.counts.get(table as usize).map_or(0, |count| count.load(Ordering::Relaxed))
     }
 
-    /// Height of the newest block that readers see.
+    /// Returns the height of the newest block that is visible to readers.
     #[must_use]
     pub fn height(&self) -> u64 {
         self.state.lock().height
     }
 
-    /// How many snapshots are open.
+    /// Returns the number of open snapshots.
     #[must_use]
     pub fn snapshots(&self) -> usize {
         self.state.lock().open.len()
     }
 
-    /// How many rows keep older versions.
+    /// Returns the number of rows that retain older versions.
     #[must_use]
-    pub fn layered(&self) -> usize {
-        self.partitions.iter().map(|partition| partition.read().layered.len()).sum()
+    pub fn multi_version_rows(&self) -> usize {
+        self.partitions.iter().map(|partition| partition.read().multi_version_rows.len()).sum()
     }
 
     /// Opens a snapshot at the newest height.
     ///
     /// # Errors
-    /// [`SnapshotError::TooMany`].
+    /// Returns [`SnapshotError::TooMany`] if the limit on open snapshots has been reached.
     pub fn snapshot(self: &Arc<Self>) -> Result<Snapshot, SnapshotError> {
         let mut state = self.state.lock();
         if state.open.len() >= self.limits.snapshots_max {
@@ -259,15 +264,16 @@ impl View {
         let (number, height) = (state.next_number, state.height);
         state.next_number += 1;
         let expired = Arc::new(AtomicBool::new(false));
-        let open = Open { height, since: Instant::now(), expired: Arc::clone(&expired) };
+        let open =
+            OpenSnapshot { height, opened_at: Instant::now(), expired: Arc::clone(&expired) };
         state.open.insert(number, open);
-        Ok(Snapshot { view: Arc::clone(self), height, number, expired })
+        Ok(Snapshot { store: Arc::clone(self), height, number, expired })
     }
 }
 
-/// All rows as they were at a height.
+/// A consistent read view of all rows at one height.
 pub struct Snapshot {
-    view: Arc<View>,
+    store: Arc<MvccStore>,
     height: u64,
     number: u64,
     expired: Arc<AtomicBool>,
@@ -281,7 +287,7 @@ impl std::fmt::Debug for Snapshot {
 
 impl Drop for Snapshot {
     fn drop(&mut self) {
-        let mut state = self.view.state.lock();
+        let mut state = self.store.state.lock();
         if state.open.remove(&self.number).is_some_and(|open| open.height < state.height) {
             state.pruning_due = true;
         }
@@ -289,22 +295,22 @@ impl Drop for Snapshot {
 }
 
 impl Snapshot {
-    /// At which height.
+    /// Returns the snapshot's height.
     #[must_use]
     pub fn height(&self) -> u64 {
         self.height
     }
 
-    /// How many rows a table has, about.
+    /// Returns the approximate number of rows in a table.
     #[must_use]
     pub fn rows(&self, table: Table) -> usize {
-        self.view.rows(table)
+        self.store.rows(table)
     }
 
-    /// Fails once the snapshot has expired.
+    /// Checks that the snapshot is still valid.
     ///
     /// # Errors
-    /// [`SnapshotError::Expired`].
+    /// Returns [`SnapshotError::Expired`] if it has expired.
     pub fn check(&self) -> Result<(), SnapshotError> {
         if self.expired.load(Ordering::SeqCst) {
             return Err(SnapshotError::Expired(self.height));
@@ -312,12 +318,13 @@ impl Snapshot {
         Ok(())
     }
 
-    /// The row with a key.
+    /// Returns the visible version of a row, if it exists.
     ///
     /// # Errors
-    /// [`SnapshotError::Expired`].
+    /// Returns [`SnapshotError::Expired`] if the snapshot has expired.
     pub fn get(&self, table: Table, key: &RowKey) -> Result<Option<Version>, SnapshotError> {
-        let Some(partition) = self.view.partitions.get(place(table, key.partition())) else {
+        let Some(partition) = self.store.partitions.get(partition_index(table, key.partition()))
+        else {
             return Ok(None);
         };
         let partition = partition.read();
@@ -325,11 +332,12 @@ impl Snapshot {
         Ok(partition.rows.get(key).and_then(|chain| chain.at(self.height)).cloned())
     }
 
-    /// Rows of users' tables with keys from `from` to `to` that blocks above `height` have changed;
-    /// some may be of blocks that the snapshot does not see. `None`: it is not remembered any more.
+    /// Returns the keys in `from..=to` of the user table rows changed by blocks above `height`,
+    /// possibly including blocks that this snapshot does not see. Returns `None` if the change log
+    /// no longer reaches back that far.
     #[must_use]
     pub fn changed_above(&self, height: u64, from: RowKey, to: RowKey) -> Option<Vec<RowKey>> {
-        let changes = self.view.changes.lock();
+        let changes = self.store.changes.lock();
         if height < changes.above {
             return None;
         }
@@ -338,18 +346,18 @@ impl Snapshot {
         Some(keys.filter(|key| (from..=to).contains(key)).collect())
     }
 
-    /// The next rows of a table from `from` on up to and including `to`, in the order of their
-    /// keys, at most `limit` of them; and where to go on, unless these were the last.
+    /// Returns up to `limit` rows of a table in key order, from `from` to `to` inclusive, and the
+    /// bound at which to resume if there are more.
     ///
     /// # Errors
-    /// [`SnapshotError::Expired`].
+    /// Returns [`SnapshotError::Expired`] if the snapshot has expired.
     pub fn scan(
         &self,
         table: Table,
         from: Bound<RowKey>,
         to: RowKey,
         limit: usize,
-    ) -> Result<Batch, SnapshotError> {
+    ) -> Result<ScanBatch, SnapshotError> {
         let mut found = Vec::new();
         let first = match &from {
             Bound::Included(key) | Bound::Excluded(key) => key.partition(),
@@ -358,9 +366,11 @@ impl Snapshot {
         if is_empty(&from, &to) {
             return Ok((found, None));
         }
-        // Keys of one partition are all below those of the next: top bits are what they go by.
+        // Keys are partitioned by their top bits, so partition order is key order.
         for number in first..=to.partition() {
-            let Some(partition) = self.view.partitions.get(place(table, number)) else { break };
+            let Some(partition) = self.store.partitions.get(partition_index(table, number)) else {
+                break;
+            };
             let partition = partition.read();
             self.check()?;
             for (key, chain) in partition.rows.range((from, Bound::Included(to))) {
@@ -376,7 +386,7 @@ impl Snapshot {
     }
 }
 
-/// Would a map refuse the range?
+/// Returns whether the range is empty. `BTreeMap::range` panics on inverted bounds.
 fn is_empty(from: &Bound<RowKey>, to: &RowKey) -> bool {
     match from {
         Bound::Included(key) => key > to,

@@ -1,12 +1,12 @@
-//! The view against a model that keeps a copy of everything for each height.
+//! Model-based tests of the MVCC store, against a model that keeps a full copy for each snapshot.
 
-#![allow(clippy::unwrap_used)] // A test may.
+#![allow(clippy::unwrap_used)] // Allowed in tests.
 
 use kanjo_types::Hash;
 use kanjo_types::UserId;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
-use kanjo_view::{Content, Limits, Snapshot, SnapshotError, Version, View};
+use kanjo_view::{Content, Limits, MvccStore, Snapshot, SnapshotError, Version};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -30,7 +30,7 @@ enum Step {
     Block(Vec<(u8, u8)>),
     Open,
     Drop(usize),
-    Tidy,
+    CollectGarbage,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -38,7 +38,7 @@ fn step() -> impl Strategy<Value = Step> {
         4 => prop::collection::vec((0u8..24, any::<u8>()), 0..6).prop_map(Step::Block),
         3 => Just(Step::Open),
         2 => any::<usize>().prop_map(Step::Drop),
-        1 => Just(Step::Tidy),
+        1 => Just(Step::CollectGarbage),
     ]
 }
 
@@ -73,7 +73,7 @@ proptest! {
         steps in prop::collection::vec(step(), 0..60),
         batch in 1usize..7,
     ) {
-        let view = Arc::new(View::new(Limits::default()));
+        let view = Arc::new(MvccStore::new(Limits::default()));
         let mut now = Model::new();
         for (number, value) in loaded {
             view.load(Table::Wallets, key(number), version(3, value));
@@ -97,14 +97,14 @@ proptest! {
                     open.swap_remove(which % open.len());
                 }
                 Step::Drop(_) => {}
-                Step::Tidy => view.tidy(),
+                Step::CollectGarbage => view.collect_garbage(),
             }
             prop_assert_eq!(view.rows(Table::Wallets), now.len());
             open.iter().for_each(|(snapshot, model)| check(snapshot, model, batch));
         }
         open.clear();
-        view.tidy();
-        prop_assert_eq!(view.layered(), 0, "nothing old is kept for nobody");
+        view.collect_garbage();
+        prop_assert_eq!(view.multi_version_rows(), 0, "no old versions remain without snapshots");
         check(&view.snapshot().unwrap(), &now, batch);
     }
 
@@ -115,7 +115,7 @@ proptest! {
         to in 0u8..24,
         excluded in any::<bool>(),
     ) {
-        let view = Arc::new(View::new(Limits::default()));
+        let view = Arc::new(MvccStore::new(Limits::default()));
         for number in &numbers {
             view.load(Table::Wallets, key(*number), version(0, *number));
         }
@@ -133,14 +133,14 @@ proptest! {
 }
 
 #[test]
-fn a_snapshot_that_is_held_for_too_long_expires_and_lets_go_of_its_rows() {
+fn an_old_snapshot_expires_and_releases_its_versions() {
     let limits = Limits { snapshots_max: 4, snapshot_age_max: Duration::ZERO };
-    let view = Arc::new(View::new(limits));
+    let view = Arc::new(MvccStore::new(limits));
     view.load(Table::Wallets, key(1), version(0, 1));
     let snapshot = view.snapshot().unwrap();
     std::thread::sleep(Duration::from_millis(2));
     view.apply(1, [(Table::Wallets, key(1), version(1, 2))]);
-    assert_eq!(view.layered(), 0);
+    assert_eq!(view.multi_version_rows(), 0);
     assert_eq!(snapshot.get(Table::Wallets, &key(1)), Err(SnapshotError::Expired(0)));
     let scanned = snapshot.scan(Table::Wallets, Bound::Unbounded, RowKey::MAX, 9);
     assert_eq!(scanned.unwrap_err(), SnapshotError::Expired(0));
@@ -149,7 +149,7 @@ fn a_snapshot_that_is_held_for_too_long_expires_and_lets_go_of_its_rows() {
 #[test]
 fn no_more_snapshots_than_allowed_are_open() {
     let limits = Limits { snapshots_max: 2, ..Limits::default() };
-    let view = Arc::new(View::new(limits));
+    let view = Arc::new(MvccStore::new(limits));
     let held = [view.snapshot().unwrap(), view.snapshot().unwrap()];
     assert_eq!(view.snapshot().unwrap_err(), SnapshotError::TooMany(2));
     drop(held);
@@ -157,8 +157,8 @@ fn no_more_snapshots_than_allowed_are_open() {
 }
 
 #[test]
-fn readers_beside_a_writer_see_whole_blocks() {
-    let view = Arc::new(View::new(Limits::default()));
+fn concurrent_readers_see_whole_blocks() {
+    let view = Arc::new(MvccStore::new(Limits::default()));
     for number in 0..16 {
         view.load(Table::Wallets, key(number), version(0, 0));
     }
@@ -187,6 +187,6 @@ fn readers_beside_a_writer_see_whole_blocks() {
             });
         }
     });
-    view.tidy();
-    assert_eq!(view.layered(), 0);
+    view.collect_garbage();
+    assert_eq!(view.multi_version_rows(), 0);
 }

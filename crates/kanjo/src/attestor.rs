@@ -1,8 +1,9 @@
-//! What vouches for the sentinel of a new node: options of the commands that make one.
+//! Attestor options, shared by the commands that create a node and its sentinel.
 //!
-//! A value with `NAME=` in front is for the node of that name, one without is for all.
+//! A value prefixed with `NAME=` applies to the node with that name. A value without a prefix
+//! applies to all nodes.
 
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use clap::Args;
 use kanjo_sentinel::attestor::{AttestorKind, tpm2};
 use kanjo_sentinel::directory::{AttestorSettings, Settings};
@@ -11,24 +12,25 @@ use kanjo_sentinel::tpm::quote::parse_registers;
 use std::num::NonZeroU64;
 use std::path::Path;
 
-/// Where Linux has the machine's TPM.
+/// Default TPM address: the Linux kernel's resource manager device.
 const DEVICE: &str = "device:/dev/tpmrm0";
 
-/// Options about attestors.
+/// Options that select and configure attestors.
 #[derive(Debug, Clone, Args)]
 pub struct AttestorArgs {
-    /// What vouches for a sentinel: software (proves nothing against whoever owns the machine) or
-    /// tpm2. Repeat it with names for several nodes. [default: software]
+    /// Attestor of the sentinel: software (no protection against the machine's owner) or tpm2.
+    /// Repeat with a NAME= prefix to set it per node. [default: software]
     #[arg(long = "attestor", value_name = "[NAME=]KIND")]
     kinds: Vec<String>,
-    /// The TPM of nodes with tpm2: device:PATH, swtpm:HOST:PORT or swtpm:HOST:PORT:CONTROL_PORT;
-    /// the node's own machine must be this one. [default: device:/dev/tpmrm0]
+    /// TPM address for tpm2 nodes: device:PATH, swtpm:HOST:PORT or swtpm:HOST:PORT:CONTROL_PORT.
+    /// Run the command on the node's own machine. [default: device:/dev/tpmrm0]
     #[arg(long = "tpm", value_name = "[NAME=]ADDRESS")]
     tpms: Vec<String>,
-    /// Registers of the TPM that are quoted, and whose values now are what the ledger will expect.
+    /// TPM registers (PCRs) to quote. The ledger records their current values as the expected ones.
     #[arg(long, value_name = "LIST", default_value = "0,2,4,7")]
     pcrs: String,
-    /// NV index of the TPM's counter; each further node of the command takes the next.
+    /// NV index of the TPM counter. Each additional node created by this command uses the next
+    /// index.
     #[arg(long, value_name = "NUMBER", default_value_t = tpm2::COUNTER_INDEX)]
     counter_index: u32,
 }
@@ -36,15 +38,15 @@ pub struct AttestorArgs {
 /// The attestor of one new node.
 #[derive(Debug, Clone)]
 pub struct AttestorChoice {
-    /// Settings but for a software attestor's directory.
+    /// TPM address, NV counter index and PCR bitmask, or `None` for the software attestor.
     tpm: Option<(String, u32, u32)>,
 }
 
 impl AttestorChoice {
-    /// Files beside the sentinel's own.
+    /// The software attestor, which keeps its files in the sentinel's directory.
     pub const SOFTWARE: Self = Self { tpm: None };
 
-    /// Settings of a sentinel in `dir`.
+    /// Returns the settings for a sentinel whose directory is `dir`.
     pub fn settings(&self, dir: &Path) -> Settings {
         let (attestor, kind) = match &self.tpm {
             None => {
@@ -60,7 +62,7 @@ impl AttestorChoice {
     }
 }
 
-/// The last value for this name, or else for all.
+/// Returns the last value prefixed with `name=`, or else the last value without a prefix.
 fn value_for<'a>(values: &'a [String], name: &str) -> Option<&'a str> {
     let own = |value: &'a String| value.strip_prefix(name)?.strip_prefix('=');
     let for_all = |value: &&String| !value.contains('=');
@@ -69,31 +71,33 @@ fn value_for<'a>(values: &'a [String], name: &str) -> Option<&'a str> {
 }
 
 impl AttestorArgs {
-    /// What each of these nodes gets.
-    pub fn choices(&self, names: &[&str]) -> Done<Vec<AttestorChoice>> {
+    /// Returns the attestor of each node in `names`, in order. Unknown node names and malformed
+    /// values are usage errors.
+    pub fn choices(&self, names: &[&str]) -> CliResult<Vec<AttestorChoice>> {
         for value in self.kinds.iter().chain(&self.tpms) {
             if let Some((name, _)) = value.split_once('=')
                 && !names.contains(&name)
             {
-                return Err(Fail::usage(format!("'{value}': no node is called '{name}'")));
+                return Err(CliError::usage(format!("'{value}': there is no node named '{name}'")));
             }
         }
-        (0u32..).zip(names).map(|(place, name)| self.choice(name, place)).collect()
+        (0u32..).zip(names).map(|(index_offset, name)| self.choice(name, index_offset)).collect()
     }
 
-    fn choice(&self, name: &str, place: u32) -> Done<AttestorChoice> {
+    fn choice(&self, name: &str, index_offset: u32) -> CliResult<AttestorChoice> {
         match value_for(&self.kinds, name) {
             None | Some("software") => Ok(AttestorChoice::SOFTWARE),
             Some("tpm2") => {
-                let usage = |error: kanjo_sentinel::tpm::TpmError| Fail::usage(error.to_string());
+                let usage =
+                    |error: kanjo_sentinel::tpm::TpmError| CliError::usage(error.to_string());
                 let tpm = value_for(&self.tpms, name).unwrap_or(DEVICE).to_owned();
                 tpm.parse::<Address>().map_err(usage)?;
                 let registers = parse_registers(&self.pcrs).map_err(usage)?;
-                let index = self.counter_index.saturating_add(place);
+                let index = self.counter_index.saturating_add(index_offset);
                 Ok(AttestorChoice { tpm: Some((tpm, index, registers)) })
             }
             Some(other) => {
-                Err(Fail::usage(format!("'{other}' is no attestor; there are software and tpm2")))
+                Err(CliError::usage(format!("unknown attestor '{other}'; use software or tpm2")))
             }
         }
     }
@@ -114,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_with_a_name_goes_before_one_for_all() {
+    fn named_value_overrides_the_default() {
         let args = args(&["tpm2", "b=software"], &["device:/dev/one", "c=swtpm:127.0.0.1:1"]);
         let choices = args.choices(&["a", "b", "c"]).expect("understood");
         let tpms: Vec<_> = choices.into_iter().map(|choice| choice.tpm).collect();
@@ -123,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused() {
+    fn invalid_options_are_rejected() {
         let wrong: [(&[&str], &[&str]); 4] = [
             (&["tpm3"], &[]),
             (&["x=tpm2"], &[]),

@@ -1,13 +1,13 @@
-//! Personal attributes kept here: the values and salts whose commitments are on the ledger.
+//! Local store of personal attributes: the values and salts that open commitments on the ledger.
 //!
 //! ```text
 //! HOME/attributes/<chain 16>/USER.NAME.json   { version, chain, user, name, value, salt }
 //! ```
-//! Files are readable by their owner only. Erasing writes zeros over a file, forces them to the
-//! disk and removes the file; a file system that keeps old blocks (snapshots, flash storage) may
-//! still hold them, and copies elsewhere are not touched.
+//! Files are readable only by their owner. Erasing overwrites a file with zeros, fsyncs it and
+//! removes it. Storage that retains old blocks (snapshots, flash) may still hold the data, and
+//! copies elsewhere are not affected.
 
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use kanjo_client::AttributeOpening;
 use kanjo_types::{ChainId, UserId};
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ use zeroize::Zeroizing;
 
 const VERSION: u8 = 1;
 
-/// The attributes kept in a home directory for one ledger.
+/// The attributes stored in a home directory for one ledger.
 pub struct AttributeStore {
     directory: PathBuf,
     chain: ChainId,
@@ -27,7 +27,7 @@ pub struct AttributeStore {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Kept {
+struct AttributeFile {
     version: u8,
     chain: ChainId,
     user: UserId,
@@ -35,89 +35,96 @@ struct Kept {
 }
 
 impl AttributeStore {
-    /// The store in `home`.
+    /// Returns the store for `chain` under `home`.
     pub fn new(home: &Path, chain: ChainId) -> Self {
         let name: String = chain.to_string().chars().take(16).collect();
         Self { directory: home.join("attributes").join(name), chain }
     }
 
-    /// Where an attribute is kept.
-    pub fn path(&self, user: UserId, name: &str) -> Done<PathBuf> {
-        let fine = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
-        if name.is_empty() || name.len() > 32 || !name.chars().all(fine) {
-            return Err(Fail::usage(format!(
-                "'{name}' can't be an attribute's name: use 1 to 32 of a-z, 0-9 and _"
+    /// Returns the path of an attribute's file, or a usage error if `name` is invalid.
+    pub fn path(&self, user: UserId, name: &str) -> CliResult<PathBuf> {
+        let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
+        if name.is_empty() || name.len() > 32 || !name.chars().all(is_allowed) {
+            return Err(CliError::usage(format!(
+                "invalid attribute name '{name}': use 1 to 32 characters from a-z, 0-9 and _"
             )));
         }
         Ok(self.directory.join(format!("{user}.{name}.json")))
     }
 
-    /// Writes an attribute beside the one kept so far, to be put in its place by
-    /// [`AttributeStore::settle`] once the ledger has its commitment.
-    pub fn prepare(&self, user: UserId, opening: &AttributeOpening) -> Done {
+    /// Stages an attribute in a separate file next to the current one. Call
+    /// [`AttributeStore::finish`] once it is known whether the ledger recorded the commitment.
+    pub fn prepare(&self, user: UserId, opening: &AttributeOpening) -> CliResult {
         let path = self.path(user, &opening.name)?;
-        let failed = |error: std::io::Error| Fail::file(&path, error);
+        let failed = |error: std::io::Error| CliError::file(&path, error);
         DirBuilder::new().recursive(true).mode(0o700).create(&self.directory).map_err(failed)?;
-        let kept = Kept { version: VERSION, chain: self.chain, user, opening: opening.clone() };
-        let json = serde_json::to_vec_pretty(&kept).map_err(|error| Fail::file(&path, error))?;
+        let stored =
+            AttributeFile { version: VERSION, chain: self.chain, user, opening: opening.clone() };
+        let json =
+            serde_json::to_vec_pretty(&stored).map_err(|error| CliError::file(&path, error))?;
         let json = Zeroizing::new(json);
-        let waiting = waiting(&path);
-        erase_file(&waiting)?;
+        let staged = staged(&path);
+        erase_file(&staged)?;
         let mut file = OpenOptions::new()
             .write(true)
             .create_new(true)
             .mode(0o600)
-            .open(&waiting)
+            .open(&staged)
             .map_err(failed)?;
         file.write_all(&json).and_then(|()| file.sync_all()).map_err(failed)
     }
 
-    /// Puts a prepared attribute in its place, erasing the one before; or erases the prepared one
-    /// when the ledger did not take its commitment.
-    pub fn settle(&self, user: UserId, name: &str, taken: bool) -> Done {
+    /// Replaces the current attribute with the staged one if the ledger `accepted` the commitment,
+    /// and otherwise erases the staged one.
+    pub fn finish(&self, user: UserId, name: &str, accepted: bool) -> CliResult {
         let path = self.path(user, name)?;
-        if !taken {
-            erase_file(&waiting(&path))?;
+        if !accepted {
+            erase_file(&staged(&path))?;
             return Ok(());
         }
         erase_file(&path)?;
-        fs::rename(waiting(&path), &path).map_err(|error| Fail::file(&path, error))
+        fs::rename(staged(&path), &path).map_err(|error| CliError::file(&path, error))
     }
 
-    /// What is kept under a name.
-    pub fn load(&self, user: UserId, name: &str) -> Done<Option<AttributeOpening>> {
+    /// Loads an attribute. Returns `None` if it is not stored.
+    pub fn load(&self, user: UserId, name: &str) -> CliResult<Option<AttributeOpening>> {
         let path = self.path(user, name)?;
         let bytes = match fs::read(&path) {
             Ok(bytes) => Zeroizing::new(bytes),
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(Fail::file(&path, error)),
+            Err(error) => return Err(CliError::file(&path, error)),
         };
-        let kept: Kept = serde_json::from_slice(&bytes)
-            .map_err(|error| Fail::file(&path, format!("not a kept attribute: {error}")))?;
-        if kept.version != VERSION || kept.chain != self.chain || kept.user != user {
-            return Err(Fail::file(&path, "an attribute of another version, ledger or user"));
+        let stored: AttributeFile = serde_json::from_slice(&bytes).map_err(|error| {
+            CliError::file(&path, format!("not a valid attribute file: {error}"))
+        })?;
+        if stored.version != VERSION || stored.chain != self.chain || stored.user != user {
+            return Err(CliError::file(
+                &path,
+                "the attribute file has a different version, ledger or user",
+            ));
         }
-        Ok(Some(kept.opening))
+        Ok(Some(stored.opening))
     }
 
-    /// Overwrites and removes what is kept under a name; false when there was nothing.
-    pub fn erase(&self, user: UserId, name: &str) -> Done<bool> {
+    /// Overwrites and removes an attribute and any staged copy. Returns `false` if neither existed.
+    pub fn erase(&self, user: UserId, name: &str) -> CliResult<bool> {
         let path = self.path(user, name)?;
-        let waiting = erase_file(&waiting(&path))?;
-        Ok(erase_file(&path)? || waiting)
+        let staged = erase_file(&staged(&path))?;
+        Ok(erase_file(&path)? || staged)
     }
 }
 
-fn waiting(path: &Path) -> PathBuf {
+fn staged(path: &Path) -> PathBuf {
     path.with_extension("json.new")
 }
 
-/// Zeros over the file, on the disk, before its name is gone.
-fn erase_file(path: &Path) -> Done<bool> {
-    let failed = |error: std::io::Error| Fail::file(path, error);
+/// Overwrites the file with zeros and fsyncs it before unlinking it. Returns `false` if the file
+/// does not exist.
+fn erase_file(path: &Path) -> CliResult<bool> {
+    let failed = |error: std::io::Error| CliError::file(path, error);
     let length = match fs::symlink_metadata(path) {
         Ok(found) if found.is_file() => found.len(),
-        Ok(_) => return Err(Fail::file(path, "not a file; it is left as it is")),
+        Ok(_) => return Err(CliError::file(path, "not a regular file; left unchanged")),
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
         Err(error) => return Err(failed(error)),
     };
@@ -137,23 +144,23 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn an_attribute_is_kept_replaced_and_erased() {
+    fn an_attribute_is_stored_replaced_and_erased() {
         let home = tempfile::tempdir().expect("temp dir");
         let store = AttributeStore::new(home.path(), ChainId::default());
         let user = UserId([7; 16]);
-        let draw = |value| AttributeOpening::draw("legal_name", value).expect("random");
+        let draw = |value| AttributeOpening::generate("legal_name", value).expect("random");
         let (first, second) = (draw("Alice"), draw("Alice Example"));
         store.prepare(user, &first).expect("written");
-        assert_eq!(store.load(user, "legal_name").expect("read"), None, "not settled yet");
-        store.settle(user, "legal_name", true).expect("settled");
+        assert_eq!(store.load(user, "legal_name").expect("read"), None, "only staged so far");
+        store.finish(user, "legal_name", true).expect("settled");
         assert_eq!(store.load(user, "legal_name").expect("read"), Some(first.clone()));
         let mode = fs::metadata(store.path(user, "legal_name").expect("path")).expect("there");
         assert_eq!(mode.permissions().mode() & 0o777, 0o600);
         store.prepare(user, &second).expect("written");
-        store.settle(user, "legal_name", false).expect("thrown away");
+        store.finish(user, "legal_name", false).expect("discarded");
         assert_eq!(store.load(user, "legal_name").expect("read"), Some(first));
         store.prepare(user, &second).expect("written");
-        store.settle(user, "legal_name", true).expect("settled");
+        store.finish(user, "legal_name", true).expect("settled");
         assert_eq!(store.load(user, "legal_name").expect("read"), Some(second));
         assert!(store.erase(user, "legal_name").expect("erased"));
         assert!(!store.erase(user, "legal_name").expect("nothing there"));

@@ -1,11 +1,11 @@
-//! From operations to a final transaction: find the author's keys, sign here, send, report.
+//! Transaction submission: finds the signers' keys, signs locally, submits and reports the outcome.
 
 use crate::context::{Context, Session};
-use crate::fail::{Done, Fail, next_after};
+use crate::fail::{CliError, CliResult, hint_for_code};
 use crate::text::parse_duration;
 use clap::Args;
 use kanjo_api::SubmitOutcome;
-use kanjo_client::{Client, Cosigning, Draft, Signer};
+use kanjo_client::{Client, Cosigning, Signer, TransactionBuilder};
 use kanjo_types::record::Record;
 use kanjo_types::transaction::SignedTransaction;
 use kanjo_types::{Access, Operation, PublicKey, TransactionId, UserId};
@@ -16,64 +16,64 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How a transaction is signed.
+/// Options that control how a transaction is signed.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Signing")]
 pub struct SignArgs {
-    /// Key that signs, by name or path; repeat it for several. Without it, the signers' keys are
-    /// looked for in the home directory.
+    /// Signing key, by name or path; repeat for several keys. By default the signers' keys are
+    /// looked up in the home directory.
     #[arg(long = "key", value_name = "KEY")]
     pub keys: Vec<String>,
-    /// How long the ledger may take the transaction, such as 90s or 2m.
+    /// How long the transaction stays valid, such as 90s or 2m.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "2m")]
     pub valid_for: Duration,
-    /// Write an unsigned draft to FILE instead of sending; others sign it with 'kanjo tx sign'.
+    /// Write an unsigned draft to FILE instead of submitting; sign it with 'kanjo tx sign'.
     #[arg(long, value_name = "FILE")]
     pub draft: Option<PathBuf>,
 }
 
-/// Who does what.
-pub struct Authored {
-    /// Who signs.
+/// The operations of a transaction, together with their author.
+pub struct AuthoredOperations {
+    /// The user who signs.
     pub author: UserId,
-    /// With which keys.
+    /// The author's keys and signature threshold.
     pub access: Access,
-    /// What is done.
+    /// The operations to execute.
     pub operations: Vec<Operation>,
 }
 
-/// What became of it.
+/// The outcome of [`send`]: a final transaction or a draft file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
-pub enum Sent {
-    /// Final and done.
+pub enum SendOutcome {
+    /// The transaction succeeded and is final.
     Recorded {
-        /// The transaction.
+        /// Transaction id.
         id: TransactionId,
         /// Block height.
         height: u64,
         /// Position in the block.
         position: u32,
     },
-    /// Waiting for signatures in a file.
+    /// The transaction was written to a draft file and awaits signatures.
     Drafted {
-        /// Which file.
+        /// Path of the draft file.
         draft: PathBuf,
-        /// The transaction.
+        /// Transaction id.
         id: TransactionId,
     },
 }
 
-impl Sent {
-    /// The transaction.
+impl SendOutcome {
+    /// Returns the transaction id.
     pub fn id(&self) -> TransactionId {
         match self {
             Self::Recorded { id, .. } | Self::Drafted { id, .. } => *id,
         }
     }
 
-    /// One sentence for people.
-    pub fn sentence(&self) -> String {
+    /// Returns a one-line, human-readable summary.
+    pub fn summary(&self) -> String {
         match self {
             Self::Recorded { id, height, position } => {
                 format!("final in block {height}, position {position}; transaction {id}")
@@ -86,79 +86,85 @@ impl Sent {
     }
 }
 
-/// The keys of a user as the ledger has them now.
-pub fn access_of(client: &Client, user: UserId) -> Done<Access> {
+/// Fetches the current keys of `user` from the ledger.
+pub fn access_of(client: &Client, user: UserId) -> CliResult<Access> {
     let view = client.user(user).map_err(|error| {
         if error.is_not_found() {
-            Fail::new("unknown_user", format!("there is no user {user} on this ledger"))
-                .next("register it: kanjo user create NAME --key KEY")
+            CliError::new("unknown_user", format!("there is no user {user} on this ledger"))
+                .hint("register it: kanjo user create NAME --key KEY")
         } else {
             error.into()
         }
     })?;
     match view.current.record {
         Record::User(record) => Ok(record.access),
-        _ => Err(Fail::new("bad_answer", "the node answered with something else than a user")),
+        _ => Err(CliError::new("bad_answer", "the node's response is not a user record")),
     }
 }
 
-/// Signs with the author's keys and submits; or writes a draft.
-pub fn send(ctx: &Context, session: &Session, authored: Authored, sign: &SignArgs) -> Done<Sent> {
-    let Authored { author, access, operations } = authored;
+/// Signs with the author's keys and submits, or writes a draft if `--draft` was given.
+pub fn send(
+    ctx: &Context,
+    session: &Session,
+    authored: AuthoredOperations,
+    sign: &SignArgs,
+) -> CliResult<SendOutcome> {
+    let AuthoredOperations { author, access, operations } = authored;
     send_signed(ctx, session, vec![Signer { user: author, access }], operations, sign)
 }
 
-/// As [`send`], for several signers: the first is the author, the others sign as parties. What
-/// they have in common is signed by all of them at once.
-pub fn send_together(
+/// Signs and submits like [`send`], but for several signers. The first is the author and the others
+/// co-sign the same transaction as parties.
+pub fn send_cosigned(
     ctx: &Context,
     session: &Session,
     signers: &[UserId],
     operations: Vec<Operation>,
     sign: &SignArgs,
-) -> Done<Sent> {
+) -> CliResult<SendOutcome> {
     let (signers, operations) = with_parties(session, signers, operations)?;
     send_signed(ctx, session, signers, operations, sign)
 }
 
-/// The signers in the ledger's order with their keys, and the operations with the parties first
-/// when there are several signers.
+/// Returns the signers with their keys, in the order that the ledger requires, and the operations,
+/// prefixed with a `Parties` operation if there are several signers.
 pub fn with_parties(
     session: &Session,
     signers: &[UserId],
     mut operations: Vec<Operation>,
-) -> Done<(Vec<Signer>, Vec<Operation>)> {
-    let author = *signers.first().ok_or_else(|| Fail::usage("nobody to sign; give --as USER"))?;
+) -> CliResult<(Vec<Signer>, Vec<Operation>)> {
+    let author =
+        *signers.first().ok_or_else(|| CliError::usage("no signer specified; pass --as USER"))?;
     let parties: BTreeSet<UserId> =
         signers.iter().copied().filter(|user| *user != author).collect();
     let all = std::iter::once(author).chain(parties.iter().copied());
     let signers = all
         .map(|user| Ok(Signer { user, access: access_of(&session.client, user)? }))
-        .collect::<Done<Vec<_>>>()?;
+        .collect::<CliResult<Vec<_>>>()?;
     if !parties.is_empty() {
         operations.insert(0, Operation::Parties { users: parties.into_iter().collect() });
     }
     Ok((signers, operations))
 }
 
-/// The position of an operation among those of a transaction of these signers: parties come first
-/// when there are several.
+/// Returns the index that the operation at `position` has in a transaction of `signers`, allowing
+/// for the leading `Parties` operation if there are several signers.
 pub fn operation_number(signers: &[UserId], position: u32) -> u32 {
     let several = signers.iter().any(|user| Some(user) != signers.first());
     position + u32::from(several)
 }
 
-/// The transaction that is to be signed.
+/// Builds the unsigned transaction, ready to collect signatures.
 pub fn cosigning(
     session: &Session,
     signers: Vec<Signer>,
     operations: Vec<Operation>,
     valid_for: Duration,
-) -> Done<Cosigning> {
-    let author = signers.first().ok_or_else(|| Fail::usage("nobody to sign"))?.user;
-    let draft = Draft::new(session.status.chain, author);
+) -> CliResult<Cosigning> {
+    let author = signers.first().ok_or_else(|| CliError::usage("no signer specified"))?.user;
+    let draft = TransactionBuilder::new(session.status.chain, author);
     let body = draft.operations(operations).valid_for(valid_for).body()?;
-    Ok(Cosigning::together(body, signers)?)
+    Ok(Cosigning::with_signers(body, signers)?)
 }
 
 fn send_signed(
@@ -167,62 +173,64 @@ fn send_signed(
     signers: Vec<Signer>,
     operations: Vec<Operation>,
     sign: &SignArgs,
-) -> Done<Sent> {
+) -> CliResult<SendOutcome> {
     let mut cosigning = cosigning(session, signers, operations, sign.valid_for)?;
     if let Some(path) = &sign.draft {
         let id = cosigning.id();
         write_draft(path, &cosigning, false)?;
-        return Ok(Sent::Drafted { draft: path.clone(), id });
+        return Ok(SendOutcome::Drafted { draft: path.clone(), id });
     }
-    sign_here(ctx, &mut cosigning, &sign.keys)?;
+    sign_locally(ctx, &mut cosigning, &sign.keys)?;
     submit(&session.client, &cosigning.finish()?)
 }
 
-/// Who signs among those that may: whoever was named with `--as`, whoever has the key given with
-/// `--key`, or the first whose key is in the home directory.
+/// Chooses a signer: the user named with `--as`, or else the first of `candidates` who owns a key
+/// given with `--key` (without `--key`, a key in the home directory). A draft falls back to the
+/// first candidate.
 pub fn pick_signer(
     ctx: &Context,
     session: &Session,
-    may: &[UserId],
+    candidates: &[UserId],
     named: Option<&String>,
     sign: &SignArgs,
-) -> Done<UserId> {
+) -> CliResult<UserId> {
     if let Some(named) = named {
         return session.book.user(named);
     }
-    let given = sign.keys.iter().map(|key| Ok(ctx.key(key)?.public())).collect::<Done<Vec<_>>>()?;
-    for user in may {
+    let given =
+        sign.keys.iter().map(|key| Ok(ctx.key(key)?.public())).collect::<CliResult<Vec<_>>>()?;
+    for user in candidates {
         let access = access_of(&session.client, *user)?;
-        let here = |key: &PublicKey| {
+        let is_available = |key: &PublicKey| {
             if given.is_empty() {
                 ctx.home.keys().find(key).is_ok_and(|found| found.is_some())
             } else {
                 given.contains(key)
             }
         };
-        if access.keys().iter().any(here) {
+        if access.keys().iter().any(is_available) {
             return Ok(*user);
         }
     }
     if sign.draft.is_some()
-        && let Some(first) = may.first()
+        && let Some(first) = candidates.first()
     {
         return Ok(*first);
     }
-    let who: Vec<String> = may.iter().map(|user| session.user_label(*user)).collect();
-    Err(Fail::new(
+    let who: Vec<String> = candidates.iter().map(|user| session.user_label(*user)).collect();
+    Err(CliError::new(
         "no_key",
         format!(
-            "{} may do this, and none of their keys is in {}",
+            "this must be signed by {}, but none of their keys is in {}",
             who.join(" or "),
             ctx.home.keys().directory().display()
         ),
     )
-    .next("give the directory of your keys with --home DIR, or write a draft with --draft FILE"))
+    .hint("set the home directory with --home DIR, or write a draft with --draft FILE"))
 }
 
 /// Signs with the given keys, or with those found in the home directory.
-pub fn sign_here(ctx: &Context, cosigning: &mut Cosigning, keys: &[String]) -> Done {
+pub fn sign_locally(ctx: &Context, cosigning: &mut Cosigning, keys: &[String]) -> CliResult {
     if !keys.is_empty() {
         for name in keys {
             let file = ctx.key(name)?;
@@ -233,13 +241,13 @@ pub fn sign_here(ctx: &Context, cosigning: &mut Cosigning, keys: &[String]) -> D
         }
     } else {
         let mut files = Vec::new();
-        for public in cosigning.open_keys() {
+        for public in cosigning.unsigned_keys() {
             files.extend(ctx.home.keys().find(&public)?);
         }
         files.sort_by_key(kanjo_client::keys::KeyFile::is_encrypted);
         for file in &files {
-            // A signer that has enough, through an earlier key, needs no more.
-            if cosigning.open_keys().contains(&file.public()) {
+            // Skip keys of signers who have already reached their threshold.
+            if cosigning.unsigned_keys().contains(&file.public()) {
                 cosigning.sign(&ctx.unlock(file)?)?;
             }
         }
@@ -249,11 +257,13 @@ pub fn sign_here(ctx: &Context, cosigning: &mut Cosigning, keys: &[String]) -> D
         return Err(no_key(ctx, &all_keys(cosigning)));
     }
     if found < needed {
-        return Err(Fail::new(
+        return Err(CliError::new(
             "signatures_missing",
-            format!("this needs {needed} signatures and {found} could be made here"),
+            format!(
+                "this needs {needed} signatures, but only {found} could be made with local keys"
+            ),
         )
-        .next(
+        .hint(
             "collect them: add '--draft FILE' to write a draft, then each signer runs 'kanjo tx \
              sign FILE --key KEY', and one runs 'kanjo tx submit FILE'",
         ));
@@ -266,9 +276,9 @@ fn all_keys(cosigning: &Cosigning) -> Vec<PublicKey> {
     keys.copied().collect()
 }
 
-fn no_key(ctx: &Context, keys: &[PublicKey]) -> Fail {
+fn no_key(ctx: &Context, keys: &[PublicKey]) -> CliError {
     let wanted: Vec<String> = keys.iter().map(ToString::to_string).collect();
-    Fail::new(
+    CliError::new(
         "no_key",
         format!(
             "the author's key {} is not in {}",
@@ -276,25 +286,29 @@ fn no_key(ctx: &Context, keys: &[PublicKey]) -> Fail {
             ctx.home.keys().directory().display()
         ),
     )
-    .next("give the directory of your keys with --home DIR, or a key file with --key FILE")
+    .hint("set the home directory with --home DIR, or pass a key file with --key FILE")
 }
 
-fn foreign_key(ctx: &Context, name: &str, keys: &[PublicKey]) -> Fail {
+fn foreign_key(ctx: &Context, name: &str, keys: &[PublicKey]) -> CliError {
     let mine = keys.iter().filter_map(|key| ctx.home.keys().find(key).ok().flatten());
     let mine: Vec<String> = mine.map(|key| key.name().to_owned()).collect();
-    let fail = Fail::new("foreign_key", format!("the key '{name}' is none of the signers' keys"));
+    let fail = CliError::new(
+        "foreign_key",
+        format!("the key '{name}' does not belong to any of the signers"),
+    );
     if mine.is_empty() {
-        fail.next("see your keys with 'kanjo key list'")
+        fail.hint("list your keys with 'kanjo key list'")
     } else {
-        fail.next(format!("sign with --key {}", mine.join(" or --key ")))
+        fail.hint(format!("sign with --key {}", mine.join(" or --key ")))
     }
 }
 
-/// Submits and turns whatever is not "done" into a failure.
-pub fn submit(client: &Client, signed: &SignedTransaction) -> Done<Sent> {
+/// Submits a transaction and waits for finality. Both a refusal and a recorded failure are returned
+/// as errors.
+pub fn submit(client: &Client, signed: &SignedTransaction) -> CliResult<SendOutcome> {
     match client.submit(signed)? {
         SubmitOutcome::Recorded { id, height, position, result, .. } if result.is_ok() => {
-            Ok(Sent::Recorded { id, height, position })
+            Ok(SendOutcome::Recorded { id, height, position })
         }
         SubmitOutcome::Recorded { id, height, result, failed_operation, .. } => {
             let parties = |one: &&Operation| matches!(one, Operation::Parties { .. });
@@ -306,26 +320,27 @@ pub fn submit(client: &Client, signed: &SignedTransaction) -> Done<Sent> {
                  {id}.",
                 result.sentence()
             );
-            let fail = Fail::new(result.code(), message);
-            Err(match next_after(result.code()) {
-                Some(next) => fail.next(next),
+            let fail = CliError::new(result.code(), message);
+            Err(match hint_for_code(result.code()) {
+                Some(next) => fail.hint(next),
                 None => fail,
             })
         }
         SubmitOutcome::Refused { refusal, field } => {
-            let fail = Fail::new(refusal.code(), refusal.sentence());
-            let fail = Fail { field: Some(field).filter(|field| !field.is_empty()), ..fail };
-            Err(match next_after(refusal.code()) {
-                Some(next) => fail.next(next),
+            let fail = CliError::new(refusal.code(), refusal.sentence());
+            let fail = CliError { field: Some(field).filter(|field| !field.is_empty()), ..fail };
+            Err(match hint_for_code(refusal.code()) {
+                Some(next) => fail.hint(next),
                 None => fail,
             })
         }
     }
 }
 
-/// Writes a draft. Drafts hold no secret.
-pub fn write_draft(path: &Path, cosigning: &Cosigning, replace: bool) -> Done {
-    let json = serde_json::to_vec_pretty(cosigning).map_err(|error| Fail::file(path, error))?;
+/// Writes a draft file, overwriting an existing one only if `replace` is set. Drafts contain no
+/// secrets.
+pub fn write_draft(path: &Path, cosigning: &Cosigning, replace: bool) -> CliResult {
+    let json = serde_json::to_vec_pretty(cosigning).map_err(|error| CliError::file(path, error))?;
     let mut options = OpenOptions::new();
     options.write(true);
     if replace {
@@ -334,11 +349,11 @@ pub fn write_draft(path: &Path, cosigning: &Cosigning, replace: bool) -> Done {
         options.create_new(true);
     }
     let mut file = options.open(path).map_err(|error| {
-        let is_there = error.kind() == std::io::ErrorKind::AlreadyExists;
-        let fail = Fail::file(path, error);
-        if is_there { fail.next("name another file: --out FILE") } else { fail }
+        let exists = error.kind() == std::io::ErrorKind::AlreadyExists;
+        let fail = CliError::file(path, error);
+        if exists { fail.hint("choose another file: --out FILE") } else { fail }
     })?;
     file.write_all(&json)
         .and_then(|()| file.write_all(b"\n"))
-        .map_err(|error| Fail::file(path, error))
+        .map_err(|error| CliError::file(path, error))
 }

@@ -1,90 +1,90 @@
-//! Where a member stands that hears no leader: it asks the other members' APIs for the memberships
-//! since, checks their proofs, and tells the node.
+//! Membership discovery: when a node cannot reach a leader, fetches newer memberships from its
+//! peers' HTTP APIs, verifies their proofs and passes the latest one to the node.
 //!
 //! ```text
-//!  links ── none knows this node, or none is known to it ──▶ no leader
-//!  API of any member ── proofs of memberships ──▶ checked from the genesis ──▶ node
+//!  peer connections ── no peer knows this node, or it knows no peer ──▶ no leader
+//!  API of any member ── membership proofs ──▶ verified from the genesis ──▶ node
 //! ```
-//! Links know members by the membership that their node has heard of. So a node that was away while
-//! another one was admitted, which leads now, could not hear of it over its links; nor could one
-//! that was removed meanwhile.
+//! The transport only connects members of the membership that the local node knows. A node that was
+//! offline while the current leader was admitted therefore cannot learn of the change over its peer
+//! connections, and neither can a node that was removed in the meantime.
 
 use crate::member;
 use kanjo_client::{Client, Limits};
-use kanjo_node::Bearings;
-use kanjo_proof::Trust;
+use kanjo_node::MembershipHandle;
+use kanjo_proof::LightClient;
 use kanjo_proof::proof::MembershipProof;
 use kanjo_types::Genesis;
 use kanjo_types::membership::Membership;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How often it is looked whether the node hears a leader.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// Without a leader for so long, others are asked, and again after as long.
-const ASK_AFTER: Duration = Duration::from_secs(3);
-/// How long one of them may take.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// Interval between checks for leader contact.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Time without a leader after which peers are queried. Also the retry interval.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Connect and read timeout for each peer.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn limits() -> Limits {
-    Limits { connect: ANSWER_MAX, read: ANSWER_MAX, attempts: 1, ..Limits::default() }
+    Limits { connect: REQUEST_TIMEOUT, read: REQUEST_TIMEOUT, attempts: 1, ..Limits::default() }
 }
 
-/// What is known and who can be asked.
-pub struct Asking {
-    trust: Trust,
+/// The verified membership history and the addresses to query for newer epochs.
+pub struct MembershipDiscovery {
+    light_client: LightClient,
     own_vote_key: [u8; 32],
     contact: Option<String>,
 }
 
-impl Asking {
-    /// Starts from the genesis and, for a node that came later, from what it was told then.
+impl MembershipDiscovery {
+    /// Starts from the genesis and, for a node that joined later, the membership proofs it received
+    /// when joining. Returns `None` if they do not verify.
     pub fn new(
         genesis: &Genesis,
-        told: &[MembershipProof],
+        proofs: &[MembershipProof],
         own_vote_key: [u8; 32],
         contact: Option<String>,
     ) -> Option<Self> {
-        let mut trust = Trust::new(genesis).ok()?;
-        told.iter().try_for_each(|proof| trust.advance(proof)).ok()?;
-        Some(Self { trust, own_vote_key, contact })
+        let mut light_client = LightClient::new(genesis).ok()?;
+        proofs.iter().try_for_each(|proof| light_client.advance(proof)).ok()?;
+        Some(Self { light_client, own_vote_key, contact })
     }
 
-    /// Looks after a node, on a thread of its own that ends with the node.
-    pub fn watch(mut self, node: Bearings) {
+    /// Spawns a thread that monitors `node` and exits when the node stops.
+    pub fn watch(mut self, node: MembershipHandle) {
         std::thread::spawn(move || {
             let mut silent_since = Instant::now();
-            while let Some(hears) = node.hears_leader() {
-                if hears {
+            while let Some(has_leader) = node.has_live_leader() {
+                if has_leader {
                     silent_since = Instant::now();
-                } else if silent_since.elapsed() >= ASK_AFTER {
-                    if let Some(newest) = self.ask() {
+                } else if silent_since.elapsed() >= LEADER_TIMEOUT {
+                    if let Some(newest) = self.query_peers() {
                         node.learn(newest);
                     }
                     silent_since = Instant::now();
                 }
-                std::thread::sleep(LOOK_EVERY);
+                std::thread::sleep(POLL_INTERVAL);
             }
         });
     }
 
     fn newest(&self) -> Option<&Arc<Membership>> {
-        self.trust.membership(self.trust.epoch())
+        self.light_client.membership(self.light_client.epoch())
     }
 
-    /// Asks one after the other until one tells of a membership that is new; nothing when none
-    /// does.
-    fn ask(&mut self) -> Option<Arc<Membership>> {
+    /// Queries peers in turn until one proves a newer membership. Returns `None` if none does.
+    fn query_peers(&mut self) -> Option<Arc<Membership>> {
         let members = self.newest().map(|newest| newest.members.clone()).unwrap_or_default();
         let others = members.into_iter().map(|member| member.certificate);
         let others = others.filter(|other| other.vote_key != self.own_vote_key);
         let apis: Vec<String> = others.map(|other| other.api).chain(self.contact.clone()).collect();
-        let before = self.trust.epoch();
+        let before = self.light_client.epoch();
         for api in apis {
             let Ok(client) = Client::with_limits(&api, limits()) else { continue };
-            // What is proven stays, also when the rest is not.
-            let _ = member::fetch(&client, &mut self.trust, Vec::new());
-            if self.trust.epoch() > before {
+            // Ignore errors: the proofs verified before the error still count.
+            let _ = member::fetch_proofs(&client, &mut self.light_client, Vec::new());
+            if self.light_client.epoch() > before {
                 return self.newest().cloned();
             }
         }

@@ -1,4 +1,4 @@
-//! The command line: what can be typed.
+//! The top-level command-line definition: global options and subcommands.
 
 use crate::bench::BenchCommand;
 #[cfg(feature = "sql")]
@@ -24,59 +24,60 @@ use std::path::PathBuf;
     arg_required_else_help = true,
     max_term_width = 100,
     after_help = "First steps:\n  \
-        kanjo demo                 100,000 payments and their proofs, in seconds\n  \
-        kanjo dev                  a ledger of your own on this machine\n  \
-        kanjo help pay             any command explained, with an example"
+        kanjo demo                 run 100,000 payments and verify proofs, in seconds\n  \
+        kanjo dev                  run a development ledger on this machine\n  \
+        kanjo help pay             show help and an example for any command"
 )]
 pub struct Cli {
-    /// Options that hold everywhere.
+    /// Options accepted by every command.
     #[command(flatten)]
     pub global: Global,
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// Options that hold everywhere.
+/// Options accepted by every command.
 #[derive(Debug, Args)]
 pub struct Global {
-    /// Answer with one JSON object instead of text.
+    /// Print one JSON object instead of text.
     #[arg(long, global = true, help_heading = "Everywhere")]
     pub json: bool,
-    /// Address of the node or gateway, or several with commas [env: KANJO_NODE; default:
+    /// Node or gateway address; separate several with commas [env: KANJO_NODE; default:
     /// http://127.0.0.1:8480].
     #[arg(long, global = true, value_name = "URL", help_heading = "Everywhere")]
     pub node: Option<String>,
-    /// Directory of keys and local names [env: KANJO_HOME; default: ~/.kanjo].
+    /// Directory for keys and local names [env: KANJO_HOME; default: ~/.kanjo].
     #[arg(long, global = true, value_name = "DIR", help_heading = "Everywhere")]
     pub home: Option<PathBuf>,
-    /// File whose content opens encrypted keys [env: KANJO_PASSPHRASE holds the passphrase itself].
+    /// File containing the passphrase for encrypted keys [env: KANJO_PASSPHRASE holds the
+    /// passphrase itself].
     #[arg(long, global = true, value_name = "FILE", help_heading = "Everywhere")]
     pub passphrase_file: Option<PathBuf>,
 }
 
-/// What to do.
+/// The top-level commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// See it all work: 100,000 signed payments, proofs, tampering noticed.
+    /// Run a demonstration: 100,000 signed payments, proofs and tamper detection.
     Demo(DemoArgs),
-    /// Run a ledger of your own on this machine, and continue it next time.
+    /// Run a persistent development ledger on this machine.
     Dev(DevArgs),
-    /// Make a new ledger: its genesis and the data directory of its node.
+    /// Create a new ledger: its genesis and its node's data directory.
     Init(InitArgs),
-    /// Run a node on a data directory made by 'kanjo init'.
+    /// Run a node on a data directory created by 'kanjo init'.
     Node(NodeArgs),
-    /// Clusters: run one here, make one, see how it is, compare its nodes, change its members.
+    /// Clusters: run one locally, create one, show its status, compare nodes, change members.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Run a gateway: clients speak to it as to a node, and it finds the leader of the cluster.
+    /// Run a gateway, which serves the node API and forwards requests to the cluster's leader.
     Gateway(GatewayArgs),
-    /// What the node says about itself and its ledger.
+    /// Show the status of the node and its ledger.
     #[command(after_help = "Example:\n  kanjo status")]
     Status,
-    /// The ledger's genesis, as the node tells it.
+    /// Fetch the ledger's genesis from the node.
     Genesis(GenesisArgs),
-    /// Keys: draw, list, show.
+    /// Keys: generate, list, show.
     #[command(subcommand)]
     Key(KeyCommand),
     /// Users: register, show, change keys.
@@ -93,59 +94,59 @@ pub enum Command {
     /// Pending payments: reserve now, post or void later.
     #[command(subcommand)]
     Pending(PendingCommand),
-    /// Bundles: payments of several parties, all or nothing.
+    /// Bundles: atomic payments between several parties.
     #[command(subcommand)]
     Bundle(BundleCommand),
-    /// Scheduled and standing payments that the ledger makes by itself.
+    /// Scheduled and recurring payments, which the ledger executes automatically.
     #[command(subcommand)]
     Schedule(ScheduleCommand),
-    /// Administrative acts: what holders of a role ordered, agree to, reject.
+    /// Administrative actions: list, show, approve or reject proposals by role holders.
     #[command(subcommand)]
     Act(ActCommand),
-    /// Freeze a wallet, a user or a whole token, where its policy permits it.
+    /// Freeze a wallet, a user or a whole token, if the token's policy permits it.
     Freeze(FreezeArgs),
-    /// End a freeze.
+    /// Lift a freeze.
     Unfreeze(UnfreezeArgs),
-    /// What holds for one wallet in a token: approval, class, credit, floor.
+    /// A wallet's terms for a token: approval, class, credit limit, minimum balance.
     #[command(subcommand)]
     Terms(TermsCommand),
     /// Interest on balances.
     #[command(subcommand)]
     Interest(InterestCommand),
-    /// Undo payments, where the token's policy permits it.
+    /// Reverse payments, if the token's policy permits it.
     Reverse(ReverseArgs),
-    /// Claims that reversals left on wallets.
+    /// Claims: debts that reversals left on wallets.
     #[command(subcommand)]
     Claim(ClaimCommand),
-    /// Personal attributes: a commitment on the ledger, the value here, to be shown or erased.
+    /// Personal attributes: stored locally, committed to on the ledger, disclosable and erasable.
     #[command(subcommand)]
     Attribute(AttributeCommand),
-    /// New keys for a user that lost its own, given by its guardians.
+    /// Key recovery: guardians assign new keys to a user who lost theirs.
     #[command(subcommand)]
     Recovery(RecoveryCommand),
-    /// Transactions: show, and collect signatures of several keys.
+    /// Transactions: show one, or collect signatures from several keys.
     #[command(subcommand)]
     Tx(TxCommand),
     /// Blocks: list, show.
     #[command(subcommand)]
     Block(BlockCommand),
-    /// Proofs: get one from a node, check one from a genesis file alone.
+    /// Proofs: fetch one from a node, or verify one offline against a genesis file.
     #[command(subcommand)]
     Proof(ProofCommand),
-    /// Netting between banks without a centre, shown.
+    /// Demonstrate decentralised netting between banks.
     #[command(subcommand)]
     Netting(NettingCommand),
-    /// A bank's terminal for netting: obligations with other banks, signed by both.
+    /// Run or control a bank's netting terminal, which holds obligations signed by both banks.
     #[command(subcommand)]
     Terminal(TerminalCommand),
-    /// Ask in SQL: a REPL, or statements of a script.
+    /// Run SQL interactively or from a script.
     #[cfg(feature = "sql")]
     Sql(SqlArgs),
-    /// Who may log in to a node's SQL: roles with passwords, a certificate, the access record.
+    /// Manage SQL access to a node: roles and passwords, TLS certificate, audit log.
     #[cfg(feature = "sql")]
     #[command(subcommand)]
     Access(AccessCommand),
-    /// Recompute a whole ledger from its genesis, offline.
+    /// Re-execute and verify a whole ledger from its genesis, offline.
     Verify(VerifyArgs),
     /// Move old blocks of a stopped node to an archive.
     Archive(ArchiveArgs),
@@ -184,27 +185,27 @@ mod tests {
     }
 
     #[test]
-    fn nothing_takes_the_name_of_an_option_that_holds_everywhere() {
-        fn visit(command: &clap::Command, everywhere: &[String], taken: &mut Vec<String>) {
+    fn no_positional_argument_shadows_a_global_option() {
+        fn visit(command: &clap::Command, global_names: &[String], clashes: &mut Vec<String>) {
             for positional in command.get_positionals() {
                 let name = positional.get_id().to_string();
-                if everywhere.contains(&name) {
-                    taken.push(format!("{} {name}", command.get_name()));
+                if global_names.contains(&name) {
+                    clashes.push(format!("{} {name}", command.get_name()));
                 }
             }
-            command.get_subcommands().for_each(|sub| visit(sub, everywhere, taken));
+            command.get_subcommands().for_each(|sub| visit(sub, global_names, clashes));
         }
         let command = Cli::command();
         let global = command.get_arguments().filter(|option| option.is_global_set());
-        let everywhere: Vec<String> = global.map(|option| option.get_id().to_string()).collect();
-        assert!(everywhere.contains(&"node".to_owned()), "{everywhere:?}");
-        let mut taken = Vec::new();
-        visit(&command, &everywhere, &mut taken);
-        assert!(taken.is_empty(), "{taken:?}");
+        let global_names: Vec<String> = global.map(|option| option.get_id().to_string()).collect();
+        assert!(global_names.contains(&"node".to_owned()), "{global_names:?}");
+        let mut clashes = Vec::new();
+        visit(&command, &global_names, &mut clashes);
+        assert!(clashes.is_empty(), "{clashes:?}");
     }
 
     #[test]
-    fn global_options_may_stand_anywhere() {
+    fn global_options_are_accepted_in_any_position() {
         let cli = Cli::try_parse_from(["kanjo", "block", "list", "--json", "--node", "http://a:1"]);
         let cli = cli.expect("parses");
         assert!(cli.global.json);
@@ -212,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_typed_wrongly_is_a_usage_error() {
+    fn invalid_arguments_are_usage_errors() {
         for bad in [
             &["kanjo", "pay", "a", "b"][..],
             &["kanjo", "pay", "a", "b", "1", "--token", "JPY", "--valid-for", "2"],
@@ -221,7 +222,7 @@ mod tests {
             &["kanjo", "tx", "show", "abc"],
             &["kanjo", "frobnicate"],
         ] {
-            let error = Cli::try_parse_from(bad).expect_err("must be refused");
+            let error = Cli::try_parse_from(bad).expect_err("must be rejected");
             assert_eq!(error.exit_code(), 2, "{bad:?}");
         }
     }

@@ -1,60 +1,63 @@
-//! What is signed, in words: every operation, condition and act as one sentence.
+//! Human-readable descriptions of operations, conditions and actions, shown to signers (clear
+//! signing) and in listings.
 
 use crate::context::Session;
-use crate::fail::Done;
-use crate::home::Book;
-use crate::policy::policy_words;
+use crate::fail::CliResult;
+use crate::home::AddressBook;
+use crate::policy::policy_text;
 use crate::say;
 use crate::text::{duration, group_digits, short, utc};
 use kanjo_api::TokenView;
 use kanjo_types::membership::{
     Attestor, MemberKind, MembershipChange, NodeCertificate, Notice, Register,
 };
-use kanjo_types::money::{Act, Condition, Direction, Every, FreezeTarget, Grant, Leg, WhenShort};
+use kanjo_types::money::{
+    AdminAction, Condition, Direction, FreezeTarget, Grant, Leg, OnInsufficientFunds, Recurrence,
+};
 use kanjo_types::relation::RelationChange;
 use kanjo_types::row::RowChange;
 use kanjo_types::{
     Access, Amount, Operation, RelationId, TokenId, TransactionBody, UserId, WalletId,
 };
 
-/// More operations than this are counted, not listed.
+/// Maximum number of operations to list. The rest are only counted.
 const OPERATIONS_SHOWN_MAX: usize = 20;
 
-/// What ids and amounts are called.
+/// Formats ids and amounts using local names and token metadata.
 pub struct Labels<'a> {
-    book: &'a Book,
-    /// Empty without a node: amounts stay in smallest units, as nobody is there to ask for
-    /// decimals.
+    book: &'a AddressBook,
+    /// Token metadata. Empty when offline: the decimals are then unknown, so amounts are shown in
+    /// smallest units.
     tokens: Vec<TokenView>,
 }
 
 impl<'a> Labels<'a> {
-    /// Local names only.
-    pub fn offline(book: &'a Book) -> Self {
+    /// Returns labels that use only local names.
+    pub fn offline(book: &'a AddressBook) -> Self {
         Self { book, tokens: Vec::new() }
     }
 
-    /// Local names, and the tokens of the ledger.
-    pub fn of(session: &'a Session) -> Done<Self> {
+    /// Returns labels that use local names and the tokens fetched from the node.
+    pub fn of(session: &'a Session) -> CliResult<Self> {
         Ok(Self { book: &session.book, tokens: session.client.tokens()? })
     }
 
-    /// The id, and the local name when there is one.
+    /// Formats a user as `name (id)`, or as the id if it has no local name.
     pub fn user(&self, id: UserId) -> String {
         self.book.user_name(id).map_or_else(|| id.to_string(), |name| format!("{name} ({id})"))
     }
 
-    /// The id, and the local name when there is one.
+    /// Formats a wallet as `name (id)`, or as the id if it has no local name.
     pub fn wallet(&self, id: WalletId) -> String {
         self.book.wallet_name(id).map_or_else(|| id.to_string(), |name| format!("{name} ({id})"))
     }
 
-    /// The local name, or the id.
+    /// Returns a user's local name, or else its id.
     pub fn user_short(&self, id: UserId) -> String {
         self.book.user_name(id).map_or_else(|| id.to_string(), str::to_owned)
     }
 
-    /// The local name, or the id.
+    /// Returns a wallet's local name, or else its id.
     pub fn wallet_short(&self, id: WalletId) -> String {
         self.book.wallet_name(id).map_or_else(|| id.to_string(), str::to_owned)
     }
@@ -63,12 +66,13 @@ impl<'a> Labels<'a> {
         self.tokens.iter().find(|token| token.id == id)
     }
 
-    /// The symbol, or the number.
+    /// Returns a token's symbol, or its number if the token is unknown.
     pub fn symbol(&self, id: TokenId) -> String {
         self.token(id).map_or_else(|| format!("token {id}"), |token| token.symbol.clone())
     }
 
-    /// An amount in whole tokens with its symbol.
+    /// Formats an amount in whole tokens with the symbol, or in smallest units if the token is
+    /// unknown.
     pub fn money(&self, token: TokenId, amount: Amount) -> String {
         self.token(token).map_or_else(
             || {
@@ -80,12 +84,12 @@ impl<'a> Labels<'a> {
     }
 }
 
-/// Prints what is signed.
+/// Prints a transaction's author, expiry and operations.
 pub fn describe(body: &TransactionBody, labels: &Labels<'_>) {
     say!("  author    {}", labels.user(body.author));
     say!("  until     {}", utc(body.valid_until_ms));
     for operation in body.operations.iter().take(OPERATIONS_SHOWN_MAX) {
-        say!("  does      {}", sentence(operation, labels));
+        say!("  does      {}", operation_text(operation, labels));
     }
     match body.operations.len().saturating_sub(OPERATIONS_SHOWN_MAX) {
         0 => {}
@@ -103,12 +107,12 @@ fn keys(access: &Access) -> String {
     }
 }
 
-fn what_for(reference: &str) -> String {
+fn reference_suffix(reference: &str) -> String {
     if reference.is_empty() { String::new() } else { format!(", \"{reference}\"") }
 }
 
-/// One operation.
-pub fn sentence(operation: &Operation, labels: &Labels<'_>) -> String {
+/// Describes one operation in a sentence.
+pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
     let wallet = |id: &WalletId| labels.wallet(*id);
     let user = |id: &UserId| labels.user(*id);
     match operation {
@@ -121,7 +125,7 @@ pub fn sentence(operation: &Operation, labels: &Labels<'_>) -> String {
         Operation::CreateToken { symbol, decimals, issuer, policy, grants, .. } => format!(
             "create token {symbol}, {decimals} decimals, issued by {}; policy: {}{}",
             user(issuer),
-            policy_words(policy, Some((*decimals, symbol)), labels),
+            policy_text(policy, Some((*decimals, symbol)), labels),
             grants
                 .iter()
                 .map(|grant| format!("; {}", grant_text(grant, labels)))
@@ -135,10 +139,15 @@ pub fn sentence(operation: &Operation, labels: &Labels<'_>) -> String {
         }
         Operation::Transfer { token, from, to, amount, reference } => {
             let money = labels.money(*token, *amount);
-            format!("pay {money} from {} to {}{}", wallet(from), wallet(to), what_for(reference))
+            format!(
+                "pay {money} from {} to {}{}",
+                wallet(from),
+                wallet(to),
+                reference_suffix(reference)
+            )
         }
         Operation::RotateKeys { user: id, access } => {
-            format!("replace the keys of {} by {}", user(id), keys(access))
+            format!("replace the keys of {} with {}", user(id), keys(access))
         }
         Operation::Parties { users } => {
             let names: Vec<String> = users.iter().map(|id| labels.user(*id)).collect();
@@ -147,24 +156,25 @@ pub fn sentence(operation: &Operation, labels: &Labels<'_>) -> String {
         Operation::Require { condition } => {
             format!("only if {}", condition_text(condition, labels))
         }
-        _ => money_sentence(operation, labels),
+        _ => payment_operation_text(operation, labels),
     }
 }
 
-/// Pending payments, bundles, schedules and what follows them.
-fn money_sentence(operation: &Operation, labels: &Labels<'_>) -> String {
+/// Describes operations on pending payments, bundles, schedules and interest, and delegates the
+/// rest.
+fn payment_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
     let wallet = |id: &WalletId| labels.wallet(*id);
     match operation {
         Operation::Reserve { token, from, to, amount, expires_ms, agent, linked, reference } => {
             let agent = agent.map_or_else(String::new, |id| format!(", agent {}", labels.user(id)));
-            let linked = if *linked { ", with the one before" } else { "" };
+            let linked = if *linked { ", linked to the previous one" } else { "" };
             format!(
-                "reserve {} of {} for {} until {}{agent}{linked}{}",
+                "reserve {} from {} for {} until {}{agent}{linked}{}",
                 labels.money(*token, *amount),
                 wallet(from),
                 wallet(to),
                 utc(*expires_ms),
-                what_for(reference)
+                reference_suffix(reference)
             )
         }
         Operation::Post { pending, amount } => match amount {
@@ -196,25 +206,25 @@ fn money_sentence(operation: &Operation, labels: &Labels<'_>) -> String {
                 labels.money(*token, *amount),
                 wallet(from),
                 wallet(to),
-                every.map_or_else(|| "once".to_owned(), every_text),
+                every.map_or_else(|| "once".to_owned(), recurrence_text),
                 utc(*first_ms),
-                when_short_text(*when_short)
+                insufficient_funds_text(*when_short)
             )
         }
-        Operation::CancelSchedule { schedule } => format!("end scheduled payment {schedule}"),
+        Operation::CancelSchedule { schedule } => format!("cancel scheduled payment {schedule}"),
         Operation::PayInterest { token, from, to, rate_ppm, days, year } => format!(
-            "pay interest in {} from {} to {} wallets: {rate_ppm} millionths a year for {days} of \
-             {year} days",
+            "pay interest in {} from {} to {} wallets: {rate_ppm} ppm per year for {days} \
+                of {year} days",
             labels.symbol(*token),
             wallet(from),
             to.len()
         ),
-        _ => duty_sentence(operation, labels),
+        _ => admin_operation_text(operation, labels),
     }
 }
 
-/// Attributes, guardians, acts, and what the ledger does by itself.
-fn duty_sentence(operation: &Operation, labels: &Labels<'_>) -> String {
+/// Describes administrative, system, cluster and table operations, and delegates the rest.
+fn admin_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
     match operation {
         Operation::SetAttribute { user, name, .. } => {
             format!("commit to attribute {name} of {}", labels.user(*user))
@@ -223,34 +233,40 @@ fn duty_sentence(operation: &Operation, labels: &Labels<'_>) -> String {
             format!("declare attribute {name} of {} erased", labels.user(*user))
         }
         Operation::SetGuardians { grant, delay_ms } => {
-            format!("name {}, after {}", grant_text(grant, labels), duration(*delay_ms))
+            format!(
+                "appoint {}, with a delay of {}",
+                grant_text(grant, labels),
+                duration(*delay_ms)
+            )
         }
         Operation::Act { order, .. } => format!(
-            "order: {} ({}{})",
-            act_text(&order.act, labels),
+            "propose: {} ({}{})",
+            action_text(&order.act, labels),
             order.reason.code,
-            what_for(&order.reason.reference)
+            reference_suffix(&order.reason.reference)
         ),
-        Operation::ApproveAct { act, .. } => format!("agree to act {act}"),
-        Operation::RejectAct { act } => format!("reject act {act}"),
-        Operation::FinishAct { act } => format!("finish act {act}"),
+        Operation::ApproveAct { act, .. } => format!("approve action {act}"),
+        Operation::RejectAct { act } => format!("reject action {act}"),
+        Operation::FinishAct { act } => format!("execute action {act}"),
         Operation::SettleClaim { claim } => format!("settle claim {claim}"),
-        Operation::ExpirePending { pending } => format!("give back expired payment {pending}"),
+        Operation::ExpirePending { pending } => {
+            format!("release expired pending payment {pending}")
+        }
         Operation::RunSchedule { schedule, .. } => format!("make scheduled payment {schedule}"),
         Operation::ChangeMembership { change } => format!("cluster: {}", change_text(change)),
         Operation::TakeNotice { notice, .. } => format!("cluster: {}", notice_text(notice)),
         Operation::Define { relation, change, .. } => define_text(*relation, change),
         Operation::Write { relation, changes, .. } => write_text(*relation, changes),
-        _ => netting_sentence(operation, labels),
+        _ => netting_operation_text(operation, labels),
     }
 }
 
-fn netting_sentence(operation: &Operation, labels: &Labels<'_>) -> String {
+fn netting_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
     let units = |amount: &Amount| format!("{} smallest units", group_digits(&amount.to_string()));
     match operation {
         Operation::CreateNetting { token, members, .. } => {
             let names: Vec<String> = members.iter().map(|one| labels.user(one.user)).collect();
-            format!("let {} net in {}", names.join(", "), labels.symbol(*token))
+            format!("create a netting for {} in {}", names.join(", "), labels.symbol(*token))
         }
         Operation::PayIntoNetting { netting, member, from, amount } => {
             let (amount, from) = (units(amount), labels.wallet(*from));
@@ -262,11 +278,11 @@ fn netting_sentence(operation: &Operation, labels: &Labels<'_>) -> String {
         }
         Operation::OpenNettingRound { netting, .. } => format!("open a round of netting {netting}"),
         Operation::PostToNetting { netting, member, round, .. } => {
-            format!("speak for member {member} in round {round} of netting {netting}")
+            format!("post a message for member {member} in round {round} of netting {netting}")
         }
         Operation::SettleNetting { netting, .. } => format!("settle a round of netting {netting}"),
         Operation::NetPayments { token, schedules } => {
-            format!("net {} waiting payments in {}", schedules.len(), labels.symbol(*token))
+            format!("net {} queued payments in {}", schedules.len(), labels.symbol(*token))
         }
         Operation::LimitNetting { token, from, to, most } => {
             let from = labels.wallet(*from);
@@ -274,21 +290,23 @@ fn netting_sentence(operation: &Operation, labels: &Labels<'_>) -> String {
             match most {
                 Some(most) => {
                     let most = labels.money(*token, *most);
-                    format!("let {from} pay {to} {most} net at most when payments are netted")
+                    format!(
+                        "limit net payments from {from} to {to} to {most} when payments are netted"
+                    )
                 }
-                None => format!("lift the limit of what {from} pays {to} net"),
+                None => format!("remove the limit on net payments from {from} to {to}"),
             }
         }
-        _ => "something this program has no words for".to_owned(),
+        _ => "an operation that this version of kanjo cannot describe".to_owned(),
     }
 }
 
-/// A change of a table or view of users.
+/// Describes a schema change to a user-defined table or view.
 fn define_text(relation: Option<RelationId>, change: &RelationChange) -> String {
     let relation = relation.map_or(String::new(), |number| format!(" {number}"));
     let what = match change {
         RelationChange::Create { schema, name, kind } => {
-            return format!("create {} {schema:?}.{name:?}", kind.word());
+            return format!("create {} {schema:?}.{name:?}", kind.label());
         }
         RelationChange::AddColumn { column } => format!("add column {:?}", column.name),
         RelationChange::AddConstraint { constraint } => {
@@ -299,13 +317,13 @@ fn define_text(relation: Option<RelationId>, change: &RelationChange) -> String 
         RelationChange::DropIndex { name } => format!("drop index {name:?}"),
         RelationChange::SetGrants { grants } => format!("set {} grants", grants.len()),
         RelationChange::Rename { schema, name } => format!("rename to {schema:?}.{name:?}"),
-        RelationChange::SetOwner { owner } => format!("give to user {owner}"),
+        RelationChange::SetOwner { owner } => format!("transfer ownership to user {owner}"),
         RelationChange::Drop => "drop".to_owned(),
     };
     format!("table or view{relation}: {what}")
 }
 
-/// Changes of rows, counted.
+/// Summarises row changes as counts of inserts, updates and deletes.
 fn write_text(relation: RelationId, changes: &[RowChange]) -> String {
     let count = |is: fn(&RowChange) -> bool| changes.iter().filter(|change| is(change)).count();
     let inserted = count(|change| matches!(change, RowChange::Insert { .. }));
@@ -314,7 +332,7 @@ fn write_text(relation: RelationId, changes: &[RowChange]) -> String {
     format!("table {relation}: insert {inserted}, update {updated}, delete {deleted} rows")
 }
 
-/// A change of the cluster's membership.
+/// Describes a membership change.
 pub fn change_text(change: &MembershipChange) -> String {
     let why = |reason: &str| match reason {
         "" => String::new(),
@@ -336,19 +354,19 @@ pub fn change_text(change: &MembershipChange) -> String {
             )
         }
         MembershipChange::Remove { member, reason } => {
-            format!("remove member {member} for good{}", why(reason))
+            format!("permanently remove member {member}{}", why(reason))
         }
         MembershipChange::Readmit { member, reason } => {
-            format!("readmit doubted member {member}{}", why(reason))
+            format!("readmit quarantined member {member}{}", why(reason))
         }
         MembershipChange::Allow { measurement } => {
-            format!("allow program {} ({})", measurement.program, measurement.note)
+            format!("allow binary {} ({})", measurement.program, measurement.note)
         }
-        MembershipChange::Disallow { program } => format!("allow program {program} no more"),
+        MembershipChange::Disallow { program } => format!("disallow binary {program}"),
     }
 }
 
-/// Whoever signs should see all that it vouches for.
+/// Describes an attestor in full, so that signers see everything they approve.
 fn attestor_text(attestor: Option<&Attestor>) -> String {
     match attestor {
         None => "no attestor".to_owned(),
@@ -361,7 +379,7 @@ fn attestor_text(attestor: Option<&Attestor>) -> String {
     }
 }
 
-/// What members say.
+/// Describes a membership notice signed by members.
 fn notice_text(notice: &Notice) -> String {
     match notice {
         Notice::Leave { member } => format!("member {member} leaves"),
@@ -371,12 +389,15 @@ fn notice_text(notice: &Notice) -> String {
             format!("members {} are ejected: they could not be reached", members.join(", "))
         }
         Notice::Doubt { height, vote, .. } => {
-            format!("member {} is doubted: it voted otherwise at height {height}", vote.voter)
+            format!(
+                "member {} is quarantined: it cast a conflicting vote at height {height}",
+                vote.voter
+            )
         }
     }
 }
 
-/// A condition.
+/// Describes a precondition.
 pub fn condition_text(condition: &Condition, labels: &Labels<'_>) -> String {
     match condition {
         Condition::BalanceAtLeast { wallet, token, amount } => {
@@ -399,7 +420,7 @@ pub fn condition_text(condition: &Condition, labels: &Labels<'_>) -> String {
         }
         Condition::RangeIs { relation, from, to, .. } => {
             let (from, to) = (short(&from.0), short(&to.0));
-            format!("rows {from} to {to} of table {relation} are as read")
+            format!("rows {from} to {to} of table {relation} are unchanged since they were read")
         }
         Condition::RelationIs { relation, hash } => {
             format!("table or view {relation} is {}", short(hash))
@@ -407,44 +428,41 @@ pub fn condition_text(condition: &Condition, labels: &Labels<'_>) -> String {
     }
 }
 
-/// A leg of a bundle.
+/// Describes one payment of a bundle.
 pub fn leg_text(leg: &Leg, labels: &Labels<'_>) -> String {
     format!(
         "{} pays {} to {}{}",
         labels.wallet_short(leg.from),
         labels.money(leg.token, leg.amount),
         labels.wallet_short(leg.to),
-        what_for(&leg.reference)
+        reference_suffix(&leg.reference)
     )
 }
 
-/// How often.
-pub fn every_text(every: Every) -> String {
+/// Describes a schedule's recurrence.
+pub fn recurrence_text(every: Recurrence) -> String {
     match every {
-        Every::Milliseconds(ms) => format!("every {}", duration(ms)),
-        Every::Months(1) => "every month".to_owned(),
-        Every::Months(months) => format!("every {months} months"),
+        Recurrence::Milliseconds(ms) => format!("every {}", duration(ms)),
+        Recurrence::Months(1) => "every month".to_owned(),
+        Recurrence::Months(months) => format!("every {months} months"),
     }
 }
 
-/// What happens when a scheduled payment can't be made.
-pub fn when_short_text(when_short: WhenShort) -> String {
+/// Describes what happens when a scheduled payment cannot be made.
+pub fn insufficient_funds_text(when_short: OnInsufficientFunds) -> String {
     match when_short {
-        WhenShort::Skip => "skipped when it can't be paid".to_owned(),
-        WhenShort::Stop => "stopped when it can't be paid".to_owned(),
-        WhenShort::Wait { priority } => {
-            format!("waits to be netted when it can't be paid, with priority {priority}")
+        OnInsufficientFunds::Skip => "skipped when it can't be paid".to_owned(),
+        OnInsufficientFunds::Stop => "stopped when it can't be paid".to_owned(),
+        OnInsufficientFunds::Wait { priority } => {
+            format!("queued for netting when it can't be paid, with priority {priority}")
         }
-        WhenShort::Retry { after_ms, times } => {
-            format!(
-                "tried again {times} times, {} apart, when it can't be paid",
-                duration(after_ms)
-            )
+        OnInsufficientFunds::Retry { after_ms, times } => {
+            format!("retried {times} times, {} apart, when it can't be paid", duration(after_ms))
         }
     }
 }
 
-/// Which payments.
+/// Describes the direction of the payments that a freeze blocks.
 pub fn direction_text(direction: Direction) -> &'static str {
     match direction {
         Direction::Incoming => "incoming",
@@ -453,7 +471,7 @@ pub fn direction_text(direction: Direction) -> &'static str {
     }
 }
 
-/// What is frozen.
+/// Describes the target of a freeze.
 pub fn target_text(target: FreezeTarget, labels: &Labels<'_>) -> String {
     match target {
         FreezeTarget::Wallet(id) => format!("wallet {}", labels.wallet_short(id)),
@@ -462,13 +480,13 @@ pub fn target_text(target: FreezeTarget, labels: &Labels<'_>) -> String {
     }
 }
 
-/// Who holds a role.
+/// Describes a role and its holders.
 pub fn grant_text(grant: &Grant, labels: &Labels<'_>) -> String {
     let holders = holders_text(&grant.holders, grant.threshold, labels);
     format!("{} {holders}", grant.role.name())
 }
 
-/// Holders, and how many of them must agree.
+/// Lists a role's holders, with the approval threshold if there are several.
 pub fn holders_text(holders: &[UserId], threshold: u8, labels: &Labels<'_>) -> String {
     let names: Vec<String> = holders.iter().map(|id| labels.user_short(*id)).collect();
     match names.len() {
@@ -477,33 +495,33 @@ pub fn holders_text(holders: &[UserId], threshold: u8, labels: &Labels<'_>) -> S
     }
 }
 
-/// An administrative act.
-pub fn act_text(act: &Act, labels: &Labels<'_>) -> String {
+/// Describes an administrative action.
+pub fn action_text(act: &AdminAction, labels: &Labels<'_>) -> String {
     match act {
-        Act::Issue { token, to, amount } => {
+        AdminAction::Issue { token, to, amount } => {
             format!("issue {} to {}", labels.money(*token, *amount), labels.wallet_short(*to))
         }
-        Act::Redeem { token, from, amount } => {
+        AdminAction::Redeem { token, from, amount } => {
             format!("redeem {} from {}", labels.money(*token, *amount), labels.wallet_short(*from))
         }
-        Act::Freeze { token, target, direction, until_ms } => format!(
+        AdminAction::Freeze { token, target, direction, until_ms } => format!(
             "freeze {} in {}, {} payments{}",
             target_text(*target, labels),
             labels.symbol(*token),
             direction_text(*direction),
             until_ms.map_or_else(String::new, |until| format!(", until {}", utc(until)))
         ),
-        Act::Unfreeze { token, target } => {
+        AdminAction::Unfreeze { token, target } => {
             format!("unfreeze {} in {}", target_text(*target, labels), labels.symbol(*token))
         }
-        Act::SetTerms { token, wallet, approved, class, credit, floor } => format!(
+        AdminAction::SetTerms { token, wallet, approved, class, credit, floor } => format!(
             "terms of {}: {}class {class}, credit {}, floor {}",
             labels.wallet_short(*wallet),
             if *approved { "approved, " } else { "" },
             labels.money(*token, *credit),
             labels.money(*token, *floor)
         ),
-        Act::Reverse { token, originals, trail } => {
+        AdminAction::Reverse { token, originals, trail } => {
             let ids: Vec<String> = originals.iter().map(short).collect();
             let followed = match trail.len() {
                 0 => String::new(),
@@ -511,19 +529,19 @@ pub fn act_text(act: &Act, labels: &Labels<'_>) -> String {
             };
             format!("reverse {} in {}{followed}", ids.join(", "), labels.symbol(*token))
         }
-        Act::SetPolicy { token, policy } => {
+        AdminAction::SetPolicy { token, policy } => {
             let view = labels.token(*token);
             let scale = view.map(|view| (view.decimals, view.symbol.as_str()));
-            let words = policy_words(policy, scale, labels);
+            let words = policy_text(policy, scale, labels);
             format!("set the policy of {}: {words}", labels.symbol(*token))
         }
-        Act::SetRole { token, grant } => {
-            format!("{}: make {}", labels.symbol(*token), grant_text(grant, labels))
+        AdminAction::SetRole { token, grant } => {
+            format!("{}: appoint {}", labels.symbol(*token), grant_text(grant, labels))
         }
-        Act::Recover { user, access } => {
+        AdminAction::Recover { user, access } => {
             format!("give {} new keys: {}", labels.user_short(*user), keys(access))
         }
-        Act::Audit { height, header, .. } => {
+        AdminAction::Audit { height, header, .. } => {
             format!("block {height} was audited, header {}", short(header))
         }
     }

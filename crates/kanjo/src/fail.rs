@@ -1,100 +1,101 @@
-//! Failures that teach: what was wrong, what would be right, and the next command to type.
+//! The command line's error type: a stable code, a message and a hint about what to do next.
 
 use kanjo_client::keys::KeyError;
-use kanjo_client::{ClientError, CosignError, DraftError};
+use kanjo_client::{BuildError, ClientError, CosignError};
 use serde_json::{Value, json};
 use std::fmt::Display;
 use std::path::Path;
 
-/// Exit code of something refused or failed.
+/// Exit code for a refused or failed operation.
 pub const EXIT_FAILED: u8 = 1;
-/// Exit code of a command that was typed wrongly.
+/// Exit code for invalid command-line arguments.
 pub const EXIT_USAGE: u8 = 2;
-/// Code of a failure that has been reported in full; only the exit code is left to give.
-pub const SILENT: &str = "reported";
+/// Error code for a failure whose details have already been printed. Such an error only sets the
+/// exit code.
+pub const ALREADY_REPORTED: &str = "reported";
 
-/// Why a command did not do what was asked.
+/// The error of a command.
 #[derive(Debug, Clone)]
-pub struct Fail {
-    /// Exit code.
+pub struct CliError {
+    /// Process exit code.
     pub exit: u8,
-    /// Stable name.
+    /// Stable, machine-readable error code.
     pub code: String,
-    /// What was wrong, as a sentence.
+    /// Human-readable description.
     pub message: String,
-    /// Which part of the request.
+    /// The field of the request that caused the error.
     pub field: Option<String>,
-    /// What to do or type next.
-    pub next: Option<String>,
+    /// Suggested next step or command.
+    pub hint: Option<String>,
 }
 
-/// What a command comes to.
-pub type Done<T = ()> = Result<T, Fail>;
+/// The result of a command.
+pub type CliResult<T = ()> = Result<T, CliError>;
 
-impl Fail {
-    /// Something refused or failed.
+impl CliError {
+    /// Creates an error with exit code 1.
     pub fn new(code: &str, message: impl Display) -> Self {
         Self {
             exit: EXIT_FAILED,
             code: code.to_owned(),
             message: message.to_string(),
             field: None,
-            next: None,
+            hint: None,
         }
     }
 
-    /// Something typed wrongly.
+    /// Creates a usage error, with exit code 2.
     pub fn usage(message: impl Display) -> Self {
         Self { exit: EXIT_USAGE, ..Self::new("usage", message) }
     }
 
-    /// Adds what to do next.
+    /// Adds a suggested next step.
     #[must_use]
-    pub fn next(mut self, next: impl Display) -> Self {
-        self.next = Some(next.to_string());
+    pub fn hint(mut self, hint: impl Display) -> Self {
+        self.hint = Some(hint.to_string());
         self
     }
 
-    /// A file could not be read or written.
+    /// Creates an error for a file that could not be read or written.
     pub fn file(path: &Path, error: impl Display) -> Self {
         Self::new("file", format!("{}: {error}", path.display()))
     }
 
-    /// With the commands in what to do next as this program was called.
+    /// Replaces `kanjo ` in the hint with the prefix by which this binary was invoked.
     #[must_use]
-    pub fn called_as(mut self, called: &str) -> Self {
-        self.next = self.next.map(|next| next.replace("kanjo ", called));
+    pub fn with_command_prefix(mut self, prefix: &str) -> Self {
+        self.hint = self.hint.map(|hint| hint.replace("kanjo ", prefix));
         self
     }
 
-    /// The machine-readable form.
+    /// Returns the error as printed with `--json`.
     #[must_use]
     pub fn to_json(&self) -> Value {
         json!({ "error": {
             "code": self.code,
             "message": self.message,
             "field": self.field,
-            "next": self.next,
+            "next": self.hint,
         }})
     }
 }
 
-impl From<ClientError> for Fail {
+impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
         let message = error.to_string();
         match error {
             ClientError::Refused { body, .. } => {
-                let next = next_after(&body.code).map(str::to_owned);
+                let hint = hint_for_code(&body.code).map(str::to_owned);
                 let field = body.field.filter(|field| !field.is_empty());
-                Self { field, next, ..Self::new(&body.code, body.message) }
+                Self { field, hint, ..Self::new(&body.code, body.message) }
             }
-            ClientError::Unreachable { .. } => Self::new("unreachable", message).next(
-                "start a node on this machine with 'kanjo dev', or name another with --node URL",
+            ClientError::Unreachable { .. } => Self::new("unreachable", message).hint(
+                "start a local node with 'kanjo dev', or select another node with --node URL",
             ),
             ClientError::Timeout { .. } => Self::new("timeout", message)
-                .next("see 'kanjo status'; a submitted transaction may still become final"),
-            ClientError::BadAnswer { .. } => Self::new("bad_answer", message)
-                .next("check --node URL; it must be the address of a Kanjo node"),
+                .hint("see 'kanjo status'; a submitted transaction may still become final"),
+            ClientError::BadResponse { .. } => Self::new("bad_answer", message)
+                .hint("check --node URL; it must be the address of a Kanjo node"),
             ClientError::BadUrl { .. } => {
                 Self { exit: EXIT_USAGE, ..Self::new("bad_url", message) }
             }
@@ -102,103 +103,108 @@ impl From<ClientError> for Fail {
     }
 }
 
-/// What to do after a refusal or a failed result, by its code.
-pub fn next_after(code: &str) -> Option<&'static str> {
+/// Returns the hint for a refusal or result code, if there is one.
+pub fn hint_for_code(code: &str) -> Option<&'static str> {
     Some(match code {
-        "insufficient_funds" => "see what the wallet holds: kanjo wallet show WALLET",
-        "unknown_token" => "see the tokens: kanjo token list",
+        "insufficient_funds" => "check the wallet's balance: kanjo wallet show WALLET",
+        "unknown_token" => "list the tokens: kanjo token list",
         "unknown_source_wallet" | "unknown_target_wallet" | "unknown_wallet" => {
-            "check the wallet's id; a new wallet: kanjo wallet create NAME --user USER"
+            "check the wallet's id, or create a wallet: kanjo wallet create NAME --user USER"
         }
         "unknown_author" | "unknown_user" => {
             "register first: kanjo user create NAME --key KEY (or ask an operator to sponsor you)"
         }
         "not_permitted" => {
-            "this ledger leaves that to its operators: let one sign it (--as or --sponsor OPERATOR)"
+            "only operators may do this on this ledger: have one sign it (--as or \
+                --sponsor OPERATOR)"
         }
         "not_wallet_owner" => {
-            "only its owner takes money from a wallet; see whose it is: kanjo wallet show WALLET"
+            "only a wallet's owner can spend from it; see who owns it: kanjo wallet show WALLET"
         }
         "not_issuer" => "see who issues the token: kanjo token show SYMBOL",
         "expired" | "valid_too_long" => {
             "check this machine's clock against the ledger's (kanjo status), or change --valid-for"
         }
-        "already_used" => "see what came of it: kanjo tx show ID",
+        "already_used" => "see its result: kanjo tx show ID",
         "wrong_chain" => "draft and sign it again for this ledger",
         "overloaded" | "storage_full" | "stopping" | "no_leader" | "no_node" | "behind"
         | "index_behind" => "try again shortly; see 'kanjo status'",
-        "user_exists" => "another user with the same keys needs another --number",
-        "wallet_exists" => "another wallet of the same user needs another --number",
-        "symbol_taken" => "see the tokens: kanjo token list",
-        _ => return next_by_the_rules(code),
+        "user_exists" => "a second user with the same keys needs a different --number",
+        "wallet_exists" => "a second wallet of the same user needs a different --number",
+        "symbol_taken" => "list the tokens: kanjo token list",
+        _ => return hint_for_policy_code(code),
     })
 }
 
-/// As [`next_after`], for what policies, roles and administrative acts refuse.
-fn next_by_the_rules(code: &str) -> Option<&'static str> {
+/// Continues [`hint_for_code`] with the codes of payment types, policies, roles and administrative
+/// actions.
+fn hint_for_policy_code(code: &str) -> Option<&'static str> {
     Some(match code {
         "unknown_pending" | "already_settled" | "pending_expired" | "not_agent" => {
-            "see how it stands: kanjo pending show PENDING"
+            "check its status: kanjo pending show PENDING"
         }
         "unknown_bundle" | "bundle_closed" | "bundle_expired" | "not_party" => {
-            "see how it stands: kanjo bundle show BUNDLE"
+            "check its status: kanjo bundle show BUNDLE"
         }
         "unknown_schedule" | "schedule_ended" | "not_schedule_owner" => {
-            "see how it stands: kanjo schedule show SCHEDULE"
+            "check its status: kanjo schedule show SCHEDULE"
         }
         "unknown_act" | "act_closed" | "act_expired" | "act_waiting" | "act_not_ready" => {
-            "see how it stands: kanjo act show ACT"
+            "check its status: kanjo act show ACT"
         }
-        "unknown_claim" | "claim_settled" => "see the claims: kanjo claim list WALLET",
+        "unknown_claim" | "claim_settled" => "list the claims: kanjo claim list WALLET",
         "claim_open" => {
-            "see what it owes: kanjo claim list WALLET; pay it: kanjo claim settle CLAIM"
+            "list the wallet's claims: kanjo claim list WALLET; settle them: kanjo claim \
+                settle CLAIM"
         }
         "not_holder" => {
             "see who holds the role: kanjo token show SYMBOL; sign as one of them: --as USER"
         }
         "approval_needed" => {
-            "order it with --reason CODE; the other holders agree with 'kanjo act approve'"
+            "propose it with --reason CODE; the other holders approve it with 'kanjo act approve'"
         }
         "policy_forbids" => "see what the token permits: kanjo token show SYMBOL",
-        "against_charter" => "see what can never be exceeded: kanjo token show SYMBOL (charter)",
+        "against_charter" => "see the limits set by the charter: kanjo token show SYMBOL",
         "already_frozen" | "not_frozen" | "token_frozen" | "source_frozen" | "target_frozen" => {
-            "see the freezes: kanjo freeze list SYMBOL"
+            "list the freezes: kanjo freeze list SYMBOL"
         }
         "not_approved" | "wallet_not_approved" => {
-            "the token's approver approves it: kanjo terms set WALLET --token SYMBOL --approve"
+            "have the token's approver approve it: kanjo terms set WALLET --token SYMBOL --approve"
         }
         "payment_limit" | "day_limit" | "balance_limit" | "below_floor" => {
-            "see what holds for the wallet: kanjo terms show WALLET --token SYMBOL"
+            "check the wallet's terms: kanjo terms show WALLET --token SYMBOL"
         }
         "already_reversed" => "see the reversal: kanjo proof reversal TX --token SYMBOL",
         "funds_moved" => {
-            "where the policy says 'follow', name the payments it moved on by: --follow TX"
+            "if the policy is 'follow', name the payments that passed the funds on: --follow TX"
         }
         "supply_cap" | "nothing_issued" => "see the supply and its cap: kanjo token show SYMBOL",
         "not_custodian" | "unknown_attribute" | "attribute_erased" => {
-            "see the attributes: kanjo attribute list USER"
+            "list the attributes: kanjo attribute list USER"
         }
         _ => return None,
     })
 }
 
-impl From<KeyError> for Fail {
+impl From<KeyError> for CliError {
     fn from(error: KeyError) -> Self {
         let message = error.to_string();
         match error {
-            KeyError::Unknown { name, .. } => Self::new("unknown_key", message).next(format!(
-                "see your keys with 'kanjo key list', or draw one with 'kanjo key new {name}'"
+            KeyError::Unknown { name, .. } => Self::new("unknown_key", message).hint(format!(
+                "list your keys with 'kanjo key list', or generate one with 'kanjo key new {name}'"
             )),
             KeyError::Exists(_) => Self::new("key_exists", message),
             KeyError::Name(_) => Self { exit: EXIT_USAGE, ..Self::new("key_name", message) },
-            KeyError::WrongPassphrase(_) => Self::new("wrong_passphrase", message)
-                .next("try again; KANJO_PASSPHRASE and --passphrase-file go before the prompt"),
+            KeyError::WrongPassphrase(_) => Self::new("wrong_passphrase", message).hint(
+                "try again; KANJO_PASSPHRASE and --passphrase-file take precedence over \
+                    the prompt",
+            ),
             KeyError::PassphraseNeeded(_) => Self::new("passphrase_needed", message)
-                .next("run it in a terminal, or give --passphrase-file FILE or KANJO_PASSPHRASE"),
+                .hint("run it in a terminal, pass --passphrase-file FILE or set KANJO_PASSPHRASE"),
             KeyError::EmptyPassphrase => Self::new("empty_passphrase", message)
-                .next("type one, or ask for an unencrypted key with --no-passphrase"),
+                .hint("enter a passphrase, or create an unencrypted key with --no-passphrase"),
             KeyError::Damaged { .. } => {
-                Self::new("damaged_key", message).next("restore the key file from a copy")
+                Self::new("damaged_key", message).hint("restore the key file from a backup")
             }
             KeyError::NoRandomness(_) | KeyError::Derivation(_) => Self::new("key", message),
             KeyError::Io { .. } => Self::new("file", message),
@@ -206,37 +212,39 @@ impl From<KeyError> for Fail {
     }
 }
 
-impl From<DraftError> for Fail {
-    fn from(error: DraftError) -> Self {
+impl From<BuildError> for CliError {
+    fn from(error: BuildError) -> Self {
         match error {
-            DraftError::Refused(refused) => Self {
+            BuildError::Refused(refused) => Self {
                 field: Some(refused.field.clone()),
                 ..Self::new(refused.refusal.code(), refused.refusal.sentence())
             },
-            DraftError::NoRandomness(_) => Self::new("randomness", error),
+            BuildError::NoRandomness(_) => Self::new("randomness", error),
         }
     }
 }
 
-impl From<CosignError> for Fail {
+impl From<CosignError> for CliError {
     fn from(error: CosignError) -> Self {
         let message = error.to_string();
-        let (code, next) = match error {
+        let (code, hint) = match error {
             CosignError::Missing { .. } => (
                 "signatures_missing",
-                "let the next signer run: kanjo tx sign FILE --key KEY (a bundle: kanjo bundle sign FILE --key KEY)",
+                "have the next signer run: kanjo tx sign FILE --key KEY (for a bundle: \
+                    kanjo bundle sign FILE --key KEY)",
             ),
             CosignError::Complete(_) => (
                 "complete",
-                "when all have signed, send it: kanjo tx submit FILE (a bundle: kanjo bundle send FILE)",
+                "when all have signed, submit it: kanjo tx submit FILE (for a bundle: \
+                    kanjo bundle send FILE)",
             ),
-            CosignError::ForeignKey(_) => ("foreign_key", "see your keys: kanjo key list"),
-            CosignError::SignedAlready(_) => ("signed_already", "let another key sign"),
+            CosignError::ForeignKey(_) => ("foreign_key", "list your keys: kanjo key list"),
+            CosignError::SignedAlready(_) => ("signed_already", "sign with a different key"),
             CosignError::BadSignature(_) => ("bad_signature", "draft it again: kanjo tx draft"),
             CosignError::Version(_) | CosignError::Signers | CosignError::Invalid(_) => {
                 ("damaged_draft", "draft it again: kanjo tx draft")
             }
         };
-        Self::new(code, message).next(next)
+        Self::new(code, message).hint(hint)
     }
 }

@@ -1,18 +1,18 @@
-//! Ctrl-C while something temporary is running: take the temporary directory away before ending.
+//! Removes a temporary directory when the process is interrupted.
 
 use std::path::PathBuf;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Exit code after Ctrl-C, as shells have it.
+/// Conventional exit code after SIGINT (128 + 2).
 const EXIT_INTERRUPTED: i32 = 130;
 
-/// From now on Ctrl-C and SIGTERM remove `directory` and end the process. Without signals (which no
-/// system this runs on lacks) the directory is merely left behind.
+/// Makes SIGINT and SIGTERM remove `directory` and exit. If the signal handlers cannot be
+/// installed, the directory is left behind.
 pub fn remove_on_interrupt(directory: PathBuf) {
     std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let Ok(runtime) = runtime else { return };
-        let told = runtime.block_on(async {
+        let signalled = runtime.block_on(async {
             let mut interrupt = signal(SignalKind::interrupt())?;
             let mut terminate = signal(SignalKind::terminate())?;
             tokio::select! {
@@ -21,9 +21,9 @@ pub fn remove_on_interrupt(directory: PathBuf) {
             }
             std::io::Result::Ok(())
         });
-        if told.is_ok() {
-            // The node may be writing still; what is left then is in the system's temporary
-            // directory.
+        if signalled.is_ok() {
+            // Best effort, tried twice because the node may still be writing. Anything left over is
+            // in the system's temporary directory.
             let _ = std::fs::remove_dir_all(&directory);
             let _ = std::fs::remove_dir_all(&directory);
             std::process::exit(EXIT_INTERRUPTED);

@@ -1,10 +1,12 @@
-//! The load generator of `demo` and `bench`: ready requests, sent over a few connections, timed.
+//! Load generator for `demo` and `bench`: sends prepared requests over a few connections and
+//! measures their latency.
 //!
-//! Requests are made and signed before the clock starts. Each connection has one request in flight;
-//! the node answers when every payment of it is final and on disk. That time is the latency of its
-//! payments; at a given rate it counts from when they were due.
+//! Requests are built and signed before timing starts. Each connection has one request in flight,
+//! and the node responds once all of its payments are final and durable. That response time is the
+//! latency of each payment in the request. At a fixed rate, latency is measured from the scheduled
+//! send time, which avoids coordinated omission.
 
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use hdrhistogram::Histogram;
 use kanjo_api::SubmitOutcome;
 use kanjo_client::Client;
@@ -13,34 +15,34 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// Frames of ready transactions.
+/// A request body of framed, signed transactions.
 pub struct Request<'a> {
-    /// What is sent.
+    /// The encoded frames.
     pub bytes: Cow<'a, [u8]>,
-    /// Transactions in it.
+    /// Number of transactions.
     pub transactions: usize,
-    /// Payments in them: as many as transactions, unless they are batches.
+    /// Number of payments. Exceeds `transactions` if the transactions are batches.
     pub payments: u64,
 }
 
-/// Where requests come from.
+/// A sequence of requests.
 pub trait Source: Sync {
-    /// The request at a position, or `None` after the last one.
-    fn request(&self, position: usize) -> Done<Option<Request<'_>>>;
+    /// Returns the request at `position`, or `None` past the end.
+    fn request(&self, position: usize) -> CliResult<Option<Request<'_>>>;
 }
 
-/// A ready request kept in memory.
-pub struct Ready {
-    /// What is sent.
+/// A prepared request held in memory.
+pub struct PreparedRequest {
+    /// The encoded frames.
     pub bytes: Vec<u8>,
-    /// Transactions in it.
+    /// Number of transactions.
     pub transactions: usize,
-    /// Payments in them.
+    /// Number of payments.
     pub payments: u64,
 }
 
-impl Source for [Ready] {
-    fn request(&self, position: usize) -> Done<Option<Request<'_>>> {
+impl Source for [PreparedRequest] {
+    fn request(&self, position: usize) -> CliResult<Option<Request<'_>>> {
         Ok(self.get(position).map(|ready| Request {
             bytes: Cow::Borrowed(&ready.bytes),
             transactions: ready.transactions,
@@ -49,66 +51,67 @@ impl Source for [Ready] {
     }
 }
 
-/// What a load came to.
+/// The results of a load run.
 pub struct Outcome {
-    /// From the first request sent to the last answer.
+    /// Time from the first request to the last response.
     pub elapsed: Duration,
-    /// Payments final and done.
+    /// Number of payments that succeeded and are final.
     pub payments: u64,
-    /// Transactions that were refused or failed.
+    /// Number of transactions that were refused or failed.
     pub failed: u64,
-    /// The first of those, as text.
+    /// Description of the first refusal or failure.
     pub first_failure: Option<String>,
-    /// Microseconds from when a request was sent, or due, to its answer; once for each payment.
+    /// Microseconds from a request's actual or scheduled send time to its response, with one sample
+    /// per payment.
     pub latency_us: Histogram<u64>,
 }
 
 impl Outcome {
-    /// A latency below which this share of the payments was, in microseconds.
+    /// Returns the latency at `quantile` (0 to 1), in microseconds.
     pub fn latency_at(&self, quantile: f64) -> u64 {
         self.latency_us.value_at_quantile(quantile)
     }
 }
 
-/// Three significant digits, up to ten minutes.
-fn histogram() -> Done<Histogram<u64>> {
-    Histogram::new_with_bounds(1, 600_000_000, 3).map_err(|error| Fail::new("histogram", error))
+/// Creates a latency histogram with three significant digits and a range of ten minutes.
+fn histogram() -> CliResult<Histogram<u64>> {
+    Histogram::new_with_bounds(1, 600_000_000, 3).map_err(|error| CliError::new("histogram", error))
 }
 
-struct Shared<'a, S: Source + ?Sized> {
-    sending: &'a Sending<'a>,
+struct LoadState<'a, S: Source + ?Sized> {
+    options: &'a LoadOptions<'a>,
     source: &'a S,
     start: Instant,
     next: AtomicUsize,
     payments: AtomicU64,
     failed: AtomicU64,
     first_failure: Mutex<Option<String>>,
-    progress: &'a (dyn Fn(Answered) + Sync),
+    progress: &'a (dyn Fn(LoadProgress) + Sync),
 }
 
-/// A request was answered.
+/// A progress report, made for each response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Answered {
-    /// Payments done so far, by all requests.
+pub struct LoadProgress {
+    /// Payments completed so far, across all requests.
     pub total: u64,
-    /// Payments of this one.
+    /// Payments in this request.
     pub payments: u64,
-    /// Microseconds from when it was sent, or due.
+    /// Microseconds since this request's actual or scheduled send time.
     pub latency_us: u64,
 }
 
-/// How requests are sent.
-pub struct Sending<'a> {
-    /// Where they go, in turn.
+/// Options of a load run.
+pub struct LoadOptions<'a> {
+    /// Clients to send through, in round-robin order.
     pub clients: &'a [Client],
-    /// Connections, each with one request in flight.
+    /// Number of connections, each with one request in flight.
     pub connections: usize,
-    /// When each is due; as fast as answers come when left out.
+    /// Fixed send rate. With `None`, each connection sends as soon as it has its previous response.
     pub pace: Option<Pace>,
 }
 
-/// A rate at which payments are due. The clock of a request starts when it is due, so that one slow
-/// answer counts for all that wait behind it.
+/// A fixed payment rate. Latency is measured from each request's scheduled time, so a slow response
+/// also counts against the requests queued behind it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pace {
     /// Payments per second.
@@ -118,22 +121,22 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// When the request at `position` is due, after the start.
+    /// Returns the scheduled send time of the request at `position`, relative to the start.
     fn due(self, position: usize) -> Duration {
         let before = (position as u64).saturating_mul(self.each);
         Duration::from_micros(before.saturating_mul(1_000_000) / self.rate.max(1))
     }
 }
 
-/// Sends everything. `progress` hears of each answer.
+/// Sends all requests from `source`, calling `progress` for each response.
 pub fn run<S: Source + ?Sized>(
-    sending: &Sending<'_>,
+    options: &LoadOptions<'_>,
     source: &S,
-    progress: &(dyn Fn(Answered) + Sync),
-) -> Done<Outcome> {
+    progress: &(dyn Fn(LoadProgress) + Sync),
+) -> CliResult<Outcome> {
     let start = Instant::now();
-    let shared = Shared {
-        sending,
+    let shared = LoadState {
+        options,
         source,
         start,
         next: AtomicUsize::new(0),
@@ -142,18 +145,20 @@ pub fn run<S: Source + ?Sized>(
         first_failure: Mutex::new(None),
         progress,
     };
-    let results: Vec<Done<Histogram<u64>>> = std::thread::scope(|scope| {
+    let results: Vec<CliResult<Histogram<u64>>> = std::thread::scope(|scope| {
         let threads: Vec<_> =
-            (0..sending.connections.max(1)).map(|_| scope.spawn(|| work(&shared))).collect();
+            (0..options.connections.max(1)).map(|_| scope.spawn(|| work(&shared))).collect();
         let joined = threads.into_iter().map(|thread| {
-            thread.join().unwrap_or_else(|_| Err(Fail::new("load", "a sending thread panicked")))
+            thread
+                .join()
+                .unwrap_or_else(|_| Err(CliError::new("load", "a sending thread panicked")))
         });
         joined.collect()
     });
     let elapsed = start.elapsed();
     let mut latency_us = histogram()?;
     for result in results {
-        latency_us.add(result?).map_err(|error| Fail::new("histogram", error))?;
+        latency_us.add(result?).map_err(|error| CliError::new("histogram", error))?;
     }
     let first_failure = shared.first_failure.into_inner().unwrap_or_default();
     Ok(Outcome {
@@ -165,16 +170,16 @@ pub fn run<S: Source + ?Sized>(
     })
 }
 
-fn work<S: Source + ?Sized>(shared: &Shared<'_, S>) -> Done<Histogram<u64>> {
+fn work<S: Source + ?Sized>(shared: &LoadState<'_, S>) -> CliResult<Histogram<u64>> {
     let mut latency = histogram()?;
     loop {
         let position = shared.next.fetch_add(1, Ordering::Relaxed);
         let Some(request) = shared.source.request(position)? else { return Ok(latency) };
-        let clients = shared.sending.clients;
+        let clients = shared.options.clients;
         let client = clients
             .get(position % clients.len().max(1))
-            .ok_or_else(|| Fail::new("load", "nowhere to send payments to"))?;
-        let from = match shared.sending.pace {
+            .ok_or_else(|| CliError::new("load", "no nodes to send payments to"))?;
+        let from = match shared.options.pace {
             None => Instant::now(),
             Some(pace) => {
                 let due = shared.start + pace.due(position);
@@ -188,26 +193,26 @@ fn work<S: Source + ?Sized>(shared: &Shared<'_, S>) -> Done<Histogram<u64>> {
         if request.payments > 1 {
             latency
                 .record_n(us.min(latency.high()), request.payments - 1)
-                .map_err(|error| Fail::new("histogram", error))?;
+                .map_err(|error| CliError::new("histogram", error))?;
         }
         count(shared, &request, &answer.outcomes)?;
         let total = shared.payments.load(Ordering::Relaxed);
-        (shared.progress)(Answered { total, payments: request.payments, latency_us: us });
+        (shared.progress)(LoadProgress { total, payments: request.payments, latency_us: us });
     }
 }
 
 fn count<S: Source + ?Sized>(
-    shared: &Shared<'_, S>,
+    shared: &LoadState<'_, S>,
     request: &Request<'_>,
     outcomes: &[SubmitOutcome],
-) -> Done {
+) -> CliResult {
     if outcomes.len() != request.transactions {
-        return Err(Fail::new(
+        return Err(CliError::new(
             "bad_answer",
             format!("{} outcomes for {} transactions", outcomes.len(), request.transactions),
         ));
     }
-    let failed = outcomes.iter().filter(|outcome| !is_done(outcome)).count() as u64;
+    let failed = outcomes.iter().filter(|outcome| !succeeded(outcome)).count() as u64;
     let transactions = request.transactions.max(1) as u64;
     let each = request.payments / transactions;
     let payments = if failed == 0 { request.payments } else { each * (transactions - failed) };
@@ -215,7 +220,7 @@ fn count<S: Source + ?Sized>(
     if failed > 0 {
         shared.failed.fetch_add(failed, Ordering::Relaxed);
         if let (Some(outcome), Ok(mut first)) =
-            (outcomes.iter().find(|outcome| !is_done(outcome)), shared.first_failure.lock())
+            (outcomes.iter().find(|outcome| !succeeded(outcome)), shared.first_failure.lock())
         {
             first.get_or_insert_with(|| describe(outcome));
         }
@@ -223,7 +228,7 @@ fn count<S: Source + ?Sized>(
     Ok(())
 }
 
-fn is_done(outcome: &SubmitOutcome) -> bool {
+fn succeeded(outcome: &SubmitOutcome) -> bool {
     matches!(outcome, SubmitOutcome::Recorded { result, .. } if result.is_ok())
 }
 
@@ -234,38 +239,41 @@ fn describe(outcome: &SubmitOutcome) -> String {
     }
 }
 
-/// Threads for work that is not waiting: one for each core.
+/// Returns the number of threads for CPU-bound work: one per core.
 pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }
 
-/// Does `work` for 0 … count − 1 on all cores, in no particular order, and gives the results in
-/// order.
-pub fn on_all_cores<T: Send>(count: usize, work: impl Fn(usize) -> Done<T> + Sync) -> Done<Vec<T>> {
+/// Runs `work` for each index in `0..count` on all cores, and returns the results in index order.
+pub fn on_all_cores<T: Send>(
+    count: usize,
+    work: impl Fn(usize) -> CliResult<T> + Sync,
+) -> CliResult<Vec<T>> {
     on_threads(cores(), count, work)
 }
 
-/// As [`on_all_cores`], on so many threads: more than cores for work that mostly waits.
+/// Works like [`on_all_cores`] with the given number of threads. Use more threads than cores for
+/// I/O-bound work.
 pub fn on_threads<T: Send>(
     threads: usize,
     count: usize,
-    work: impl Fn(usize) -> Done<T> + Sync,
-) -> Done<Vec<T>> {
+    work: impl Fn(usize) -> CliResult<T> + Sync,
+) -> CliResult<Vec<T>> {
     let next = AtomicUsize::new(0);
-    let one = || -> Done<Vec<(usize, T)>> {
-        let mut made = Vec::new();
+    let one = || -> CliResult<Vec<(usize, T)>> {
+        let mut results = Vec::new();
         loop {
             let position = next.fetch_add(1, Ordering::Relaxed);
             if position >= count {
-                return Ok(made);
+                return Ok(results);
             }
-            made.push((position, work(position)?));
+            results.push((position, work(position)?));
         }
     };
-    let parts: Vec<Done<Vec<(usize, T)>>> = std::thread::scope(|scope| {
+    let parts: Vec<CliResult<Vec<(usize, T)>>> = std::thread::scope(|scope| {
         let threads: Vec<_> = (0..threads.max(1)).map(|_| scope.spawn(one)).collect();
         let joined = threads.into_iter().map(|thread| {
-            thread.join().unwrap_or_else(|_| Err(Fail::new("worker", "a thread panicked")))
+            thread.join().unwrap_or_else(|_| Err(CliError::new("worker", "a thread panicked")))
         });
         joined.collect()
     });
@@ -274,7 +282,7 @@ pub fn on_threads<T: Send>(
         all.extend(part?);
     }
     all.sort_unstable_by_key(|(position, _)| *position);
-    Ok(all.into_iter().map(|(_, made)| made).collect())
+    Ok(all.into_iter().map(|(_, results)| results).collect())
 }
 
 #[cfg(test)]
@@ -294,7 +302,7 @@ mod tests {
         let squares = on_all_cores(1_000, |n| Ok(n * n)).expect("done");
         assert!(squares.iter().enumerate().all(|(n, square)| n * n == *square));
         let failed =
-            on_all_cores(10, |n| if n == 7 { Err(Fail::new("seven", "no")) } else { Ok(n) });
+            on_all_cores(10, |n| if n == 7 { Err(CliError::new("seven", "no")) } else { Ok(n) });
         assert_eq!(failed.map(|_| ()).expect_err("fails").code, "seven");
     }
 }

@@ -1,12 +1,11 @@
-//! The command line of the Kanjo ledger, and the first thing everyone sees of it.
+//! The `kanjo` command line: client commands, and the servers for a node or gateway.
 //!
-//! Every command answers in text for people or, with `--json`, in one JSON object. Exit codes: 0
-//! done,
-//! 1 refused or failed, 2 typed wrongly.
+//! Every command prints human-readable text or, with `--json`, one JSON object. The exit code is 0
+//! on success, 1 if the operation was refused or failed, and 2 for a usage error.
 //!
-//! # Place in the flow
-//! On top of everything: it parses what was typed ([`cli`]), signs with keys of the home directory
-//! ([`author`], [`home`]), speaks to nodes through `kanjo-client`, and runs nodes through
+//! # Role in the system
+//! This is the top-level crate. It parses arguments ([`cli`]), signs with keys from the home
+//! directory ([`author`], [`home`]), talks to nodes through `kanjo-client` and runs nodes through
 //! `kanjo-node`.
 
 mod attestor;
@@ -38,19 +37,19 @@ mod typed;
 use clap::Parser;
 use cli::{Cli, Command};
 use context::Context;
-use fail::{Done, Fail};
+use fail::{CliError, CliResult};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
     memory::keep();
     let cli = Cli::parse();
     let json = cli.global.json;
-    let done = Context::new(cli.global).and_then(|ctx| {
-        // Suggested commands work as they stand: with the program and home of this call.
-        let called = ctx.program_with_home();
-        run(&ctx, cli.command).map_err(|fail| fail.called_as(&called))
+    let result = Context::new(cli.global).and_then(|ctx| {
+        // Make hints pasteable by using this invocation's binary path and home directory.
+        let prefix = ctx.program_with_home();
+        run(&ctx, cli.command).map_err(|fail| fail.with_command_prefix(&prefix))
     });
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(fail) => {
             report(&fail, json);
@@ -59,7 +58,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(ctx: &Context, command: Command) -> Done {
+fn run(ctx: &Context, command: Command) -> CliResult {
     match command {
         Command::Demo(args) => demo::run(ctx, &args),
         Command::Dev(args) => commands::dev(ctx, &args),
@@ -102,8 +101,8 @@ fn run(ctx: &Context, command: Command) -> Done {
     }
 }
 
-fn report(fail: &Fail, json: bool) {
-    if fail.code == fail::SILENT {
+fn report(fail: &CliError, json: bool) {
+    if fail.code == fail::ALREADY_REPORTED {
         return;
     }
     if json {
@@ -111,11 +110,11 @@ fn report(fail: &Fail, json: bool) {
         return;
     }
     let field = fail.field.as_ref().map_or_else(String::new, |field| format!(" (field: {field})"));
-    // What is typed wrongly needs no code: the message says what to type.
+    // Omit the code for usage errors: the message already says what to type.
     let is_usage = fail.exit == fail::EXIT_USAGE;
     let code = if is_usage { String::new() } else { format!("{}: ", fail.code) };
     text::note(&format!("error: {code}{}{field}", fail.message));
-    if let Some(next) = &fail.next {
+    if let Some(next) = &fail.hint {
         text::note(&format!("  next: {next}"));
     }
 }

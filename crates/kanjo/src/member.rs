@@ -1,27 +1,27 @@
-//! The directory of a member of a cluster, as this program makes and uses it.
+//! Creates and reads the data directory of a cluster member.
 //!
 //! ```text
-//! DIR/genesis.json      the ledger
-//! DIR/link.key          secret: the node's links to others
-//! DIR/member.json       the node's certificate, its addresses, its sentinel
-//! DIR/memberships.json  proofs of memberships, for a node that came later
-//! DIR/sentinel/         the sentinel's own: vote key, guard, and the socket between the two
+//! DIR/genesis.json      the ledger's genesis
+//! DIR/link.key          secret transport key, for connections to other nodes
+//! DIR/member.json       the node's certificate, addresses and sentinel
+//! DIR/memberships.json  membership proofs, for a node that joined after the genesis
+//! DIR/sentinel/         the sentinel's vote key, double-sign guard and socket
 //! ```
-//! The sentinel is a process of its own, and its directory may lie anywhere; here it lies beside
-//! the node's data unless told otherwise.
+//! The sentinel is a separate process whose directory can be anywhere. By default it is inside the
+//! node's data directory.
 
 use crate::attestor::AttestorChoice;
-use crate::bearings::Asking;
-use crate::fail::{Done, Fail};
+use crate::bearings::MembershipDiscovery;
+use crate::fail::{CliError, CliResult};
 use kanjo_api::cluster::NodeRole;
 use kanjo_client::Client;
-use kanjo_link::keys::LinkKey;
+use kanjo_link::keys::TransportKey;
 use kanjo_node::MemberOptions;
-use kanjo_proof::Trust;
+use kanjo_proof::LightClient;
 use kanjo_proof::proof::MembershipProof;
 use kanjo_sentinel::client::{Signer, SignerError};
 use kanjo_sentinel::directory;
-use kanjo_sentinel::{Remote, RemoteSigner};
+use kanjo_sentinel::{RemoteSigner, RemoteSignerConfig};
 use kanjo_types::membership::{Membership, NodeCertificate};
 use kanjo_types::{ChainId, Genesis};
 use serde::{Deserialize, Serialize};
@@ -31,34 +31,34 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Longest path of a Unix socket that systems take.
+/// Maximum length of a Unix socket path, in bytes.
 const SOCKET_PATH_MAX: usize = 107;
-/// How long a node waits for its sentinel when it starts.
-const SENTINEL_WAIT: Duration = Duration::from_secs(20);
+/// How long a starting node waits for its sentinel.
+const SENTINEL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The content of `member.json`. Paths are taken from its directory.
+/// The contents of `member.json`. Paths are relative to its directory.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MemberFile {
-    /// Who the node is to the cluster.
+    /// The node's identity in the cluster.
     pub certificate: NodeCertificate,
-    /// Where its API listens.
+    /// Listen address of the API.
     pub listen: SocketAddr,
-    /// Where its links listen, if elsewhere than the certificate says.
+    /// Listen address for peer connections, if it differs from the certificate's address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link_listen: Option<SocketAddr>,
-    /// The process that signs for it.
-    pub sentinel: SentinelPlace,
-    /// Roles it takes; all that fall to it when left out.
+    /// The sentinel that signs for the node.
+    pub sentinel: SentinelLocation,
+    /// Roles that the node accepts. `None` accepts every role assigned to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub roles: Option<Vec<NodeRole>>,
-    /// A voter that can't be reached for so long is ejected.
+    /// Milliseconds after which an unreachable voter is ejected.
     #[serde(default = "eject_after_ms")]
     pub eject_after_ms: u64,
-    /// Leadership goes to a voter with more than twice the power.
+    /// Whether to transfer leadership to a voter with more than twice the leader's measured power.
     #[serde(default)]
     pub prefer_power: bool,
-    /// A node to ask for the membership, until this one finds itself in it.
+    /// API of a node from which to fetch memberships until one of them includes this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contact: Option<String>,
 }
@@ -67,38 +67,38 @@ fn eject_after_ms() -> u64 {
     u64::try_from(MemberOptions::default().eject_after.as_millis()).unwrap_or(5_000)
 }
 
-/// Where the sentinel is.
+/// The location and identity of a node's sentinel.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct SentinelPlace {
-    /// Its directory.
+pub struct SentinelLocation {
+    /// The sentinel's directory.
     pub dir: PathBuf,
-    /// Its socket.
+    /// Path of the sentinel's Unix socket.
     pub socket: PathBuf,
-    /// Its channel key.
+    /// The sentinel's public key for the channel to the node.
     #[serde(with = "hex::serde")]
     pub key: [u8; 32],
 }
 
-/// How a member is to be reached.
+/// The network addresses of a member.
 #[derive(Debug, Clone)]
-pub struct Places {
+pub struct Endpoints {
     /// `host:port` for other nodes.
     pub address: String,
     /// URL for clients.
     pub api: String,
-    /// Where the API listens.
+    /// Listen address of the API.
     pub listen: SocketAddr,
-    /// Where links listen, if elsewhere than `address`.
+    /// Listen address for peer connections, if it differs from `address`.
     pub link_listen: Option<SocketAddr>,
 }
 
-/// Keys of a node that is being made.
+/// A member whose keys have been generated but whose directory is not yet complete.
 pub struct NewMember {
-    /// Its file.
+    /// The contents of `member.json`.
     pub file: MemberFile,
-    /// Its link key, not written yet.
-    pub link: LinkKey,
+    /// The transport key, not yet written to disk.
+    pub link: TransportKey,
 }
 
 fn path(dir: &Path) -> PathBuf {
@@ -109,47 +109,48 @@ fn memberships_path(dir: &Path) -> PathBuf {
     dir.join("memberships.json")
 }
 
-/// Is it the directory of a member of a cluster?
+/// Returns whether `dir` is the data directory of a cluster member.
 pub fn is_member(dir: &Path) -> bool {
     path(dir).exists()
 }
 
-/// Draws the keys of a new member: its sentinel's, in `dir/sentinel`, and its links'.
+/// Generates a new member's keys: the sentinel's, which are written to `dir/sentinel`, and the
+/// transport key.
 pub fn new(
     dir: &Path,
     name: &str,
     kind: kanjo_types::membership::MemberKind,
-    places: &Places,
+    endpoints: &Endpoints,
     attestor: &AttestorChoice,
-) -> Done<NewMember> {
-    fs::create_dir_all(dir).map_err(|error| Fail::file(dir, error))?;
+) -> CliResult<NewMember> {
+    fs::create_dir_all(dir).map_err(|error| CliError::file(dir, error))?;
     let sentinel_dir = PathBuf::from("sentinel");
     let socket = sentinel_dir.join("node.sock");
-    let dir_ = std::path::absolute(dir).map_err(|error| Fail::file(dir, error))?;
-    let length = dir_.join(&socket).as_os_str().len();
+    let absolute_dir = std::path::absolute(dir).map_err(|error| CliError::file(dir, error))?;
+    let length = absolute_dir.join(&socket).as_os_str().len();
     if length > SOCKET_PATH_MAX {
         let what =
-            format!("the path of its socket would have {length} bytes, at most 107 are possible");
-        return Err(Fail::file(dir, what).next("choose a directory with a shorter path"));
+            format!("the path of its socket would be {length} bytes long, but the limit is 107");
+        return Err(CliError::file(dir, what).hint("choose a directory with a shorter path"));
     }
-    let made = dir_.join(&sentinel_dir);
+    let made = absolute_dir.join(&sentinel_dir);
     let made = directory::init(&made, &attestor.settings(&made))
-        .map_err(|error| Fail::new("sentinel", error))?;
-    let link = LinkKey::generate().map_err(|error| Fail::new("key", error))?;
+        .map_err(|error| CliError::new("sentinel", error))?;
+    let link = TransportKey::generate().map_err(|error| CliError::new("key", error))?;
     let certificate = NodeCertificate {
         name: name.to_owned(),
         kind,
         vote_key: made.vote_key,
         link_key: link.public(),
-        address: places.address.clone(),
-        api: places.api.clone(),
+        address: endpoints.address.clone(),
+        api: endpoints.api.clone(),
         attestor: Some(made.pinned),
     };
-    let sentinel = SentinelPlace { dir: sentinel_dir, socket, key: made.channel_key };
+    let sentinel = SentinelLocation { dir: sentinel_dir, socket, key: made.channel_key };
     let file = MemberFile {
         certificate,
-        listen: places.listen,
-        link_listen: places.link_listen,
+        listen: endpoints.listen,
+        link_listen: endpoints.link_listen,
         sentinel,
         roles: None,
         eject_after_ms: eject_after_ms(),
@@ -160,48 +161,51 @@ pub fn new(
 }
 
 impl NewMember {
-    /// Writes the directory: it can be started then.
-    pub fn create(&self, dir: &Path, genesis: &Genesis) -> Done {
+    /// Writes the remaining files, after which the node can be started.
+    pub fn create(&self, dir: &Path, genesis: &Genesis) -> CliResult {
         write(&path(dir), &self.file)?;
         kanjo_node::data::create_member(dir, genesis, &self.link)
-            .map_err(|error| Fail::new("data", error))
+            .map_err(|error| CliError::new("data", error))
     }
 }
 
-fn write(path: &Path, content: &impl Serialize) -> Done {
-    let text = serde_json::to_string_pretty(content).map_err(|error| Fail::file(path, error))?;
+fn write(path: &Path, content: &impl Serialize) -> CliResult {
+    let text =
+        serde_json::to_string_pretty(content).map_err(|error| CliError::file(path, error))?;
     let temporary = path.with_extension("json.tmp");
-    fs::write(&temporary, format!("{text}\n")).map_err(|error| Fail::file(&temporary, error))?;
-    fs::rename(&temporary, path).map_err(|error| Fail::file(path, error))
+    fs::write(&temporary, format!("{text}\n"))
+        .map_err(|error| CliError::file(&temporary, error))?;
+    fs::rename(&temporary, path).map_err(|error| CliError::file(path, error))
 }
 
-/// Reads the file of the member in `dir`.
-pub fn read(dir: &Path) -> Done<MemberFile> {
+/// Reads `member.json` from `dir`.
+pub fn read(dir: &Path) -> CliResult<MemberFile> {
     let path = path(dir);
-    let text = fs::read_to_string(&path).map_err(|error| Fail::file(&path, error))?;
-    serde_json::from_str(&text).map_err(|error| Fail::file(&path, error))
+    let text = fs::read_to_string(&path).map_err(|error| CliError::file(&path, error))?;
+    serde_json::from_str(&text).map_err(|error| CliError::file(&path, error))
 }
 
 impl MemberFile {
-    /// Connects to the sentinel, and waits a while for one that is starting.
-    pub fn signer(&self, dir: &Path, chain: ChainId) -> Done<Box<dyn Signer>> {
-        let link = LinkKey::read(&dir.join("link.key")).map_err(|error| Fail::new("key", error))?;
+    /// Connects to the sentinel, retrying for a while in case it is still starting.
+    pub fn signer(&self, dir: &Path, chain: ChainId) -> CliResult<Box<dyn Signer>> {
+        let link = TransportKey::read(&dir.join("link.key"))
+            .map_err(|error| CliError::new("key", error))?;
         let socket = dir.join(&self.sentinel.socket);
-        let give_up_at = Instant::now() + SENTINEL_WAIT;
+        let deadline = Instant::now() + SENTINEL_TIMEOUT;
         loop {
-            let remote = Remote {
+            let remote = RemoteSignerConfig {
                 socket: socket.clone(),
                 sentinel_key: self.sentinel.key,
                 node_key: link.clone(),
                 chain,
                 certificate: self.certificate.clone(),
                 tries: 2,
-                pause: Duration::from_millis(20),
-                patience: Duration::from_secs(5),
+                retry_delay: Duration::from_millis(20),
+                timeout: Duration::from_secs(5),
             };
             match RemoteSigner::connect(remote) {
                 Ok(signer) => return Ok(Box::new(signer)),
-                Err(SignerError::Unreachable { .. }) if Instant::now() < give_up_at => {
+                Err(SignerError::Unreachable { .. }) if Instant::now() < deadline => {
                     std::thread::sleep(Duration::from_millis(50));
                 }
                 Err(error) => return Err(self.no_sentinel(dir, &socket, &error)),
@@ -209,17 +213,17 @@ impl MemberFile {
         }
     }
 
-    fn no_sentinel(&self, dir: &Path, socket: &Path, error: &SignerError) -> Fail {
+    fn no_sentinel(&self, dir: &Path, socket: &Path, error: &SignerError) -> CliError {
         let next = format!(
-            "run it: kanjo-sentinel run --dir {} --socket {} --node-key {}",
+            "start it: kanjo-sentinel run --dir {} --socket {} --node-key {}",
             dir.join(&self.sentinel.dir).display(),
             socket.display(),
             hex::encode(self.certificate.link_key)
         );
-        Fail::new("sentinel", error).next(next)
+        CliError::new("sentinel", error).hint(next)
     }
 
-    /// Options of the node.
+    /// Returns the node's cluster options.
     pub fn options(&self, membership: Option<Arc<Membership>>) -> MemberOptions {
         MemberOptions {
             link_listen: self.link_listen,
@@ -231,27 +235,30 @@ impl MemberFile {
         }
     }
 
-    /// The newest membership that is proven from the genesis, if this node is not in the genesis:
-    /// from its directory, or from its contact when it is in none of those.
-    pub fn membership(&self, dir: &Path, genesis: &Genesis) -> Done<Option<Arc<Membership>>> {
-        let is_mine = |membership: &Membership| {
+    /// Returns the latest proven membership for a node that joined after the genesis, and `None`
+    /// for a genesis member. Uses the stored proofs, and fetches newer ones from the contact if
+    /// those do not include this node. Fails if the node has not been admitted.
+    pub fn membership(&self, dir: &Path, genesis: &Genesis) -> CliResult<Option<Arc<Membership>>> {
+        let includes_self = |membership: &Membership| {
             let mut members = membership.members.iter();
             members.any(|member| member.certificate.vote_key == self.certificate.vote_key)
         };
-        let first = Membership::of_genesis(genesis);
-        let Some(contact) = self.contact.as_ref().filter(|_| !is_mine(&first)) else {
+        let first = Membership::from_genesis(genesis);
+        let Some(contact) = self.contact.as_ref().filter(|_| !includes_self(&first)) else {
             return Ok(None);
         };
-        let kept = kept(dir)?;
-        let mut trust = Trust::new(genesis).map_err(|error| Fail::new("genesis", error))?;
-        learn(&mut trust, &kept)?;
-        let newest = |trust: &Trust| trust.membership(trust.epoch()).cloned();
-        if let Some(known) = newest(&trust).filter(|known| is_mine(known)) {
+        let stored_proofs = stored_proofs(dir)?;
+        let mut light_client =
+            LightClient::new(genesis).map_err(|error| CliError::new("genesis", error))?;
+        verify_proofs(&mut light_client, &stored_proofs)?;
+        let newest =
+            |light_client: &LightClient| light_client.membership(light_client.epoch()).cloned();
+        if let Some(known) = newest(&light_client).filter(|known| includes_self(known)) {
             return Ok(Some(known));
         }
-        let proofs = fetch(&Client::new(contact)?, &mut trust, kept)?;
-        keep(dir, &proofs)?;
-        match newest(&trust).filter(|known| is_mine(known)) {
+        let proofs = fetch_proofs(&Client::new(contact)?, &mut light_client, stored_proofs)?;
+        store_proofs(dir, &proofs)?;
+        match newest(&light_client).filter(|known| includes_self(known)) {
             Some(known) => Ok(Some(known)),
             None => Err(not_admitted(&self.certificate.name, dir)),
         }
@@ -259,68 +266,74 @@ impl MemberFile {
 }
 
 impl MemberFile {
-    /// Who to ask where this node stands when it hears no leader.
-    pub fn asking(&self, dir: &Path, genesis: &Genesis) -> Option<Asking> {
-        let told = kept(dir).unwrap_or_default();
-        Asking::new(genesis, &told, self.certificate.vote_key, self.contact.clone())
+    /// Returns the membership discovery to use when this node cannot reach a leader.
+    pub fn discovery(&self, dir: &Path, genesis: &Genesis) -> Option<MembershipDiscovery> {
+        let proofs = stored_proofs(dir).unwrap_or_default();
+        MembershipDiscovery::new(genesis, &proofs, self.certificate.vote_key, self.contact.clone())
     }
 }
 
-fn not_admitted(name: &str, dir: &Path) -> Fail {
+fn not_admitted(name: &str, dir: &Path) -> CliError {
     let file = dir.join("certificate.json");
-    Fail::new("not_admitted", format!("{name} is no member of the cluster yet"))
-        .next(format!("a governor admits it: kanjo cluster add {}", file.display()))
+    CliError::new("not_admitted", format!("{name} is not a member of the cluster yet"))
+        .hint(format!("have a governor admit it: kanjo cluster add {}", file.display()))
 }
 
-fn learn(trust: &mut Trust, proofs: &[MembershipProof]) -> Done {
-    let learnt = proofs.iter().try_for_each(|proof| trust.advance(proof));
-    learnt.map_err(|error| Fail::new("memberships", format!("memberships are not proven: {error}")))
+fn verify_proofs(light_client: &mut LightClient, proofs: &[MembershipProof]) -> CliResult {
+    let verified = proofs.iter().try_for_each(|proof| light_client.advance(proof));
+    verified
+        .map_err(|error| CliError::new("memberships", format!("invalid membership proof: {error}")))
 }
 
-/// The memberships after those that are known, from a node; each is checked.
-pub fn fetch(
+/// Fetches and verifies the membership proofs after the light client's current epoch, and returns
+/// them appended to `proofs`.
+pub fn fetch_proofs(
     client: &Client,
-    trust: &mut Trust,
+    light_client: &mut LightClient,
     mut proofs: Vec<MembershipProof>,
-) -> Done<Vec<MembershipProof>> {
+) -> CliResult<Vec<MembershipProof>> {
     loop {
-        let more: Vec<MembershipProof> = client.membership_proofs(trust.epoch())?;
+        let more: Vec<MembershipProof> = client.membership_proofs(light_client.epoch())?;
         if more.is_empty() {
             return Ok(proofs);
         }
-        let before = trust.epoch();
-        learn(trust, &more)?;
-        if trust.epoch() == before {
-            return Err(Fail::new("bad_answer", "the contact repeats memberships"));
+        let before = light_client.epoch();
+        verify_proofs(light_client, &more)?;
+        if light_client.epoch() == before {
+            return Err(CliError::new(
+                "bad_answer",
+                "the node returned no newer membership proofs than the known ones",
+            ));
         }
         proofs.extend(more);
     }
 }
 
-/// The proofs of memberships in the directory of a member.
-fn kept(dir: &Path) -> Done<Vec<MembershipProof>> {
+/// Reads the membership proofs stored in a member's directory. A missing or unreadable file counts
+/// as empty.
+fn stored_proofs(dir: &Path) -> CliResult<Vec<MembershipProof>> {
     let path = memberships_path(dir);
     match fs::read_to_string(&path) {
-        Ok(text) => serde_json::from_str(&text).map_err(|error| Fail::file(&path, error)),
+        Ok(text) => serde_json::from_str(&text).map_err(|error| CliError::file(&path, error)),
         Err(_) => Ok(Vec::new()),
     }
 }
 
-/// Keeps proofs of memberships in the directory of a member.
-pub fn keep(dir: &Path, proofs: &[MembershipProof]) -> Done {
+/// Stores membership proofs in a member's directory.
+pub fn store_proofs(dir: &Path, proofs: &[MembershipProof]) -> CliResult {
     write(&memberships_path(dir), &proofs)
 }
 
-/// The program of the sentinel: the one named, or the one beside this program.
-pub fn sentinel_program(given: Option<&PathBuf>) -> Done<PathBuf> {
+/// Returns the path of the sentinel binary: `given`, or else the one next to this binary.
+pub fn sentinel_binary(given: Option<&PathBuf>) -> CliResult<PathBuf> {
     if let Some(given) = given {
         return Ok(given.clone());
     }
-    let own = std::env::current_exe().map_err(|error| Fail::new("program", error))?;
-    let beside = own.with_file_name("kanjo-sentinel");
-    if beside.is_file() {
-        return Ok(beside);
+    let own = std::env::current_exe().map_err(|error| CliError::new("program", error))?;
+    let sibling = own.with_file_name("kanjo-sentinel");
+    if sibling.is_file() {
+        return Ok(sibling);
     }
-    Err(Fail::new("no_sentinel", format!("there is no {}", beside.display()))
-        .next("build it: cargo build --release -p kanjo-sentinel; or name it with --sentinel FILE"))
+    Err(CliError::new("no_sentinel", format!("{} does not exist", sibling.display()))
+        .hint("build it with 'cargo build --release -p kanjo-sentinel', or pass --sentinel FILE"))
 }

@@ -1,55 +1,57 @@
-//! Administrative acts: who may order them, ordering, and what is still missing.
+//! Helpers for administrative actions: finding the role holders, proposing, approving, and
+//! reporting outstanding approvals.
 
-use crate::author::{Sent, SignArgs, operation_number, pick_signer, send_together};
+use crate::author::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
 use crate::context::{Context, Session};
-use crate::describe::{Labels, act_text};
-use crate::fail::{Done, Fail};
+use crate::describe::{Labels, action_text};
+use crate::fail::{CliError, CliResult};
 use crate::say;
 use crate::text::{bold, dim, parse_duration, utc};
 use clap::Args;
 use kanjo_client::now_ms;
-use kanjo_types::money::{Act, Evidence, Order, Reason, Scope};
+use kanjo_types::money::{ActionRequest, AdminAction, Reason, ReversalEvidence, Scope};
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::standing::{ActRecord, ActStatus};
+use kanjo_types::standing::{ActionRecord, ActionStatus};
 use kanjo_types::{ActId, Operation, Record, UserId};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Why, by whom, and until when others may agree.
+/// Options for proposing an administrative action.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Order")]
-pub struct OrderArgs {
-    /// Why: a code of 1 to 16 characters of A-Z, 0-9 and _, such as COURT_ORDER. Freezing and
-    /// reversing need it.
+pub struct ProposalArgs {
+    /// Reason code: 1 to 16 characters from A-Z, 0-9 and _, such as COURT_ORDER. Required for
+    /// freezes and reversals.
     #[arg(long, value_name = "CODE")]
     pub reason: Option<String>,
-    /// A file number or the like, at most 64 bytes; public for ever, so no personal data.
+    /// Case number or similar, at most 64 bytes. It is public and permanent: do not include
+    /// personal data.
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub reference: String,
-    /// Who orders it, when it is not the first holder whose key is here; repeat it for holders
-    /// that sign together.
+    /// The proposer; repeat for holders who sign together. Default: the first role holder with a
+    /// local key.
     #[arg(long = "as", value_name = "USER")]
     pub signers: Vec<String>,
-    /// How long other holders have to agree, when more must.
+    /// How long the other holders have to approve, if more approvals are needed.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "7d")]
     pub expires_in: Duration,
-    /// How it is signed.
+    /// Signing options.
     #[command(flatten)]
     pub sign: SignArgs,
 }
 
-/// An act that was ordered, agreed to or otherwise moved on.
-pub struct Ordered {
-    /// What became of the transaction.
-    pub sent: Sent,
-    /// Which act.
+/// The outcome of a transaction that proposed, approved, rejected or executed an action.
+pub struct ActionOutcome {
+    /// The outcome of the transaction.
+    pub sent: SendOutcome,
+    /// Action id.
     pub id: ActId,
-    /// As it is now; `None` for a draft.
-    pub record: Option<ActRecord>,
+    /// The action's current record, or `None` if only a draft was written.
+    pub record: Option<ActionRecord>,
 }
 
-/// Holders of the role that an act takes, and how many of them must agree.
-pub fn holders_of(session: &Session, act: &Act) -> Done<(Vec<UserId>, u8)> {
+/// Returns the holders of the role that `act` requires, and their approval threshold.
+pub fn holders_of(session: &Session, act: &AdminAction) -> CliResult<(Vec<UserId>, u8)> {
     let role = act.role();
     match act.scope() {
         Scope::Token(token) => {
@@ -62,133 +64,143 @@ pub fn holders_of(session: &Session, act: &Act) -> Done<(Vec<UserId>, u8)> {
             let view = session.client.record(Table::Authorities, key).map_err(|error| {
                 if error.is_not_found() {
                     let name = session.user_label(user);
-                    Fail::new("no_guardians", format!("{name} has named no guardians"))
-                        .next("it must do so itself, in time: kanjo recovery guardians USER …")
+                    CliError::new("no_guardians", format!("{name} has not appointed any guardians"))
+                        .hint(
+                            "users must appoint them before losing their keys: kanjo recovery \
+                            guardians USER …",
+                        )
                 } else {
                     error.into()
                 }
             })?;
             match view.record {
                 Record::Authority(record) => Ok((record.holders, record.threshold)),
-                _ => Err(Fail::new("bad_answer", "the node answered with another record")),
+                _ => Err(CliError::new(
+                    "bad_answer",
+                    "the node returned an unexpected type of record",
+                )),
             }
         }
     }
 }
 
-/// Those named with `--as`, or the first holder whose key is here.
+/// Returns the users named with `--as`, or else the first of `candidates` with a local key.
 fn signers_of(
     ctx: &Context,
     session: &Session,
-    may: &[UserId],
+    candidates: &[UserId],
     named: &[String],
     sign: &SignArgs,
-) -> Done<Vec<UserId>> {
+) -> CliResult<Vec<UserId>> {
     if named.is_empty() {
-        return Ok(vec![pick_signer(ctx, session, may, None, sign)?]);
+        return Ok(vec![pick_signer(ctx, session, candidates, None, sign)?]);
     }
     named.iter().map(|user| session.book.user(user)).collect()
 }
 
-/// Are enough of the holders among these users?
-pub fn are_enough(holders: &[UserId], threshold: u8, users: &[UserId]) -> bool {
+/// Returns whether `users` includes at least `threshold` of the `holders`.
+pub fn meets_threshold(holders: &[UserId], threshold: u8, users: &[UserId]) -> bool {
     let count = holders.iter().filter(|holder| users.contains(holder)).count();
     count >= usize::from(threshold)
 }
 
-/// Orders an act. `usual` is the reason when none was given; without it a reason must be given.
+/// Proposes an action, which executes at once if the signers reach the threshold. Without a
+/// `default_reason`, `--reason` is required.
 pub fn order(
     ctx: &Context,
     session: &Session,
-    act: Act,
-    evidence: Vec<Evidence>,
-    args: &OrderArgs,
-    usual: Option<&str>,
-) -> Done<Ordered> {
-    let code = args.reason.as_deref().or(usual);
-    let code = code.ok_or_else(|| Fail::usage("say why: --reason CODE, such as FRAUD"))?;
+    act: AdminAction,
+    evidence: Vec<ReversalEvidence>,
+    args: &ProposalArgs,
+    default_reason: Option<&str>,
+) -> CliResult<ActionOutcome> {
+    let code = args.reason.as_deref().or(default_reason);
+    let code = code.ok_or_else(|| {
+        CliError::usage("a reason is required: pass --reason CODE, such as FRAUD")
+    })?;
     let reason = Reason { code: code.to_owned(), reference: args.reference.clone() };
     let (holders, threshold) = holders_of(session, &act)?;
     let signers = signers_of(ctx, session, &holders, &args.signers, &args.sign)?;
-    // The ledger takes evidence only with the agreement that makes a reversal done.
-    let evidence = if are_enough(&holders, threshold, &signers) { evidence } else { Vec::new() };
+    // The ledger accepts inclusion proofs only with the approval that executes a reversal.
+    let evidence =
+        if meets_threshold(&holders, threshold, &signers) { evidence } else { Vec::new() };
     let expires_in = u64::try_from(args.expires_in.as_millis()).unwrap_or(u64::MAX);
-    let order = Order { act, reason, expires_ms: now_ms().saturating_add(expires_in) };
+    let order = ActionRequest { act, reason, expires_ms: now_ms().saturating_add(expires_in) };
     let operation = Operation::Act { order: Box::new(order), evidence };
-    let sent = send_together(ctx, session, &signers, vec![operation], &args.sign)?;
+    let sent = send_cosigned(ctx, session, &signers, vec![operation], &args.sign)?;
     let id = ActId::derive(sent.id(), operation_number(&signers, 0), 0);
-    finished(session, sent, id)
+    fetch_outcome(session, sent, id)
 }
 
-/// Which act, and who moves it on.
+/// Options that select a proposal and the users who sign.
 #[derive(Debug, Args)]
-pub struct MoveArgs {
-    /// Which.
+pub struct ApprovalArgs {
+    /// Action id.
     pub act: ActId,
-    /// Who does it, when it is not the first who may and whose key is here; repeat it for holders
-    /// that sign together.
+    /// The signer; repeat for holders who sign together. Default: the first eligible user with a
+    /// local key.
     #[arg(long = "as", value_name = "USER")]
     pub signers: Vec<String>,
-    /// How it is signed.
+    /// Signing options.
     #[command(flatten)]
     pub sign: SignArgs,
 }
 
-/// Moves an act on: agrees, rejects, finishes. By one of `may`, or those named with `--as`; what
-/// they do may depend on who they are.
-pub fn move_on(
+/// Approves, rejects or executes a proposal, signed by the users named with `--as` or by one of
+/// `candidates`. `operation` builds the operation for the chosen signers.
+pub fn advance_proposal(
     ctx: &Context,
     session: &Session,
-    may: &[UserId],
-    args: &MoveArgs,
-    operation: impl FnOnce(&[UserId]) -> Done<Operation>,
-) -> Done<Ordered> {
-    let signers = signers_of(ctx, session, may, &args.signers, &args.sign)?;
+    candidates: &[UserId],
+    args: &ApprovalArgs,
+    operation: impl FnOnce(&[UserId]) -> CliResult<Operation>,
+) -> CliResult<ActionOutcome> {
+    let signers = signers_of(ctx, session, candidates, &args.signers, &args.sign)?;
     let operations = vec![operation(&signers)?];
-    let sent = send_together(ctx, session, &signers, operations, &args.sign)?;
-    finished(session, sent, args.act)
+    let sent = send_cosigned(ctx, session, &signers, operations, &args.sign)?;
+    fetch_outcome(session, sent, args.act)
 }
 
-fn finished(session: &Session, sent: Sent, id: ActId) -> Done<Ordered> {
+fn fetch_outcome(session: &Session, sent: SendOutcome, id: ActId) -> CliResult<ActionOutcome> {
     let record = match &sent {
-        Sent::Recorded { .. } => Some(act_record(session, id)?),
-        Sent::Drafted { .. } => None,
+        SendOutcome::Recorded { .. } => Some(fetch_action(session, id)?),
+        SendOutcome::Drafted { .. } => None,
     };
-    Ok(Ordered { sent, id, record })
+    Ok(ActionOutcome { sent, id, record })
 }
 
-/// An act as the ledger has it.
-pub fn act_record(session: &Session, id: ActId) -> Done<ActRecord> {
+/// Fetches an action's record from the ledger.
+pub fn fetch_action(session: &Session, id: ActId) -> CliResult<ActionRecord> {
     let view = session.client.record(Table::Acts, RowKey::item(id.0)).map_err(|error| {
         if error.is_not_found() {
-            Fail::new("unknown_act", format!("there is no act {id} on this ledger"))
-                .next("see them: kanjo act list TOKEN")
+            CliError::new("unknown_act", format!("there is no action {id} on this ledger"))
+                .hint("list the actions: kanjo act list TOKEN")
         } else {
             error.into()
         }
     })?;
     match view.record {
         Record::Act(record) => Ok(*record),
-        _ => Err(Fail::new("bad_answer", "the node answered with something else than an act")),
+        _ => Err(CliError::new("bad_answer", "the node's response is not an action record")),
     }
 }
 
-/// One word for how an act stands, as in JSON.
-pub fn status_word(status: ActStatus) -> &'static str {
+/// Returns the name of an action's status, as used in JSON.
+pub fn status_label(status: ActionStatus) -> &'static str {
     match status {
-        ActStatus::Proposed => "proposed",
-        ActStatus::Waiting(_) => "waiting",
-        ActStatus::Done => "done",
-        ActStatus::Rejected => "rejected",
+        ActionStatus::Proposed => "proposed",
+        ActionStatus::Waiting(_) => "waiting",
+        ActionStatus::Done => "done",
+        ActionStatus::Rejected => "rejected",
     }
 }
 
-impl Ordered {
-    /// The machine-readable answer, with `extra` beside it.
+impl ActionOutcome {
+    /// Returns the JSON output, merged with the fields of `extra`.
     pub fn json(&self, extra: Value) -> Value {
         let mut json = json!({
             "act": self.id,
-            "status": self.record.as_ref().map(|record| status_word(record.status)),
+            "status": self.record.as_ref().map(|record| status_label(record.status)),
             "agreed": self.record.as_ref().map(|record| &record.agreed),
             "sent": self.sent,
         });
@@ -198,61 +210,66 @@ impl Ordered {
         json
     }
 
-    /// Tells what came of it: `done` when it is done, otherwise who still must agree and how.
-    pub fn tell(&self, ctx: &Context, session: &Session, done: &str) -> Done {
+    /// Prints `done` if the action was executed, and otherwise its status and the next command.
+    pub fn print(&self, ctx: &Context, session: &Session, done: &str) -> CliResult {
         let Some(record) = &self.record else {
-            say!("  {}", dim(&self.sent.sentence()));
+            say!("  {}", dim(&self.sent.summary()));
             return Ok(());
         };
         match record.status {
-            ActStatus::Done => {
+            ActionStatus::Done => {
                 say!("{done}");
-                say!("  act  {}", self.id);
-                say!("  {}", dim(&self.sent.sentence()));
+                say!("  action  {}", self.id);
+                say!("  {}", dim(&self.sent.summary()));
                 Ok(())
             }
             _ => {
-                let next = tell_open(session, self.id, record)?;
-                say!("  {}", dim(&self.sent.sentence()));
-                next.iter().for_each(|next| ctx.next(next));
+                let next = print_action_status(session, self.id, record)?;
+                say!("  {}", dim(&self.sent.summary()));
+                next.iter().for_each(|next| ctx.suggest(next));
                 Ok(())
             }
         }
     }
 }
 
-/// Tells who still must agree to an act, or when it takes effect; gives the command to type next.
-pub fn tell_open(session: &Session, id: ActId, record: &ActRecord) -> Done<Option<String>> {
+/// Prints an action's status with its outstanding approvals or remaining delay. Returns the command
+/// to suggest next.
+pub fn print_action_status(
+    session: &Session,
+    id: ActId,
+    record: &ActionRecord,
+) -> CliResult<Option<String>> {
     let labels = Labels::of(session)?;
     let head = match record.status {
-        ActStatus::Proposed => "Proposed, not done yet",
-        ActStatus::Waiting(_) => "Agreed, not done yet",
-        ActStatus::Done => "Done",
-        ActStatus::Rejected => "Rejected",
+        ActionStatus::Proposed => "Proposed, awaiting approval",
+        ActionStatus::Waiting(_) => "Approved, not executed yet",
+        ActionStatus::Done => "Done",
+        ActionStatus::Rejected => "Rejected",
     };
-    say!("{}: {}.", bold(head), act_text(&record.act, &labels));
-    say!("  act     {id}");
+    say!("{}: {}.", bold(head), action_text(&record.act, &labels));
+    say!("  action  {id}");
     let names = |users: &[UserId]| {
         users.iter().map(|user| session.user_label(*user)).collect::<Vec<_>>().join(", ")
     };
     match record.status {
-        ActStatus::Proposed => {
+        ActionStatus::Proposed => {
             let (holders, threshold) = holders_of(session, &record.act)?;
             let (agreed, open): (Vec<UserId>, Vec<UserId>) =
                 holders.iter().partition(|user| record.agreed.contains(user));
             let count = agreed.len();
             let role = record.act.role().name();
-            say!("  agreed  {count} of {threshold} that must: {}", names(&record.agreed));
-            say!("  open    another {role} until {}: {}", utc(record.expires_ms), names(&open));
+            say!("  agreed  {count} of {threshold} required: {}", names(&record.agreed));
+            say!("  needs   another {role} by {}: {}", utc(record.expires_ms), names(&open));
             let first = open.first().map(|user| session.user_label(*user));
             Ok(first.map(|first| format!("act approve {id} --as {first}")))
         }
-        ActStatus::Waiting(ready_ms) => {
+        ActionStatus::Waiting(ready_ms) => {
             say!("  agreed  {}", names(&record.agreed));
-            say!("  waits   until {}; then anyone can finish it", utc(ready_ms));
+            say!("  waits   until {}; after that anyone can finish it", utc(ready_ms));
             Ok(Some(format!("act finish {id}")))
         }
-        ActStatus::Done | ActStatus::Rejected => {
+        ActionStatus::Done | ActionStatus::Rejected => {
             say!("  agreed  {}", names(&record.agreed));
             Ok(None)
         }

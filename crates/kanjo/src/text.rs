@@ -1,4 +1,5 @@
-//! Text for people: times, durations, grouped digits, tables, and a little colour on terminals.
+//! Human-readable formatting and parsing: times, durations, digit grouping, tables and terminal
+//! colours.
 
 use std::io::{IsTerminal, Write};
 use std::sync::OnceLock;
@@ -37,32 +38,32 @@ fn paint(code: &str, text: &str) -> String {
     if coloured() { format!("\x1b[{code}m{text}\x1b[0m") } else { text.to_owned() }
 }
 
-/// Important.
+/// Renders text in bold, if colours are enabled.
 pub fn bold(text: &str) -> String {
     paint("1", text)
 }
 
-/// Secondary.
+/// Renders text dimmed, if colours are enabled.
 pub fn dim(text: &str) -> String {
     paint("2", text)
 }
 
-/// Good.
+/// Renders text in green, if colours are enabled.
 pub fn green(text: &str) -> String {
     paint("32", text)
 }
 
-/// Bad.
+/// Renders text in red, if colours are enabled.
 pub fn red(text: &str) -> String {
     paint("31", text)
 }
 
-/// `1234567` as `1,234,567`.
+/// Formats an integer with thousands separators: `1234567` becomes `1,234,567`.
 pub fn grouped(number: impl Into<u128>) -> String {
     group_digits(&number.into().to_string())
 }
 
-/// Groups the digits before the decimal point of a number in text.
+/// Inserts thousands separators into the integer part of a decimal number.
 pub fn group_digits(number: &str) -> String {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let mut out = String::with_capacity(number.len() + number.len() / 3);
@@ -79,18 +80,18 @@ pub fn group_digits(number: &str) -> String {
     out
 }
 
-/// Milliseconds since 1970-01-01 UTC in ISO 8601: `2026-11-21T10:45:09.123Z`.
+/// Formats milliseconds since the Unix epoch as ISO 8601 UTC: `2026-11-21T10:45:09.123Z`.
 pub fn utc(ms: u64) -> String {
     let (seconds, millis) = (ms / 1_000, ms % 1_000);
     let (days, second_of_day) = (seconds / 86_400, seconds % 86_400);
-    let (year, month, day) = civil(days);
+    let (year, month, day) = civil_from_days(days);
     let (hour, minute) = (second_of_day / 3_600, second_of_day % 3_600 / 60);
     let second = second_of_day % 60;
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z")
 }
 
-/// The Gregorian date of a number of days since 1970-01-01.
-fn civil(days: u64) -> (u64, u64, u64) {
+/// Converts days since 1970-01-01 to a Gregorian year, month and day.
+fn civil_from_days(days: u64) -> (u64, u64, u64) {
     let shifted = days + 719_468;
     let era = shifted / 146_097;
     let day_of_era = shifted % 146_097;
@@ -104,48 +105,51 @@ fn civil(days: u64) -> (u64, u64, u64) {
     (year, month, day)
 }
 
-/// A duration as typed: `90s`, `2m`, `1h`, `7d`, `500ms`.
+/// Parses a duration such as `90s`, `2m`, `1h`, `7d` or `500ms`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong = || {
+    let invalid = || {
         format!(
-            "'{text}' is not a duration: write a number and ms, s, m, h or d, such as 90s or 2m"
+            "'{text}' is not a duration: expected a number followed by ms, s, m, h or d, \
+                such as 90s or 2m"
         )
     };
     let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-    let (number, unit) = text.split_at_checked(digits).ok_or_else(wrong)?;
-    let number: u64 = number.parse().map_err(|_| wrong())?;
+    let (number, unit) = text.split_at_checked(digits).ok_or_else(invalid)?;
+    let number: u64 = number.parse().map_err(|_| invalid())?;
     let unit_ms = match unit {
         "ms" => 1,
         "s" => 1_000,
         "m" => 60_000,
         "h" => 3_600_000,
         "d" => 86_400_000,
-        _ => return Err(wrong()),
+        _ => return Err(invalid()),
     };
-    number.checked_mul(unit_ms).map(Duration::from_millis).ok_or_else(wrong)
+    number.checked_mul(unit_ms).map(Duration::from_millis).ok_or_else(invalid)
 }
 
-/// A duration as it is typed, in the largest unit that fits: `24h` is `1d`, `90s` stays `90s`.
+/// Formats a duration in the largest unit that divides it exactly: 24 hours is `1d`, 90 seconds is
+/// `90s`.
 pub fn duration(ms: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
     let fits = units.iter().find(|(unit, _)| ms > 0 && ms.is_multiple_of(*unit));
     fits.map_or_else(|| format!("{ms}ms"), |(unit, name)| format!("{}{name}", ms / unit))
 }
 
-/// A time as typed, RFC 3339 in UTC: `2026-12-01T09:00:00Z`, with up to three decimals of a second.
-/// Milliseconds since 1970-01-01 UTC.
+/// Parses an RFC 3339 UTC time with up to three fractional digits, such as `2026-12-01T09:00:00Z`,
+/// into milliseconds since the Unix epoch.
 pub fn parse_time(text: &str) -> Result<u64, String> {
     read_time(text).ok_or_else(|| {
         let text: String = text.chars().take(40).collect();
-        format!("'{text}' is not a time: write it in UTC, such as 2026-12-01T09:00:00Z")
+        format!("'{text}' is not a time: expected UTC, such as 2026-12-01T09:00:00Z")
     })
 }
 
 fn read_time(text: &str) -> Option<u64> {
     let (date, clock) = text.strip_suffix('Z')?.split_once('T')?;
     let (clock, fraction) = clock.split_once('.').unwrap_or((clock, "0"));
-    let digits = |text: &str, most: usize| -> Option<u64> {
-        let fine = (1..=most).contains(&text.len()) && text.bytes().all(|c| c.is_ascii_digit());
+    let digits = |text: &str, max_chars: usize| -> Option<u64> {
+        let fine =
+            (1..=max_chars).contains(&text.len()) && text.bytes().all(|c| c.is_ascii_digit());
         if fine { text.parse().ok() } else { None }
     };
     let fields = |text: &str, separator: char| -> Option<[u64; 3]> {
@@ -158,17 +162,17 @@ fn read_time(text: &str) -> Option<u64> {
     if year < 1970 || hour > 23 || minute > 59 || second > 59 || month == 0 || day == 0 {
         return None;
     }
-    let days = days_of(year, month, day)?;
-    // A day that the month doesn't have comes out as another date.
-    if civil(days) != (year, month, day) {
+    let days = days_from_civil(year, month, day)?;
+    // An invalid date, such as 30 February, does not survive the round trip.
+    if civil_from_days(days) != (year, month, day) {
         return None;
     }
     let millis = digits(fraction, 3)? * [100, 10, 1].get(fraction.len() - 1)?;
     Some((((days * 24 + hour) * 60 + minute) * 60 + second) * 1_000 + millis)
 }
 
-/// Days from 1970-01-01 to a Gregorian date of this or a later day.
-fn days_of(year: u64, month: u64, day: u64) -> Option<u64> {
+/// Converts a Gregorian date to days since 1970-01-01. Returns `None` for earlier dates.
+fn days_from_civil(year: u64, month: u64, day: u64) -> Option<u64> {
     let year = if month <= 2 { year - 1 } else { year };
     let month_from_march = if month > 2 { month - 3 } else { month + 9 };
     let (era, year_of_era) = (year / 400, year % 400);
@@ -177,17 +181,17 @@ fn days_of(year: u64, month: u64, day: u64) -> Option<u64> {
     (era * 146_097 + day_of_era).checked_sub(719_468)
 }
 
-/// A time as typed: an RFC 3339 time, or how long from now.
+/// A time given on the command line: absolute (RFC 3339) or relative to now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum When {
-    /// From now.
+pub enum TimeArg {
+    /// A duration from now.
     In(Duration),
-    /// Milliseconds since 1970-01-01 UTC.
+    /// Milliseconds since the Unix epoch.
     At(u64),
 }
 
-impl When {
-    /// Milliseconds since 1970-01-01 UTC, when it is `now_ms`.
+impl TimeArg {
+    /// Resolves the time to milliseconds since the Unix epoch, given the current time `now_ms`.
     pub fn ms(self, now_ms: u64) -> u64 {
         match self {
             Self::In(after) => {
@@ -198,23 +202,23 @@ impl When {
     }
 }
 
-/// A time, or a duration from now.
-pub fn parse_when(text: &str) -> Result<When, String> {
+/// Parses an absolute time or a duration from now.
+pub fn parse_when(text: &str) -> Result<TimeArg, String> {
     if let Ok(after) = parse_duration(text) {
-        return Ok(When::In(after));
+        return Ok(TimeArg::In(after));
     }
-    read_time(text).map(When::At).ok_or_else(|| {
+    read_time(text).map(TimeArg::At).ok_or_else(|| {
         let text: String = text.chars().take(40).collect();
         format!("'{text}' is neither a time (2026-12-01T09:00:00Z) nor a duration from now (7d)")
     })
 }
 
-/// How a column stands.
+/// The alignment of a table column.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Align {
-    /// Text.
+    /// Left-aligned, for text.
     Left,
-    /// Numbers.
+    /// Right-aligned, for numbers.
     Right,
 }
 
@@ -226,12 +230,12 @@ pub struct Table {
 }
 
 impl Table {
-    /// A table with these columns.
+    /// Creates an empty table with the given column titles and alignments.
     pub fn new(columns: &[(&'static str, Align)]) -> Self {
         Self { columns: columns.to_vec(), rows: Vec::new(), indent: 0 }
     }
 
-    /// Moves the table to the right.
+    /// Indents the table by `indent` spaces.
     pub fn indented(mut self, indent: usize) -> Self {
         self.indent = indent;
         self
@@ -242,7 +246,7 @@ impl Table {
         self.rows.push(cells.into_iter().collect());
     }
 
-    /// The lines of the table, header first.
+    /// Renders the table as lines, starting with the header.
     pub fn lines(&self) -> Vec<String> {
         let width_of = |column: usize, title: &str| {
             let cells = self.rows.iter().filter_map(|row| row.get(column));
@@ -278,16 +282,16 @@ impl Table {
     }
 }
 
-/// A long text on one line of a table.
-pub fn clipped(text: &str, most: usize) -> String {
-    if text.chars().count() <= most {
+/// Truncates text to `max_chars` characters, ending with an ellipsis if it was longer.
+pub fn clipped(text: &str, max_chars: usize) -> String {
+    if text.chars().count() <= max_chars {
         return text.to_owned();
     }
-    let start: String = text.chars().take(most.saturating_sub(1)).collect();
+    let start: String = text.chars().take(max_chars.saturating_sub(1)).collect();
     format!("{start}…")
 }
 
-/// The first eight and last four characters of an id, for narrow columns.
+/// Abbreviates an id to its first ten and last four characters, for narrow columns.
 pub fn short(id: &impl std::fmt::Display) -> String {
     let text = id.to_string();
     let (Some(head), Some(tail)) = (text.get(..10), text.get(text.len().saturating_sub(4)..))
@@ -320,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_read_as_they_are_written() {
+    fn times_round_trip_through_text() {
         for ms in [0, 951_782_400_000, 1_709_251_199_999, 1_795_257_909_123, 4_107_542_400_000] {
             assert_eq!(parse_time(&utc(ms)), Ok(ms), "{}", utc(ms));
         }

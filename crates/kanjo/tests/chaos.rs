@@ -1,16 +1,16 @@
-//! Faults on a cluster of real processes under load, a short run; `cargo xtask chaos` is the long
-//! one. What must hold: [`kanjo_chaos`].
+//! Short fault-injection runs against a multi-process cluster under load. `cargo xtask chaos` is
+//! the long run, and [`kanjo_chaos`] documents the invariants.
 #![allow(missing_docs)]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 mod common;
 
-use kanjo_chaos::{Fault, Options, Programs, run};
+use kanjo_chaos::{Binaries, Fault, Options, run};
 use std::time::Duration;
 
 fn options(faults: Vec<Fault>) -> Options {
     Options {
-        programs: Programs { kanjo: common::program(), sentinel: common::sentinel() },
+        binaries: Binaries { kanjo: common::program(), sentinel: common::sentinel() },
         executors: 3,
         witnesses: 1,
         seed: 1,
@@ -19,14 +19,14 @@ fn options(faults: Vec<Fault>) -> Options {
         in_order: true,
         hold_max: Duration::from_secs(2),
         payments_per_s: 400,
-        is_told: true,
-        keeps: false,
+        verbose: true,
+        keep_data: false,
     }
 }
 
-/// A leader that was halted comes back with blocks that the cluster did not commit.
+/// A paused leader resumes holding blocks that the cluster did not commit.
 #[test]
-fn a_halted_leader_takes_back_in_memory_what_was_not_committed() {
+fn a_paused_leader_rolls_back_uncommitted_blocks_in_memory() {
     let faults = vec![Fault::PauseLeader; 4];
     let hold_max = Duration::from_secs(8);
     let report = run(&Options { hold_max, ..options(faults) }).expect("a cluster");
@@ -35,7 +35,7 @@ fn a_halted_leader_takes_back_in_memory_what_was_not_committed() {
 }
 
 #[test]
-fn what_is_acknowledged_survives_kills_cuts_and_full_disks() {
+fn acknowledged_payments_survive_kills_partitions_and_full_disks() {
     let faults = vec![
         Fault::KillLeader,
         Fault::KillLeadersSentinel,
@@ -48,7 +48,8 @@ fn what_is_acknowledged_survives_kills_cuts_and_full_disks() {
     let report = run(&options(faults.clone())).expect("a cluster");
     assert!(report.findings.is_empty(), "{}", report.findings.join("\n"));
     assert!(report.acknowledged > 0, "{report:?}");
-    // Where this machine has no small disks, that is told, and all else has been run.
+    // If this machine cannot create small disks, that fault is reported as not run. All others must
+    // have run.
     let has_disks = report.not_run.is_empty();
     assert_eq!(report.faults.len(), faults.len() - usize::from(!has_disks), "{report:?}");
 }

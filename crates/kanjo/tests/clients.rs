@@ -1,26 +1,26 @@
-//! Clients that know PostgreSQL and nothing of Kanjo, unmodified: their tests are in
-//! `tests/clients`, each against a development ledger of its own. `cargo xtask clients` installs
-//! what they need; nothing is fetched here.
+//! Compatibility tests with unmodified PostgreSQL clients. The suites are in `tests/clients`, and
+//! each runs against its own development ledger. `cargo xtask clients` installs their dependencies;
+//! nothing is downloaded here.
 
 #![cfg(feature = "sql")]
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "tests panic")]
 
 mod common;
 
-use common::{Running, World, program};
+use common::{Harness, RunningProcess, program};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Where the tests of the clients are, or what was installed for them.
-fn at(path: &str) -> PathBuf {
+/// Resolves a path relative to the repository root.
+fn repo_path(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
 }
 
 /// A new ledger with two wallets.
 struct Ledger {
     _dir: tempfile::TempDir,
-    node: Running,
+    node: RunningProcess,
     url: String,
     wallet: String,
     other_wallet: String,
@@ -33,12 +33,12 @@ impl Ledger {
         let mut command = Command::new(program());
         command.args(["--json", "dev", "--listen", "127.0.0.1:0", "--sql"]);
         command.arg(format!("127.0.0.1:{}", kanjo_testing::free_port())).arg("--data").arg(&data);
-        let node = Running::start(command);
-        let mut world = World::new(dir.path());
-        world.home = data.join("home");
+        let node = RunningProcess::start(command);
+        let mut harness = Harness::new(dir.path());
+        harness.home = data.join("home");
         let text = |json: &Value, name| json[name].as_str().expect("a text").to_owned();
-        let (api, url) = (text(&node.told, "api"), text(&node.told, "sql"));
-        let ask = |args: &[&str]| world.ask_at(&api, args);
+        let (api, url) = (text(&node.announcement, "api"), text(&node.announcement, "sql"));
+        let ask = |args: &[&str]| harness.cli_at(&api, args);
         ask(&["key", "new", "alice", "--no-passphrase"]);
         let alice = ask(&["user", "create", "alice", "--key", "alice", "--with-wallet"]);
         let operator = ask(&["wallet", "show", "operator"]);
@@ -47,49 +47,50 @@ impl Ledger {
         Self { _dir: dir, node, url, wallet, other_wallet }
     }
 
-    /// Runs a client, which must end well.
+    /// Runs a client program, asserts that it succeeds and returns its output.
     fn run(&self, program: &str, args: &[&str], directory: &str) -> String {
         let output = Command::new(program)
             .args(args)
-            .current_dir(at(directory))
+            .current_dir(repo_path(directory))
             .env("KANJO_SQL", &self.url)
             .env("KANJO_WALLET", &self.wallet)
             .env("KANJO_OTHER_WALLET", &self.other_wallet)
-            .env("PYTHONPATH", at("target/clients/python"))
+            .env("PYTHONPATH", repo_path("target/clients/python"))
             .env("PYTHONDONTWRITEBYTECODE", "1")
             .stdin(Stdio::null())
             .output();
         let output =
             output.unwrap_or_else(|error| panic!("{program}: {error}: cargo xtask clients"));
-        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        assert!(output.status.success(), "{program}: {}\n{said}", output.status);
-        said
+        let printed =
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(output.status.success(), "{program}: {}\n{printed}", output.status);
+        printed
     }
 }
 
-/// Runs a client's own tests.
-fn pass(program: &str, args: &[&str], directory: &str) {
+/// Runs a client's test suite against a new ledger.
+fn run_suite(program: &str, args: &[&str], directory: &str) {
     let ledger = Ledger::start();
     ledger.run(program, args, directory);
     ledger.node.terminate();
 }
 
 #[test]
-fn jdbc_and_spring_data_find_a_postgres() {
-    pass("mvn", &["--batch-mode", "--offline", "--quiet", "test"], "tests/clients/java");
+fn jdbc_and_spring_data_are_compatible() {
+    run_suite("mvn", &["--batch-mode", "--offline", "--quiet", "test"], "tests/clients/java");
 }
 
 #[test]
-fn node_postgres_finds_a_postgres() {
-    pass("node", &["--test"], "tests/clients/node");
+fn node_postgres_is_compatible() {
+    run_suite("node", &["--test"], "tests/clients/node");
 }
 
 #[test]
-fn psycopg_finds_a_postgres() {
-    pass("python3", &["-m", "unittest", "--quiet"], "tests/clients/python");
+fn psycopg_is_compatible() {
+    run_suite("python3", &["-m", "unittest", "--quiet"], "tests/clients/python");
 }
 
-/// What psql shows of a table, as it does with PostgreSQL.
+/// Expected output of `\d orders` in psql, the same as with PostgreSQL.
 const ORDERS: &str = r#"                   Table "public.orders"
   Column  |     Type      | Collation | Nullable | Default 
 ----------+---------------+-----------+----------+---------
@@ -108,7 +109,7 @@ Foreign-key constraints:
 "#;
 
 #[test]
-fn psql_describes_what_there_is() {
+fn psql_describe_commands_work() {
     let ledger = Ledger::start();
     let ask = |text: &str| {
         let args = [&ledger.url, "-U", "operator", "-X", "-v", "ON_ERROR_STOP=1", "-c", text];
@@ -146,8 +147,8 @@ fn psql_describes_what_there_is() {
         ("\\dS pg_class", "pg_class"),
         ("\\sv paid", "CREATE OR REPLACE VIEW public.paid AS"),
     ] {
-        let said = ask(command);
-        assert!(said.contains(shown), "{command}: {shown}\n{said}");
+        let printed = ask(command);
+        assert!(printed.contains(shown), "{command}: {shown}\n{printed}");
     }
     ledger.node.terminate();
 }

@@ -1,77 +1,79 @@
-//! A node that starts empty, and one that was away, catch up and vote by themselves while the
-//! cluster is paid through as fast as it answers. KANJO_TEST_PAYMENTS sets how many payments it has
-//! to catch up with; the times are printed, never asserted.
+//! An empty node and a lagging node both catch up and start voting automatically, the latter while
+//! the cluster is under full load. `KANJO_TEST_PAYMENTS` sets the number of payments to catch up
+//! with. Times are printed but never asserted.
 #![allow(missing_docs)]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 mod common;
 
 use common::load::Load;
-use common::{Newcomer, World, wait_for};
+use common::{Harness, JoiningNode, wait_for};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Far more than it takes: a node that does not catch up at all is found.
-const CATCH_UP_MAX: Duration = Duration::from_secs(600);
+/// A generous timeout that only detects a node that never catches up.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 
 fn payments() -> u64 {
     std::env::var("KANJO_TEST_PAYMENTS").ok().and_then(|text| text.parse().ok()).unwrap_or(20_000)
 }
 
-/// Pays at least `count` more.
+/// Makes at least `count` more payments and returns the elapsed time.
 fn pay(load: &Load, count: u64) -> Duration {
     let (before, start) = (load.paid.load(Ordering::Relaxed), Instant::now());
     load.run(|| load.paid.load(Ordering::Relaxed) - before >= count);
     start.elapsed()
 }
 
-fn height(world: &World, at: usize) -> u64 {
-    let (_, status) = world.try_ask(at, &["cluster", "status"]);
+fn height(harness: &Harness, at: usize) -> u64 {
+    let (_, status) = harness.try_cli(at, &["cluster", "status"]);
     status["heights"]["certified"].as_u64().unwrap_or(0)
 }
 
-fn votes(world: &World, name: &str) {
-    wait_for(CATCH_UP_MAX, &format!("{name} votes"), || world.stands(0, name) == "voting");
+fn wait_until_voting(harness: &Harness, name: &str) {
+    wait_for(CATCH_UP_TIMEOUT, &format!("{name} votes"), || {
+        harness.member_status(0, name) == "voting"
+    });
 }
 
 #[test]
 fn nodes_catch_up_under_load() {
     let temporary = tempfile::tempdir().expect("a directory");
-    let mut world = World::new(temporary.path());
-    let dev = world.dev(&["--no-gateway"]);
-    world.ask(0, &["key", "new", "alice", "--no-passphrase"]);
-    let alice = world.ask(0, &["user", "create", "alice", "--key", "alice", "--with-wallet"]);
+    let mut harness = Harness::new(temporary.path());
+    let dev = harness.dev(&["--no-gateway"]);
+    harness.cli(0, &["key", "new", "alice", "--no-passphrase"]);
+    let alice = harness.cli(0, &["user", "create", "alice", "--key", "alice", "--with-wallet"]);
     let wallet = common::find(&alice, "wallet").expect("a wallet").clone();
-    let load = Load::new(&world, &world.apis.join(","), &wallet);
+    let load = Load::new(&harness, &harness.apis.join(","), &wallet);
     let count = payments();
     let took = pay(&load, count);
-    println!("{count} payments in {took:?}, height {}", height(&world, 0));
+    println!("{count} payments in {took:?}, height {}", height(&harness, 0));
 
-    // An empty node, nothing else to do.
-    let mut fourth = Newcomer::join(&mut world, "node-4", 1, &[]);
-    fourth.admit(&world, 0);
+    // An empty node joins an idle cluster.
+    let mut fourth = JoiningNode::join(&mut harness, "node-4", 1, &[]);
+    fourth.admit(&harness, 0);
     let start = Instant::now();
     fourth.start();
-    votes(&world, "node-4");
-    println!("an empty node caught up and votes after {:?}", start.elapsed());
+    wait_until_voting(&harness, "node-4");
+    println!("an empty node caught up and started voting after {:?}", start.elapsed());
 
-    // It is away for long: it is ejected, and comes back while the cluster is busy.
+    // The node stays offline until it is ejected, then returns while the cluster is under load.
     fourth.kill();
-    world.wait_stands(0, "node-4", "ejected");
+    harness.wait_for_status(0, "node-4", "ejected");
     let took = pay(&load, count);
-    println!("{count} more payments in {took:?}, height {}", height(&world, 0));
+    println!("{count} more payments in {took:?}, height {}", height(&harness, 0));
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let (load, done) = (&load, &done);
         let paying = scope.spawn(move || load.run(|| done.load(Ordering::Relaxed)));
         let (start, before) = (Instant::now(), load.paid.load(Ordering::Relaxed));
-        let behind = height(&world, 0);
+        let behind = height(&harness, 0);
         fourth.start();
-        votes(&world, "node-4");
+        wait_until_voting(&harness, "node-4");
         let paid = load.paid.load(Ordering::Relaxed) - before;
-        let more = height(&world, 0) - behind;
+        let more = height(&harness, 0) - behind;
         println!(
-            "it is back and votes after {:?}; meanwhile {paid} payments in {more} heights",
+            "it rejoined and started voting after {:?}; meanwhile {paid} payments in {more} blocks",
             start.elapsed()
         );
         done.store(true, Ordering::Relaxed);
@@ -79,9 +81,9 @@ fn nodes_catch_up_under_load() {
     });
     let paid = load.paid.load(Ordering::Relaxed).to_string();
     (0..4).for_each(|at| {
-        common::wait("all nodes show all payments", || world.balance(at) == paid);
+        common::wait("all nodes show all payments", || harness.balance(at) == paid);
     });
-    world.identical(0, 4);
+    harness.assert_identical(0, 4);
     fourth.stop();
     dev.stop();
 }

@@ -1,5 +1,5 @@
-//! Transactions of SQL on a cluster, through all of its nodes at the same time: what commits could
-//! have come one after the other, as on one node.
+//! Concurrent SQL transactions through all nodes of a cluster are serializable, as on a single
+//! node.
 #![cfg(feature = "sql")]
 #![allow(missing_docs)]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
@@ -8,15 +8,15 @@ mod common;
 #[path = "../../kanjo-sql/tests/common/histories.rs"]
 mod histories;
 
-use common::World;
+use common::Harness;
 use histories::{TABLES, run};
 use std::time::Duration;
 use tokio_postgres::{Client, NoTls};
 
 const CLIENTS: usize = 6;
-const EACH: u64 = 25;
-/// Longest wait until all nodes have what is final.
-const WAIT_MAX: Duration = Duration::from_secs(30);
+const TRANSACTIONS_PER_CLIENT: u64 = 25;
+/// Timeout for every node to see the final blocks.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn connect(url: &str) -> Client {
     let mut config: tokio_postgres::Config = url.parse().expect("an address");
@@ -25,7 +25,8 @@ async fn connect(url: &str) -> Client {
     client
 }
 
-/// A node knows a block as final a little after the one that was asked.
+/// Polls until `sql` returns `count`. Other nodes learn of finality slightly later than the one
+/// that took the write.
 async fn wait_for(client: &Client, sql: &str, count: i64) {
     let wait = async {
         loop {
@@ -36,15 +37,15 @@ async fn wait_for(client: &Client, sql: &str, count: i64) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(WAIT_MAX, wait).await.expect("it catches up");
+    tokio::time::timeout(WAIT_TIMEOUT, wait).await.expect("it catches up");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_commits_through_three_nodes_could_have_come_one_after_the_other() {
+async fn transactions_through_three_nodes_are_serializable() {
     let temporary = tempfile::tempdir().expect("a directory");
-    let mut world = World::new(temporary.path());
-    let dev = world.dev(&["--no-gateway", "--sql"]);
-    let nodes = dev.told["nodes"].as_array().expect("nodes").clone();
+    let mut harness = Harness::new(temporary.path());
+    let dev = harness.dev(&["--no-gateway", "--sql"]);
+    let nodes = dev.announcement["nodes"].as_array().expect("nodes").clone();
     let urls: Vec<&str> = nodes.iter().map(|node| node["sql"].as_str().expect("a URL")).collect();
     let first = connect(urls[0]).await;
     first.batch_execute(TABLES).await.expect("made");
@@ -54,12 +55,15 @@ async fn what_commits_through_three_nodes_could_have_come_one_after_the_other() 
         wait_for(&client, "SELECT count(*) FROM registers", histories::REGISTERS).await;
         clients.push(client);
     }
-    let history = run(clients, EACH).await;
+    let history = run(clients, TRANSACTIONS_PER_CLIENT).await;
     let committed = history.committed.len();
-    eprintln!("{committed} of {} committed", u64::try_from(CLIENTS).expect("few") * EACH);
+    eprintln!(
+        "{committed} of {} committed",
+        u64::try_from(CLIENTS).expect("few") * TRANSACTIONS_PER_CLIENT
+    );
     assert!(committed > 15, "only {committed} committed");
 
-    // What all nodes hold at the end is the same, and explains what they said.
+    // Every node's final state must be the same and consistent with the recorded history.
     first.batch_execute("INSERT INTO list VALUES (-1)").await.expect("the last one");
     for url in urls {
         let client = connect(url).await;

@@ -1,11 +1,11 @@
-//! A rolling upgrade: nodes are restarted one after the other with another program while a client
-//! pays, and a program that is not allowed gives no vote.
+//! Rolling upgrade: nodes restart one by one with a new binary while a client makes payments. A
+//! node that runs a disallowed binary cannot vote.
 #![allow(missing_docs)]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 mod common;
 
-use common::{Running, World, program, wait};
+use common::{Harness, RunningProcess, program, wait};
 use serde_json::Value;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -14,14 +14,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
 struct Nodes {
-    world: World,
-    sentinels: Vec<Running>,
-    running: [Option<Running>; 3],
+    harness: Harness,
+    sentinels: Vec<RunningProcess>,
+    running: [Option<RunningProcess>; 3],
 }
 
 impl Nodes {
     fn data(&self, at: usize) -> PathBuf {
-        self.world.dir.join(NAMES[at])
+        self.harness.dir.join(NAMES[at])
     }
 
     fn log(&self, at: usize) -> PathBuf {
@@ -29,89 +29,89 @@ impl Nodes {
     }
 
     fn start(&mut self, at: usize, program: &Path) {
-        self.running[at] = Some(World::node(program, &self.data(at), &self.log(at)));
+        self.running[at] = Some(Harness::node(program, &self.data(at), &self.log(at)));
     }
 
-    fn take(&mut self, at: usize) -> Running {
+    fn take(&mut self, at: usize) -> RunningProcess {
         self.running[at].take().expect("it runs")
     }
 
-    /// Stops it as planned and starts it with another program.
+    /// Stops a node gracefully and restarts it with the given binary.
     fn restart(&mut self, at: usize, program: &Path) {
         self.take(at).terminate();
         self.start(at, program);
     }
 
-    fn wait_stands(&self, seen_by: usize, at: usize, how: &str) {
-        self.world.wait_stands(seen_by, NAMES[at], how);
+    fn wait_for_status(&self, seen_by: usize, at: usize, expected_status: &str) {
+        self.harness.wait_for_status(seen_by, NAMES[at], expected_status);
     }
 
     fn pay(&self, at: usize) {
-        self.world.pay(at, "1");
+        self.harness.pay(at, "1");
     }
 
-    /// The node runs a program that is not allowed: it is up to date, says what is wrong and what
-    /// to do, and has no vote.
-    fn has_no_vote(&self, at: usize, program: &str) {
+    /// Asserts that a node with a disallowed binary stays up to date, logs the problem and its
+    /// remedy, and does not vote.
+    fn assert_cannot_vote(&self, at: usize, program: &str) {
         let other = (at + 1) % 3;
-        wait("it says that its program is not allowed", || {
-            let (done, status) = self.world.try_ask(at, &["cluster", "status"]);
+        wait("it reports that its binary is not allowed", || {
+            let (done, status) = self.harness.try_cli(at, &["cluster", "status"]);
             done && status["sentinel"]["allowed"] == false
         });
-        // Until others have made a block final without it, nobody would be helped if it left.
+        // The node leaves the quorum only after the others have finalised a block without it.
         self.pay(other);
-        self.wait_stands(other, at, "left");
+        self.wait_for_status(other, at, "left");
         self.pay(other);
         wait("it follows", || {
-            let (here, there) = (self.world.status(at), self.world.status(other));
+            let (here, there) = (self.harness.status(at), self.harness.status(other));
             here["heights"]["certified"] == there["heights"]["certified"]
         });
-        let status = self.world.status(other);
+        let status = self.harness.status(other);
         assert_eq!(status["nodes"][at]["status"], "left", "{status}");
         assert_eq!(status["quorum"], 2, "{status}");
-        // Its sentinel's evidence is refused, but it sends no votes that don't count.
+        // Its sentinel's attestation is rejected, but it must not send votes that would not count.
         let doubts = status["doubts"].as_array().expect("doubts");
         let is_of_votes = |doubt: &&Value| doubt["why"].to_string().contains("vote at height");
         assert_eq!(doubts.iter().find(is_of_votes), None, "{status}");
-        wait("others see what it runs", || {
-            let node = &self.world.status(other)["nodes"][at];
+        wait("the others see which binary it runs", || {
+            let node = &self.harness.status(other)["nodes"][at];
             node["program"] == program && node["allowed"] == false
         });
         let log = std::fs::read_to_string(self.log(at)).expect("a log");
-        for said in ["this node has no vote", &format!("kanjo cluster allow {program}")] {
-            assert!(log.contains(said), "{said}: {log}");
+        for expected_line in ["this node has no vote", &format!("kanjo cluster allow {program}")] {
+            assert!(log.contains(expected_line), "{expected_line}: {log}");
         }
     }
 }
 
-/// Three nodes with the program under test, and a user who is paid.
+/// Starts three nodes with the binary under test and registers a payee.
 fn start(temporary: &Path) -> Nodes {
-    let mut world = World::new(temporary);
-    let dir = world.dir.display().to_string();
+    let mut harness = Harness::new(temporary);
+    let dir = harness.dir.display().to_string();
     let mut args = vec!["cluster", "init", &dir, "--no-passphrase"];
     NAMES.iter().for_each(|name| args.extend(["--node", name]));
-    let made = world.run(&args);
+    let created = harness.run(&args);
     let api = |node: &Value| node["member"]["certificate"]["api"].as_str().unwrap().to_owned();
-    world.apis = made["nodes"].as_array().expect("nodes").iter().map(api).collect();
-    let sentinels = NAMES.map(|name| World::sentinel(&world.dir.join(name)));
-    let mut nodes = Nodes { world, sentinels: sentinels.into(), running: [None, None, None] };
+    harness.apis = created["nodes"].as_array().expect("nodes").iter().map(api).collect();
+    let sentinels = NAMES.map(|name| Harness::sentinel(&harness.dir.join(name)));
+    let mut nodes = Nodes { harness, sentinels: sentinels.into(), running: [None, None, None] };
     (0..3).for_each(|at| nodes.start(at, &program()));
-    let world = &nodes.world;
-    wait("a leader is known", || world.status(0)["leader"].is_u64());
-    world.ask(0, &["key", "new", "alice", "--no-passphrase"]);
+    let harness = &nodes.harness;
+    wait("a leader is known", || harness.status(0)["leader"].is_u64());
+    harness.cli(0, &["key", "new", "alice", "--no-passphrase"]);
     let register = ["user", "create", "alice", "--key", "alice", "--with-wallet"];
-    world.ask(0, &[&register[..], &["--sponsor", "operator"]].concat());
+    harness.cli(0, &[&register[..], &["--sponsor", "operator"]].concat());
     nodes
 }
 
-/// Another build of the program: it does the same, and has another hash.
-fn new_program(temporary: &Path) -> (PathBuf, String) {
+/// Creates a copy of the binary that behaves the same but has a different hash.
+fn new_binary(temporary: &Path) -> (PathBuf, String) {
     let path = temporary.join("kanjo-new");
     std::fs::copy(program(), &path).expect("copied");
     let mut file = std::fs::OpenOptions::new().append(true).open(&path).expect("open");
     file.write_all(b"another build").expect("written");
     drop(file);
-    let hash = kanjo_sentinel::measure::program_hash(&path).expect("a hash");
+    let hash = kanjo_sentinel::measure::hash_binary(&path).expect("a hash");
     (path, hash.to_string())
 }
 
@@ -120,31 +120,31 @@ fn a_rolling_upgrade_does_not_stop_the_cluster() {
     let temporary = tempfile::tempdir().expect("a directory");
     let mut nodes = start(temporary.path());
     let old = program();
-    let old_hash = kanjo_sentinel::measure::program_hash(&old).expect("a hash").to_string();
-    let (new, new_hash) = new_program(temporary.path());
+    let old_hash = kanjo_sentinel::measure::hash_binary(&old).expect("a hash").to_string();
+    let (new, new_hash) = new_binary(temporary.path());
 
-    // A voter that crashes and comes back with a program that is not allowed.
+    // A voter crashes and restarts with a binary that is not allowed.
     nodes.take(2).kill();
     nodes.start(2, &new);
-    nodes.has_no_vote(2, &new_hash);
+    nodes.assert_cannot_vote(2, &new_hash);
 
-    // Allowed, it votes by itself.
+    // Once the binary is allowed, the node resumes voting automatically.
     let new_text = new.display().to_string();
-    nodes.world.ask(0, &["cluster", "allow", &new_text, "--note", "another build"]);
-    nodes.wait_stands(0, 2, "voting");
-    let mut paid_before = nodes.world.balance(0);
+    nodes.harness.cli(0, &["cluster", "allow", &new_text, "--note", "another build"]);
+    nodes.wait_for_status(0, 2, "voting");
+    let mut paid_before = nodes.harness.balance(0);
     paid_before.truncate(paid_before.len() - 6);
     let paid_before: u64 = paid_before.parse().expect("whole tokens");
 
-    // The old one can't be taken away while a majority runs it.
-    let (taken, why) = nodes.world.try_ask(0, &["cluster", "disallow", &old_hash]);
-    assert!(!taken && why.to_string().contains("too_few_voters"), "{why}");
+    // The old binary cannot be disallowed while a majority runs it.
+    let (accepted, why) = nodes.harness.try_cli(0, &["cluster", "disallow", &old_hash]);
+    assert!(!accepted && why.to_string().contains("too_few_voters"), "{why}");
 
-    // The other two, under load: the client knows all nodes, and every payment is answered.
+    // Upgrade the other two under load. The client knows all nodes, and every payment must succeed.
     let (done, paid) = (AtomicBool::new(false), AtomicU64::new(0));
-    let all = nodes.world.apis.join(",");
-    let (payer, home) = (&nodes.world.apis.clone(), nodes.world.home.clone());
-    let client = World { dir: PathBuf::new(), home, apis: payer.clone() };
+    let all = nodes.harness.apis.join(",");
+    let (payer, home) = (&nodes.harness.apis.clone(), nodes.harness.home.clone());
+    let client = Harness { dir: PathBuf::new(), home, apis: payer.clone() };
     std::thread::scope(|scope| {
         let paying = scope.spawn(|| {
             while !done.load(Ordering::Relaxed) {
@@ -155,8 +155,8 @@ fn a_rolling_upgrade_does_not_stop_the_cluster() {
         for at in [0, 1] {
             let so_far = paid.load(Ordering::Relaxed);
             nodes.restart(at, &new);
-            nodes.wait_stands(2, at, "voting");
-            wait("payments go on", || {
+            nodes.wait_for_status(2, at, "voting");
+            wait("payments continue", || {
                 paid.load(Ordering::Relaxed) > so_far || paying.is_finished()
             });
         }
@@ -165,16 +165,16 @@ fn a_rolling_upgrade_does_not_stop_the_cluster() {
     });
     let expected = format!("{}000000", paid_before + paid.load(Ordering::Relaxed));
     (0..3).for_each(|at| {
-        wait("nothing is lost, nothing twice", || nodes.world.balance(at) == expected)
+        wait("no payment is lost or duplicated", || nodes.harness.balance(at) == expected)
     });
 
-    // The old program has no vote any more.
-    nodes.world.ask(1, &["cluster", "disallow", &old_hash]);
+    // After the old binary is disallowed, a node that runs it cannot vote.
+    nodes.harness.cli(1, &["cluster", "disallow", &old_hash]);
     nodes.restart(2, &old);
-    nodes.has_no_vote(2, &old_hash);
+    nodes.assert_cannot_vote(2, &old_hash);
     nodes.restart(2, &new);
-    nodes.wait_stands(0, 2, "voting");
-    nodes.world.identical(0, 3);
-    nodes.running.iter_mut().filter_map(Option::take).for_each(Running::stop);
-    nodes.sentinels.into_iter().for_each(Running::stop);
+    nodes.wait_for_status(0, 2, "voting");
+    nodes.harness.assert_identical(0, 3);
+    nodes.running.iter_mut().filter_map(Option::take).for_each(RunningProcess::stop);
+    nodes.sentinels.into_iter().for_each(RunningProcess::stop);
 }

@@ -1,19 +1,18 @@
-//! Kills the real node with SIGKILL at random moments, under load and during its start, and checks
-//! what is left: everything acknowledged with its very outcome, nothing half-applied, nothing
-//! twice.
+//! Crash recovery test: kills the real node with SIGKILL at random times, under load and during
+//! start-up. Every acknowledged transaction must survive with the same outcome, and none may be
+//! applied partially or twice.
 //!
-//! `cargo xtask crash N` runs N rounds (environment `KANJO_CRASH_ROUNDS`); `KANJO_CRASH_SEED`
-//! replays the choices of a run. Moments are drawn from the seed; what the machine does until then
-//! is its own affair.
+//! `cargo xtask crash N` runs N rounds (`KANJO_CRASH_ROUNDS`). `KANJO_CRASH_SEED` replays a run's
+//! random choices, including the kill times, but not the node's progress at those times.
 #![allow(missing_docs)]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 use kanjo_api::{SubmitOutcome, frames};
-use kanjo_client::{Client, ClientError, Draft, Limits, Page};
+use kanjo_client::{Client, ClientError, Limits, Page, TransactionBuilder};
 use kanjo_proof::{Fact, ProofFile};
 use kanjo_store::faults::SeededRng;
 use kanjo_types::genesis::{
-    Cluster, FirstToken, FirstUser, FirstWallet, GENESIS_VERSION, Rules, Voter,
+    Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{
@@ -29,17 +28,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 const ACCOUNTS: u64 = 8;
-const FIRST_BALANCE: u128 = 1_000_000_000;
+const INITIAL_BALANCE: u128 = 1_000_000_000;
 const TOO_MUCH: u128 = u128::MAX / 2;
 const TOKEN: TokenId = TokenId(1);
 const VOTE_SECRET: [u8; 32] = [91; 32];
 const THREADS: u64 = 3;
-/// A new ledger begins after so many rounds, so that first starts are killed too and audits stay
+/// Rounds after which a new ledger is created, so that first starts are killed too and audits stay
 /// short.
 const ROUNDS_PER_LEDGER: u64 = 50;
 const ROUNDS_PER_AUDIT: u64 = 25;
-/// Most transactions that are looked up one by one in a round; the rest is compared by block.
-const LOOKED_UP_MAX: usize = 400;
+/// Maximum number of transactions looked up individually per round. The rest are checked by block.
+const LOOKUPS_MAX: usize = 400;
 
 fn key(seed: u64) -> SecretKey {
     let mut bytes = [9u8; 32];
@@ -51,7 +50,7 @@ fn access(seed: u64) -> Access {
     Access::Single(key(seed).public())
 }
 
-/// A ledger under test and everything known about it.
+/// A ledger under test, with its keys and its model.
 struct Ledger {
     data: PathBuf,
     genesis: Genesis,
@@ -63,21 +62,21 @@ struct Ledger {
     model: Model,
 }
 
-/// What must be so, by what was acknowledged.
+/// The expected state, derived from the acknowledged transactions.
 #[derive(Default)]
 struct Model {
-    held: BTreeMap<WalletId, u128>,
+    balances: BTreeMap<WalletId, u128>,
     users: BTreeSet<UserId>,
     supply: u128,
-    /// Transactions in blocks, failed ones included.
+    /// Number of recorded transactions, including failed ones.
     recorded: u64,
-    /// Of the newest round.
+    /// Transactions acknowledged in the latest round.
     acknowledged: Vec<(SignedTransaction, SubmitOutcome)>,
-    /// A few of every earlier round.
-    kept: Vec<(SignedTransaction, SubmitOutcome)>,
-    /// Sent, not answered.
+    /// A sample of acknowledged transactions from earlier rounds.
+    sampled: Vec<(SignedTransaction, SubmitOutcome)>,
+    /// Transactions that were sent but got no response.
     unknown: Vec<SignedTransaction>,
-    /// Headers seen as final, and proofs handed out, before kills.
+    /// Final headers, and below them proofs, obtained before earlier kills.
     headers: Vec<(u64, Hash)>,
     proofs: Vec<String>,
     checked_to: u64,
@@ -86,11 +85,11 @@ struct Model {
 fn new_genesis(name: &str) -> Genesis {
     let vote = SecretKey::from_seed(KeyKind::Ed25519, VOTE_SECRET).expect("a key").public();
     let PublicKey::Ed25519(vote) = vote else { unreachable!("an Ed25519 key") };
-    let user = |n: u64| FirstUser { name: format!("u{n}"), access: access(n) };
-    let wallet = |n: u64| FirstWallet {
+    let user = |n: u64| GenesisUser { name: format!("u{n}"), access: access(n) };
+    let wallet = |n: u64| GenesisWallet {
         owner: format!("u{n}"),
         number: 0,
-        balances: BTreeMap::from([("VSM".to_owned(), Amount(FIRST_BALANCE))]),
+        balances: BTreeMap::from([("VSM".to_owned(), Amount(INITIAL_BALANCE))]),
     };
     Genesis {
         version: GENESIS_VERSION,
@@ -102,10 +101,10 @@ fn new_genesis(name: &str) -> Genesis {
             open_tokens: false,
             operators: vec!["u0".to_owned()],
         },
-        voters: vec![Voter::alone("node-1", vote)],
+        voters: vec![Voter::standalone("node-1", vote)],
         cluster: Cluster::default(),
         users: (0..ACCOUNTS).map(user).collect(),
-        tokens: vec![FirstToken {
+        tokens: vec![GenesisToken {
             symbol: "VSM".to_owned(),
             name: "Versum".to_owned(),
             decimals: 6,
@@ -124,8 +123,8 @@ impl Ledger {
         let wallets: Vec<WalletId> =
             names.clone().filter_map(|name| genesis.wallet_id(&name, 0)).collect();
         let model = Model {
-            held: wallets.iter().map(|wallet| (*wallet, FIRST_BALANCE)).collect(),
-            supply: FIRST_BALANCE * u128::from(ACCOUNTS),
+            balances: wallets.iter().map(|wallet| (*wallet, INITIAL_BALANCE)).collect(),
+            supply: INITIAL_BALANCE * u128::from(ACCOUNTS),
             ..Model::default()
         };
         Self {
@@ -141,7 +140,7 @@ impl Ledger {
     }
 
     fn sign(&self, author: usize, operations: Vec<Operation>) -> SignedTransaction {
-        let draft = Draft::new(self.chain, self.users[author]).operations(operations);
+        let draft = TransactionBuilder::new(self.chain, self.users[author]).operations(operations);
         draft.sign(&self.keys[author]).expect("a transaction")
     }
 
@@ -162,7 +161,7 @@ impl Ledger {
         self.sign(from, vec![self.transfer(from, self.wallets[to], amount)])
     }
 
-    /// One signature over many legs; one in three fails at its last leg.
+    /// Builds a transaction with many transfers. One in three fails at its last transfer.
     fn batch(&self, rng: &mut SeededRng) -> SignedTransaction {
         let from = rng.below(ACCOUNTS) as usize;
         let mut legs: Vec<Operation> = (0..2 + rng.below(200) as usize)
@@ -178,8 +177,8 @@ impl Ledger {
         self.sign(from, legs)
     }
 
-    /// A new user with a wallet that gets its first money, all in one.
-    fn newcomer(&self, rng: &mut SeededRng) -> SignedTransaction {
+    /// Builds a transaction that registers a user, opens a wallet and funds it.
+    fn new_user(&self, rng: &mut SeededRng) -> SignedTransaction {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         let sponsor = rng.below(ACCOUNTS) as usize;
         let user = UserId::derive(self.chain, &access(sponsor as u64), number);
@@ -199,7 +198,8 @@ impl Ledger {
         self.sign(0, vec![Operation::Issue { token: TOKEN, to, amount }, redeem])
     }
 
-    /// What a thread sends next: one JSON transaction, or frames.
+    /// Picks a load thread's next request: one transaction (sent as JSON) or several (sent as
+    /// frames).
     fn next_request(&self, rng: &mut SeededRng) -> Vec<SignedTransaction> {
         match rng.below(12) {
             0..=3 => vec![self.payment(rng, 500)],
@@ -210,17 +210,17 @@ impl Ledger {
                 let to = self.wallets[(from + 1) % ACCOUNTS as usize];
                 vec![self.sign(from, vec![self.transfer(from, to, TOO_MUCH)])]
             }
-            10 => vec![self.newcomer(rng), self.payment(rng, 9)],
+            10 => vec![self.new_user(rng), self.payment(rng, 9)],
             _ => vec![self.issue(rng)],
         }
     }
 
-    /// Sends until the node is gone or `over` is set.
-    fn send_until(&self, client: &Client, seed: u64, over: &AtomicBool) -> Sent {
+    /// Sends requests until the node dies or `stop` is set.
+    fn send_until(&self, client: &Client, seed: u64, stop: &AtomicBool) -> Submissions {
         let mut rng = SeededRng::new(seed);
-        let mut sent = Sent::default();
+        let mut sent = Submissions::default();
         for _ in 0..5_000 {
-            if over.load(Ordering::Relaxed) {
+            if stop.load(Ordering::Relaxed) {
                 break;
             }
             let transactions = self.next_request(&mut rng);
@@ -235,7 +235,7 @@ impl Ledger {
                 }
                 Err(error) => {
                     assert!(
-                        error.is_temporary() || matches!(error, ClientError::BadAnswer { .. }),
+                        error.is_temporary() || matches!(error, ClientError::BadResponse { .. }),
                         "{error}"
                     );
                     sent.unknown.extend(transactions);
@@ -248,7 +248,7 @@ impl Ledger {
 }
 
 #[derive(Default)]
-struct Sent {
+struct Submissions {
     acknowledged: Vec<(SignedTransaction, SubmitOutcome)>,
     unknown: Vec<SignedTransaction>,
 }
@@ -261,7 +261,7 @@ fn framed(transactions: &[SignedTransaction]) -> Vec<u8> {
     bytes
 }
 
-/// A node as a process of its own; killed when dropped, and by the end of its standard input.
+/// A node process. It is killed on drop, and exits when its standard input closes.
 struct Node {
     child: Child,
     url: String,
@@ -282,23 +282,23 @@ fn spawn(data: &Path) -> Child {
 }
 
 impl Node {
-    /// Starts and waits until it says where it listens.
+    /// Starts the node and waits until it announces its address.
     fn start(data: &Path) -> Self {
         let mut child = spawn(data);
         let mut line = String::new();
         let stdout = child.stdout.take().expect("piped");
         BufReader::new(stdout).read_line(&mut line).expect("read");
-        let said: serde_json::Value = serde_json::from_str(&line).unwrap_or_else(|error| {
+        let announcement: serde_json::Value = serde_json::from_str(&line).unwrap_or_else(|error| {
             let stderr = std::fs::read_to_string(data.with_extension("stderr"));
             let _ = child.kill();
             panic!("the node did not start: {error}: {line:?}\n{}", stderr.unwrap_or_default())
         });
-        let url = said["api"].as_str().expect("an address").to_owned();
+        let url = announcement["api"].as_str().expect("an address").to_owned();
         Self { child, url }
     }
 
     fn client(&self) -> Client {
-        // Sends once: what a resend would hide is to be seen here.
+        // Disable retries, which would hide lost responses.
         Client::with_limits(&self.url, Limits { attempts: 1, ..Limits::default() })
             .expect("a client")
     }
@@ -314,7 +314,7 @@ impl Drop for Node {
     }
 }
 
-/// SIGKILL.
+/// Kills the child with SIGKILL and reaps it.
 fn kill(child: &mut Child) {
     let _ = child.kill();
     let _ = child.wait();
@@ -329,7 +329,7 @@ fn look_up(client: &Client, id: TransactionId) -> Option<SubmitOutcome> {
 }
 
 impl Model {
-    /// Takes an outcome into account.
+    /// Applies a recorded transaction to the model.
     fn apply(&mut self, chain: ChainId, transaction: &SignedTransaction, outcome: &SubmitOutcome) {
         let SubmitOutcome::Recorded { result, .. } = outcome else {
             panic!("nothing here is refused: {outcome:?}")
@@ -339,10 +339,11 @@ impl Model {
             assert_eq!(*result, ResultCode::InsufficientFunds, "nothing else fails");
             return;
         }
-        // Sums wrap on the way and are exact at the end.
+        // Outcomes may be applied out of order, so balances can wrap temporarily. The final sums
+        // are exact.
         for operation in &transaction.body.operations {
             let mut change = |wallet: WalletId, change: u128| {
-                let held = self.held.entry(wallet).or_default();
+                let held = self.balances.entry(wallet).or_default();
                 *held = held.wrapping_add(change);
             };
             match operation {
@@ -370,22 +371,22 @@ impl Model {
     }
 }
 
-/// New rows a transaction would make; none of them may be there when it is not.
-fn assert_nothing_of(chain: ChainId, client: &Client, transaction: &SignedTransaction) {
+/// Asserts that none of the rows that an unrecorded transaction would create exist.
+fn assert_no_effects(chain: ChainId, client: &Client, transaction: &SignedTransaction) {
     for operation in &transaction.body.operations {
         if let Operation::CreateUser { access, number } = operation {
             let user = UserId::derive(chain, access, *number);
-            let error = client.user(user).expect_err("half a transaction");
+            let error = client.user(user).expect_err("a partially applied transaction");
             assert!(error.is_not_found(), "{error}");
             let wallet = WalletId::derive(chain, user, 0);
-            let error = client.wallet(wallet).expect_err("half a transaction");
+            let error = client.wallet(wallet).expect_err("a partially applied transaction");
             assert!(error.is_not_found(), "{error}");
         }
     }
 }
 
 impl Ledger {
-    /// Everything that must hold after a restart.
+    /// Checks all invariants after a restart.
     fn check(&mut self, client: &Client, rng: &mut SeededRng, thoroughly: bool) {
         self.check_acknowledged(client);
         self.check_unknown(client);
@@ -397,13 +398,14 @@ impl Ledger {
     fn check_acknowledged(&mut self, client: &Client) {
         let mut blocks: BTreeMap<u64, Vec<TransactionId>> = BTreeMap::new();
         let acknowledged = std::mem::take(&mut self.model.acknowledged);
-        let each = acknowledged.len().div_ceil(LOOKED_UP_MAX).max(1);
+        let each = acknowledged.len().div_ceil(LOOKUPS_MAX).max(1);
         for (number, (transaction, outcome)) in acknowledged.iter().enumerate() {
             let id = transaction.body.id();
-            let SubmitOutcome::Recorded { id: told, height, position, .. } = outcome else {
+            let SubmitOutcome::Recorded { id: acknowledged_id, height, position, .. } = outcome
+            else {
                 panic!("refused: {outcome:?}")
             };
-            assert_eq!(*told, id);
+            assert_eq!(*acknowledged_id, id);
             if number % each == 0 {
                 let found = look_up(client, id);
                 assert_eq!(found.as_ref(), Some(outcome), "acknowledged before the kill");
@@ -411,10 +413,10 @@ impl Ledger {
             let ids = blocks.entry(*height).or_insert_with(|| {
                 client.block(*height).expect("an acknowledged block").transactions
             });
-            assert_eq!(ids.get(*position as usize), Some(&id), "at its very place");
+            assert_eq!(ids.get(*position as usize), Some(&id), "at its acknowledged position");
             self.model.apply(self.chain, transaction, outcome);
         }
-        for (transaction, outcome) in &self.model.kept {
+        for (transaction, outcome) in &self.model.sampled {
             let found = look_up(client, transaction.body.id());
             assert_eq!(found.as_ref(), Some(outcome), "acknowledged many kills ago");
         }
@@ -422,11 +424,12 @@ impl Ledger {
             let error = client.submit(transaction).expect_err("never twice");
             assert_eq!(error.code(), Some("already_used"), "{error}");
         }
-        self.model.kept.extend(acknowledged.into_iter().take(2));
-        self.model.kept.truncate(60);
+        self.model.sampled.extend(acknowledged.into_iter().take(2));
+        self.model.sampled.truncate(60);
     }
 
-    /// What was not answered is there whole or not at all; sent again, it is there once.
+    /// Checks that each transaction without a response was applied fully or not at all, and that
+    /// resubmitting applies it exactly once.
     fn check_unknown(&mut self, client: &Client) {
         for (number, transaction) in std::mem::take(&mut self.model.unknown).iter().enumerate() {
             match look_up(client, transaction.body.id()) {
@@ -436,9 +439,9 @@ impl Ledger {
                     self.model.apply(self.chain, transaction, &outcome);
                 }
                 None => {
-                    assert_nothing_of(self.chain, client, transaction);
+                    assert_no_effects(self.chain, client, transaction);
                     if number % 2 == 0 {
-                        let outcome = client.submit(transaction).expect("taken now");
+                        let outcome = client.submit(transaction).expect("accepted on resubmission");
                         self.model.apply(self.chain, transaction, &outcome);
                         let error = client.submit(transaction).expect_err("never twice");
                         assert_eq!(error.code(), Some("already_used"), "{error}");
@@ -454,11 +457,15 @@ impl Ledger {
         assert_eq!(status.transactions, model.recorded, "every transaction once");
         let token = client.token(TOKEN).expect("the token");
         assert_eq!(token.supply.0, model.supply, "issued - redeemed");
-        let sum = model.held.values().fold(0u128, |sum, held| sum.wrapping_add(*held));
+        let sum = model.balances.values().fold(0u128, |sum, held| sum.wrapping_add(*held));
         assert_eq!(sum, model.supply, "the model adds up");
-        assert_eq!(status.rows.wallets as usize, model.held.len(), "no wallet more or less");
+        assert_eq!(
+            status.rows.wallets as usize,
+            model.balances.len(),
+            "no missing or extra wallets"
+        );
         assert_eq!(status.rows.users as usize, model.users.len() + ACCOUNTS as usize);
-        for (wallet, held) in &model.held {
+        for (wallet, held) in &model.balances {
             let looked_at = self.wallets.contains(wallet) || thoroughly || rng.below(20) == 0;
             if looked_at {
                 let view = client.wallet(*wallet).expect("a wallet");
@@ -468,7 +475,7 @@ impl Ledger {
         }
     }
 
-    /// Heights without gaps, each block on the one before.
+    /// Checks that heights are contiguous and that blocks link to their parents.
     fn check_blocks(&mut self, client: &Client) {
         let tip = client.status().expect("a status").height;
         let from = self.model.checked_to.max(tip.saturating_sub(900));
@@ -479,13 +486,13 @@ impl Ledger {
         for block in page.blocks.iter().zip(page.blocks.iter().skip(1)).step_by(7) {
             let (newer, older) = block;
             let header = client.block(newer.height).expect("a block").header;
-            assert_eq!(header.parents, vec![older.hash], "each on the one before");
+            assert_eq!(header.parents, vec![older.hash], "each block links to its parent");
             assert_eq!(header.hash(), newer.hash);
         }
         self.model.checked_to = tip;
     }
 
-    /// Headers and proofs from before the kill hold for the ledger as it is now.
+    /// Checks that headers and proofs from before the kill are consistent with the current ledger.
     fn check_proofs(&mut self, client: &Client) {
         let tip = client.status().expect("a status").height;
         for (height, hash) in &self.model.headers {
@@ -511,19 +518,19 @@ impl Ledger {
         self.model.proofs.drain(..keep(self.model.proofs.len()));
     }
 
-    /// Load from a few threads, and a kill in the middle of it.
+    /// Runs load from several threads and kills the node in the middle of it.
     fn load_and_kill(&mut self, node: Node, rng: &mut SeededRng) {
-        let over = AtomicBool::new(false);
+        let stop = AtomicBool::new(false);
         let alive_ms = if rng.below(4) == 0 { rng.below(25) } else { 25 + rng.below(350) };
         let seeds: Vec<u64> = (0..THREADS).map(|_| rng.next_u64()).collect();
-        let (mut sent, mut seen) = (Sent::default(), None);
+        let (mut sent, mut seen) = (Submissions::default(), None);
         std::thread::scope(|scope| {
-            let (ledger, over) = (&*self, &over);
+            let (ledger, stop) = (&*self, &stop);
             let loading: Vec<_> = seeds
                 .into_iter()
                 .map(|seed| {
                     let client = node.client();
-                    scope.spawn(move || ledger.send_until(&client, seed, over))
+                    scope.spawn(move || ledger.send_until(&client, seed, stop))
                 })
                 .collect();
             let client = node.client();
@@ -535,7 +542,7 @@ impl Ledger {
             }
             std::thread::sleep(Duration::from_millis(alive_ms / 2));
             node.kill();
-            over.store(true, Ordering::Relaxed);
+            stop.store(true, Ordering::Relaxed);
             for thread in loading {
                 let of_thread = thread.join().expect("a load thread");
                 sent.acknowledged.extend(of_thread.acknowledged);
@@ -579,7 +586,7 @@ fn crash(rounds: u64, seed: u64) {
             let name = format!("ledger-{round}");
             ledger = Ledger::new(dir.path().join(&name), &name);
         }
-        // Kills during the start, first starts included.
+        // Kill the node during start-up, including its very first start.
         for _ in 0..rng.below(3) {
             let mut child = spawn(&ledger.data);
             std::thread::sleep(Duration::from_micros(rng.below(60_000)));
@@ -593,14 +600,15 @@ fn crash(rounds: u64, seed: u64) {
         acknowledged += ledger.model.acknowledged.len();
         unknown += ledger.model.unknown.len();
         if last || (round + 1) % ROUNDS_PER_AUDIT == 0 {
-            // After the kill, and with everything unanswered settled.
+            // Restart and resolve the unanswered transactions, so that the model is exact for the
+            // audit.
             let node = Node::start(&ledger.data);
             ledger.check(&node.client(), &mut rng, last);
             node.kill();
             ledger.verify();
             println!(
-                "round {}: {acknowledged} acknowledged, {unknown} under way at a kill, \
-                 {early_kills} kills during a start, audit clean at {} transactions",
+                "round {}: {acknowledged} acknowledged, {unknown} in flight at a kill, \
+                    {early_kills} kills during start-up, audit clean at {} transactions",
                 round + 1,
                 ledger.model.recorded
             );
@@ -614,7 +622,7 @@ fn a_few_kills_lose_nothing_acknowledged() {
 }
 
 #[test]
-#[ignore = "minutes: run it with 'cargo xtask crash'"]
+#[ignore = "takes minutes: run it with 'cargo xtask crash'"]
 fn hundreds_of_kills_lose_nothing_acknowledged() {
     let rounds = number_from_env("KANJO_CRASH_ROUNDS", 200);
     crash(rounds, number_from_env("KANJO_CRASH_SEED", 1));

@@ -1,13 +1,14 @@
-//! All attacks of `kanjo drill attack`, small: nothing is gained, and honest payments go through.
+//! Runs every attack of `kanjo drill attack` at small scale: none succeeds, and all honest payments
+//! go through.
 #![allow(missing_docs)]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 mod common;
 
-use common::World;
+use common::Harness;
 use serde_json::Value;
 
-/// Honest payments beside each attack.
+/// Honest payments during each attack.
 const PAYMENTS: u64 = 200;
 const ATTACKS: [&str; 12] = [
     "forge",
@@ -25,8 +26,8 @@ const ATTACKS: [&str; 12] = [
 ];
 
 fn texts<'a>(attack: &'a Value, field: &str) -> Vec<&'a str> {
-    let met = attack["met"].as_array().expect("what it met").iter();
-    met.map(|one| one[field].as_str().expect("text")).collect()
+    let responses = attack["met"].as_array().expect("a list of responses").iter();
+    responses.map(|one| one[field].as_str().expect("text")).collect()
 }
 
 #[test]
@@ -34,12 +35,14 @@ fn every_attack_is_refused_and_honest_payments_go_through() {
     let temporary = tempfile::tempdir().expect("a directory");
     let report = temporary.path().join("reports/attack.md");
     let rate = PAYMENTS.to_string();
-    let mut command = World::new(temporary.path()).command(&["drill", "attack", "--seconds", "1"]);
+    let mut command =
+        Harness::new(temporary.path()).command(&["drill", "attack", "--seconds", "1"]);
     command.args(["--rate", &rate, "--sentinel"]).arg(common::sentinel());
     command.arg("--report").arg(&report);
     let output = command.output().expect("the program runs");
-    let said = String::from_utf8_lossy(&output.stdout);
-    let json: Value = serde_json::from_str(&said).unwrap_or_else(|_| panic!("not JSON: {said}"));
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let json: Value =
+        serde_json::from_str(&stdout).unwrap_or_else(|_| panic!("not JSON: {stdout}"));
 
     let attacks = json["attacks"].as_array().unwrap_or_else(|| panic!("{json:#}"));
     let names: Vec<&str> = attacks.iter().filter_map(|attack| attack["name"].as_str()).collect();
@@ -50,25 +53,31 @@ fn every_attack_is_refused_and_honest_payments_go_through() {
         assert_eq!(attack["honest"]["payments"], PAYMENTS, "{attack:#}");
         assert!(attack["sent"].as_u64().is_some_and(|sent| sent > 0), "{attack:#}");
     }
-    let met = |name: &str| {
+    let responses = |name: &str| {
         let attack = attacks.iter().find(|attack| attack["name"] == name).expect("it is there");
         texts(attack, "met")
     };
-    assert!(met("forge").contains(&"refused: bad_signature"), "{json:#}");
-    assert!(met("forge").contains(&"refused: invalid_keys"), "{json:#}");
-    assert!(met("replay").contains(&"refused: already_used"), "{json:#}");
-    assert!(met("replay").contains(&"refused: wrong_chain"), "{json:#}");
-    assert!(met("replay").contains(&"refused: expired"), "{json:#}");
-    assert!(met("reorder").contains(&"refused: bad_signature"), "{json:#}");
-    assert!(met("reorder").contains(&"recorded as failed: insufficient_funds"), "{json:#}");
-    assert!(met("reorder").contains(&"refused: already_used"), "{json:#}");
-    assert!(met("double-spend").contains(&"recorded as failed: insufficient_funds"), "{json:#}");
-    assert!(met("oversized").contains(&"HTTP 413 too_large"), "{json:#}");
-    assert!(met("equivocate").contains(&"refused: it signed another header there"), "{json:#}");
-    assert!(met("equivocate").contains(&"doubted: it has no vote any more"), "{json:#}");
+    assert!(responses("forge").contains(&"refused: bad_signature"), "{json:#}");
+    assert!(responses("forge").contains(&"refused: invalid_keys"), "{json:#}");
+    assert!(responses("replay").contains(&"refused: already_used"), "{json:#}");
+    assert!(responses("replay").contains(&"refused: wrong_chain"), "{json:#}");
+    assert!(responses("replay").contains(&"refused: expired"), "{json:#}");
+    assert!(responses("reorder").contains(&"refused: bad_signature"), "{json:#}");
+    assert!(responses("reorder").contains(&"recorded as failed: insufficient_funds"), "{json:#}");
+    assert!(responses("reorder").contains(&"refused: already_used"), "{json:#}");
+    assert!(
+        responses("double-spend").contains(&"recorded as failed: insufficient_funds"),
+        "{json:#}"
+    );
+    assert!(responses("oversized").contains(&"HTTP 413 too_large"), "{json:#}");
+    assert!(
+        responses("equivocate").contains(&"refused: already signed another header at this height"),
+        "{json:#}"
+    );
+    assert!(responses("equivocate").contains(&"quarantined: the member lost its vote"), "{json:#}");
     assert_eq!((&json["verified"], &json["ok"]), (&Value::Bool(true), &Value::Bool(true)));
     assert!(output.status.success(), "{json:#}");
 
     let text = std::fs::read_to_string(&report).expect("the report");
-    assert!(text.contains("What was not tried"), "{text}");
+    assert!(text.contains("## Not tested"), "{text}");
 }

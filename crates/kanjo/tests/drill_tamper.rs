@@ -1,4 +1,5 @@
-//! `kanjo drill tamper`, small: nothing is missed, and every kind of file and outcome is met.
+//! Runs `kanjo drill tamper` at small scale: no change goes undetected, and every kind of file and
+//! outcome is covered.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "tests fail by panicking")]
 
@@ -24,21 +25,25 @@ fn no_change_of_files_blocks_or_proofs_goes_unnoticed() {
         .stdin(Stdio::null())
         .output()
         .expect("it runs");
-    let said = String::from_utf8_lossy(&output.stdout);
-    let json: Value = serde_json::from_str(&said).unwrap_or_else(|error| {
-        panic!("{error}: {said}{}", String::from_utf8_lossy(&output.stderr))
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let json: Value = serde_json::from_str(&stdout).unwrap_or_else(|error| {
+        panic!("{error}: {stdout}{}", String::from_utf8_lossy(&output.stderr))
     });
-    assert_eq!((&json["ok"], &json["missed"]), (&true.into(), &Value::Array(Vec::new())), "{said}");
-    assert!(output.status.success(), "{said}");
+    assert_eq!(
+        (&json["ok"], &json["missed"]),
+        (&true.into(), &Value::Array(Vec::new())),
+        "{stdout}"
+    );
+    assert!(output.status.success(), "{stdout}");
 
     let data = items(&json["data"]);
     let files: BTreeSet<&str> = data.iter().filter_map(|field| field["file"].as_str()).collect();
     for file in [
         "genesis.json",
         "vote.key",
-        "log, a full file",
-        "log, the last file",
-        "log, tables beside a full file",
+        "log, sealed segment",
+        "log, active segment",
+        "log, segment sidecar",
         "checkpoints",
         "index",
     ] {
@@ -59,7 +64,7 @@ fn no_change_of_files_blocks_or_proofs_goes_unnoticed() {
     let parts = items(&json["forger"]["parts"]);
     assert_eq!(sum(parts, "found"), sum(parts, "flips"));
 
-    // Files alone don't tell that they are an older copy; whoever kept a proof does.
+    // The files alone cannot reveal a rollback to an older copy, but a retained proof can.
     let older = items(&json["older_copies"]);
     assert!(older.iter().any(|older| older["verify"].is_null() && older["start"].is_null()));
     assert!(older.iter().all(|older| older["kept_proof"].is_string()), "{older:?}");
@@ -71,6 +76,6 @@ fn no_change_of_files_blocks_or_proofs_goes_unnoticed() {
     assert!(forged.iter().all(|forged| forged["refused"].is_string()), "{forged:?}");
 
     let written = std::fs::read_to_string(&report).expect("a report");
-    assert!(written.contains("None went unnoticed"), "{written}");
-    assert!(!written.contains("copy-"), "no temporary directory is named");
+    assert!(written.contains("None went undetected"), "{written}");
+    assert!(!written.contains("copy-"), "the report must not name a temporary directory");
 }

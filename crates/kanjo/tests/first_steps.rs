@@ -1,5 +1,5 @@
-//! What a newcomer does, with the real binary: the demo, and every command that `kanjo dev`
-//! suggests.
+//! End-to-end tests of a new user's first steps with the real binary: the demo, and every command
+//! that `kanjo dev` suggests.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "tests fail by panicking")]
 
@@ -10,7 +10,7 @@ use std::process::{Child, ChildStdout, Command, Output, Stdio};
 
 const KANJO: &str = env!("CARGO_BIN_EXE_kanjo");
 
-/// A node that is stopped with the test.
+/// A node process that is killed on drop.
 struct Node(Child, BufReader<ChildStdout>);
 
 impl Drop for Node {
@@ -46,8 +46,8 @@ fn lines_until(node: &mut Node, last: &str) -> Vec<String> {
 
 fn stop(mut node: Node) {
     let id = node.0.id().to_string();
-    let told = Command::new("kill").args(["-TERM", &id]).status().expect("kill runs");
-    assert!(told.success());
+    let signalled = Command::new("kill").args(["-TERM", &id]).status().expect("kill runs");
+    assert!(signalled.success());
     assert!(node.0.wait().expect("ends").success(), "SIGTERM ends it cleanly");
 }
 
@@ -68,12 +68,12 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn every_suggested_command_works_word_by_word() {
+fn every_suggested_command_works_verbatim() {
     let directory = tempfile::tempdir().expect("temp dir");
     let at = directory.path();
     let dev = ["dev", "--data", "ledger", "--listen", "127.0.0.1:0"];
     let mut node = start(at, &dev);
-    let lines = lines_until(&mut node, "Ctrl-C stops it");
+    let lines = lines_until(&mut node, "Ctrl-C stops the node");
     let mut commands: Vec<String> =
         lines.into_iter().filter(|line| line.starts_with(KANJO)).collect();
     let verify = commands.pop().expect("suggestions");
@@ -86,18 +86,18 @@ fn every_suggested_command_works_word_by_word() {
     };
     let answers: Vec<String> = commands.iter().map(|command| shell(command)).collect();
     assert!(answers.iter().any(|text| text.contains("12.500000")), "the payment is shown");
-    assert!(answers.last().expect("answers").contains("Proven from the genesis"));
+    assert!(answers.last().expect("answers").contains("Verified against the genesis"));
     stop(node);
-    assert!(shell(&verify).contains("Everything is as the genesis says"));
+    assert!(shell(&verify).contains("Verified from genesis: no errors"));
 
     let mut node = start(at, &dev);
-    let lines = lines_until(&mut node, "Ctrl-C stops it");
-    assert!(lines.iter().any(|line| line.contains("continued at height 3")), "{lines:?}");
+    let lines = lines_until(&mut node, "Ctrl-C stops the node");
+    assert!(lines.iter().any(|line| line.contains("resumed at height 3")), "{lines:?}");
     stop(node);
 }
 
 #[test]
-fn the_demo_ends_by_itself_and_prints_one_object() {
+fn the_demo_exits_and_prints_one_json_object() {
     let directory = tempfile::tempdir().expect("temp dir");
     let output = run(directory.path(), &["demo", "--payments", "5000", "--users", "50", "--json"]);
     assert!(output.status.success(), "{}", text(&output.stderr));
@@ -114,7 +114,7 @@ fn the_demo_ends_by_itself_and_prints_one_object() {
 }
 
 #[test]
-fn the_experiment_adds_up() {
+fn the_emoney_benchmark_conserves_money() {
     let directory = tempfile::tempdir().expect("temp dir");
     for extra in [&["--file", "payments"][..], &["--file", "payments"], &["--batch", "700"]] {
         let mut args =
@@ -130,7 +130,7 @@ fn the_experiment_adds_up() {
 }
 
 #[test]
-fn a_shared_user_pays_with_enough_signatures_only() {
+fn a_multisig_user_pays_only_with_enough_signatures() {
     let directory = tempfile::tempdir().expect("temp dir");
     let at = directory.path();
     let mut node = start(at, &["dev", "--data", "ledger", "--listen", "127.0.0.1:0", "--json"]);
@@ -177,7 +177,7 @@ fn a_shared_user_pays_with_enough_signatures_only() {
 }
 
 #[test]
-fn a_changed_proof_is_refused_offline() {
+fn a_tampered_proof_is_rejected_offline() {
     let directory = tempfile::tempdir().expect("temp dir");
     let at = directory.path();
     let mut node = start(at, &["dev", "--data", "ledger", "--listen", "127.0.0.1:0", "--json"]);
@@ -197,13 +197,13 @@ fn a_changed_proof_is_refused_offline() {
     std::fs::write(at.join("proof.json"), changed).expect("written");
     let output = run(at, &check);
     assert_eq!(output.status.code(), Some(1));
-    assert!(text(&output.stderr).contains("does not hold"), "{}", text(&output.stderr));
+    assert!(text(&output.stderr).contains("The proof is invalid"), "{}", text(&output.stderr));
     let missing = ["proof", "check", "proof.json", "--genesis", "nowhere.json"];
     assert_eq!(run(at, &missing).status.code(), Some(1));
 }
 
 #[test]
-fn netting_shows_the_figures_of_the_patent_and_settles_them_hidden() {
+fn the_netting_demo_matches_the_patent_example() {
     let directory = tempfile::tempdir().expect("temporary directory");
     let json = |args: &[&str]| -> Value {
         let done = run(directory.path(), args);
@@ -219,7 +219,7 @@ fn netting_shows_the_figures_of_the_patent_and_settles_them_hidden() {
 }
 
 #[test]
-fn two_terminals_sign_what_a_file_says_once() {
+fn imported_obligations_are_signed_by_both_terminals_once() {
     let directory = tempfile::tempdir().expect("temporary directory");
     let done = |args: &[&str]| {
         let done = run(directory.path(), &[&["terminal"], args].concat());
@@ -246,7 +246,11 @@ fn two_terminals_sign_what_a_file_says_once() {
     std::fs::write(&file, "to,amount,reference\nbotan,700,tea\nbotan,300,cups\n").expect("written");
     done(&["import", "--data", "asa", "p.csv"]);
     let again = run(directory.path(), &["terminal", "import", "--data", "asa", "p.csv"]);
-    assert!(text(&again.stderr).contains("was instructed before"), "{}", text(&again.stderr));
+    assert!(
+        text(&again.stderr).contains("was already used for this bank"),
+        "{}",
+        text(&again.stderr)
+    );
     let signed = || done(&["export", "--data", "botan"]).matches(",true").count() == 2;
     let waited = std::time::Instant::now();
     while !signed() {

@@ -1,22 +1,22 @@
-//! SQL with the real binary: served by `kanjo dev` and `kanjo node`, asked by `kanjo sql` and by
-//! psql, which `cargo xtask unit` installs.
+//! End-to-end SQL tests with the real binary: served by `kanjo dev` and `kanjo node`, and queried
+//! with `kanjo sql` and psql (which `cargo xtask unit` installs).
 
 #![cfg(feature = "sql")]
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "tests panic")]
 
 mod common;
 
-use common::{Running, World, program};
+use common::{Harness, RunningProcess, program};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-/// A ledger of one node with SQL, and where it is.
+/// A running single-node ledger with its API and SQL addresses.
 struct Ledger {
-    world: World,
-    node: Running,
+    harness: Harness,
+    node: RunningProcess,
     api: String,
     url: String,
 }
@@ -28,27 +28,27 @@ impl Ledger {
         command.args(["--json", "dev", "--listen", "127.0.0.1:0", "--sql"]);
         command.arg(format!("127.0.0.1:{}", kanjo_testing::free_port()));
         command.arg("--data").arg(&data);
-        let node = Running::start(command);
-        let mut world = World::new(dir);
-        world.home = data.join("home");
-        let text = |name: &str| node.told[name].as_str().expect("text").to_owned();
+        let node = RunningProcess::start(command);
+        let mut harness = Harness::new(dir);
+        harness.home = data.join("home");
+        let text = |name: &str| node.announcement[name].as_str().expect("text").to_owned();
         let (api, url) = (text("api"), text("sql"));
-        Self { world, node, api, url }
+        Self { harness, node, api, url }
     }
 
-    /// Two more wallets, and payments to them.
+    /// Creates two more wallets and pays into them.
     fn pay(&self) {
         for name in ["alice", "bob"] {
-            self.ask(&["key", "new", name, "--no-passphrase"]);
-            self.ask(&["user", "create", name, "--key", name, "--with-wallet"]);
+            self.cli(&["key", "new", name, "--no-passphrase"]);
+            self.cli(&["user", "create", name, "--key", name, "--with-wallet"]);
         }
         for (to, amount) in [("alice", "12.50"), ("bob", "0.25"), ("alice", "1")] {
-            self.ask(&["pay", "operator", to, amount, "--token", "VSM"]);
+            self.cli(&["pay", "operator", to, amount, "--token", "VSM"]);
         }
     }
 
-    fn ask(&self, args: &[&str]) -> Value {
-        self.world.ask_at(&self.api, args)
+    fn cli(&self, args: &[&str]) -> Value {
+        self.harness.cli_at(&self.api, args)
     }
 
     fn sql(&self, args: &[&str]) -> Output {
@@ -61,7 +61,7 @@ impl Ledger {
         command.stdin(Stdio::null()).output().expect("psql is installed: cargo xtask unit")
     }
 
-    fn told_by_psql(&self, statement: &str) -> String {
+    fn psql_query(&self, statement: &str) -> String {
         let output = self.psql(&["-A", "-t", "-c", statement]);
         assert!(output.status.success(), "{statement}: {}", text(&output.stderr));
         text(&output.stdout).trim().to_owned()
@@ -73,7 +73,7 @@ fn sql(url: &str, args: &[&str], input: &str) -> Output {
     command.args(["sql", "--url", url]).args(args).stdin(Stdio::piped());
     let command = command.stdout(Stdio::piped()).stderr(Stdio::piped()).env("NO_COLOR", "1");
     let mut child = command.spawn().expect("it starts");
-    // It may have ended, after an error, before it has read everything.
+    // After an error the client may exit without reading all of its input.
     let _ = child.stdin.take().expect("piped").write_all(input.as_bytes());
     child.wait_with_output().expect("it ends")
 }
@@ -82,7 +82,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-fn done(output: &Output) -> String {
+fn success_stdout(output: &Output) -> String {
     assert!(output.status.success(), "{}{}", text(&output.stdout), text(&output.stderr));
     text(&output.stdout)
 }
@@ -92,15 +92,15 @@ const BY_TOKEN: &str = "SELECT t.symbol, count(*) AS payments, sum(p.amount) AS 
     WHERE p.kind = 'transfer' AND p.result = 'ok' GROUP BY t.symbol ORDER BY t.symbol";
 
 #[test]
-fn kanjo_sql_answers_in_every_form() {
+fn kanjo_sql_prints_every_output_format() {
     let dir = tempfile::tempdir().expect("temp dir");
     let ledger = Ledger::dev(dir.path());
     ledger.pay();
 
-    let csv = done(&ledger.sql(&["--csv", "-c", BY_TOKEN]));
+    let csv = success_stdout(&ledger.sql(&["--csv", "-c", BY_TOKEN]));
     assert_eq!(csv, "symbol,payments,total\nVSM,3,13750000\n");
 
-    let json = done(&ledger.sql(&["--json", "-c", BY_TOKEN]));
+    let json = success_stdout(&ledger.sql(&["--json", "-c", BY_TOKEN]));
     let json: Value = serde_json::from_str(&json).expect("JSON");
     let columns = json!([
         { "name": "symbol", "type": "text" },
@@ -111,54 +111,54 @@ fn kanjo_sql_answers_in_every_form() {
     assert_eq!(json["rows"], json!([{ "symbol": "VSM", "payments": 3, "total": "13750000" }]));
     assert_eq!(json["count"], 1);
 
-    let aligned = done(&ledger.sql(&["-c", BY_TOKEN]));
+    let aligned = success_stdout(&ledger.sql(&["-c", BY_TOKEN]));
     let expected = " symbol | payments |  total\n--------+----------+----------\n \
                     VSM    |        3 | 13750000\n(1 row)\n";
     assert_eq!(aligned, expected);
-    let expanded = done(&ledger.sql(&["-c", "\\x on", "-c", BY_TOKEN]));
+    let expanded = success_stdout(&ledger.sql(&["-c", "\\x on", "-c", BY_TOKEN]));
     assert!(expanded.contains("\nsymbol   | VSM\npayments | 3\n"), "{expanded}");
 
-    // Each payment is in the balance that it made.
+    // The balances reflect every payment.
     let balances = "SELECT amount FROM balances WHERE symbol = 'VSM' ORDER BY amount; SELECT 1";
-    let csv = done(&ledger.sql(&["--csv", "-c", balances]));
+    let csv = success_stdout(&ledger.sql(&["--csv", "-c", balances]));
     assert_eq!(csv.lines().take(3).collect::<Vec<_>>(), ["amount", "0.25", "13.5"], "{csv}");
     assert!(csv.ends_with("1\n"), "{csv}");
 
-    let tables = done(&ledger.sql(&["-c", "\\dt"]));
+    let tables = success_stdout(&ledger.sql(&["-c", "\\dt"]));
     for table in ["wallets", "wallet_states", "tokens", "transactions", "blocks"] {
         assert!(tables.lines().any(|line| line.trim().starts_with(table)), "{table}: {tables}");
     }
-    let wallets = done(&ledger.sql(&["--csv", "-c", "\\d wallets"]));
+    let wallets = success_stdout(&ledger.sql(&["--csv", "-c", "\\d wallets"]));
     assert!(wallets.starts_with("column,type,null\nid,text,not null\nowner,text,"), "{wallets}");
 
     let script = "-- balances;\nSELECT 'a;\nb' AS x;\n\\timing off\nSELECT 2 AS y; SELECT 3\nAS z";
     let output = sql(&ledger.url, &["--csv"], script);
-    assert_eq!(done(&output), "x\n\"a;\nb\"\ny\n2\nz\n3\n");
+    assert_eq!(success_stdout(&output), "x\n\"a;\nb\"\ny\n2\nz\n3\n");
     ledger.node.terminate();
 }
 
 #[test]
-fn errors_have_a_code_a_place_a_hint_and_an_exit_code() {
+fn errors_have_a_code_a_position_a_hint_and_an_exit_code() {
     let dir = tempfile::tempdir().expect("temp dir");
     let ledger = Ledger::dev(dir.path());
 
     let wrong =
         ledger.sql(&["-c", "SELECT 1;\nSELECT *\nFORM wallets", "-c", "SELECT 'not reached'"]);
     assert_eq!(wrong.status.code(), Some(1));
-    assert!(text(&wrong.stdout).contains("(1 row)"), "what came before is done");
+    assert!(text(&wrong.stdout).contains("(1 row)"), "earlier statements have run");
     assert!(!text(&wrong.stdout).contains("not reached"));
-    let said = text(&wrong.stderr);
-    let lines: Vec<&str> = said.lines().collect();
-    assert!(lines[0].starts_with("ERROR 42601: syntax error"), "{said}");
-    assert!(lines[1].starts_with("LINE 2: FORM wallets"), "{said}");
+    let stderr = text(&wrong.stderr);
+    let lines: Vec<&str> = stderr.lines().collect();
+    assert!(lines[0].starts_with("ERROR 42601: syntax error"), "{stderr}");
+    assert!(lines[1].starts_with("LINE 2: FORM wallets"), "{stderr}");
     let mark = lines[2].find('^').expect("a mark");
-    assert!(lines[1][mark..].starts_with("wallets"), "{said}");
+    assert!(lines[1][mark..].starts_with("wallets"), "{stderr}");
 
     let unknown = ledger.sql(&["-c", "SELECT balanc FROM wallet_states"]);
     assert_eq!(unknown.status.code(), Some(1));
-    let said = text(&unknown.stderr);
-    assert!(said.starts_with("ERROR 42703: ") && said.contains("HINT: "), "{said}");
-    assert!(said.contains("balance"), "the hint names what there is: {said}");
+    let stderr = text(&unknown.stderr);
+    assert!(stderr.starts_with("ERROR 42703: ") && stderr.contains("HINT: "), "{stderr}");
+    assert!(stderr.contains("balance"), "the hint names an existing column: {stderr}");
 
     let unknown = ledger.sql(&["--json", "-c", "SELECT 1 FROM nowhere"]);
     assert_eq!(unknown.status.code(), Some(1));
@@ -174,107 +174,112 @@ fn errors_have_a_code_a_place_a_hint_and_an_exit_code() {
     let nobody = format!("postgresql://127.0.0.1:{}/kanjo", kanjo_testing::free_port());
     let nobody = sql(&nobody, &["-c", "SELECT 1"], "");
     assert_eq!(nobody.status.code(), Some(1));
-    let said = text(&nobody.stderr);
-    assert!(said.contains("nobody listens at") && said.contains("next: "), "{said}");
+    let stderr = text(&nobody.stderr);
+    assert!(stderr.contains("nothing is listening at") && stderr.contains("next: "), "{stderr}");
 
     let address = ledger.api.trim_start_matches("http://");
     let other = sql(address, &["-c", "SELECT 1"], "");
     assert_eq!(other.status.code(), Some(1));
-    assert!(text(&other.stderr).contains("does not speak SQL"), "{}", text(&other.stderr));
+    assert!(
+        text(&other.stderr).contains("does not speak the PostgreSQL protocol"),
+        "{}",
+        text(&other.stderr)
+    );
     ledger.node.terminate();
 }
 
 #[test]
-fn psql_browses_and_asks_and_a_restart_keeps_all() {
+fn psql_queries_give_the_same_results_after_a_restart() {
     let dir = tempfile::tempdir().expect("temp dir");
     let ledger = Ledger::dev(dir.path());
     ledger.pay();
 
-    let tables = done(&ledger.psql(&["-c", "\\dt"]));
+    let tables = success_stdout(&ledger.psql(&["-c", "\\dt"]));
     for table in ["wallets", "wallet_states", "balances", "transfers", "certificates"] {
         assert!(tables.contains(table), "{table}: {tables}");
     }
-    let wallets = done(&ledger.psql(&["-c", "\\d wallets"]));
+    let wallets = success_stdout(&ledger.psql(&["-c", "\\d wallets"]));
     for column in ["id", "owner", "number", "record_hash", "previous"] {
         assert!(wallets.contains(column), "{column}: {wallets}");
     }
-    assert_eq!(ledger.told_by_psql(BY_TOKEN), "VSM|3|13750000");
-    let alice = ledger.ask(&["wallet", "show", "alice"]);
+    assert_eq!(ledger.psql_query(BY_TOKEN), "VSM|3|13750000");
+    let alice = ledger.cli(&["wallet", "show", "alice"]);
     let alice = common::find(&alice, "id").and_then(Value::as_str).expect("an id").to_owned();
     let received = format!(
         "SELECT w.owner = u.id, count(*), sum(p.amount) FROM transfers p \
          JOIN wallets w ON w.id = p.to_wallet JOIN users u ON u.id = w.owner \
          WHERE w.id = '{alice}' GROUP BY 1"
     );
-    assert_eq!(ledger.told_by_psql(&received), "t|2|13500000");
+    assert_eq!(ledger.psql_query(&received), "t|2|13500000");
     let supply = "SELECT sum(balance) = (SELECT issued - redeemed FROM tokens WHERE id = 1) \
                   FROM wallet_states WHERE token = 1";
-    assert_eq!(ledger.told_by_psql(supply), "t");
+    assert_eq!(ledger.psql_query(supply), "t");
     let all = "SELECT count(*), max(height), min(record_hash) FROM wallet_states";
-    let before = ledger.told_by_psql(all);
+    let before = ledger.psql_query(all);
     ledger.node.terminate();
 
-    // The same directory as a node, at another address.
+    // Restart on the same directory with `kanjo node`, at another address.
     let mut command = Command::new(program());
     command.args(["--json", "node", "--listen", "127.0.0.1:0", "--stop-with-stdin"]);
     command.args(["--sql", "127.0.0.1:0", "--data"]).arg(dir.path().join("ledger"));
-    let node = Running::start(command);
-    let text = |name: &str| node.told[name].as_str().expect("text").to_owned();
+    let node = RunningProcess::start(command);
+    let text = |name: &str| node.announcement[name].as_str().expect("text").to_owned();
     let (api, url) = (text("api"), text("sql"));
-    let again = Ledger { world: World::new(dir.path()), node, api, url };
-    assert_eq!(again.told_by_psql(all), before);
-    assert_eq!(again.told_by_psql(BY_TOKEN), "VSM|3|13750000");
+    let again = Ledger { harness: Harness::new(dir.path()), node, api, url };
+    assert_eq!(again.psql_query(all), before);
+    assert_eq!(again.psql_query(BY_TOKEN), "VSM|3|13750000");
     again.node.stop();
 }
 
 #[test]
-fn sql_is_for_this_machine_unless_told_otherwise_and_can_be_left_out() {
+fn sql_is_loopback_only_by_default_and_can_be_disabled() {
     let dir = tempfile::tempdir().expect("temp dir");
     let mut command = Command::new(program());
     command.args(["dev", "--sql", "0.0.0.0:0", "--data"]).arg(dir.path().join("ledger"));
     let output = command.stdin(Stdio::null()).output().expect("it runs");
     assert_eq!(output.status.code(), Some(2));
-    let said = text(&output.stderr);
-    assert!(said.contains("no password") && said.contains("--sql-allow-remote"), "{said}");
-    assert!(!dir.path().join("ledger").exists(), "nothing was made");
+    let stderr = text(&output.stderr);
+    assert!(stderr.contains("no password") && stderr.contains("--sql-allow-remote"), "{stderr}");
+    assert!(!dir.path().join("ledger").exists(), "nothing was created");
 
     let mut command = Command::new(program());
     command.args(["--json", "dev", "--listen", "127.0.0.1:0", "--no-sql", "--data"]);
     command.arg(dir.path().join("ledger"));
-    let node = Running::start(command);
-    assert_eq!(node.told["sql"], Value::Null);
+    let node = RunningProcess::start(command);
+    assert_eq!(node.announcement["sql"], Value::Null);
     node.terminate();
 }
 
 #[test]
-fn every_node_of_a_cluster_answers_in_sql() {
+fn every_node_of_a_cluster_serves_sql() {
     let dir = tempfile::tempdir().expect("temp dir");
-    let mut world = World::new(dir.path());
-    let dev = world.dev(&["--no-gateway", "--sql"]);
-    world.ask(0, &["key", "new", "alice", "--no-passphrase"]);
-    world.ask(0, &["user", "create", "alice", "--key", "alice", "--with-wallet"]);
-    world.pay(1, "2.5");
-    let nodes = dev.told["nodes"].as_array().expect("nodes");
+    let mut harness = Harness::new(dir.path());
+    let dev = harness.dev(&["--no-gateway", "--sql"]);
+    harness.cli(0, &["key", "new", "alice", "--no-passphrase"]);
+    harness.cli(0, &["user", "create", "alice", "--key", "alice", "--with-wallet"]);
+    harness.pay(1, "2.5");
+    let nodes = dev.announcement["nodes"].as_array().expect("nodes");
     for node in nodes {
         let url = node["sql"].as_str().expect("an address");
-        // Nodes see a block as final one after the other.
-        common::wait("the payment is there", || {
+        // Nodes learn of finality at slightly different times.
+        common::wait("the payment is visible", || {
             let output = sql(url, &["--csv", "-c", BY_TOKEN], "");
-            done(&output) == "symbol,payments,total\nVSM,1,2500000\n"
+            success_stdout(&output) == "symbol,payments,total\nVSM,1,2500000\n"
         });
         let members = "SELECT count(*) > 1 FROM certificates WHERE height = 1";
-        let votes = done(&sql(url, &["--csv", "-c", members], ""));
+        let votes = success_stdout(&sql(url, &["--csv", "-c", members], ""));
         assert!(votes.ends_with("t\n"), "{votes}");
     }
     dev.stop();
 }
 
 #[test]
-fn an_interrupt_cancels_the_statement_that_runs() {
+fn an_interrupt_cancels_the_running_statement() {
     let dir = tempfile::tempdir().expect("temp dir");
     let ledger = Ledger::dev(dir.path());
     let long = "SELECT max(x) FROM generate_series(1, 900000000000) a(x)";
-    // When the second statement runs is not told. Until then Ctrl-C ends the program.
+    // There is no signal that the second statement has started, and an earlier Ctrl-C exits the
+    // client, so retry with longer pauses.
     let canceled = [300, 1_000, 5_000].into_iter().any(|pause_ms| {
         let mut command = Command::new(program());
         command.args(["sql", "--csv", "--url", &ledger.url, "-c", "SELECT 1", "-c", long]);
@@ -289,6 +294,6 @@ fn an_interrupt_cancels_the_statement_that_runs() {
         output.status.code() == Some(1) && text(&output.stderr).contains("ERROR 57014")
     });
     assert!(canceled);
-    assert_eq!(done(&ledger.sql(&["--csv", "-c", "SELECT 2 AS n"])), "n\n2\n");
+    assert_eq!(success_stdout(&ledger.sql(&["--csv", "-c", "SELECT 2 AS n"])), "n\n2\n");
     ledger.node.terminate();
 }

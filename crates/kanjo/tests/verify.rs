@@ -1,12 +1,12 @@
-//! `kanjo sql --verify` against an honest node, and against one that lies: a proxy on the way that
-//! changes what the node answers.
+//! Tests `kanjo sql --verify` against an honest node and a malicious one, simulated by a proxy that
+//! tampers with result rows.
 
 #![cfg(feature = "sql")]
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "tests panic")]
 
 mod common;
 
-use common::{Running, program};
+use common::{RunningProcess, program};
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -15,9 +15,9 @@ use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 
 struct Ledger {
-    node: Running,
+    node: RunningProcess,
     genesis: PathBuf,
-    /// Address of SQL.
+    /// Host and port of the SQL server.
     address: String,
 }
 
@@ -31,19 +31,19 @@ impl Ledger {
         let mut command = Command::new(program());
         command.args(["--json", "dev", "--listen", "127.0.0.1:0", "--sql", "127.0.0.1:0"]);
         command.arg("--data").arg(&data);
-        let node = Running::start(command);
-        let url = node.told["sql"].as_str().expect("an address").to_owned();
+        let node = RunningProcess::start(command);
+        let url = node.announcement["sql"].as_str().expect("an address").to_owned();
         let address = url.trim_start_matches("postgresql://").trim_end_matches("/kanjo");
         let address = address.to_owned();
         let ledger = Self { node, genesis: data.join("genesis.json"), address };
-        let made = ledger.ask(&ledger.address, &["-c", ROWS]);
+        let made = ledger.run_sql(&ledger.address, &["-c", ROWS]);
         assert!(made.status.success(), "{}", text(&made.stderr));
         ledger
     }
 
-    fn ask(&self, address: &str, args: &[&str]) -> Output {
+    fn run_sql(&self, address: &str, args: &[&str]) -> Output {
         let mut command = Command::new(program());
-        // The liar reads along, and is asked for no encryption.
+        // Disable TLS so that the proxy can read and modify the traffic.
         let url = format!("postgresql://operator@{address}/kanjo?sslmode=disable");
         let command = command.args(["sql", "--url", &url]).args(args).env("NO_COLOR", "1");
         command.stdin(Stdio::null()).output().expect("it runs")
@@ -51,7 +51,7 @@ impl Ledger {
 
     fn verify(&self, address: &str, args: &[&str]) -> Output {
         let genesis = self.genesis.to_str().expect("text");
-        self.ask(address, &[&["--verify", "--genesis", genesis], args].concat())
+        self.run_sql(address, &[&["--verify", "--genesis", genesis], args].concat())
     }
 }
 
@@ -60,10 +60,10 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn results_are_proven_or_said_to_be_only_computed() {
+fn results_are_reported_as_proven_or_unproven() {
     let dir = tempfile::tempdir().expect("temp dir");
     let ledger = Ledger::start(dir.path());
-    let asked = |sql: &str| {
+    let verified_output = |sql: &str| {
         let output = ledger.verify(&ledger.address, &["-c", sql]);
         assert!(output.status.success(), "{sql}: {}{}", text(&output.stdout), text(&output.stderr));
         text(&output.stdout)
@@ -80,20 +80,23 @@ fn results_are_proven_or_said_to_be_only_computed() {
         ("SELECT symbol, amount FROM balances", " row"),
         ("SELECT symbol, decimals, issued FROM tokens WHERE id = 1", "(1 row)"),
     ] {
-        let said = asked(sql);
-        assert!(said.contains(rows) && said.contains("✓ proven at height "), "{sql}: {said}");
+        let printed = verified_output(sql);
+        assert!(
+            printed.contains(rows) && printed.contains("✓ proven at height "),
+            "{sql}: {printed}"
+        );
     }
     for (sql, why) in [
         ("SELECT count(*) FROM blocks", "rows of blocks are not proven"),
-        ("SELECT id, now() FROM invoices", "now depends on more than rows"),
+        ("SELECT id, now() FROM invoices", "now does not depend on rows alone"),
         ("SELECT balance FROM wallet_states WHERE height >= 0", "height and position"),
-        ("SELECT symbol FROM tokens FOR SYSTEM_TIME AS OF 0", "not as they were"),
-        ("UPDATE invoices SET payer = 'carol' WHERE id = 3", "only queries are proven"),
+        ("SELECT symbol FROM tokens FOR SYSTEM_TIME AS OF 0", "not historical ones"),
+        ("UPDATE invoices SET payer = 'carol' WHERE id = 3", "only queries can be proven"),
     ] {
         let output = ledger.verify(&ledger.address, &["-c", sql]);
-        let said = text(&output.stdout);
+        let printed = text(&output.stdout);
         assert!(output.status.success(), "{sql}: {}", text(&output.stderr));
-        assert!(said.contains("not proven") && said.contains(why), "{sql}: {said}");
+        assert!(printed.contains("not proven") && printed.contains(why), "{sql}: {printed}");
     }
     let output = ledger.verify(&ledger.address, &["--json", "-c", "SELECT id FROM invoices"]);
     let json: Value = serde_json::from_str(&text(&output.stdout)).expect("JSON");
@@ -101,11 +104,11 @@ fn results_are_proven_or_said_to_be_only_computed() {
     ledger.node.terminate();
 }
 
-/// What a liar does with a row of an answer: leaves it as it is, changes it, or keeps it back.
-type Lie = fn(Vec<u8>) -> Option<Vec<u8>>;
+/// A way to tamper with a result row: returns it unchanged or modified, or drops it.
+type Tamper = fn(Vec<u8>) -> Option<Vec<u8>>;
 
-/// A node that lies: everything comes from the honest one, but for some rows of answers.
-fn liar(honest: &str, lie: Lie) -> String {
+/// Starts a proxy for the honest node that applies `tamper` to result rows. Returns its address.
+fn tampering_proxy(honest: &str, tamper: Tamper) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("an address").to_string();
     let honest: Arc<str> = honest.into();
@@ -120,15 +123,20 @@ fn liar(honest: &str, lie: Lie) -> String {
                 let _ = to_node.shutdown(Shutdown::Write);
             });
             std::thread::spawn(move || {
-                let _ = answer(node, client, lie);
+                let _ = relay_responses(node, client, tamper);
             });
         }
     });
     address
 }
 
-/// Messages of the protocol: a letter, the length of the rest, the rest.
-fn answer(mut node: TcpStream, mut client: TcpStream, lie: Lie) -> std::io::Result<()> {
+/// Relays the node's messages to the client. Each has a type byte, a length that includes itself,
+/// and a payload.
+fn relay_responses(
+    mut node: TcpStream,
+    mut client: TcpStream,
+    tamper: Tamper,
+) -> std::io::Result<()> {
     loop {
         let mut head = [0; 5];
         if node.read_exact(&mut head).is_err() {
@@ -137,48 +145,50 @@ fn answer(mut node: TcpStream, mut client: TcpStream, lie: Lie) -> std::io::Resu
         let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]) as usize;
         let mut rest = vec![0; length - 4];
         node.read_exact(&mut rest)?;
-        // Proofs are left alone: whoever changes them is found out at once.
+        // Leave proofs (the long rows) alone: tampering with them would be detected trivially.
         let is_row = head[0] == b'D' && length < 1_000;
-        let told = if is_row { lie(rest) } else { Some(rest) };
-        if let Some(told) = told {
+        let payload = if is_row { tamper(rest) } else { Some(rest) };
+        if let Some(payload) = payload {
             client.write_all(&head)?;
-            client.write_all(&told)?;
+            client.write_all(&payload)?;
         }
     }
 }
 
-fn has(row: &[u8], word: &[u8]) -> Option<usize> {
+fn find_bytes(row: &[u8], word: &[u8]) -> Option<usize> {
     row.windows(word.len()).position(|part| part == word)
 }
 
 #[test]
-fn a_changed_value_and_a_row_left_out_are_noticed() {
+fn changed_and_omitted_rows_are_detected() {
     let dir = tempfile::tempdir().expect("temp dir");
     let ledger = Ledger::start(dir.path());
-    let changes: Lie = |mut row| {
-        if let Some(at) = has(&row, b"bobby") {
+    let changes: Tamper = |mut row| {
+        if let Some(at) = find_bytes(&row, b"bobby") {
             row[at..at + 5].copy_from_slice(b"carol");
         }
         Some(row)
     };
-    let leaves_out: Lie = |row| if has(&row, b"bobby").is_some() { None } else { Some(row) };
+    let leaves_out: Tamper =
+        |row| if find_bytes(&row, b"bobby").is_some() { None } else { Some(row) };
     let sql = "SELECT * FROM invoices WHERE id BETWEEN 1 AND 3";
-    for (lie, missed) in
-        [(changes, "(2, carol, 3.00) is not true"), (leaves_out, "(2, bobby, 3.00) is missing")]
-    {
-        let address = liar(&ledger.address, lie);
-        // Who does not look believes it.
-        let believed = ledger.ask(&address, &["-c", sql]);
-        assert!(believed.status.success() && !text(&believed.stdout).contains("bobby"));
-        let noticed = ledger.verify(&address, &["-c", sql, "-c", "SELECT 'not reached'"]);
-        let said = text(&noticed.stderr);
-        assert_eq!(noticed.status.code(), Some(1), "{said}");
+    for (tamper, missed) in [
+        (changes, "(2, carol, 3.00) is not in the proven result"),
+        (leaves_out, "(2, bobby, 3.00) is missing"),
+    ] {
+        let address = tampering_proxy(&ledger.address, tamper);
+        // Without `--verify` the client accepts the tampered result.
+        let unverified = ledger.run_sql(&address, &["-c", sql]);
+        assert!(unverified.status.success() && !text(&unverified.stdout).contains("bobby"));
+        let verified = ledger.verify(&address, &["-c", sql, "-c", "SELECT 'not reached'"]);
+        let printed = text(&verified.stderr);
+        assert_eq!(verified.status.code(), Some(1), "{printed}");
         assert!(
-            said.contains("is not what the proven rows give") && said.contains(missed),
-            "{said}"
+            printed.contains("does not match the proven rows") && printed.contains(missed),
+            "{printed}"
         );
-        assert!(text(&noticed.stdout).is_empty(), "{}", text(&noticed.stdout));
-        // What it does not lie about is still proven.
+        assert!(text(&verified.stdout).is_empty(), "{}", text(&verified.stdout));
+        // Results that were not tampered with are still proven.
         let true_part = ledger.verify(&address, &["-c", "SELECT * FROM invoices WHERE id = 1"]);
         assert!(text(&true_part.stdout).contains("✓ proven"), "{}", text(&true_part.stderr));
     }
@@ -186,7 +196,7 @@ fn a_changed_value_and_a_row_left_out_are_noticed() {
 }
 
 #[test]
-fn another_genesis_is_noticed() {
+fn a_different_genesis_is_detected() {
     let dir = tempfile::tempdir().expect("temp dir");
     let ledger = Ledger::start(dir.path());
     let mut genesis: Value =
@@ -196,8 +206,8 @@ fn another_genesis_is_noticed() {
     std::fs::write(&other, genesis.to_string()).expect("written");
     let other = other.to_str().expect("text");
     let args = ["--verify", "--genesis", other, "-c", "SELECT * FROM invoices"];
-    let noticed = ledger.ask(&ledger.address, &args);
-    assert_eq!(noticed.status.code(), Some(1));
-    assert!(text(&noticed.stderr).contains("does not hold"), "{}", text(&noticed.stderr));
+    let verified = ledger.run_sql(&ledger.address, &args);
+    assert_eq!(verified.status.code(), Some(1));
+    assert!(text(&verified.stderr).contains("the proof is invalid"), "{}", text(&verified.stderr));
     ledger.node.terminate();
 }

@@ -1,4 +1,4 @@
-//! Key files: where private keys live, encrypted unless asked otherwise.
+//! Key files, which store private keys encrypted under a passphrase or, on request, in plain form.
 //!
 //! ```text
 //! { "version": 1, "name": "alice", "kind": "ed25519", "public": "ed25519:9f…",
@@ -6,13 +6,14 @@
 //!       "kdf":  { "name": "argon2id", "memory_kib": 65536, "passes": 3, "lanes": 1, "salt": "…" },
 //!       "aead": "xchacha20poly1305", "nonce": "…", "ciphertext": "…" } } }
 //! ```
-//! or `"secret": { "plain": "…" }`. The secret is the 32-byte seed of the key. The kind and the
-//! public key are authenticated with it, so a file whose public half was exchanged does not open.
+//! An unencrypted file has `"secret": { "plain": "…" }`. The secret is the key's 32-byte seed. The
+//! kind and the public key are the AEAD's associated data, so a file whose public key was replaced
+//! fails to decrypt.
 //!
 //! # Invariants
-//! - Files are created with mode 0600 in a directory of mode 0700, and never overwritten.
-//! - Seeds, passphrases and derived keys are wiped from memory when dropped and never printed.
-//! - Parameters read from a file are bounded, so that a crafted file can't exhaust memory.
+//! - Files are created with mode 0600 in a directory with mode 0700, and are never overwritten.
+//! - Seeds, passphrases and derived keys are zeroized on drop and never printed.
+//! - KDF parameters read from a file are bounded, so that a crafted file cannot exhaust memory.
 
 mod seal;
 mod store;
@@ -21,51 +22,52 @@ pub use store::KeyStore;
 
 use kanjo_types::PublicKey;
 use kanjo_types::signature::{KeyKind, SecretKey};
-use seal::Sealed;
+use seal::EncryptedSeed;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-/// The only version of key files.
+/// The only supported version of the key file format.
 pub const KEY_FILE_VERSION: u8 = 1;
 
-/// Something about a key file went wrong.
+/// An error from creating, reading or unlocking a key file.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    /// The name can't be a file name.
+    /// The name is not a valid key name.
     #[error(
-        "'{0}' can't be a key's name: use 1 to 64 of a-z, A-Z, 0-9, '-', '_' and '.', no '.' first"
+        "invalid key name '{0}': use 1 to 64 characters from a-z, A-Z, 0-9, '-', '_' and \
+            '.', not starting with '.' or '-'"
     )]
     Name(String),
-    /// A key of this name exists.
-    #[error("there is a key '{0}' already; keys are never overwritten, choose another name")]
+    /// A key with this name already exists.
+    #[error("the key '{0}' already exists and will not be overwritten; choose another name")]
     Exists(String),
-    /// No key of this name.
+    /// There is no key with this name.
     #[error("there is no key '{name}' in {directory}")]
     Unknown {
-        /// Which name.
+        /// The requested name.
         name: String,
-        /// Where it was looked for.
+        /// The directory that was searched.
         directory: PathBuf,
     },
-    /// The file can't be read as a key file.
+    /// The file is not a valid key file.
     #[error("{path} is not a key file: {problem}")]
     Damaged {
-        /// Which file.
+        /// Path of the file.
         path: PathBuf,
-        /// What is wrong.
+        /// Description of the problem.
         problem: String,
     },
     /// The file is encrypted and no passphrase was given.
     #[error("the key '{0}' is encrypted; its passphrase is needed")]
     PassphraseNeeded(String),
-    /// The passphrase is wrong, or the file was changed: the two can't be told apart.
-    #[error("the key '{0}' does not open: the passphrase is wrong, or the file was changed")]
+    /// The passphrase is wrong or the file was modified. The two cases are indistinguishable.
+    #[error("cannot unlock the key '{0}': the passphrase is wrong, or the file was modified")]
     WrongPassphrase(String),
-    /// An empty passphrase protects nothing.
+    /// The passphrase is empty.
     #[error("the passphrase is empty")]
     EmptyPassphrase,
-    /// The system gave no random bytes.
+    /// The system's random number generator failed.
     #[error("the system's source of randomness failed: {0}")]
     NoRandomness(String),
     /// The key could not be derived from the passphrase.
@@ -74,19 +76,19 @@ pub enum KeyError {
     /// Reading or writing failed.
     #[error("{path}: {error}")]
     Io {
-        /// Which file or directory.
+        /// Path of the file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         error: std::io::Error,
     },
 }
 
-/// A passphrase; wiped when dropped, never printed.
+/// A passphrase. It is zeroized on drop and never printed.
 #[derive(Clone, Zeroize, ZeroizeOnDrop)]
 pub struct Passphrase(String);
 
 impl Passphrase {
-    /// A passphrase.
+    /// Wraps a non-empty passphrase.
     ///
     /// # Errors
     /// [`KeyError::EmptyPassphrase`].
@@ -101,33 +103,33 @@ impl std::fmt::Debug for Passphrase {
     }
 }
 
-/// How much work a passphrase guess costs (argon2id).
+/// Argon2id parameters, which set the cost of each passphrase guess.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Cost {
-    /// Memory, KiB.
+pub struct KdfCost {
+    /// Memory cost, in KiB.
     pub memory_kib: u32,
-    /// Passes over it.
+    /// Number of passes over the memory.
     pub passes: u32,
-    /// Lanes.
+    /// Degree of parallelism.
     pub lanes: u32,
 }
 
-impl Default for Cost {
+impl Default for KdfCost {
     fn default() -> Self {
         Self { memory_kib: 65_536, passes: 3, lanes: 1 }
     }
 }
 
-/// How a new key is kept.
+/// The way in which a new key is stored.
 #[derive(Debug, Clone, Copy)]
 pub enum Protection<'a> {
     /// Encrypted under a passphrase.
-    Passphrase(&'a Passphrase, Cost),
-    /// As it is: whoever reads the file owns the key.
+    Passphrase(&'a Passphrase, KdfCost),
+    /// Unencrypted: anyone who can read the file can use the key.
     Plain,
 }
 
-/// A key as it is kept on disk.
+/// A key in its on-disk form.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyFile {
@@ -141,7 +143,7 @@ pub struct KeyFile {
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 enum Secret {
-    Encrypted(Sealed),
+    Encrypted(EncryptedSeed),
     Plain(PlainSeed),
 }
 
@@ -159,17 +161,18 @@ impl std::fmt::Debug for Secret {
 struct PlainSeed(#[serde(with = "hex::serde")] [u8; 32]);
 
 impl KeyFile {
-    /// Draws a new key.
+    /// Generates a random key.
     ///
     /// # Errors
-    /// [`KeyError`] for a bad name, no randomness, or a failed derivation.
+    /// [`KeyError`] if the name is invalid, or if the random number generator or the key derivation
+    /// fails.
     pub fn generate(
         name: &str,
         kind: KeyKind,
         protection: Protection<'_>,
     ) -> Result<Self, KeyError> {
-        // A random seed is no ECDSA key with probability 2^-32 at most; three in a row do not
-        // happen.
+        // A random seed is an invalid ECDSA key with probability at most 2^-32, so three attempts
+        // are enough.
         let mut seed = Zeroizing::new([0u8; 32]);
         for _ in 0..3 {
             getrandom::fill(seed.as_mut_slice())
@@ -178,13 +181,13 @@ impl KeyFile {
                 return Self::from_seed(name, kind, &seed, protection);
             }
         }
-        Err(KeyError::NoRandomness("it gave no usable key three times in a row".to_owned()))
+        Err(KeyError::NoRandomness("it produced an invalid key three times in a row".to_owned()))
     }
 
-    /// Keeps the key of a given seed.
+    /// Creates a key file from a given seed.
     ///
     /// # Errors
-    /// [`KeyError`] for a bad name, a seed that is no key, or a failed derivation.
+    /// [`KeyError`] if the name or seed is invalid, or if the key derivation fails.
     pub fn from_seed(
         name: &str,
         kind: KeyKind,
@@ -201,41 +204,41 @@ impl KeyFile {
                 seed,
                 passphrase.0.as_bytes(),
                 cost,
-                &authenticated(kind, &public),
+                &associated_data(kind, &public),
             )?),
         };
         Ok(Self { version: KEY_FILE_VERSION, name: name.to_owned(), kind, public, secret })
     }
 
-    /// Its name.
+    /// Returns the key's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its kind.
+    /// Returns the key's signature algorithm.
     #[must_use]
     pub fn kind(&self) -> KeyKind {
         self.kind
     }
 
-    /// Its public half.
+    /// Returns the public key.
     #[must_use]
     pub fn public(&self) -> PublicKey {
         self.public
     }
 
-    /// Does it need a passphrase?
+    /// Returns whether unlocking needs a passphrase.
     #[must_use]
     pub fn is_encrypted(&self) -> bool {
         matches!(self.secret, Secret::Encrypted(_))
     }
 
-    /// The secret key.
+    /// Returns the secret key, decrypting it if necessary.
     ///
     /// # Errors
-    /// [`KeyError::PassphraseNeeded`], or [`KeyError::WrongPassphrase`] when it or the file is
-    /// wrong.
+    /// [`KeyError::PassphraseNeeded`], or [`KeyError::WrongPassphrase`] if the passphrase is wrong
+    /// or the file was modified.
     pub fn unlock(&self, passphrase: Option<&Passphrase>) -> Result<SecretKey, KeyError> {
         let wrong = || KeyError::WrongPassphrase(self.name.clone());
         let seed = match &self.secret {
@@ -243,8 +246,8 @@ impl KeyFile {
             Secret::Encrypted(sealed) => {
                 let passphrase =
                     passphrase.ok_or_else(|| KeyError::PassphraseNeeded(self.name.clone()))?;
-                let authenticated = authenticated(self.kind, &self.public);
-                seal::open(sealed, passphrase.0.as_bytes(), &authenticated)?.ok_or_else(wrong)?
+                let associated_data = associated_data(self.kind, &self.public);
+                seal::open(sealed, passphrase.0.as_bytes(), &associated_data)?.ok_or_else(wrong)?
             }
         };
         let key = SecretKey::from_seed(self.kind, *seed).map_err(|_| wrong())?;
@@ -252,25 +255,25 @@ impl KeyFile {
     }
 }
 
-/// What is authenticated together with the secret.
-fn authenticated(kind: KeyKind, public: &PublicKey) -> Vec<u8> {
+/// Returns the AEAD associated data for a key file.
+fn associated_data(kind: KeyKind, public: &PublicKey) -> Vec<u8> {
     format!("kanjo/key-file/{KEY_FILE_VERSION}/{kind:?}/{public}").into_bytes()
 }
 
-/// Names become file names.
+/// Validates a key name, which becomes a file name.
 fn check_name(name: &str) -> Result<(), KeyError> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
-    let fine = (1..=64).contains(&name.len())
+    let is_valid = (1..=64).contains(&name.len())
         && !name.starts_with(['.', '-'])
         && name.bytes().all(allowed);
-    if fine { Ok(()) } else { Err(KeyError::Name(name.chars().take(80).collect())) }
+    if is_valid { Ok(()) } else { Err(KeyError::Name(name.chars().take(80).collect())) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const CHEAP: Cost = Cost { memory_kib: 64, passes: 1, lanes: 1 };
+    const CHEAP: KdfCost = KdfCost { memory_kib: 64, passes: 1, lanes: 1 };
 
     fn passphrase(text: &str) -> Passphrase {
         Passphrase::new(text.to_owned()).expect("not empty")
@@ -293,14 +296,14 @@ mod tests {
     }
 
     #[test]
-    fn every_change_of_the_file_is_noticed() {
+    fn tampering_with_the_file_is_detected() {
         let secret = passphrase("p");
         let protection = Protection::Passphrase(&secret, CHEAP);
         let file = KeyFile::generate("alice", KeyKind::Ed25519, protection).expect("drawn");
         let other = KeyFile::generate("eve", KeyKind::Ed25519, Protection::Plain).expect("drawn");
         let mut exchanged = file.clone();
         exchanged.public = other.public;
-        assert!(exchanged.unlock(Some(&secret)).is_err(), "public half exchanged");
+        assert!(exchanged.unlock(Some(&secret)).is_err(), "public key replaced");
         let json = serde_json::to_value(&file).expect("json");
         let paths = ["/nonce", "/ciphertext", "/kdf/salt"];
         for path in paths {
@@ -315,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_can_not_ask_for_all_the_memory() {
+    fn excessive_kdf_memory_is_rejected() {
         let secret = passphrase("p");
         let protection = Protection::Passphrase(&secret, CHEAP);
         let file = KeyFile::generate("alice", KeyKind::Ed25519, protection).expect("drawn");

@@ -1,25 +1,25 @@
-//! Encryption of a seed under a passphrase: argon2id, then XChaCha20-Poly1305.
+//! Passphrase encryption of a seed: Argon2id key derivation, then XChaCha20-Poly1305.
 
-use super::{Cost, KeyError};
+use super::{KdfCost, KeyError};
 use argon2::{Algorithm, Argon2, Params, Version};
 use chacha20poly1305::aead::{Aead, Payload};
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-/// Most memory a file may ask for: 1 GiB.
+/// Maximum KDF memory that a file may request: 1 GiB.
 const MEMORY_KIB_MAX: u32 = 1 << 20;
-/// Most passes a file may ask for.
+/// Maximum number of KDF passes that a file may request.
 const PASSES_MAX: u32 = 64;
-/// Most lanes a file may ask for.
+/// Maximum number of KDF lanes that a file may request.
 const LANES_MAX: u32 = 16;
 
-/// An encrypted seed with everything needed to open it but the passphrase.
+/// An encrypted seed with its KDF parameters and nonce.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Sealed {
+pub(super) struct EncryptedSeed {
     kdf: Kdf,
-    aead: Aeads,
+    aead: AeadAlgorithm,
     #[serde(with = "hex::serde")]
     nonce: [u8; 24],
     #[serde(with = "hex::serde")]
@@ -27,13 +27,13 @@ pub(super) struct Sealed {
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
-enum Aeads {
+enum AeadAlgorithm {
     #[serde(rename = "xchacha20poly1305")]
     XChaCha20Poly1305,
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
-enum Kdfs {
+enum KdfAlgorithm {
     #[serde(rename = "argon2id")]
     Argon2id,
 }
@@ -41,7 +41,7 @@ enum Kdfs {
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Kdf {
-    name: Kdfs,
+    name: KdfAlgorithm,
     memory_kib: u32,
     passes: u32,
     lanes: u32,
@@ -53,13 +53,13 @@ impl Kdf {
     fn derive(&self, passphrase: &[u8]) -> Result<Zeroizing<[u8; 32]>, KeyError> {
         if self.memory_kib > MEMORY_KIB_MAX || self.passes > PASSES_MAX || self.lanes > LANES_MAX {
             return Err(KeyError::Derivation(format!(
-                "the file asks for {} KiB, {} passes, {} lanes; at most {MEMORY_KIB_MAX} KiB, \
-                 {PASSES_MAX} passes and {LANES_MAX} lanes are done",
+                "the file requests {} KiB, {} passes and {} lanes; the limits are \
+                    {MEMORY_KIB_MAX} KiB, {PASSES_MAX} passes and {LANES_MAX} lanes",
                 self.memory_kib, self.passes, self.lanes
             )));
         }
         let failed = |error: argon2::Error| KeyError::Derivation(error.to_string());
-        let Kdfs::Argon2id = self.name;
+        let KdfAlgorithm::Argon2id = self.name;
         let params =
             Params::new(self.memory_kib, self.passes, self.lanes, Some(32)).map_err(failed)?;
         let mut key = Zeroizing::new([0u8; 32]);
@@ -79,31 +79,32 @@ fn random<const N: usize>() -> Result<[u8; N], KeyError> {
 pub(super) fn seal(
     seed: &Zeroizing<[u8; 32]>,
     passphrase: &[u8],
-    cost: Cost,
-    authenticated: &[u8],
-) -> Result<Sealed, KeyError> {
-    let Cost { memory_kib, passes, lanes } = cost;
-    let kdf = Kdf { name: Kdfs::Argon2id, memory_kib, passes, lanes, salt: random()? };
+    cost: KdfCost,
+    associated_data: &[u8],
+) -> Result<EncryptedSeed, KeyError> {
+    let KdfCost { memory_kib, passes, lanes } = cost;
+    let kdf = Kdf { name: KdfAlgorithm::Argon2id, memory_kib, passes, lanes, salt: random()? };
     let nonce = random::<24>()?;
     let key = kdf.derive(passphrase)?;
-    let payload = Payload { msg: seed.as_slice(), aad: authenticated };
+    let payload = Payload { msg: seed.as_slice(), aad: associated_data };
     let ciphertext = XChaCha20Poly1305::new((&*key).into())
         .encrypt((&nonce).into(), payload)
         .ok()
         .and_then(|bytes| <[u8; 48]>::try_from(bytes).ok())
         .ok_or_else(|| KeyError::Derivation("encryption failed".to_owned()))?;
-    Ok(Sealed { kdf, aead: Aeads::XChaCha20Poly1305, nonce, ciphertext })
+    Ok(EncryptedSeed { kdf, aead: AeadAlgorithm::XChaCha20Poly1305, nonce, ciphertext })
 }
 
-/// `None` when the passphrase or the bytes are wrong.
+/// Decrypts a seed. Returns `None` if authentication fails: the passphrase is wrong or the data was
+/// modified.
 pub(super) fn open(
-    sealed: &Sealed,
+    sealed: &EncryptedSeed,
     passphrase: &[u8],
-    authenticated: &[u8],
+    associated_data: &[u8],
 ) -> Result<Option<Zeroizing<[u8; 32]>>, KeyError> {
     let key = sealed.kdf.derive(passphrase)?;
-    let Aeads::XChaCha20Poly1305 = sealed.aead;
-    let payload = Payload { msg: &sealed.ciphertext, aad: authenticated };
+    let AeadAlgorithm::XChaCha20Poly1305 = sealed.aead;
+    let payload = Payload { msg: &sealed.ciphertext, aad: associated_data };
     let opened = XChaCha20Poly1305::new((&*key).into())
         .decrypt((&sealed.nonce).into(), payload)
         .ok()

@@ -7,41 +7,41 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// Most bytes of a key file.
+/// Maximum size of a key file, in bytes.
 const FILE_BYTES_MAX: u64 = 16 << 10;
 
-/// Key files in one directory, one file for each key: `NAME.json`.
+/// A directory with one `NAME.json` file per key.
 #[derive(Debug, Clone)]
 pub struct KeyStore {
     directory: PathBuf,
 }
 
 impl KeyStore {
-    /// The keys in `directory`, which is created with the first key.
+    /// Returns the store in `directory`, which is created when the first key is saved.
     #[must_use]
     pub fn new(directory: impl Into<PathBuf>) -> Self {
         Self { directory: directory.into() }
     }
 
-    /// Where the keys are.
+    /// Returns the store's directory.
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// Where the key `name` is.
+    /// Returns the path of the key `name`.
     ///
     /// # Errors
-    /// [`KeyError::Name`].
+    /// [`KeyError::Name`] if the name is invalid.
     pub fn path(&self, name: &str) -> Result<PathBuf, KeyError> {
         check_name(name)?;
         Ok(self.directory.join(format!("{name}.json")))
     }
 
-    /// Writes a new key file and syncs it to disk.
+    /// Writes and fsyncs a new key file, and returns its path.
     ///
     /// # Errors
-    /// [`KeyError::Exists`] when there is one of this name, or [`KeyError::Io`].
+    /// [`KeyError::Exists`] if a key with this name exists, or [`KeyError::Io`].
     pub fn save(&self, key: &KeyFile) -> Result<PathBuf, KeyError> {
         let path = self.path(key.name())?;
         create_private_dir(&self.directory).map_err(io(&self.directory))?;
@@ -78,7 +78,7 @@ impl KeyStore {
         }
     }
 
-    /// Reads a key file wherever it is.
+    /// Reads the key file at `path`, which need not be in a store.
     ///
     /// # Errors
     /// [`KeyError::Damaged`] or [`KeyError::Io`].
@@ -92,17 +92,17 @@ impl KeyStore {
             serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         if key.version != KEY_FILE_VERSION {
             return Err(damaged(format!(
-                "version {}; this software knows version {KEY_FILE_VERSION}",
+                "unsupported version {}; this software supports version {KEY_FILE_VERSION}",
                 key.version
             )));
         }
         Ok(key)
     }
 
-    /// All keys by name. Files that are no key files are left out.
+    /// Returns all keys, sorted by name. Files that are not valid key files are skipped.
     ///
     /// # Errors
-    /// [`KeyError::Io`]; a directory that is not there holds no keys.
+    /// [`KeyError::Io`]. A missing directory counts as empty.
     pub fn list(&self) -> Result<Vec<KeyFile>, KeyError> {
         let entries = match fs::read_dir(&self.directory) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -121,7 +121,7 @@ impl KeyStore {
         Ok(keys)
     }
 
-    /// The key with this public half, if it is here.
+    /// Returns the key file with this public key, if there is one.
     ///
     /// # Errors
     /// [`KeyError::Io`].

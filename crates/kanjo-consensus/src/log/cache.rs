@@ -1,29 +1,30 @@
-//! The newest entries, in memory: those that are not on disk yet, and as many before them as fit.
+//! In-memory cache of the log's tail: all entries that are not yet durable, plus as many earlier
+//! ones as fit.
 
 use crate::entry::Entry;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// Bytes of entries that are kept although they are on disk.
+/// Cache size in bytes above which durable entries are evicted.
 const CACHE_BYTES_MAX: usize = 32 << 20;
-/// As many entries, because small ones take memory, too.
+/// Limit on the number of entries, since small entries have overhead too.
 const CACHE_ENTRIES_MAX: usize = 16_384;
 
-/// Entries that wait to be applied are many when they take this part of the cache: the rest is for
-/// those that come before any of them is.
-const MANY_OF: usize = 4;
+/// The unapplied backlog counts as large once it fills 1/N of the cache. The rest is headroom for
+/// entries that arrive before any of the backlog is applied.
+const BACKLOG_DIVISOR: usize = 4;
 
 pub(super) struct Cache {
     entries: VecDeque<Entry>,
     /// Index of the first entry.
     first: u64,
     bytes: usize,
-    /// Index below which entries are on disk.
+    /// Entries below this index are durable.
     synced: u64,
 }
 
 impl Cache {
-    /// Empty; the next entry is at `next`, those below are on disk.
+    /// Creates an empty cache whose next entry is at `next`. All earlier entries are durable.
     pub(super) fn new(next: u64) -> Self {
         Self { entries: VecDeque::new(), first: next, bytes: 0, synced: next }
     }
@@ -33,17 +34,19 @@ impl Cache {
         self.entries.get(at)
     }
 
-    /// Are these so many that some would soon have to be read from the disk, or have to already?
-    pub(super) fn are_many(&self, indexes: Range<u64>) -> bool {
+    /// Returns whether some of these entries have been evicted, or are at risk of eviction because
+    /// of their total size or number.
+    pub(super) fn is_large_backlog(&self, indexes: Range<u64>) -> bool {
         let mut bytes = 0;
         indexes.enumerate().any(|(count, index)| {
             let Some(entry) = self.get(index) else { return true };
             bytes += entry.stored().len();
-            bytes > CACHE_BYTES_MAX / MANY_OF || count >= CACHE_ENTRIES_MAX / MANY_OF
+            bytes > CACHE_BYTES_MAX / BACKLOG_DIVISOR
+                || count >= CACHE_ENTRIES_MAX / BACKLOG_DIVISOR
         })
     }
 
-    /// Takes the entry after the last one.
+    /// Appends the next entry.
     pub(super) fn push(&mut self, entry: Entry) {
         if self.entries.is_empty() {
             self.first = entry.index();
@@ -61,12 +64,12 @@ impl Cache {
         self.synced = self.synced.min(next);
     }
 
-    /// Entries below `synced` are on disk now; drops what is too much.
+    /// Marks the entries below `synced` as durable and evicts down to the limits.
     pub(super) fn synced(&mut self, synced: u64) {
         self.synced = synced;
-        let too_much =
+        let over_limit =
             |cache: &Self| cache.bytes > CACHE_BYTES_MAX || cache.entries.len() > CACHE_ENTRIES_MAX;
-        while too_much(self) && self.entries.front().is_some_and(|e| e.index() < self.synced) {
+        while over_limit(self) && self.entries.front().is_some_and(|e| e.index() < self.synced) {
             let dropped = self.entries.pop_front();
             self.bytes -= dropped.map_or(0, |entry| entry.stored().len());
             self.first += 1;

@@ -1,17 +1,17 @@
-//! The engine's log in the block log: entry at index i is the block at height i.
+//! Raft log storage on top of the block log: the entry at index i is the block at height i.
 //!
 //! ```text
-//!  append ─▶ sentinel signs (leader) ─▶ cache: readable at once ─▶ writer ─▶ one write, one sync
-//!                                         │                                        │
-//!  replication, committed entries ◀───────┴── or from disk, when older             ▼
-//!                                                                 engine: "it is on disk"
+//!  append ─▶ sentinel signs (leader) ─▶ cache (readable at once) ─▶ writer ─▶ write + fsync
+//!                                         │                                       │
+//!  replication, apply ◀───────────────────┴── older entries come from disk        ▼
+//!                                                                   flush callback to Raft
 //! ```
 //! # Invariants
-//! - Writes happen in the order in which they were asked for, votes for leaders among them.
-//! - An entry leaves the cache only after it is on disk.
-//! - The engine hears that an entry or a vote is kept only after it is synced.
-//! - An entry has a signature before anybody can read it.
-//! - Entries that wait for the disk take at most [`WAITING_BYTES_MAX`]; then the engine waits.
+//! - Writes, including election votes, are performed in submission order.
+//! - An entry is evicted from the cache only after it is durable.
+//! - An entry or vote is acknowledged to Raft only after fsync.
+//! - An entry is signed before it becomes readable.
+//! - Entries queued for writing total at most [`UNFLUSHED_BYTES_MAX`]; beyond that, appends block.
 
 mod cache;
 #[cfg(test)]
@@ -20,9 +20,9 @@ mod voters;
 mod writer;
 
 pub(crate) use voters::VoterHistory;
-pub use writer::Writing;
+pub use writer::WriteMode;
 
-use crate::boundary::{Notary, ProposalRequest};
+use crate::boundary::{ProposalRequest, ProposalSigner};
 use crate::bytes::Input;
 use crate::entry::{ENTRY_BYTES_MAX, Entry};
 use crate::types::{EntryId, LeaderVote, Types};
@@ -45,55 +45,56 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use writer::{Backend, Group, Writer};
 
-/// Bytes of entries that may wait for the disk.
-pub const WAITING_BYTES_MAX: usize = 64 << 20;
-/// Bytes of entries that are read for one message to a follower.
+/// Maximum total size of the entries queued for writing.
+pub const UNFLUSHED_BYTES_MAX: usize = 64 << 20;
+/// Maximum total size of the entries read for one replication request.
 const READ_BYTES_MAX: usize = 4 << 20;
 
-const _: () = assert!(ENTRY_BYTES_MAX <= WAITING_BYTES_MAX, "every entry can be written");
+const _: () =
+    assert!(ENTRY_BYTES_MAX <= UNFLUSHED_BYTES_MAX, "every entry must fit in the write queue");
 
-/// What the engine keeps on disk.
+/// Raft's persistent storage.
 pub struct LogParts {
-    /// The entries; the first height is 0. A reader of it sees what is on disk, committed or not.
+    /// The entries, starting at height 0. Its readers see all durable entries, committed or not.
     pub log: BlockLog,
-    /// Where the small records are: `leader.slot`, the vote for a leader, and `voters.slot`, the
-    /// newest changes of the engine's voters.
+    /// The directory of `leader.slot` (the election vote) and `voters.slot` (recent membership
+    /// changes).
     pub dir: PathBuf,
-    /// Of both.
+    /// The disk that holds both the log and `dir`.
     pub disk: Arc<dyn Disk>,
 }
 
-/// What the log and its readers share.
+/// State shared by the log and its readers.
 struct Shared {
     disk: kanjo_store::log::LogReader,
     state: Mutex<State>,
-    /// Entries wait because the disk is full.
-    is_full: AtomicBool,
-    writing: Writing,
+    /// Whether appends are blocked by a full disk.
+    is_disk_full: AtomicBool,
+    write_mode: WriteMode,
 }
 
 struct State {
     cache: Cache,
-    /// The index after the last entry, on disk or not.
+    /// The index after the last entry, durable or not.
     next: u64,
     last: Option<EntryId>,
     vote: Option<LeaderVote>,
     committed: Option<EntryId>,
-    /// The index after the last entry that the node has taken.
+    /// The index after the last entry that the node has applied.
     applied_to: u64,
 }
 
-/// Reads entries, also those that are not on disk yet; cheap to clone.
+/// A cheaply cloneable reader of the log, including entries that are not yet durable.
 #[derive(Clone)]
 pub struct LogReader {
     shared: Arc<Shared>,
 }
 
 impl LogReader {
-    /// The entry at this index; `None` above the end.
+    /// Returns the entry at `index`, or `None` beyond the end of the log.
     ///
     /// # Errors
-    /// The disk's, or that what it holds is no entry.
+    /// Fails on an I/O error or if the stored entry is malformed.
     pub fn entry(&self, index: u64) -> io::Result<Option<Entry>> {
         {
             let state = self.shared.state.lock();
@@ -110,31 +111,32 @@ impl LogReader {
         Entry::decode(index, bytes.into()).map(Some).map_err(io::Error::other)
     }
 
-    /// Do entries wait because the disk is full?
+    /// Returns whether appends are blocked by a full disk.
     #[must_use]
-    pub fn is_full(&self) -> bool {
-        self.shared.is_full.load(Ordering::Acquire)
+    pub fn is_disk_full(&self) -> bool {
+        self.shared.is_disk_full.load(Ordering::Acquire)
     }
 
-    /// The index after the last entry, on disk or not.
+    /// Returns the index after the last entry, durable or not.
     #[must_use]
     pub fn next_index(&self) -> u64 {
         self.shared.state.lock().next
     }
 
-    /// The node has taken the entry at this index, and all before it.
-    pub(crate) fn note_applied(&self, index: u64) {
+    /// Records that the node has applied all entries up to and including `index`.
+    pub(crate) fn mark_applied(&self, index: u64) {
         self.shared.state.lock().applied_to = index.saturating_add(1);
     }
 
-    /// Do so many committed entries wait for the node that more would push them out of memory?
-    pub(crate) fn is_far_ahead(&self) -> bool {
+    /// Returns whether so many committed entries are unapplied that further appends would evict
+    /// them from the cache.
+    pub(crate) fn has_apply_backlog(&self) -> bool {
         let state = self.shared.state.lock();
         let end = state.committed.map_or(0, |id| id.index.saturating_add(1));
-        state.cache.are_many(state.applied_to..end)
+        state.cache.is_large_backlog(state.applied_to..end)
     }
 
-    /// Entries from `start`, below `end`, of at most `bytes_max`; but one at least, if it is there.
+    /// Reads entries in `start..end` totalling at most `bytes_max`, but at least one if it exists.
     fn entries(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let (mut entries, mut bytes) = (Vec::new(), 0usize);
         for index in start.max(self.shared.disk.first_height())..end {
@@ -145,7 +147,7 @@ impl LogReader {
                 break;
             }
             entries.push(entry);
-            // One more like it would be read in vain.
+            // Avoid reading another entry if one of the same size would not fit.
             if bytes.saturating_add(size) > bytes_max {
                 break;
             }
@@ -153,9 +155,10 @@ impl LogReader {
         Ok(entries)
     }
 
-    /// When the entry at `start` is committed and no longer in memory: the index after the last
-    /// committed one. Below it nothing is ever cut off, whatever the engine does meanwhile.
-    fn end_of_old(&self, start: u64) -> Option<u64> {
+    /// Returns the index after the last committed entry, if the entry at `start` is committed and
+    /// not cached. Raft never truncates below that index, so the range is safe to read
+    /// concurrently.
+    fn uncached_committed_end(&self, start: u64) -> Option<u64> {
         let state = self.shared.state.lock();
         let end = state.committed?.index.saturating_add(1);
         (start < end && state.cache.get(start).is_none()).then_some(end)
@@ -186,15 +189,18 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let (Writing::Thread, Some(old)) = (self.shared.writing, self.end_of_old(start)) else {
+        let (WriteMode::Thread, Some(old)) =
+            (self.shared.write_mode, self.uncached_committed_end(start))
+        else {
             return self.entries(start, end, READ_BYTES_MAX);
         };
-        // For a member that was away. On the engine's thread new blocks would wait for the disk.
+        // Catch-up read for a lagging replica. On the Raft thread, this disk I/O would delay new
+        // blocks.
         let reader = self.clone();
         spawn_blocking(move || reader.entries(start, end.min(old), READ_BYTES_MAX)).await?
     }
 
-    // One by one, so that a long way to catch up is never in memory whole.
+    // Streams entries one at a time, so that a long catch-up is never held in memory at once.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -212,70 +218,71 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
     }
 }
 
-/// The engine's log; see the [module](self).
+/// The Raft log store; see the [module](self).
 pub(crate) struct Log<R: AsyncRuntime> {
     id: u16,
     reader: LogReader,
     writer: Writer<R>,
-    waiting: Arc<Semaphore>,
-    notary: Arc<dyn Notary>,
+    write_budget: Arc<Semaphore>,
+    signer: Arc<dyn ProposalSigner>,
 }
 
 impl<R: AsyncRuntime> Log<R> {
-    /// Opens the log, and begins it with the genesis entry if it is empty.
+    /// Opens the log and writes the genesis entry if the log is empty.
     ///
     /// # Errors
-    /// The disk's; or the log does not begin with this entry.
+    /// Fails on an I/O error or if the log starts with a different genesis entry.
     pub(crate) fn open(
         id: u16,
         parts: LogParts,
         genesis: Option<&Entry>,
-        notary: Arc<dyn Notary>,
-        writing: Writing,
+        signer: Arc<dyn ProposalSigner>,
+        write_mode: WriteMode,
     ) -> io::Result<(Self, VoterHistory)> {
         let LogParts { log, dir, disk: files } = parts;
         let disk = log.reader();
         let open = |name| SlotFile::open(files.clone(), &dir.join(name)).map_err(io::Error::other);
-        let (vote, kept) = open("leader.slot")?;
-        let kept = kept.map(|bytes| {
-            let mut input = Input::new("vote for a leader", bytes.into());
+        let (vote, stored) = open("leader.slot")?;
+        let stored = stored.map(|bytes| {
+            let mut input = Input::new("election vote", bytes.into());
             take_vote(&mut input).map_err(io::Error::other)
         });
         let state = State {
             cache: Cache::new(log.next_height()),
             next: log.next_height(),
             last: None,
-            vote: kept.transpose()?,
+            vote: stored.transpose()?,
             committed: None,
             applied_to: 0,
         };
-        let is_full = AtomicBool::new(false);
-        let shared = Arc::new(Shared { disk, state: Mutex::new(state), is_full, writing });
+        let is_disk_full = AtomicBool::new(false);
+        let shared = Arc::new(Shared { disk, state: Mutex::new(state), is_disk_full, write_mode });
         let mut backend = Backend { log, vote, shared: shared.clone() };
         let reader = LogReader { shared };
         if let Some(genesis) = genesis {
-            begin(&mut backend, &reader, genesis)?;
+            ensure_genesis(&mut backend, &reader, genesis)?;
         }
         let end = reader.next_index();
         let last = end.checked_sub(1).map(|index| reader.entry(index)).transpose()?.flatten();
         reader.shared.state.lock().last = last.map(|entry| entry.id());
-        let writer = Writer::start(backend, writing)?;
-        let waiting = Arc::new(Semaphore::new(WAITING_BYTES_MAX));
+        let writer = Writer::start(backend, write_mode)?;
+        let write_budget = Arc::new(Semaphore::new(UNFLUSHED_BYTES_MAX));
         let history = VoterHistory::open(open("voters.slot")?)?;
-        Ok((Self { id, reader, writer, waiting, notary }, history))
+        Ok((Self { id, reader, writer, write_budget, signer }, history))
     }
 
-    /// A reader for other threads.
+    /// Returns a reader for use on other threads.
     pub(crate) fn reader(&self) -> LogReader {
         self.reader.clone()
     }
 
-    /// Ends when the log is closed and its directory may be opened again.
-    pub(crate) fn closed(&mut self) -> Option<std::thread::JoinHandle<()>> {
+    /// Takes the writer thread's handle. The thread exits once the log is closed and its directory
+    /// may be reopened.
+    pub(crate) fn take_writer_thread(&mut self) -> Option<std::thread::JoinHandle<()>> {
         self.writer.thread()
     }
 
-    /// Has the sentinel sign what has no signature yet: this leader's new entries.
+    /// Obtains the sentinel's signature for the unsigned entries, which are this leader's new ones.
     async fn sign(&self, entries: &mut [Entry]) -> io::Result<()> {
         let unsigned = |entry: &&Entry| entry.signature().is_none();
         let request = |entry: &Entry| ProposalRequest {
@@ -287,11 +294,11 @@ impl<R: AsyncRuntime> Log<R> {
         if requests.is_empty() {
             return Ok(());
         }
-        let asked = requests.len();
-        let signatures = self.notary.sign(requests).await.map_err(io::Error::other)?;
-        if signatures.len() != asked {
+        let requested = requests.len();
+        let signatures = self.signer.sign(requests).await.map_err(io::Error::other)?;
+        if signatures.len() != requested {
             let found = signatures.len();
-            return Err(io::Error::other(format!("{found} signatures for {asked} proposals")));
+            return Err(io::Error::other(format!("{found} signatures for {requested} proposals")));
         }
         let new = entries.iter_mut().filter(|entry| entry.signature().is_none());
         new.zip(signatures).for_each(|(entry, signature)| entry.sign(self.id, signature));
@@ -299,8 +306,8 @@ impl<R: AsyncRuntime> Log<R> {
     }
 }
 
-/// Writes the genesis entry, or checks that it is there.
-fn begin(backend: &mut Backend, reader: &LogReader, genesis: &Entry) -> io::Result<()> {
+/// Writes the genesis entry to an empty log, or checks that the existing one matches.
+fn ensure_genesis(backend: &mut Backend, reader: &LogReader, genesis: &Entry) -> io::Result<()> {
     if reader.next_index() == 0 {
         backend.append_genesis(genesis)?;
         reader.shared.state.lock().next = 1;
@@ -350,9 +357,9 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for Log<R> {
         let mut entries: Vec<Entry> = entries.into_iter().collect();
         self.sign(&mut entries).await?;
         let bytes: usize = entries.iter().map(|entry| entry.stored().len()).sum();
-        let permits = u32::try_from(bytes.min(WAITING_BYTES_MAX)).unwrap_or(u32::MAX);
-        let waiting = self.waiting.clone().acquire_many_owned(permits).await;
-        let waiting = waiting.map_err(io::Error::other)?;
+        let permits = u32::try_from(bytes.min(UNFLUSHED_BYTES_MAX)).unwrap_or(u32::MAX);
+        let write_budget = self.write_budget.clone().acquire_many_owned(permits).await;
+        let write_budget = write_budget.map_err(io::Error::other)?;
         {
             let mut state = self.reader.shared.state.lock();
             for entry in &entries {
@@ -366,7 +373,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for Log<R> {
                 state.last = Some(entry.id());
             }
         }
-        self.writer.append(Group { entries, callback, waiting }).await
+        self.writer.append(Group { entries, callback, permit: write_budget }).await
     }
 
     async fn truncate_after(&mut self, last: Option<EntryId>) -> io::Result<()> {
@@ -387,6 +394,6 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for Log<R> {
     }
 
     async fn purge(&mut self, id: EntryId) -> io::Result<()> {
-        Err(io::Error::other(format!("entries up to {id} are kept: logs are complete")))
+        Err(io::Error::other(format!("cannot purge entries up to {id}: the log is never purged")))
     }
 }

@@ -1,14 +1,15 @@
-//! The engine's own suite against this log, in simulation and with a thread and real files.
+//! Runs openraft's storage conformance suite against this log, both simulated and with a writer
+//! thread.
 //!
-//! Left out is what this log does not do on purpose: purging and snapshots (`purge_*`,
-//! `append_to_log`, `try_get_log_entry`, `snapshot_meta`, `transfer_snapshot` and those that
-//! prepare themselves by purging, or let the state be beyond the log). The suite begins its logs at
-//! any index; so the log is made at the first append.
+//! The cases for purging and snapshots are omitted, because this log deliberately supports neither:
+//! `purge_*`, `append_to_log`, `try_get_log_entry`, `snapshot_meta`, `transfer_snapshot`, and those
+//! that purge during setup or put the state machine ahead of the log. The suite starts its logs at
+//! arbitrary indexes, so the log is recreated at the first append.
 
 use super::*;
-use crate::boundary::{CommittedEntry, NotaryError, Sink};
+use crate::boundary::{CommittedEntry, ProposalSignerError, Sink};
 use crate::entry::Content;
-use crate::machine::Machine;
+use crate::machine::StateMachine;
 use crate::types::{StoredVoters, entry_id};
 use futures_util::{FutureExt, StreamExt};
 use kanjo_link::bus::BoxFuture;
@@ -25,20 +26,20 @@ use openraft_rt_tokio::TokioRuntime;
 use std::future::Future;
 use std::path::Path;
 
-struct Signs;
+struct StubSigner;
 
-impl Notary for Signs {
+impl ProposalSigner for StubSigner {
     fn sign(
         &self,
         requests: Vec<ProposalRequest>,
-    ) -> BoxFuture<'static, Result<Vec<[u8; 64]>, NotaryError>> {
+    ) -> BoxFuture<'static, Result<Vec<[u8; 64]>, ProposalSignerError>> {
         Box::pin(async move { Ok(requests.iter().map(|_| [1; 64]).collect()) })
     }
 }
 
-struct Drain;
+struct NullSink;
 
-impl Sink for Drain {
+impl Sink for NullSink {
     fn committed(&self, _entry: CommittedEntry) -> BoxFuture<'static, ()> {
         Box::pin(async {})
     }
@@ -51,27 +52,27 @@ fn parts(disk: &FaultyDisk, first_height: u64) -> LogParts {
     LogParts { log, dir: dir.to_owned(), disk }
 }
 
-fn open<R: AsyncRuntime>(disk: &FaultyDisk, first: u64, writing: Writing) -> Log<R> {
-    Log::open(0, parts(disk, first), None, Arc::new(Signs), writing).unwrap().0
+fn open<R: AsyncRuntime>(disk: &FaultyDisk, first: u64, writing: WriteMode) -> Log<R> {
+    Log::open(0, parts(disk, first), None, Arc::new(StubSigner), writing).unwrap().0
 }
 
-/// A log that begins where the suite first appends.
-struct AnyFirst<R: AsyncRuntime> {
+/// A log that starts at the index of the suite's first append.
+struct AnyStartLog<R: AsyncRuntime> {
     disk: FaultyDisk,
-    writing: Writing,
+    writing: WriteMode,
     log: Option<Log<R>>,
-    /// Reads whatever log there is.
-    reader: Shift,
+    /// A reader that follows the log when it is recreated.
+    reader: SwappableReader,
 }
 
 #[derive(Clone, Default)]
-struct Shift(Arc<Mutex<Option<LogReader>>>);
+struct SwappableReader(Arc<Mutex<Option<LogReader>>>);
 
-impl<R: AsyncRuntime> AnyFirst<R> {
-    fn new(writing: Writing) -> Self {
+impl<R: AsyncRuntime> AnyStartLog<R> {
+    fn new(writing: WriteMode) -> Self {
         let disk = FaultyDisk::new(1);
         let log = open::<R>(&disk, 0, writing);
-        let reader = Shift(Arc::new(Mutex::new(Some(log.reader()))));
+        let reader = SwappableReader(Arc::new(Mutex::new(Some(log.reader()))));
         Self { disk, writing, log: Some(log), reader }
     }
 
@@ -79,14 +80,14 @@ impl<R: AsyncRuntime> AnyFirst<R> {
         self.log.as_mut().unwrap()
     }
 
-    /// Opens the log again, at this index, if nothing is in it.
+    /// Recreates the log with `first` as its first index, if it is still empty.
     fn begin_at(&mut self, first: u64) {
         if first == 0 || self.reader().next_index() != 0 {
             return;
         }
         let mut old = self.log.take().unwrap();
         let vote = old.reader.shared.state.lock().vote;
-        let thread = old.closed();
+        let thread = old.take_writer_thread();
         drop(old);
         if let Some(thread) = thread {
             thread.join().unwrap();
@@ -103,7 +104,7 @@ impl<R: AsyncRuntime> AnyFirst<R> {
     }
 }
 
-impl<R: AsyncRuntime> RaftLogReader<Types<R>> for Shift {
+impl<R: AsyncRuntime> RaftLogReader<Types<R>> for SwappableReader {
     async fn try_get_log_entries<RB>(&mut self, range: RB) -> io::Result<Vec<Entry>>
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -135,14 +136,14 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for Shift {
     }
 }
 
-impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for AnyFirst<R> {
-    type LogReader = Shift;
+impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for AnyStartLog<R> {
+    type LogReader = SwappableReader;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types<R>>> {
         self.log().get_log_state().await
     }
 
-    async fn get_log_reader(&mut self) -> Shift {
+    async fn get_log_reader(&mut self) -> SwappableReader {
         self.reader.clone()
     }
 
@@ -177,12 +178,12 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for AnyFirst<R> {
     }
 }
 
-/// Signs what the suite applies, as the log would have.
-struct Signing<R>(Machine<R>);
+/// A state machine wrapper that signs the entries the suite applies, as the log would have.
+struct SigningMachine<R>(StateMachine<R>);
 
-impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for Signing<R> {
+impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for SigningMachine<R> {
     type SnapshotData = ();
-    type SnapshotBuilder = <Machine<R> as RaftStateMachine<Types<R>>>::SnapshotBuilder;
+    type SnapshotBuilder = <StateMachine<R> as RaftStateMachine<Types<R>>>::SnapshotBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<EntryId>, StoredVoters)> {
         self.0.applied_state().await
@@ -218,33 +219,36 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for Signing<R> {
     }
 }
 
-struct Builder(Writing);
+struct Builder(WriteMode);
 
-impl<R: AsyncRuntime> StoreBuilder<Types<R>, AnyFirst<R>, Signing<R>> for Builder {
-    async fn build(&self) -> Result<((), AnyFirst<R>, Signing<R>), StorageError<Types<R>>> {
-        let store = AnyFirst::<R>::new(self.0);
+impl<R: AsyncRuntime> StoreBuilder<Types<R>, AnyStartLog<R>, SigningMachine<R>> for Builder {
+    async fn build(
+        &self,
+    ) -> Result<((), AnyStartLog<R>, SigningMachine<R>), StorageError<Types<R>>> {
+        let store = AnyStartLog::<R>::new(self.0);
         let disk = FaultyDisk::new(2);
         let slot = SlotFile::open(Arc::new(disk), Path::new("/node/voters.slot")).unwrap();
         let history = VoterHistory::open(slot).unwrap();
-        let (machine, _) = Machine::new(&store.reader(), history, None, Arc::new(Drain)).unwrap();
-        Ok(((), store, Signing(machine)))
+        let (machine, _) =
+            StateMachine::new(&store.reader(), history, None, Arc::new(NullSink)).unwrap();
+        Ok(((), store, SigningMachine(machine)))
     }
 }
 
-async fn on<R, F, T>(writing: Writing, test: F)
+async fn run_case<R, F, T>(writing: WriteMode, test: F)
 where
     R: AsyncRuntime,
-    F: Fn(AnyFirst<R>, Signing<R>) -> T,
+    F: Fn(AnyStartLog<R>, SigningMachine<R>) -> T,
     T: Future<Output = io::Result<()>>,
 {
     let ((), store, machine) = Builder(writing).build().await.unwrap();
     test(store, machine).await.unwrap();
 }
 
-async fn suite<R: AsyncRuntime>(writing: Writing) {
-    type All<R> = Suite<Types<R>, AnyFirst<R>, Signing<R>, Builder, ()>;
+async fn suite<R: AsyncRuntime>(writing: WriteMode) {
+    type All<R> = Suite<Types<R>, AnyStartLog<R>, SigningMachine<R>, Builder, ()>;
     macro_rules! each {
-        ($($test:ident)*) => { $( on::<R, _, _>(writing, All::<R>::$test).await; )* };
+        ($($test:ident)*) => { $( run_case::<R, _, _>(writing, All::<R>::$test).await; )* };
     }
     each!(
         last_membership_in_log_initial last_membership_in_log last_membership_in_log_multi_step
@@ -262,13 +266,13 @@ async fn suite<R: AsyncRuntime>(writing: Writing) {
 }
 
 #[test]
-fn the_engines_suite_passes_in_simulation() {
-    SimRuntime::with_seed(1).block_on(suite::<SimRuntime>(Writing::Inline));
+fn openraft_suite_passes_in_simulation() {
+    SimRuntime::with_seed(1).block_on(suite::<SimRuntime>(WriteMode::Inline));
 }
 
 #[test]
-fn the_engines_suite_passes_with_a_thread() {
-    TokioRuntime::new(1).block_on(suite::<TokioRuntime>(Writing::Thread));
+fn openraft_suite_passes_with_a_writer_thread() {
+    TokioRuntime::new(1).block_on(suite::<TokioRuntime>(WriteMode::Thread));
 }
 
 fn blank(term: u64, index: u64) -> Entry {
@@ -282,15 +286,21 @@ async fn append(log: &mut Log<TokioRuntime>, entries: Vec<Entry>) {
 }
 
 #[test]
-fn what_was_told_to_be_on_disk_is_there_after_a_crash() {
+fn acknowledged_writes_survive_a_crash() {
     TokioRuntime::new(1).block_on(async {
         let disk = FaultyDisk::new(3);
         let genesis = Entry::genesis(3);
         let open = |disk: &FaultyDisk| {
             let parts = parts(disk, 0);
-            Log::<TokioRuntime>::open(0, parts, Some(&genesis), Arc::new(Signs), Writing::Thread)
-                .unwrap()
-                .0
+            Log::<TokioRuntime>::open(
+                0,
+                parts,
+                Some(&genesis),
+                Arc::new(StubSigner),
+                WriteMode::Thread,
+            )
+            .unwrap()
+            .0
         };
         let mut log = open(&disk);
         append(&mut log, (1..9).map(|index| blank(1, index)).collect()).await;
@@ -317,8 +327,8 @@ fn a_log_of_another_genesis_is_refused() {
     let disk = FaultyDisk::new(4);
     let open = |voters| {
         let genesis = Entry::genesis(voters);
-        let (parts, notary) = (parts(&disk, 0), Arc::new(Signs));
-        Log::<SimRuntime>::open(0, parts, Some(&genesis), notary, Writing::Inline).map(drop)
+        let (parts, signer) = (parts(&disk, 0), Arc::new(StubSigner));
+        Log::<SimRuntime>::open(0, parts, Some(&genesis), signer, WriteMode::Inline).map(drop)
     };
     open(3).unwrap();
     open(3).unwrap();
@@ -326,26 +336,26 @@ fn a_log_of_another_genesis_is_refused() {
 }
 
 #[test]
-fn old_entries_are_read_off_the_engines_thread_as_far_as_they_are_committed() {
+fn uncached_committed_entries_are_read_off_the_raft_thread() {
     let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build();
     runtime.unwrap().block_on(async {
         let disk = FaultyDisk::new(5);
-        let mut log = open(&disk, 0, Writing::Thread);
+        let mut log = open(&disk, 0, WriteMode::Thread);
         append(&mut log, (0..9).map(|index| blank(1, index)).collect()).await;
-        // Nothing is in memory after a start.
-        let mut log = open::<TokioRuntime>(&disk.crash(1), 0, Writing::Thread);
+        // The cache is empty after a restart.
+        let mut log = open::<TokioRuntime>(&disk.crash(1), 0, WriteMode::Thread);
         log.save_committed(Some(entry_id(1, 5))).await.unwrap();
         let read = async |start| {
             let reader = &mut log.reader();
             let read = RaftLogReader::<Types<TokioRuntime>>::limited_get_log_entries;
             read(reader, start, 9).await.unwrap().iter().map(Entry::index).collect::<Vec<_>>()
         };
-        // The one thread for such reads is taken, as by a slow disk.
+        // Occupy the only blocking thread, as a slow disk would.
         let (free, taken) = std::sync::mpsc::channel::<()>();
         spawn_blocking(move || taken.recv());
         let mut old = std::pin::pin!(read(2));
-        assert_eq!(old.as_mut().now_or_never(), None, "the engine goes on meanwhile");
-        assert_eq!(read(6).now_or_never(), Some(vec![6, 7, 8]), "these could still be cut off");
+        assert_eq!(old.as_mut().now_or_never(), None, "the read does not block Raft");
+        assert_eq!(read(6).now_or_never(), Some(vec![6, 7, 8]), "uncommitted: read inline");
         drop(free);
         assert_eq!(old.await, [2, 3, 4, 5]);
     });

@@ -1,12 +1,12 @@
-//! The newest changes of the engine's voters, so that a restart knows who voted at a height without
-//! reading the log from the beginning.
+//! Persistent history of recent Raft membership changes, so that a restart can find the voters at a
+//! height without scanning the log.
 //!
 //! ```text
-//! slot := (term:u64 index:u64 length:u16 voters)*    ascending, the newest that fit
+//! slot := (term:u64 index:u64 length:u16 voters)*    ascending; the newest that fit
 //! ```
 
 use super::LogReader;
-use crate::bytes::{Input, Malformed};
+use crate::bytes::{DecodeError, Input};
 use crate::entry::{Content, decode_voters, encode_voters};
 use crate::types::{StoredVoters, entry_id};
 use kanjo_store::slots::{PAYLOAD_BYTES_MAX, SlotFile};
@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 
-/// Changes that are kept.
-const KEPT_MAX: usize = 8;
+/// Maximum number of changes retained.
+const HISTORY_MAX: usize = 8;
 
-/// See the [module](self). Clones share the slot.
+/// The history of membership changes; see the [module](self). Clones share the slot file.
 #[derive(Clone)]
 pub(crate) struct VoterHistory {
     inner: Arc<Mutex<Inner>>,
@@ -29,35 +29,35 @@ struct Inner {
 }
 
 impl VoterHistory {
-    pub(super) fn open((slot, kept): (SlotFile, Option<Vec<u8>>)) -> io::Result<Self> {
-        let changes = match kept {
+    pub(super) fn open((slot, stored): (SlotFile, Option<Vec<u8>>)) -> io::Result<Self> {
+        let changes = match stored {
             Some(bytes) => decode(bytes).map_err(io::Error::other)?,
             None => Vec::new(),
         };
         Ok(Self { inner: Arc::new(Mutex::new(Inner { slot, changes })) })
     }
 
-    /// Keeps a committed change; it is on disk when this returns. One that is known, after a
-    /// restart, changes nothing.
+    /// Durably records a committed change. Idempotent: a change replayed after a restart is
+    /// ignored.
     pub(crate) fn push(&self, voters: &StoredVoters) -> io::Result<()> {
         let mut inner = self.inner.lock();
-        let known = inner.changes.last().map(index);
-        if known >= Some(index(voters)) {
+        let latest = inner.changes.last().map(index);
+        if latest >= Some(index(voters)) {
             return Ok(());
         }
         inner.changes.push(voters.clone());
         let mut bytes = encode(&inner.changes);
-        while inner.changes.len() > KEPT_MAX || bytes.len() > PAYLOAD_BYTES_MAX {
+        while inner.changes.len() > HISTORY_MAX || bytes.len() > PAYLOAD_BYTES_MAX {
             inner.changes.remove(0);
             bytes = encode(&inner.changes);
         }
         inner.slot.write(&bytes).map_err(io::Error::other)
     }
 
-    /// The voters as of a committed height: the newest change up to it.
+    /// Returns the configuration in effect at a committed height.
     ///
-    /// Every change up to a height that the node has was pushed before, so the changes kept are
-    /// without gaps. Only when all of them lie above, or there are none, the log is read.
+    /// Every change is pushed before the node applies it, so the retained changes have no gaps. The
+    /// log is scanned only if none of them is at or below `height`.
     pub(crate) fn at(&self, height: u64, reader: &LogReader) -> io::Result<StoredVoters> {
         let inner = self.inner.lock();
         if let Some(found) = inner.changes.iter().rev().find(|voters| index(voters) <= height) {
@@ -94,10 +94,10 @@ fn encode(changes: &[StoredVoters]) -> Vec<u8> {
     out
 }
 
-fn decode(bytes: Vec<u8>) -> Result<Vec<StoredVoters>, Malformed> {
-    let mut input = Input::new("changes of voters", bytes.into());
+fn decode(bytes: Vec<u8>) -> Result<Vec<StoredVoters>, DecodeError> {
+    let mut input = Input::new("membership history", bytes.into());
     let mut changes = Vec::new();
-    while input.end().is_err() && changes.len() < KEPT_MAX {
+    while input.end().is_err() && changes.len() < HISTORY_MAX {
         let (term, index) = (input.u64()?, input.u64()?);
         let length = usize::from(input.u16()?);
         let voters = decode_voters(input.take(length)?)?;

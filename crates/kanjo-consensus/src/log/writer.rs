@@ -1,4 +1,5 @@
-//! The one place that writes: a thread in production, the caller itself in simulation.
+//! The Raft log's single writer: a dedicated thread with group commit in production, inline in
+//! simulation.
 
 use super::Shared;
 use crate::entry::Entry;
@@ -16,39 +17,39 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-/// Most bytes of one write.
+/// Size at which a group commit stops collecting further appends.
 const WRITE_BYTES_MAX: usize = 16 << 20;
-/// Writes that may wait; the bytes of entries have their own bound.
+/// Capacity of the command queue. The total size of queued entries is bounded separately.
 const COMMANDS_MAX: usize = 1_024;
-/// How long to wait for room on a full disk before looking again.
+/// Delay before retrying a write on a full disk.
 const DISK_FULL_WAIT: Duration = Duration::from_millis(100);
 
-/// Who writes.
+/// Where log writes are performed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Writing {
-    /// A thread of its own, so that the engine goes on meanwhile, and entries that wait share a
-    /// write. Old entries for other members are read aside too, for which the runtime is Tokio.
+pub enum WriteMode {
+    /// On a dedicated thread, so that Raft keeps running and queued entries share one write.
+    /// Catch-up reads also move to the blocking pool, which requires the Tokio runtime.
     Thread,
-    /// The caller, so that a simulation is the same each time.
+    /// On the calling task, which keeps simulations deterministic.
     Inline,
 }
 
-/// Entries to append, and whom to tell when they are on disk.
+/// Entries to append, with the callback to invoke once they are durable.
 pub(super) struct Group<R: AsyncRuntime> {
     pub(super) entries: Vec<Entry>,
     pub(super) callback: IOFlushed<Types<R>>,
-    /// Their share of what may wait.
-    pub(super) waiting: OwnedSemaphorePermit,
+    /// The entries' share of the write queue's byte budget.
+    pub(super) permit: OwnedSemaphorePermit,
 }
 
-/// A write.
+/// A request to the writer thread.
 pub(super) enum Command<R: AsyncRuntime> {
     Append(Group<R>),
     Truncate(Option<u64>, oneshot::Sender<io::Result<()>>),
     Vote(Vec<u8>, oneshot::Sender<io::Result<()>>),
 }
 
-/// The files.
+/// The files that the writer owns.
 pub(super) struct Backend {
     pub(super) log: BlockLog,
     pub(super) vote: SlotFile,
@@ -67,8 +68,8 @@ impl Backend {
             blocks.push(BlockRef { height, header_hash, bytes: entry.stored() });
         }
         let appended = self.log.append(&blocks);
-        let is_full = matches!(appended, Err(AppendError::DiskFull { .. }));
-        self.shared.is_full.store(is_full, Ordering::Release);
+        let is_disk_full = matches!(appended, Err(AppendError::DiskFull { .. }));
+        self.shared.is_disk_full.store(is_disk_full, Ordering::Release);
         appended?;
         self.shared.state.lock().cache.synced(self.log.next_height());
         Ok(())
@@ -78,12 +79,12 @@ impl Backend {
         self.log.truncate_after(after).map_err(io::Error::other)
     }
 
-    fn keep(&mut self, vote: &[u8]) -> io::Result<()> {
+    fn save_vote(&mut self, vote: &[u8]) -> io::Result<()> {
         self.vote.write(vote).map_err(io::Error::other)
     }
 }
 
-/// Hands writes to whoever writes.
+/// Dispatches writes to the writer thread, or performs them inline.
 pub(super) enum Writer<R: AsyncRuntime> {
     Thread { commands: Sender<Command<R>>, thread: Option<JoinHandle<()>> },
     Inline(Box<Backend>),
@@ -94,8 +95,8 @@ fn stopped() -> io::Error {
 }
 
 impl<R: AsyncRuntime> Writer<R> {
-    pub(super) fn start(backend: Backend, writing: Writing) -> io::Result<Self> {
-        if writing == Writing::Inline {
+    pub(super) fn start(backend: Backend, write_mode: WriteMode) -> io::Result<Self> {
+        if write_mode == WriteMode::Inline {
             return Ok(Self::Inline(Box::new(backend)));
         }
         let (commands, received) = crossbeam_channel::bounded(COMMANDS_MAX);
@@ -105,7 +106,7 @@ impl<R: AsyncRuntime> Writer<R> {
         Ok(Self::Thread { commands, thread: Some(thread) })
     }
 
-    /// The thread, which ends when the log is dropped.
+    /// Takes the handle of the thread, which exits when the log is dropped.
     pub(super) fn thread(&mut self) -> Option<JoinHandle<()>> {
         match self {
             Self::Thread { thread, .. } => thread.take(),
@@ -113,7 +114,7 @@ impl<R: AsyncRuntime> Writer<R> {
         }
     }
 
-    /// Appends; the group's callback says when it is on disk.
+    /// Submits an append. The group's callback fires once it is durable.
     pub(super) async fn append(&mut self, group: Group<R>) -> io::Result<()> {
         let backend = match self {
             Self::Thread { commands, .. } => {
@@ -132,7 +133,7 @@ impl<R: AsyncRuntime> Writer<R> {
         Ok(())
     }
 
-    /// Drops all entries after this index, or all.
+    /// Removes all entries after the given index, or all entries if it is `None`.
     pub(super) async fn truncate(&mut self, after: Option<u64>) -> io::Result<()> {
         match self {
             Self::Thread { commands, .. } => {
@@ -144,7 +145,7 @@ impl<R: AsyncRuntime> Writer<R> {
         }
     }
 
-    /// Keeps the vote for a leader.
+    /// Durably stores the election vote.
     pub(super) async fn vote(&mut self, vote: Vec<u8>) -> io::Result<()> {
         match self {
             Self::Thread { commands, .. } => {
@@ -152,26 +153,26 @@ impl<R: AsyncRuntime> Writer<R> {
                 commands.send(Command::Vote(vote, done)).map_err(|_| stopped())?;
                 result.await.map_err(|_| stopped())?
             }
-            Self::Inline(backend) => backend.keep(&vote),
+            Self::Inline(backend) => backend.save_vote(&vote),
         }
     }
 }
 
-/// The writer's thread: ends when nobody can give it commands any more.
+/// Runs the writer thread until the command channel closes.
 fn run<R: AsyncRuntime>(mut backend: Backend, commands: &Receiver<Command<R>>) {
     let mut next = None;
     while let Some(command) = next.take().or_else(|| commands.recv().ok()) {
         match command {
             Command::Append(group) => next = append_groups(&mut backend, group, commands),
-            // Nobody waits any more when the engine was stopped meanwhile.
+            // The receiver is gone if Raft has stopped in the meantime.
             Command::Truncate(after, done) => drop(done.send(backend.truncate(after))),
-            Command::Vote(vote, done) => drop(done.send(backend.keep(&vote))),
+            Command::Vote(vote, done) => drop(done.send(backend.save_vote(&vote))),
         }
     }
 }
 
-/// Writes a group, and those that wait behind it, with one write and one sync. Returns the command
-/// that came after them.
+/// Group commit: writes `first` and the appends queued behind it with one write and one fsync.
+/// Returns the non-append command that ended the batch, if any.
 fn append_groups<R: AsyncRuntime>(
     backend: &mut Backend,
     first: Group<R>,
@@ -196,13 +197,13 @@ fn append_groups<R: AsyncRuntime>(
     let entries: Vec<&Entry> = groups.iter().flat_map(|group| &group.entries).collect();
     let result = loop {
         match backend.append(&entries) {
-            // Nothing was written; payments wait until there is room.
+            // Nothing was written. Payments stall until disk space is available.
             Err(AppendError::DiskFull { .. }) => std::thread::sleep(DISK_FULL_WAIT),
             other => break other.map_err(|error| error.to_string()),
         }
     };
     for group in groups {
-        drop(group.waiting);
+        drop(group.permit);
         group.callback.io_completed(result.clone().map_err(io::Error::other));
     }
     after

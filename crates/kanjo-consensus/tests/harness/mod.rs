@@ -1,15 +1,15 @@
-//! A cluster in one process under simulated time: an in-memory bus with delay, loss and cuts, disks
-//! that lose what was not synced, and sentinels that remember what they signed.
-#![allow(dead_code, reason = "each test file uses a part")]
+//! An in-process cluster under simulated time: an in-memory bus with delay, loss and partitions,
+//! disks that lose unsynced data, and sentinels that remember what they signed.
+#![allow(dead_code, reason = "each test binary uses only part of this module")]
 
 use bytes::Bytes;
 use kanjo_consensus::boundary::{
-    CommittedEntry, Notary, NotaryError, ProposalCheck, ProposalRequest, Sink,
+    CommittedEntry, ProposalCheck, ProposalRequest, ProposalSigner, ProposalSignerError, Sink,
 };
 use kanjo_consensus::bus::{BoxFuture, Bus, BusError, Topic};
-use kanjo_consensus::engine::{Engine, EngineConfig, Parts, Role};
+use kanjo_consensus::engine::{RaftConfig, RaftNode, RaftParts, Role};
 use kanjo_consensus::entry::{Content, EntryHead, Proposal};
-use kanjo_consensus::log::{LogParts, Writing};
+use kanjo_consensus::log::{LogParts, WriteMode};
 use kanjo_store::faults::FaultyDisk;
 use kanjo_store::log::{BlockLog, LogOptions};
 use kanjo_types::PublicKey;
@@ -44,18 +44,18 @@ pub fn simulate<F: Future<Output = ()>>(seed: u64, test: F) {
     SimRuntime::with_seed(seed).block_on(test);
 }
 
-/// The link between all nodes.
+/// The simulated network.
 #[derive(Default)]
 pub struct Net {
-    nodes: Mutex<BTreeMap<u16, Engine<R>>>,
-    /// From whom to whom nothing passes.
+    nodes: Mutex<BTreeMap<u16, RaftNode<R>>>,
+    /// Blocked (sender, receiver) pairs.
     cuts: Mutex<BTreeSet<(u16, u16)>>,
-    /// Every so many messages one is lost; 0: none.
+    /// On average one in this many messages is lost; 0 disables loss.
     pub loss: Mutex<u64>,
     count: Mutex<u64>,
-    /// Changes the body of a message on its way.
+    /// A hook that modifies messages in transit.
     pub tamper: Mutex<Option<Tamper>>,
-    /// From this height on nobody knows who proposes.
+    /// Proposal checks reject entries from this height on, as if the proposer were unknown.
     pub unknown_from: Mutex<Option<u64>>,
 }
 
@@ -66,13 +66,13 @@ impl Net {
         let mut count = self.count.lock().unwrap();
         *count += 1;
         let loss = *self.loss.lock().unwrap();
-        // Without a period that heartbeats could fall in with.
+        // Hash the counter so that losses cannot synchronise with the heartbeat period.
         let mixed = count.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40;
         let lost = loss > 0 && mixed.is_multiple_of(loss);
         !lost && !self.cuts.lock().unwrap().contains(&(from, to))
     }
 
-    /// A little different each time, and the same each run.
+    /// Returns a deterministic delay with some jitter.
     fn delay(&self) -> Duration {
         let count = *self.count.lock().unwrap();
         Duration::from_micros(200 + count * 7_919 % 400)
@@ -82,7 +82,7 @@ impl Net {
         self.cuts.lock().unwrap().insert((from, to));
     }
 
-    /// Cuts one node off, both ways.
+    /// Partitions `node` from `others` in both directions.
     pub fn isolate(&self, node: u16, others: impl IntoIterator<Item = u16>) {
         for other in others {
             self.cut(node, other);
@@ -95,12 +95,12 @@ impl Net {
     }
 }
 
-struct Link {
+struct NodeBus {
     id: u16,
     net: Arc<Net>,
 }
 
-impl Bus for Link {
+impl Bus for NodeBus {
     fn call(
         &self,
         to: u16,
@@ -140,22 +140,22 @@ pub fn key(id: u16) -> SecretKey {
     SecretKey::from_seed(KeyKind::Ed25519, seed).unwrap()
 }
 
-/// Signs each (term, height) once, whatever becomes of the node.
+/// A sentinel stub that signs one content per (term, height) and survives node crashes.
 pub struct Sentinel {
     key: SecretKey,
     signed: Mutex<BTreeMap<(u64, u64), Hash>>,
 }
 
-impl Notary for Sentinel {
+impl ProposalSigner for Sentinel {
     fn sign(
         &self,
         requests: Vec<ProposalRequest>,
-    ) -> BoxFuture<'static, Result<Vec<[u8; 64]>, NotaryError>> {
+    ) -> BoxFuture<'static, Result<Vec<[u8; 64]>, ProposalSignerError>> {
         let mut signed = self.signed.lock().unwrap();
         let mut signatures = Vec::new();
         for ProposalRequest { term, height, content } in requests {
             let before = *signed.entry((term, height)).or_insert(content);
-            // An honest node never asks for this.
+            // An honest node never equivocates.
             assert_eq!(before, content, "two proposals for term {term}, height {height}");
             signatures.push(self.key.sign(&proposal_digest(chain(), term, height, &content)));
         }
@@ -166,7 +166,7 @@ impl Notary for Sentinel {
     }
 }
 
-/// Knows the keys of all members.
+/// A proposal check that knows every member's key.
 pub struct Members(Arc<Net>);
 
 impl ProposalCheck for Members {
@@ -180,11 +180,11 @@ impl ProposalCheck for Members {
     }
 }
 
-/// A node's state: all entries it was given.
+/// A node's state machine: the list of entries it has applied.
 #[derive(Default)]
 pub struct Ledger {
     pub entries: Mutex<Vec<CommittedEntry>>,
-    /// What each takes it, beside the least.
+    /// Extra time taken to apply each entry.
     pub pause: Mutex<Duration>,
 }
 
@@ -197,13 +197,13 @@ impl Sink for Ledger {
     }
 }
 
-/// What remains of a node when it is down, and the engine while it is up.
+/// A node's persistent parts, plus its Raft instance while it is running.
 pub struct Node {
     pub id: u16,
     pub disk: FaultyDisk,
     pub sentinel: Arc<Sentinel>,
     pub ledger: Arc<Ledger>,
-    pub engine: Option<Engine<R>>,
+    pub engine: Option<RaftNode<R>>,
 }
 
 pub struct Cluster {
@@ -220,18 +220,18 @@ pub fn open(disk: &FaultyDisk) -> LogParts {
     LogParts { log, dir: dir.to_owned(), disk: shared }
 }
 
-pub fn config() -> EngineConfig {
-    EngineConfig {
+pub fn config() -> RaftConfig {
+    RaftConfig {
         heartbeat_ms: 20,
         election_min_ms: 100,
         election_max_ms: 200,
-        writing: Writing::Inline,
-        ..EngineConfig::default()
+        write_mode: WriteMode::Inline,
+        ..RaftConfig::default()
     }
 }
 
 impl Cluster {
-    /// `voters` of the genesis, and more nodes that are nothing yet.
+    /// Starts `voters` genesis voters and `others` nodes that are not members yet.
     pub async fn start(voters: u16, others: u16) -> Self {
         let net = Arc::new(Net::default());
         let node = |id: u16| Node {
@@ -244,7 +244,7 @@ impl Cluster {
         let nodes = (0..voters + others).map(node).collect();
         let mut cluster = Self { net, nodes, voters };
         for id in 0..voters + others {
-            cluster.up(id).await;
+            cluster.start_node(id).await;
         }
         cluster
     }
@@ -253,68 +253,68 @@ impl Cluster {
         &self.nodes[usize::from(id)]
     }
 
-    pub fn engine(&self, id: u16) -> &Engine<R> {
-        self.node(id).engine.as_ref().expect("it is up")
+    pub fn engine(&self, id: u16) -> &RaftNode<R> {
+        self.node(id).engine.as_ref().expect("the node is running")
     }
 
-    pub async fn up(&mut self, id: u16) {
+    pub async fn start_node(&mut self, id: u16) {
         let node = &mut self.nodes[usize::from(id)];
         let applied = (node.ledger.entries.lock().unwrap().len() as u64).checked_sub(1);
-        let parts = Parts {
+        let parts = RaftParts {
             id,
             genesis_voters: self.voters,
             applied,
             log: open(&node.disk),
-            bus: Arc::new(Link { id, net: self.net.clone() }),
-            notary: node.sentinel.clone(),
+            bus: Arc::new(NodeBus { id, net: self.net.clone() }),
+            signer: node.sentinel.clone(),
             check: Arc::new(Members(self.net.clone())),
             sink: node.ledger.clone(),
         };
-        let engine = Engine::start(config(), parts).await.unwrap();
+        let engine = RaftNode::start(config(), parts).await.unwrap();
         node.engine = Some(engine.clone());
         self.net.nodes.lock().unwrap().insert(id, engine);
     }
 
-    /// Cuts the power of a node. Its state lags behind what it had executed, by some heights.
+    /// Simulates a power failure in which the node's state loses its last `lost` applied entries.
     pub async fn crash(&mut self, id: u16, lost: usize) {
         self.net.nodes.lock().unwrap().remove(&id);
         let node = &mut self.nodes[usize::from(id)];
         node.disk = node.disk.crash(u64::from(id) + lost as u64);
-        let old = node.engine.take().expect("it is up");
-        // What it is still given belongs to nobody.
+        let old = node.engine.take().expect("the node is running");
+        // Replace the ledger, so that late deliveries from the old instance are discarded.
         let mut entries = node.ledger.entries.lock().unwrap().clone();
         entries.truncate(entries.len().saturating_sub(lost));
         node.ledger = Arc::new(Ledger { entries: Mutex::new(entries), ..Ledger::default() });
         old.stop().await;
     }
 
-    /// Stops a node as planned, and opens the same files again.
+    /// Stops a node cleanly and restarts it on the same files.
     pub async fn restart(&mut self, id: u16) {
         self.net.nodes.lock().unwrap().remove(&id);
-        let engine = self.nodes[usize::from(id)].engine.take().expect("it is up");
+        let engine = self.nodes[usize::from(id)].engine.take().expect("the node is running");
         engine.stop().await;
-        self.up(id).await;
+        self.start_node(id).await;
     }
 
-    /// Waits until somebody leads and a majority follows; who, and in which term.
+    /// Waits until a leader has committed its whole log in its own term. Returns its id and term.
     pub async fn leader(&self) -> (u16, u64) {
         for _ in 0..2_000 {
             sleep(ms(5)).await;
             let up = self.nodes.iter().filter_map(|node| node.engine.as_ref());
-            let leaders = up.filter(|engine| engine.now().role == Role::Leader);
-            let Some(leader) = leaders.max_by_key(|engine| engine.now().term) else { continue };
-            let state = leader.now();
+            let leaders = up.filter(|engine| engine.status().role == Role::Leader);
+            let Some(leader) = leaders.max_by_key(|engine| engine.status().term) else { continue };
+            let state = leader.status();
             let own = state.last_log.and_then(|last| leader.log().entry(last).ok().flatten());
             if state.committed == state.last_log && own.is_some_and(|e| e.term() == state.term) {
                 return (leader.id(), state.term);
             }
         }
         let states = self.nodes.iter().filter_map(|node| node.engine.as_ref());
-        panic!("nobody leads: {:#?}", states.map(Engine::now).collect::<Vec<_>>());
+        panic!("no leader was elected: {:#?}", states.map(RaftNode::status).collect::<Vec<_>>());
     }
 
-    /// Waits until all nodes that are up have the same entries, at least up to `height`.
-    pub async fn settled(&self, height: u64) {
+    /// Waits until all running nodes have applied equally many entries, at least up to `height`.
+    pub async fn converged(&self, height: u64) {
         let lengths = || {
             let up = self.nodes.iter().filter(|node| node.engine.is_some());
             up.map(|node| node.ledger.entries.lock().unwrap().len() as u64).collect::<BTreeSet<_>>()
@@ -326,11 +326,11 @@ impl Cluster {
             }
             sleep(ms(5)).await;
         }
-        panic!("not settled: {:?}", lengths());
+        panic!("nodes did not converge: {:?}", lengths());
     }
 
-    /// All nodes that are up hold equal entries as far as they have come; returns the longest.
-    pub fn agree(&self) -> Vec<CommittedEntry> {
+    /// Asserts that all nodes agree on the entries they have applied. Returns the longest history.
+    pub fn assert_agreement(&self) -> Vec<CommittedEntry> {
         let mut longest: Vec<CommittedEntry> = Vec::new();
         for node in &self.nodes {
             let entries = node.ledger.entries.lock().unwrap().clone();
@@ -371,7 +371,7 @@ pub fn header(height: u64, number: u64) -> Header {
     }
 }
 
-/// A block that says its height and a number.
+/// Returns a block whose header carries `height` and an identifying `number`.
 pub fn block(height: u64, number: u64) -> Proposal {
     let header = header(height, number);
     let hash = header.hash();
@@ -380,21 +380,21 @@ pub fn block(height: u64, number: u64) -> Proposal {
     Proposal { header: hash, bytes: encode_block(&block).into() }
 }
 
-/// The height and number that a block says it has.
-pub fn said(entry: &CommittedEntry) -> Option<(u64, u64)> {
+/// Returns the height and number in a block's header, or `None` for other entries.
+pub fn height_and_number(entry: &CommittedEntry) -> Option<(u64, u64)> {
     let Content::Block(bytes) = &entry.content else { return None };
     let (header, _) = kanjo_types::stored::decode_head(bytes).unwrap();
     Some((header.height, header.time_ms))
 }
 
-/// Proposes blocks on whoever leads until `count` more are committed; `numbers` gives each its
-/// number. Returns the numbers that are known to be committed.
+/// Proposes blocks on the current leader until `count` more are committed, numbering them from the
+/// counter `numbers`. Returns the numbers known to be committed.
 pub async fn propose(cluster: &Cluster, count: u64, numbers: &mut u64) -> BTreeSet<u64> {
     let mut done = BTreeSet::new();
     while (done.len() as u64) < count {
         let (leader, term) = cluster.leader().await;
         let engine = cluster.engine(leader).clone();
-        let mut height = engine.now().last_log.unwrap_or(0) + 1;
+        let mut height = engine.status().last_log.unwrap_or(0) + 1;
         while (done.len() as u64) < count {
             let window = 16.min(count - done.len() as u64);
             let mut wanted = Vec::new();
@@ -410,7 +410,7 @@ pub async fn propose(cluster: &Cluster, count: u64, numbers: &mut u64) -> BTreeS
             let have = |(height, number): &(u64, u64)| {
                 let entries = ledger.entries.lock().unwrap();
                 let entry = entries.get(usize::try_from(*height).unwrap());
-                entry.is_some_and(|entry| said(entry) == Some((*height, *number)))
+                entry.is_some_and(|entry| height_and_number(entry) == Some((*height, *number)))
             };
             for _ in 0..100 {
                 if wanted.iter().all(have) {

@@ -1,13 +1,13 @@
-//! Valid inputs, and the repair of their checksums after a mutation.
+//! The seed corpus of valid inputs, and checksum repair for mutated ones.
 #![allow(dead_code, reason = "not every test uses all of it")]
 
 mod netting;
 mod proofs;
 mod sentinel;
 
-use kanjo_api::{SubmitAnswer, SubmitOutcome, frames};
+use kanjo_api::{BatchSubmitResponse, SubmitOutcome, frames};
 use kanjo_fuzz::sample::sample;
-use kanjo_link::frame::{PLAIN_MAX, SEAL_LEN, frame_head};
+use kanjo_link::frame::{PLAINTEXT_MAX, TAG_LEN, frame_head};
 use kanjo_link::wire::Item;
 use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::disk::Disk;
@@ -24,7 +24,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Inputs, each with the target it is meant for.
+/// Inputs, each with the name of its target.
 pub type Corpus = Vec<(&'static str, Vec<u8>)>;
 
 const ENCODINGS: &str = include_str!("../../../../vectors/encoding.json");
@@ -39,7 +39,7 @@ fn unhex(value: &Value) -> Vec<u8> {
     hex::decode(value.as_str().expect("text")).expect("hex")
 }
 
-/// Valid inputs, each with the target it is meant for.
+/// Returns valid inputs for all targets.
 pub fn corpus() -> Corpus {
     let mut corpus = Corpus::new();
     for vector in parse(ENCODINGS) {
@@ -49,7 +49,7 @@ pub fn corpus() -> Corpus {
             "Record" => ("decode_record", "record_json"),
             "Header" => ("decode_header", "header_json"),
             "Genesis" => ("decode_genesis", "genesis_json"),
-            // The tag of the operation, then the notice and its statements.
+            // Skip the operation's tag to get the notice and its statements.
             "Operation" if vector["bytes"].as_str().is_some_and(|text| text.starts_with("1d")) => {
                 corpus.push(("decode_notice", unhex(&vector["bytes"])[1..].to_vec()));
                 continue;
@@ -89,7 +89,7 @@ pub fn corpus() -> Corpus {
     corpus
 }
 
-/// Messages of SQL clients: the kind, then the body.
+/// Adds PostgreSQL client messages: a type byte followed by the body.
 fn wire(corpus: &mut Corpus) {
     let messages: [&[u8]; 13] = [
         b"\0\0\x03\0\0user\0me\0database\0kanjo\0\0",
@@ -175,10 +175,13 @@ fn api(corpus: &mut Corpus) {
     };
     let mut outcomes = vec![recorded(ResultCode::Ok, None)];
     outcomes.extend(ResultCode::ALL.iter().map(|code| recorded(*code, Some(7))));
-    corpus.push(("submit_answer", codec::to_bytes(&SubmitAnswer { outcomes: outcomes.clone() })));
+    corpus.push((
+        "submit_answer",
+        codec::to_bytes(&BatchSubmitResponse { outcomes: outcomes.clone() }),
+    ));
     outcomes = Refusal::ALL.iter().map(refused).collect();
-    corpus.push(("submit_answer", codec::to_bytes(&SubmitAnswer { outcomes })));
-    corpus.push(("submit_answer", codec::to_bytes(&SubmitAnswer { outcomes: Vec::new() })));
+    corpus.push(("submit_answer", codec::to_bytes(&BatchSubmitResponse { outcomes })));
+    corpus.push(("submit_answer", codec::to_bytes(&BatchSubmitResponse { outcomes: Vec::new() })));
 }
 
 fn storage(corpus: &mut Corpus) {
@@ -232,24 +235,25 @@ fn storage(corpus: &mut Corpus) {
     }
 }
 
-/// Messages of one record each and one of two, with zeros for seals; each kind of item.
+/// Adds single-record and two-record messages with zeroed authentication tags, and each kind of
+/// item.
 fn links(corpus: &mut Corpus) {
     let frames = |body: &[u8]| -> Vec<u8> {
         let plain = [&u32::try_from(body.len()).expect("short").to_le_bytes(), body].concat();
         let frame = |piece: &[u8]| {
-            let head = frame_head(piece.len() + SEAL_LEN).expect("a piece");
-            [&head[..], piece, &[0; SEAL_LEN]].concat()
+            let head = frame_head(piece.len() + TAG_LEN).expect("a piece");
+            [&head[..], piece, &[0; TAG_LEN]].concat()
         };
-        plain.chunks(PLAIN_MAX).flat_map(frame).collect()
+        plain.chunks(PLAINTEXT_MAX).flat_map(frame).collect()
     };
     corpus.push(("link_stream", frames(b"")));
     corpus.push(("link_stream", [frames(b"one"), frames(&[2; 300]), frames(b"three")].concat()));
-    corpus.push(("link_stream", [frames(&[1; PLAIN_MAX]), frames(b"behind")].concat()));
+    corpus.push(("link_stream", [frames(&[1; PLAINTEXT_MAX]), frames(b"behind")].concat()));
     let body = bytes::Bytes::from_static(b"body");
     let items = [
         Item::Welcome,
         Item::Request { id: 1, topic: 4, ttl_ms: 500, body: body.clone() },
-        Item::Answer { id: 1, body: body.clone() },
+        Item::Response { id: 1, body: body.clone() },
         Item::refusal(1, "no".to_owned()),
         Item::Message { topic: 4, body },
         Item::Ping(7),
@@ -265,7 +269,7 @@ fn put(bytes: &mut [u8], at: usize, value: &[u8]) {
     bytes.iter_mut().skip(at).zip(value).for_each(|(to, from)| *to = *from);
 }
 
-/// Makes the checksums of a mutated file hold again, so that what they guard is reached.
+/// Recomputes the checksums of a mutated file, so that the code behind them is exercised.
 pub fn repair(name: &str, bytes: &mut [u8]) {
     let length = bytes.len();
     if name == "log_frame" && length >= 96 {

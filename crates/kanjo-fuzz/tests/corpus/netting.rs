@@ -1,10 +1,10 @@
-//! A round between two banks: everything that they say.
+//! Seed corpus for netting: all messages of a round between two banks.
 
 use super::Corpus;
 use kanjo_netting::hidden::PairSecret;
 use kanjo_netting::ring;
 use kanjo_netting::roster::Member;
-use kanjo_netting::round::{Phase, Round, Times};
+use kanjo_netting::round::{Phase, Round, Timeouts};
 use kanjo_netting::settlement::Books;
 use kanjo_netting::terminal::Terminal;
 use kanjo_netting::{Obligation, Party, Roster};
@@ -31,17 +31,17 @@ pub fn netting(corpus: &mut Corpus) {
         let obligation =
             Obligation { reference: "rent".to_owned(), ..Obligation::new(a.me(), b.me(), amount) };
         let offer = a.owe(b.me(), vec![obligation]).expect("allowed");
-        let answer = b.take_offer(&offer).expect("in order");
-        a.take_acceptance(&answer).expect("signed");
+        let answer = b.accept_offer(&offer).expect("in order");
+        a.record_acceptance(&answer).expect("signed");
         add(codec::to_bytes(&offer));
         add(codec::to_bytes(&answer));
     }
-    let mut round = Round::open(Arc::new(books), 1, Times { gathering_ms: 1, proving_ms: 1 }, 0);
+    let mut round = Round::open(Arc::new(books), 1, Timeouts { gathering_ms: 1, proving_ms: 1 }, 0);
     while round.phase() <= Phase::Proving {
         for bank in [&a, &b] {
             if let Some(message) = bank.answer(&round, &[3; 32]).expect("nothing is lost") {
                 add(codec::to_bytes(&message));
-                round.take(bank.me(), message, 0).expect("honest");
+                round.apply(bank.me(), message, 0).expect("honest");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Valid proofs of the sample ledger, of every kind.
+//! Seed corpus for proofs: valid proofs of every kind for the sample ledger.
 
 use super::Corpus;
 use kanjo_fuzz::sample::{Sample, sample, signed};
@@ -8,26 +8,26 @@ use kanjo_proof::proof::{
     ProvenTransaction, RangeProof, ReversalProof, StateProof, TransactionProof, VersionProof,
     WalletProof,
 };
-use kanjo_proof::state::beside;
-use kanjo_proof::{Carried, Leaf, Proof, ProofFile, check_bytes, merkle};
+use kanjo_proof::state::leaf_group;
+use kanjo_proof::{Leaf, Proof, ProofBundle, ProofFile, check_bytes, merkle};
 use kanjo_types::record::{PARTITIONS, RowKey};
 use kanjo_types::stored::{Row, genesis_receipt};
 use kanjo_types::{Hash, Record, Table, TokenId, codec};
 
-/// The leaf with the greatest key at or below `key`.
+/// Returns the leaf with the greatest key at or below `key`.
 fn floor(sample: &Sample, table: Table, key: RowKey) -> ProvenLeaf {
     let partition = key.partition();
     let leaves: Vec<Leaf> = sample.ledger.leaves(table, partition).collect();
     let at_or_below = (0u32..).zip(leaves.iter().copied()).filter(|(_, leaf)| leaf.key <= key);
     let (slot, leaf) = at_or_below.max_by_key(|(_, leaf)| leaf.key).expect("the bound leaf");
-    let path = sample.trees.path(table, partition, slot, beside(table, slot, &leaves));
+    let path = sample.trees.path(table, partition, slot, leaf_group(table, slot, &leaves));
     ProvenLeaf { leaf, path: path.expect("a slot") }
 }
 
 fn row(sample: &Sample, record: &Record) -> ProvenRow {
-    let (table, key) = record.place().expect("a row");
+    let (table, key) = record.table_and_key().expect("a row");
     let ProvenLeaf { leaf: Leaf { key: found, next, .. }, path } = floor(sample, table, key);
-    assert_eq!(found, key, "the row is there");
+    assert_eq!(found, key, "the row must exist");
     ProvenRow { record: record.clone(), next, path }
 }
 
@@ -41,7 +41,7 @@ fn path_of(rows: &[Row], index: usize) -> Vec<Hash> {
     merkle::inclusion(&hashes, index).expect("within")
 }
 
-fn below(key: RowKey) -> RowKey {
+fn predecessor(key: RowKey) -> RowKey {
     let mut bytes = key.0.0;
     for byte in bytes.iter_mut().rev() {
         *byte = byte.wrapping_sub(1);
@@ -52,8 +52,8 @@ fn below(key: RowKey) -> RowKey {
     RowKey(Hash(bytes))
 }
 
-fn of_state(sample: &Sample) -> Vec<Proof> {
-    let at = sample.at().expect("a header");
+fn state_proofs(sample: &Sample) -> Vec<Proof> {
+    let at = sample.latest_header().expect("a header");
     let mut proofs = Vec::new();
     for ((table, key), record) in &sample.rows[1] {
         let at = at.clone();
@@ -65,14 +65,14 @@ fn of_state(sample: &Sample) -> Vec<Proof> {
             let bound = |token| RowKey::wallet_state(wallet.id, TokenId(token));
             let (from, to) = (bound(0), bound(u32::MAX));
             proofs.push(Proof::Wallet(WalletProof {
-                at: sample.at().expect("a header"),
+                at: sample.latest_header().expect("a header"),
                 wallet: row(sample, record),
-                low: floor(sample, Table::WalletStates, below(from)),
+                low: floor(sample, Table::WalletStates, predecessor(from)),
                 states: listed(sample, Table::WalletStates, from, to),
             }));
         }
     }
-    // All rows of a partition: the widest range.
+    // The widest range: all rows of a partition.
     for partition in (0..PARTITIONS).step_by(7).chain([0]) {
         let mut edge = [0u8; 32];
         edge[0] = u8::try_from(partition << 2).expect("six bits");
@@ -82,14 +82,15 @@ fn of_state(sample: &Sample) -> Vec<Proof> {
         edge[0] |= 3;
         let (to, at) = (RowKey(Hash(edge)), at.clone());
         for table in Table::ALL {
-            let (low, rows) = (floor(sample, table, below(from)), listed(sample, table, from, to));
+            let (low, rows) =
+                (floor(sample, table, predecessor(from)), listed(sample, table, from, to));
             proofs.push(Proof::Range(RangeProof { at: at.clone(), table, from, to, low, rows }));
         }
     }
     proofs
 }
 
-fn of_history(sample: &Sample) -> Vec<Proof> {
+fn history_proofs(sample: &Sample) -> Vec<Proof> {
     let [first, second] = sample.blocks.as_slice() else { panic!("two blocks") };
     let mut proofs = Vec::new();
     let hashes: Vec<Hash> = first.genesis_rows.iter().map(|row| row.hash).collect();
@@ -140,7 +141,7 @@ fn of_history(sample: &Sample) -> Vec<Proof> {
     proofs
 }
 
-/// That the first payment was reversed.
+/// Returns a proof that the first payment was reversed.
 fn reversal(sample: &Sample) -> Proof {
     let second = &sample.blocks[1];
     let records: Vec<Hash> = second.entries.iter().map(|entry| entry.hash).collect();
@@ -168,22 +169,22 @@ fn reversal(sample: &Sample) -> Proof {
     Proof::Reversal(Box::new(ReversalProof { original, reversal, act }))
 }
 
-/// Both forms of every proof.
+/// Adds every proof in binary and in JSON form.
 pub fn proofs(corpus: &mut Corpus) {
     let sample = sample();
-    for proof in [of_state(sample), of_history(sample)].concat() {
-        let bytes = codec::to_bytes(&Carried { memberships: vec![], proof: proof.clone() });
+    for proof in [state_proofs(sample), history_proofs(sample)].concat() {
+        let bytes = codec::to_bytes(&ProofBundle { memberships: vec![], proof: proof.clone() });
         let checked = check_bytes(&bytes, &sample.genesis);
         assert!(checked.is_ok(), "{checked:?}: {proof:?}");
         corpus.push(("proof_bytes", bytes));
         let file = ProofFile::new(sample.genesis.chain_id(), proof);
         corpus.push(("proof_json", serde_json::to_vec(&file).expect("JSON")));
     }
-    // With the membership that block 1 made.
+    // A proof that includes the membership created by block 1.
     let memberships = vec![membership_proof(&sample.blocks[1]).expect("a new epoch")];
-    let proof = of_state(sample).swap_remove(0);
-    let carried = Carried { memberships: memberships.clone(), proof: proof.clone() };
-    let bytes = codec::to_bytes(&carried);
+    let proof = state_proofs(sample).swap_remove(0);
+    let bundle = ProofBundle { memberships: memberships.clone(), proof: proof.clone() };
+    let bytes = codec::to_bytes(&bundle);
     assert!(check_bytes(&bytes, &sample.genesis).is_ok());
     corpus.push(("proof_bytes", bytes));
     let file = ProofFile::new(sample.genesis.chain_id(), proof).with_memberships(memberships);

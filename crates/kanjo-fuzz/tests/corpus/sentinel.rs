@@ -1,4 +1,4 @@
-//! What a sentinel reads.
+//! Seed corpus for the sentinel's inputs.
 
 use super::Corpus;
 use kanjo_sentinel::Refusal;
@@ -11,7 +11,7 @@ use kanjo_sentinel::tpm::quote::write_attest;
 use kanjo_sentinel::tpm::wire::Writer;
 use kanjo_types::block::Vote;
 use kanjo_types::id::ChainId;
-use kanjo_types::membership::{MemberKind, NodeCertificate, Notice, Statement};
+use kanjo_types::membership::{MemberKind, NodeCertificate, Notice, NoticeSignature};
 use kanjo_types::{Hash, codec};
 
 fn vote(height: u64) -> VoteRequest {
@@ -22,7 +22,7 @@ fn proposal(height: u64) -> ProposalRequest {
     ProposalRequest { term: 3, height, content: Hash([4; 32]) }
 }
 
-/// Each kind of message, a long record, claims of both attestors, answers of a TPM.
+/// Adds each kind of message, a long guard record, claims from both attestors, and TPM responses.
 pub fn sentinel(corpus: &mut Corpus) {
     messages(corpus);
     let mut state = GuardState::new([5; 32], 6);
@@ -87,9 +87,9 @@ fn messages(corpus: &mut Corpus) {
         Reply::Welcome { vote_key: [4; 32], measurement: Hash([5; 32]) },
         Reply::Signatures(vec![[6; 64]; 2]),
         Reply::Votes(vec![vote; 2]),
-        Reply::Statement(Statement { member: 7, signature: [8; 64] }),
+        Reply::Statement(NoticeSignature { member: 7, signature: [8; 64] }),
         Reply::Evidence(vec![9; 40]),
-        Reply::Refused(Refusal::SignedOther { height: 1, epoch: 2, header: Hash([3; 32]) }),
+        Reply::Refused(Refusal::ConflictingVote { height: 1, epoch: 2, header: Hash([3; 32]) }),
         Reply::Refused(Refusal::Stopped("why".to_owned())),
     ];
     let requests = requests.iter().map(codec::to_bytes);

@@ -1,4 +1,5 @@
-//! A cluster that fails on command: tiny servers that speak a node's API around one ledger.
+//! A mock cluster with fault injection: small servers that implement the node API over one shared
+//! ledger.
 
 use bytes::Bytes;
 use http_body_util::combinators::BoxBody;
@@ -8,8 +9,8 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response};
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use kanjo_api::{ErrorBody, SubmitAnswer, SubmitOutcome, frames};
-use kanjo_client::Draft;
+use kanjo_api::{BatchSubmitResponse, ErrorBody, SubmitOutcome, frames};
+use kanjo_client::TransactionBuilder;
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::decode_signed;
@@ -23,43 +24,43 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-/// What a node does with the next submission.
+/// The fault that a node injects into the next submission.
 #[derive(Debug, Clone)]
-pub enum Act {
-    /// Close the connection, take nothing.
+pub enum Fault {
+    /// Close the connection without recording anything.
     Drop,
-    /// Take all, close the connection.
-    TakeAndDrop,
-    /// Answer with this status and code.
-    Say(u16, &'static str),
-    /// An answer that no Kanjo node gives.
+    /// Record all transactions, then close the connection.
+    RecordAndDrop,
+    /// Respond with this status and error code.
+    Respond(u16, &'static str),
+    /// Respond with HTML, as a proxy would.
     Html(u16),
-    /// Take all, never answer.
-    TakeAndHang,
-    /// Take the first transaction, and refuse the others: no leader.
-    TakeOne,
+    /// Record all transactions and never respond.
+    RecordAndHang,
+    /// Record the first transaction and refuse the others with `no_leader`.
+    RecordOne,
 }
 
 #[derive(Default)]
-pub struct World {
+pub struct ClusterState {
     pub leader: Option<u16>,
     pub term: u64,
     pub recorded: BTreeMap<TransactionId, (SignedTransaction, u64)>,
     pub height: u64,
     /// Every body received, with the number of the node.
     pub bodies: Vec<(u16, Bytes)>,
-    pub acts: BTreeMap<u16, VecDeque<Act>>,
-    /// Heights that questions named.
+    pub faults: BTreeMap<u16, VecDeque<Fault>>,
+    /// The minimum heights that queries carried.
     pub at_least: Vec<u64>,
-    /// Nodes that answered a question.
-    pub asked: Vec<u16>,
+    /// The nodes that served queries.
+    pub queried: Vec<u16>,
     pub apis: Vec<String>,
-    /// Look-ups that find nothing yet.
+    /// The number of upcoming look-ups that find nothing.
     pub index_lags: u32,
 }
 
 pub struct Cluster {
-    pub world: Arc<Mutex<World>>,
+    pub state: Arc<Mutex<ClusterState>>,
     nodes: Vec<JoinHandle<()>>,
 }
 
@@ -69,61 +70,65 @@ fn full(bytes: impl Into<Bytes>) -> Body {
     Full::new(bytes.into()).map_err(|never| match never {}).boxed()
 }
 
-fn answer(status: u16, body: impl Into<Bytes>) -> Response<Body> {
+fn response(status: u16, body: impl Into<Bytes>) -> Response<Body> {
     Response::builder().status(status).body(full(body)).expect("an answer")
 }
 
 fn error(status: u16, code: &str) -> Response<Body> {
     let (code, message) = (code.to_owned(), "A sentence.".to_owned());
     let body = ErrorBody { code, message, field: Some("here".to_owned()) };
-    answer(status, serde_json::to_vec(&body).expect("json"))
+    response(status, serde_json::to_vec(&body).expect("json"))
 }
 
 impl Cluster {
-    /// `count` nodes; the first leads.
+    /// Starts `count` nodes, with node 0 as the leader.
     pub async fn start(count: u16) -> Self {
-        let world = Arc::new(Mutex::new(World { leader: Some(0), term: 1, ..World::default() }));
+        let state = Arc::new(Mutex::new(ClusterState {
+            leader: Some(0),
+            term: 1,
+            ..ClusterState::default()
+        }));
         let mut nodes = Vec::new();
         for number in 0..count {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
             let url = format!("http://{}", listener.local_addr().expect("address"));
-            world.lock().expect("lock").apis.push(url);
-            nodes.push(tokio::spawn(serve(number, listener, world.clone())));
+            state.lock().expect("lock").apis.push(url);
+            nodes.push(tokio::spawn(serve(number, listener, state.clone())));
         }
-        Self { world, nodes }
+        Self { state, nodes }
     }
 
-    pub fn world(&self) -> MutexGuard<'_, World> {
-        self.world.lock().expect("lock")
+    pub fn state(&self) -> MutexGuard<'_, ClusterState> {
+        self.state.lock().expect("lock")
     }
 
     pub fn urls(&self) -> Vec<String> {
-        self.world().apis.clone()
+        self.state().apis.clone()
     }
 
-    pub fn next(&self, number: u16, act: Act) {
-        self.world().acts.entry(number).or_default().push_back(act);
+    pub fn inject(&self, number: u16, fault: Fault) {
+        self.state().faults.entry(number).or_default().push_back(fault);
     }
 
-    pub fn lead(&self, leader: Option<u16>) {
-        let mut world = self.world();
-        world.leader = leader;
-        world.term += 1;
+    pub fn set_leader(&self, leader: Option<u16>) {
+        let mut state = self.state();
+        state.leader = leader;
+        state.term += 1;
     }
 
-    /// The node is gone, its connections too.
+    /// Stops the node and closes its connections.
     pub fn kill(&self, number: u16) {
         self.nodes[usize::from(number)].abort();
     }
 }
 
-async fn serve(number: u16, listener: TcpListener, world: Arc<Mutex<World>>) {
+async fn serve(number: u16, listener: TcpListener, state: Arc<Mutex<ClusterState>>) {
     let mut connections = tokio::task::JoinSet::new();
     loop {
         let (stream, _) = listener.accept().await.expect("accept");
-        let world = world.clone();
+        let state = state.clone();
         connections.spawn(async move {
-            let service = service_fn(|request| handle(number, world.clone(), request));
+            let service = service_fn(|request| handle(number, state.clone(), request));
             let served = hyper::server::conn::http1::Builder::new();
             let _ = served.serve_connection(TokioIo::new(stream), service).await;
         });
@@ -132,7 +137,7 @@ async fn serve(number: u16, listener: TcpListener, world: Arc<Mutex<World>>) {
 
 async fn handle(
     number: u16,
-    world: Arc<Mutex<World>>,
+    state: Arc<Mutex<ClusterState>>,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, io::Error> {
     let (parts, body) = request.into_parts();
@@ -143,29 +148,29 @@ async fn handle(
             .headers
             .get("content-type")
             .is_some_and(|kind| kind == "application/octet-stream");
-        let done = submit(number, &world, &body, is_frames)?;
+        let done = submit(number, &state, &body, is_frames)?;
         match done {
             Some(done) => return Ok(done),
             None => std::future::pending::<()>().await,
         }
     }
-    let mut world = world.lock().expect("lock");
+    let mut state = state.lock().expect("lock");
     if path == "/v1/cluster" {
-        let leader = world.leader;
+        let leader = state.leader;
         let role = if leader == Some(number) { "leader" } else { "follower" };
-        let nodes = world.apis.iter().enumerate();
+        let nodes = state.apis.iter().enumerate();
         let nodes: Vec<_> =
             nodes.map(|(n, api)| json!({ "number": n, "kind": "executor", "api": api })).collect();
         let cluster = json!({
-            "me": number, "role": role, "term": world.term, "leader": leader, "nodes": nodes,
+            "me": number, "role": role, "term": state.term, "leader": leader, "nodes": nodes,
         });
-        return Ok(answer(200, cluster.to_string()));
+        return Ok(response(200, cluster.to_string()));
     }
     if let Some(height) = parts.headers.get("kanjo-at-least") {
         let height = height.to_str().expect("text").parse().expect("a number");
-        world.at_least.push(height);
+        state.at_least.push(height);
     }
-    world.asked.push(number);
+    state.queried.push(number);
     if path == "/v1/stream/blocks" {
         return Ok(events());
     }
@@ -173,20 +178,20 @@ async fn handle(
         return Ok(error(503, "behind"));
     }
     if path != "/v1/transactions" {
-        return Ok(answer(200, format!("{number}{}", parts.uri)));
+        return Ok(response(200, format!("{number}{}", parts.uri)));
     }
-    if world.index_lags > 0 {
-        world.index_lags -= 1;
-        return Ok(answer(200, r#"{"outcomes":[]}"#));
+    if state.index_lags > 0 {
+        state.index_lags -= 1;
+        return Ok(response(200, r#"{"outcomes":[]}"#));
     }
     let ids = parts.uri.query().and_then(|query| query.strip_prefix("ids=")).expect("ids");
     let ids = ids.split(',').map(|id| id.parse::<TransactionId>().expect("an id"));
-    let found = ids.filter_map(|id| world.recorded.get(&id));
+    let found = ids.filter_map(|id| state.recorded.get(&id));
     let outcomes = found.map(|(signed, height)| recorded(signed, *height)).collect();
-    Ok(answer(200, serde_json::to_vec(&SubmitAnswer { outcomes }).expect("json")))
+    Ok(response(200, serde_json::to_vec(&BatchSubmitResponse { outcomes }).expect("json")))
 }
 
-/// Two events, one second apart, then no end.
+/// Returns a stream that sends two events 300 ms apart and then stays open.
 fn events() -> Response<Body> {
     let (sender, receiver) = tokio::sync::mpsc::channel::<Bytes>(1);
     tokio::spawn(async move {
@@ -208,13 +213,13 @@ fn events() -> Response<Body> {
 
 fn submit(
     number: u16,
-    world: &Mutex<World>,
+    state: &Mutex<ClusterState>,
     body: &Bytes,
     is_frames: bool,
 ) -> Result<Option<Response<Body>>, io::Error> {
-    let world = &mut *world.lock().expect("lock");
-    world.bodies.push((number, body.clone()));
-    let act = world.acts.entry(number).or_default().pop_front();
+    let state = &mut *state.lock().expect("lock");
+    state.bodies.push((number, body.clone()));
+    let fault = state.faults.entry(number).or_default().pop_front();
     let all: Vec<SignedTransaction> = if is_frames {
         let ranges = frames::split(body).expect("frames");
         ranges.into_iter().map(|range| decode_signed(&body[range]).expect("canonical").0).collect()
@@ -223,33 +228,35 @@ fn submit(
     };
     let no_leader =
         || SubmitOutcome::Refused { refusal: Refusal::NoLeader, field: "node".to_owned() };
-    let outcomes: Vec<SubmitOutcome> = match act {
-        Some(Act::Drop) => return Err(io::Error::other("dropped")),
-        Some(Act::Say(status, code)) => return Ok(Some(error(status, code))),
-        Some(Act::Html(status)) => return Ok(Some(answer(status, "<html>a proxy</html>"))),
-        _ if world.leader != Some(number) => return Ok(Some(error(503, "no_leader"))),
-        Some(Act::TakeOne) => {
+    let outcomes: Vec<SubmitOutcome> = match fault {
+        Some(Fault::Drop) => return Err(io::Error::other("dropped")),
+        Some(Fault::Respond(status, code)) => return Ok(Some(error(status, code))),
+        Some(Fault::Html(status)) => return Ok(Some(response(status, "<html>a proxy</html>"))),
+        _ if state.leader != Some(number) => return Ok(Some(error(503, "no_leader"))),
+        Some(Fault::RecordOne) => {
             let outcomes = all.iter().enumerate();
-            outcomes.map(|(at, one)| if at == 0 { world.take(one) } else { no_leader() }).collect()
+            outcomes
+                .map(|(at, one)| if at == 0 { state.record(one) } else { no_leader() })
+                .collect()
         }
-        _ => all.iter().map(|one| world.take(one)).collect(),
+        _ => all.iter().map(|one| state.record(one)).collect(),
     };
-    match act {
-        Some(Act::TakeAndDrop) => return Err(io::Error::other("dropped")),
-        Some(Act::TakeAndHang) => return Ok(None),
+    match fault {
+        Some(Fault::RecordAndDrop) => return Err(io::Error::other("dropped")),
+        Some(Fault::RecordAndHang) => return Ok(None),
         _ => {}
     }
     if is_frames {
-        return Ok(Some(answer(200, codec::to_bytes(&SubmitAnswer { outcomes }))));
+        return Ok(Some(response(200, codec::to_bytes(&BatchSubmitResponse { outcomes }))));
     }
     Ok(Some(match &outcomes[0] {
         SubmitOutcome::Refused { refusal, .. } => error(409, refusal.code()),
-        outcome => answer(200, serde_json::to_vec(outcome).expect("json")),
+        outcome => response(200, serde_json::to_vec(outcome).expect("json")),
     }))
 }
 
-impl World {
-    fn take(&mut self, signed: &SignedTransaction) -> SubmitOutcome {
+impl ClusterState {
+    fn record(&mut self, signed: &SignedTransaction) -> SubmitOutcome {
         let id = signed.body.id();
         if self.recorded.contains_key(&id) {
             return SubmitOutcome::Refused {
@@ -275,7 +282,7 @@ pub fn recorded(signed: &SignedTransaction, height: u64) -> SubmitOutcome {
 
 pub fn payment() -> SignedTransaction {
     let key = SecretKey::from_seed(KeyKind::Ed25519, [1; 32]).expect("key");
-    Draft::new(ChainId::default(), UserId::default())
+    TransactionBuilder::new(ChainId::default(), UserId::default())
         .operation(Operation::CreateWallet { owner: UserId::default(), number: 0 })
         .sign(&key)
         .expect("signed")
@@ -312,9 +319,9 @@ impl Http {
     }
 
     pub async fn call(&self, method: &str, url: String, kind: &str, body: Bytes) -> (u16, Bytes) {
-        let answer = self.open(method, url, kind, body).await;
-        let status = answer.status().as_u16();
-        (status, answer.into_body().collect().await.expect("a body").to_bytes())
+        let response = self.open(method, url, kind, body).await;
+        let status = response.status().as_u16();
+        (status, response.into_body().collect().await.expect("a body").to_bytes())
     }
 
     pub async fn get(&self, url: String) -> (u16, String) {

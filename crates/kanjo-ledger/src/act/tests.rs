@@ -1,5 +1,7 @@
+//! Unit tests of administrative actions and their approval.
+
 use super::*;
-use crate::testing::{Bench, TOKEN, act_of};
+use crate::testing::{TOKEN, TestLedger, action_of};
 use kanjo_types::money::{Direction, FreezeTarget};
 use kanjo_types::policy::{Policy, ReversalRule};
 use kanjo_types::stored::Entry;
@@ -15,8 +17,8 @@ fn freezable() -> Policy {
     Policy { freezable: true, notice_ms: 100, ..Policy::default() }
 }
 
-fn freeze(bench: &Bench, name: &str) -> Act {
-    Act::Freeze {
+fn freeze(bench: &TestLedger, name: &str) -> AdminAction {
+    AdminAction::Freeze {
         token: TOKEN,
         target: FreezeTarget::Wallet(bench.wallet(name)),
         direction: Direction::Outgoing,
@@ -24,31 +26,31 @@ fn freeze(bench: &Bench, name: &str) -> Act {
     }
 }
 
-fn terms(bench: &Bench, approved: bool, class: u8, credit: u128, floor: u128) -> Act {
+fn terms(bench: &TestLedger, approved: bool, class: u8, credit: u128, floor: u128) -> AdminAction {
     let (wallet, credit, floor) = (bench.wallet("ann"), Amount(credit), Amount(floor));
-    Act::SetTerms { token: TOKEN, wallet, approved, class, credit, floor }
+    AdminAction::SetTerms { token: TOKEN, wallet, approved, class, credit, floor }
 }
 
 #[test]
-fn freezes_are_made_and_ended() {
-    let mut bench = Bench::new(&NAMES, freezable());
+fn freeze_and_unfreeze() {
+    let mut bench = TestLedger::new(&NAMES, freezable());
     bench.issue("ann", 10);
-    let act = freeze(&bench, "ann");
-    assert_eq!(code(&bench.order(&["ann"], act.clone())), ResultCode::NotHolder);
-    let frozen = bench.order(&["bank"], act.clone());
+    let action = freeze(&bench, "ann");
+    assert_eq!(code(&bench.order(&["ann"], action.clone())), ResultCode::NotHolder);
+    let frozen = bench.order(&["bank"], action.clone());
     assert_eq!(code(&frozen), ResultCode::Ok);
-    let record = act_of(&frozen);
-    assert_eq!(record.status, ActStatus::Done);
+    let record = action_of(&frozen);
+    assert_eq!(record.status, ActionStatus::Done);
     assert!(record.authority.is_zero() && !record.token_record.is_zero());
     let transfer = bench.transfer("ann", "bob", 1);
     assert_eq!(code(&bench.run(&["ann"], vec![transfer.clone()])), ResultCode::SourceFrozen);
-    assert_eq!(code(&bench.order(&["bank"], act)), ResultCode::AlreadyFrozen);
+    assert_eq!(code(&bench.order(&["bank"], action)), ResultCode::AlreadyFrozen);
     let target = FreezeTarget::Wallet(bench.wallet("ann"));
-    let unfreeze = Act::Unfreeze { token: TOKEN, target };
+    let unfreeze = AdminAction::Unfreeze { token: TOKEN, target };
     assert_eq!(code(&bench.order(&["bank"], unfreeze.clone())), ResultCode::Ok);
     assert_eq!(code(&bench.order(&["bank"], unfreeze)), ResultCode::NotFrozen);
     assert_eq!(code(&bench.run(&["ann"], vec![transfer])), ResultCode::Ok);
-    let until = |until_ms| Act::Freeze {
+    let until = |until_ms| AdminAction::Freeze {
         token: TOKEN,
         target: FreezeTarget::Token,
         direction: Direction::Both,
@@ -59,11 +61,11 @@ fn freezes_are_made_and_ended() {
 }
 
 #[test]
-fn what_the_policy_does_not_permit_is_not_even_proposed() {
+fn action_forbidden_by_the_policy_cannot_be_proposed() {
     for policy in [Policy::default(), Policy { credit: true, ..Policy::default() }] {
-        let mut bench = Bench::new(&NAMES, policy.clone());
+        let mut bench = TestLedger::new(&NAMES, policy.clone());
         let originals = vec![TransactionId(Hash([1; 32]))];
-        let reverse = Act::Reverse { token: TOKEN, originals, trail: vec![] };
+        let reverse = AdminAction::Reverse { token: TOKEN, originals, trail: vec![] };
         let mut forbidden = vec![
             freeze(&bench, "ann"),
             terms(&bench, true, 0, 0, 0),
@@ -73,52 +75,55 @@ fn what_the_policy_does_not_permit_is_not_even_proposed() {
         ];
         if policy.is_plain() {
             forbidden.push(terms(&bench, false, 0, 1, 0));
-            forbidden.push(Act::SetPolicy { token: TOKEN, policy: Box::default() });
+            forbidden.push(AdminAction::SetPolicy { token: TOKEN, policy: Box::default() });
         } else {
             let harsher = Box::new(freezable());
-            let against = Act::SetPolicy { token: TOKEN, policy: harsher };
+            let against = AdminAction::SetPolicy { token: TOKEN, policy: harsher };
             assert_eq!(code(&bench.order(&["bank"], against)), ResultCode::AgainstCharter);
             let credit = terms(&bench, false, 0, 1, 0);
             assert_eq!(code(&bench.order(&["bank"], credit)), ResultCode::Ok);
         }
-        for role in Role::OF_TOKENS.into_iter().filter(|role| *role != Role::Issuer) {
+        for role in Role::TOKEN_ROLES.into_iter().filter(|role| *role != Role::Issuer) {
             if role != Role::Governor {
                 let grant = bench.grant(role, &["bank", "bob"], 2);
-                let act = Act::SetRole { token: TOKEN, grant };
-                assert_eq!(code(&bench.order(&["bank"], act)), ResultCode::Ok);
+                let action = AdminAction::SetRole { token: TOKEN, grant };
+                assert_eq!(code(&bench.order(&["bank"], action)), ResultCode::Ok);
             }
         }
-        for act in forbidden {
-            let result = code(&bench.order(&["bank"], act.clone()));
-            assert_eq!(result, ResultCode::PolicyForbids, "{act:?}");
+        for action in forbidden {
+            let result = code(&bench.order(&["bank"], action.clone()));
+            assert_eq!(result, ResultCode::PolicyForbids, "{action:?}");
         }
     }
 }
 
 #[test]
-fn what_an_act_names_must_exist() {
+fn entities_referenced_by_an_action_must_exist() {
     let reversal =
-        Some(ReversalRule { window_ms: 1, moved_on: kanjo_types::policy::MovedOn::Claim });
-    let mut bench = Bench::new(&NAMES, Policy { reversal, ..freezable() });
+        Some(ReversalRule { window_ms: 1, moved_on: kanjo_types::policy::ClawbackPolicy::Claim });
+    let mut bench = TestLedger::new(&NAMES, Policy { reversal, ..freezable() });
     let (token, wallet, user) = (TOKEN, WalletId([9; 16]), UserId([9; 16]));
     let amount = Amount(1);
-    let frozen = |target| Act::Unfreeze { token, target };
+    let frozen = |target| AdminAction::Unfreeze { token, target };
     let nobody = Grant { role: Role::Issuer, holders: vec![user], threshold: 1 };
     let access =
         Box::new(bench.ledger.users().get(&bench.user("eve")).expect("known").access.clone());
-    let acts = [
-        (Act::Audit { token: TokenId(2), height: 0, header: Hash::ZERO }, ResultCode::UnknownToken),
-        (Act::Issue { token, to: wallet, amount }, ResultCode::UnknownTargetWallet),
-        (Act::Redeem { token, from: wallet, amount }, ResultCode::UnknownSourceWallet),
+    let actions = [
+        (
+            AdminAction::Audit { token: TokenId(2), height: 0, header: Hash::ZERO },
+            ResultCode::UnknownToken,
+        ),
+        (AdminAction::Issue { token, to: wallet, amount }, ResultCode::UnknownTargetWallet),
+        (AdminAction::Redeem { token, from: wallet, amount }, ResultCode::UnknownSourceWallet),
         (frozen(FreezeTarget::Wallet(wallet)), ResultCode::UnknownWallet),
         (frozen(FreezeTarget::User(user)), ResultCode::UnknownUser),
-        (Act::SetRole { token, grant: nobody.clone() }, ResultCode::UnknownUser),
-        (Act::Recover { user, access: access.clone() }, ResultCode::UnknownUser),
-        (Act::Recover { user: bench.user("ann"), access }, ResultCode::NotHolder),
+        (AdminAction::SetRole { token, grant: nobody.clone() }, ResultCode::UnknownUser),
+        (AdminAction::Recover { user, access: access.clone() }, ResultCode::UnknownUser),
+        (AdminAction::Recover { user: bench.user("ann"), access }, ResultCode::NotHolder),
     ];
-    for (act, result) in acts {
-        // By one who holds nothing: that comes after.
-        assert_eq!(code(&bench.order(&["ann"], act.clone())), result, "{act:?}");
+    for (action, result) in actions {
+        // The signer holds no role, but existence is checked before roles.
+        assert_eq!(code(&bench.order(&["ann"], action.clone())), result, "{action:?}");
     }
     let unknown = ActId([9; 16]);
     for operation in [
@@ -137,47 +142,50 @@ fn what_an_act_names_must_exist() {
 
 #[test]
 fn several_issuers_agree_to_issue_and_redeem() {
-    let mut bench = Bench::new(&NAMES, Policy::default());
+    let mut bench = TestLedger::new(&NAMES, Policy::default());
     let (token, to) = (TOKEN, bench.wallet("dee"));
     let grant = bench.grant(Role::Issuer, &["bob", "cid", "dee"], 2);
-    assert_eq!(code(&bench.order(&["bank"], Act::SetRole { token, grant })), ResultCode::Ok);
-    let issue = Act::Issue { token, to, amount: Amount(10) };
+    assert_eq!(
+        code(&bench.order(&["bank"], AdminAction::SetRole { token, grant })),
+        ResultCode::Ok
+    );
+    let issue = AdminAction::Issue { token, to, amount: Amount(10) };
     let at_once = bench.order(&["bob", "cid"], issue.clone());
-    assert_eq!((code(&at_once), act_of(&at_once).status), (ResultCode::Ok, ActStatus::Done));
+    assert_eq!((code(&at_once), action_of(&at_once).status), (ResultCode::Ok, ActionStatus::Done));
     assert_eq!(bench.balance("dee"), 10);
     let direct = Operation::Issue { token, to, amount: Amount(10) };
     assert_eq!(code(&bench.run(&["bob"], vec![direct])), ResultCode::ApprovalNeeded);
-    let approve = |act| vec![Operation::ApproveAct { act, evidence: vec![] }];
-    let redeem = Act::Redeem { token, from: to, amount: Amount(4) };
-    let proposed = act_of(&bench.order(&["bob"], redeem)).id;
+    let approve = |action| vec![Operation::ApproveAct { act: action, evidence: vec![] }];
+    let redeem = AdminAction::Redeem { token, from: to, amount: Amount(4) };
+    let proposed = action_of(&bench.order(&["bob"], redeem)).id;
     assert_eq!(code(&bench.run(&["cid"], approve(proposed))), ResultCode::NotWalletOwner);
     assert_eq!(code(&bench.run(&["dee"], approve(proposed))), ResultCode::Ok);
     assert_eq!(bench.balance("dee"), 6);
-    let late = act_of(&bench.order(&["bob"], issue.clone()));
+    let late = action_of(&bench.order(&["bob"], issue.clone()));
     bench.time_ms = late.expires_ms;
     assert_eq!(code(&bench.run(&["cid"], approve(late.id))), ResultCode::ActExpired);
-    let withdrawn = act_of(&bench.order(&["bob"], issue.clone())).id;
+    let withdrawn = action_of(&bench.order(&["bob"], issue.clone())).id;
     let reject = vec![Operation::RejectAct { act: withdrawn }];
     assert_eq!(code(&bench.run(&["bank"], reject.clone())), ResultCode::NotHolder);
     assert_eq!(code(&bench.run(&["dee"], reject.clone())), ResultCode::Ok);
     assert_eq!(code(&bench.run(&["dee"], reject)), ResultCode::ActClosed);
-    // Who is no holder any more does not count.
-    let proposed = act_of(&bench.order(&["bob"], issue)).id;
+    // An approval by a former holder does not count.
+    let proposed = action_of(&bench.order(&["bob"], issue)).id;
     let grant = bench.grant(Role::Issuer, &["cid", "dee"], 2);
-    bench.order(&["bank"], Act::SetRole { token, grant });
-    let still = act_of(&bench.run(&["cid"], approve(proposed)));
-    assert_eq!((still.status, still.agreed.len()), (ActStatus::Proposed, 2));
-    assert_eq!(act_of(&bench.run(&["dee"], approve(proposed))).status, ActStatus::Done);
+    bench.order(&["bank"], AdminAction::SetRole { token, grant });
+    let still = action_of(&bench.run(&["cid"], approve(proposed)));
+    assert_eq!((still.status, still.agreed.len()), (ActionStatus::Proposed, 2));
+    assert_eq!(action_of(&bench.run(&["dee"], approve(proposed))).status, ActionStatus::Done);
     assert_eq!(bench.balance("dee"), 16);
 }
 
 #[test]
-fn a_proposal_expires_within_its_bounds() {
-    let mut bench = Bench::new(&NAMES, Policy::default());
+fn proposal_expiry_must_be_within_bounds() {
+    let mut bench = TestLedger::new(&NAMES, Policy::default());
     let token = TOKEN;
     let grant = bench.grant(Role::Auditor, &["bob", "cid"], 2);
-    bench.order(&["bank"], Act::SetRole { token, grant });
-    let audit = Act::Audit { token, height: 1, header: Hash::ZERO };
+    bench.order(&["bank"], AdminAction::SetRole { token, grant });
+    let audit = AdminAction::Audit { token, height: 1, header: Hash::ZERO };
     let mut propose = |after_ms: i64| {
         let expires_ms = (bench.time_ms + 1).saturating_add_signed(after_ms);
         let order = crate::testing::order(audit.clone(), expires_ms);
@@ -192,24 +200,25 @@ fn a_proposal_expires_within_its_bounds() {
 
 #[test]
 fn guardians_recover_a_user_unless_it_objects() {
-    let mut bench = Bench::new(&NAMES, Policy::default());
+    let mut bench = TestLedger::new(&NAMES, Policy::default());
     let guardians = bench.grant(Role::Guardian, &["bob", "cid"], 2);
     let set = Operation::SetGuardians { grant: guardians, delay_ms: 50 };
-    bench.done(&["ann"], vec![set]);
+    bench.run_ok(&["ann"], vec![set]);
     let eve = bench.ledger.users().get(&bench.user("eve")).expect("known").access.clone();
-    let recover = Act::Recover { user: bench.user("ann"), access: Box::new(Access::clone(&eve)) };
+    let recover =
+        AdminAction::Recover { user: bench.user("ann"), access: Box::new(Access::clone(&eve)) };
     assert_eq!(code(&bench.order(&["eve"], recover.clone())), ResultCode::NotHolder);
-    let vetoed = act_of(&bench.order(&["bob", "cid"], recover.clone())).id;
-    bench.done(&["ann"], vec![Operation::RejectAct { act: vetoed }]);
-    let record = act_of(&bench.order(&["bob", "cid"], recover));
-    assert_eq!(record.status, ActStatus::Waiting(bench.time_ms + 50));
-    let finish = |act| vec![Operation::FinishAct { act }];
+    let vetoed = action_of(&bench.order(&["bob", "cid"], recover.clone())).id;
+    bench.run_ok(&["ann"], vec![Operation::RejectAct { act: vetoed }]);
+    let record = action_of(&bench.order(&["bob", "cid"], recover));
+    assert_eq!(record.status, ActionStatus::Waiting(bench.time_ms + 50));
+    let finish = |action| vec![Operation::FinishAct { act: action }];
     assert_eq!(bench.run(&["dee"], finish(record.id)).result, ResultCode::ActNotReady);
     let approve = Operation::ApproveAct { act: record.id, evidence: vec![] };
     assert_eq!(bench.run(&["bob"], vec![approve]).result, ResultCode::ActWaiting);
     bench.time_ms += 50;
     assert_eq!(bench.run(&["dee"], finish(vetoed)).result, ResultCode::ActClosed);
-    bench.done(&["dee"], finish(record.id));
+    bench.run_ok(&["dee"], finish(record.id));
     let ann = bench.ledger.users().get(&bench.user("ann")).expect("known");
     assert_eq!((ann.version, &ann.access), (2, &eve));
     assert_eq!(ann.sponsor, bench.user("ann"));

@@ -1,6 +1,6 @@
-//! The value of an expression for a row.
+//! Stack-based evaluator for expressions over a row.
 
-use super::Work;
+use super::WorkBudget;
 use super::number::{Number, bounded};
 use super::pattern::is_like;
 use super::typing::{arity, result_type, scale_of};
@@ -13,14 +13,15 @@ use std::cmp::Ordering;
 
 const DAY_MICROSECONDS: i64 = 86_400_000_000;
 
-/// What a planner gives to defaults. CHECK constraints never ask for it.
+/// Non-deterministic inputs that the planner supplies to DEFAULT expressions. CHECK constraints
+/// never use them.
 #[derive(Debug, Clone, Default)]
-pub struct Given {
-    /// Microseconds since 1970-01-01 UTC.
+pub struct DefaultInputs {
+    /// The current time, in microseconds since 1970-01-01 UTC.
     pub now: i64,
-    /// A random UUID, for each use another.
+    /// A random UUID. The planner supplies a fresh one for each use.
     pub uuid: [u8; 16],
-    /// Text form of the user's id.
+    /// The current user's id in text form.
     pub user: String,
 }
 
@@ -31,70 +32,71 @@ struct Operand<'a> {
     value: Cow<'a, Value>,
 }
 
-type Computed<'a> = Result<Cow<'a, Value>, ResultCode>;
+type EvalResult<'a> = Result<Cow<'a, Value>, ResultCode>;
 
-/// Does a row keep a CHECK constraint? It does when the expression is true or null.
+/// Returns whether a row satisfies a CHECK constraint, that is, whether the expression is true or
+/// null.
 ///
 /// # Errors
-/// As [`evaluate`].
+/// See [`evaluate`].
 pub fn holds(
     expression: &Expression,
     definition: &Definition,
     values: &[Value],
-    work: &mut Work,
+    work: &mut WorkBudget,
 ) -> Result<bool, ResultCode> {
-    let value = evaluate(expression, Some((definition, values)), &Given::default(), work)?;
+    let value = evaluate(expression, Some((definition, values)), &DefaultInputs::default(), work)?;
     Ok(value != Value::Boolean(false))
 }
 
-/// The value of an expression that was checked before, over the values of a row, or of a default
-/// (`None`).
+/// Evaluates a type-checked expression over `row`, which is `None` for a DEFAULT expression.
 ///
 /// # Errors
-/// [`ResultCode::ArithmeticOverflow`], [`ResultCode::DivisionByZero`], [`ResultCode::OutOfRange`]
-/// and [`ResultCode::TextTooLong`] of casts, [`ResultCode::TooMuch`] when no work is left,
-/// [`ResultCode::BadDefinition`] when it was not checked.
+/// - [`ResultCode::ArithmeticOverflow`] or [`ResultCode::DivisionByZero`] from arithmetic.
+/// - [`ResultCode::OutOfRange`] or [`ResultCode::TextTooLong`] from casts.
+/// - [`ResultCode::TooMuch`] if the work budget is exhausted.
+/// - [`ResultCode::BadDefinition`] if the expression is ill-typed.
 pub fn evaluate(
     expression: &Expression,
     row: Option<(&Definition, &[Value])>,
-    given: &Given,
-    work: &mut Work,
+    inputs: &DefaultInputs,
+    work: &mut WorkBudget,
 ) -> Result<Value, ResultCode> {
-    let unsound = ResultCode::BadDefinition;
+    let ill_typed = ResultCode::BadDefinition;
     let mut stack: Vec<Operand<'_>> = Vec::new();
     for step in &expression.0 {
-        work.take(1)?;
-        let operands = stack.len().checked_sub(arity(step)).ok_or(unsound)?;
+        work.charge(1)?;
+        let operands = stack.len().checked_sub(arity(step)).ok_or(ill_typed)?;
         let operands = stack.split_off(operands);
         let operand = match step {
             Step::Column(column) => {
-                let (definition, values) = row.ok_or(unsound)?;
-                let kind = definition.type_of(*column).ok_or(unsound)?;
+                let (definition, values) = row.ok_or(ill_typed)?;
+                let kind = definition.type_of(*column).ok_or(ill_typed)?;
                 Operand { kind, value: Cow::Borrowed(definition.value(values, *column)) }
             }
             _ => {
                 let kinds: Vec<ColumnType> = operands.iter().map(|operand| operand.kind).collect();
-                let kind = result_type(step, &kinds).ok_or(unsound)?;
-                Operand { kind, value: apply(step, operands, kind, given, work)? }
+                let kind = result_type(step, &kinds).ok_or(ill_typed)?;
+                Operand { kind, value: apply(step, operands, kind, inputs, work)? }
             }
         };
         stack.push(operand);
     }
-    stack.pop().map(|operand| operand.value.into_owned()).ok_or(unsound)
+    stack.pop().map(|operand| operand.value.into_owned()).ok_or(ill_typed)
 }
 
 fn apply<'a>(
     step: &'a Step,
     mut operands: Vec<Operand<'a>>,
     kind: ColumnType,
-    given: &Given,
-    work: &mut Work,
-) -> Computed<'a> {
+    inputs: &DefaultInputs,
+    work: &mut WorkBudget,
+) -> EvalResult<'a> {
     match step {
         Step::Constant { value, .. } => return Ok(Cow::Borrowed(value)),
-        Step::Now => return owned(Value::Timestamp(given.now)),
-        Step::NewUuid => return owned(Value::Uuid(given.uuid)),
-        Step::CurrentUser => return owned(Value::Text(given.user.clone())),
+        Step::Now => return owned(Value::Timestamp(inputs.now)),
+        Step::NewUuid => return owned(Value::Uuid(inputs.uuid)),
+        Step::CurrentUser => return owned(Value::Text(inputs.user.clone())),
         Step::And | Step::Or | Step::Not => return owned(logic(step, &operands)),
         Step::IsNull => {
             return owned(Value::Boolean(operands.iter().all(|operand| operand.value.is_null())));
@@ -114,10 +116,10 @@ fn apply<'a>(
         (Step::Negate, [operand]) => {
             let zero = Number { digits: 0, scale: 0 };
             let number = number(operand)?;
-            owned(numbered(zero.subtract(number, number.scale)?, kind)?)
+            owned(number_to_value(zero.subtract(number, number.scale)?, kind)?)
         }
         (Step::CharLength | Step::Lower | Step::Upper, [operand]) => {
-            owned(of_text(step, &operand.value, work)?)
+            owned(text_function(step, &operand.value, work)?)
         }
         (Step::Like, [text, pattern]) => match (&*text.value, &*pattern.value) {
             (Value::Text(text), Value::Text(pattern)) => {
@@ -127,21 +129,21 @@ fn apply<'a>(
         },
         (Step::Add | Step::Subtract | Step::Multiply | Step::Divide | Step::Remainder, [a, b]) => {
             let digits = arithmetic(step, number(a)?, number(b)?, kind)?;
-            owned(numbered(digits, kind)?)
+            owned(number_to_value(digits, kind)?)
         }
         (_, [a, b]) => {
             let order = compare(a, b, work)?;
-            owned(Value::Boolean(fits(step, order).ok_or(ResultCode::BadDefinition)?))
+            owned(Value::Boolean(comparison_result(step, order).ok_or(ResultCode::BadDefinition)?))
         }
         _ => Err(ResultCode::BadDefinition),
     }
 }
 
-fn owned<'a>(value: Value) -> Computed<'a> {
+fn owned<'a>(value: Value) -> EvalResult<'a> {
     Ok(Cow::Owned(value))
 }
 
-/// True, false or null.
+/// Converts a value to three-valued logic, where `None` is null.
 fn truth(value: &Value) -> Option<bool> {
     match value {
         Value::Boolean(value) => Some(*value),
@@ -149,7 +151,7 @@ fn truth(value: &Value) -> Option<bool> {
     }
 }
 
-fn of_truth(truth: Option<bool>) -> Value {
+fn from_truth(truth: Option<bool>) -> Value {
     truth.map_or(Value::Null, Value::Boolean)
 }
 
@@ -168,15 +170,19 @@ fn or(a: Option<bool>, b: Option<bool>) -> Option<bool> {
 fn logic(step: &Step, operands: &[Operand<'_>]) -> Value {
     let mut truths = operands.iter().map(|operand| truth(&operand.value));
     let (first, second) = (truths.next().flatten(), truths.next().flatten());
-    of_truth(match step {
+    from_truth(match step {
         Step::And => and(first, second),
         Step::Or => or(first, second),
         _ => first.map(|first| !first),
     })
 }
 
-/// `between` and `in`, which are comparisons joined by `and` and `or`.
-fn membership(step: &Step, operands: &[Operand<'_>], work: &mut Work) -> Result<Value, ResultCode> {
+/// Evaluates `between` and `in` as comparisons joined by `and` and `or`.
+fn membership(
+    step: &Step,
+    operands: &[Operand<'_>],
+    work: &mut WorkBudget,
+) -> Result<Value, ResultCode> {
     let [first, others @ ..] = operands else { return Err(ResultCode::BadDefinition) };
     let mut order = |other: &Operand<'_>| -> Result<Option<Ordering>, ResultCode> {
         if first.value.is_null() || other.value.is_null() {
@@ -187,16 +193,16 @@ fn membership(step: &Step, operands: &[Operand<'_>], work: &mut Work) -> Result<
     if let (Step::Between, [low, high]) = (step, others) {
         let low = order(low)?.map(Ordering::is_ge);
         let high = order(high)?.map(Ordering::is_le);
-        return Ok(of_truth(and(low, high)));
+        return Ok(from_truth(and(low, high)));
     }
     let mut found = Some(false);
     for other in others {
         found = or(found, order(other)?.map(Ordering::is_eq));
     }
-    Ok(of_truth(found))
+    Ok(from_truth(found))
 }
 
-fn fits(step: &Step, order: Ordering) -> Option<bool> {
+fn comparison_result(step: &Step, order: Ordering) -> Option<bool> {
     Some(match step {
         Step::Equal => order.is_eq(),
         Step::NotEqual => order.is_ne(),
@@ -208,16 +214,20 @@ fn fits(step: &Step, order: Ordering) -> Option<bool> {
     })
 }
 
-fn compare(a: &Operand<'_>, b: &Operand<'_>, work: &mut Work) -> Result<Ordering, ResultCode> {
+fn compare(
+    a: &Operand<'_>,
+    b: &Operand<'_>,
+    work: &mut WorkBudget,
+) -> Result<Ordering, ResultCode> {
     Ok(match (&*a.value, &*b.value) {
         (Value::Integer(a), Value::Integer(b)) => a.cmp(b),
         (Value::Integer(_) | Value::Numeric(_), _) => number(a)?.compare(number(b)?),
         (Value::Text(a), Value::Text(b)) => {
-            work.take(a.len().min(b.len()))?;
+            work.charge(a.len().min(b.len()))?;
             a.as_bytes().cmp(b.as_bytes())
         }
         (Value::Bytes(a), Value::Bytes(b)) => {
-            work.take(a.len().min(b.len()))?;
+            work.charge(a.len().min(b.len()))?;
             a.cmp(b)
         }
         (Value::Boolean(a), Value::Boolean(b)) => a.cmp(b),
@@ -231,15 +241,15 @@ fn compare(a: &Operand<'_>, b: &Operand<'_>, work: &mut Work) -> Result<Ordering
 fn number(operand: &Operand<'_>) -> Result<Number, ResultCode> {
     let scale = scale_of(operand.kind).ok_or(ResultCode::BadDefinition)?;
     match &*operand.value {
-        // Columns of integers and of numerics go together where a default was unified.
+        // An integer value can have a numeric type here, after the operand types were unified.
         Value::Integer(value) => Ok(Number { digits: i128::from(*value), scale: 0 }),
         Value::Numeric(digits) => Ok(Number { digits: *digits, scale }),
         _ => Err(ResultCode::BadDefinition),
     }
 }
 
-/// A result of arithmetic as a value of its type.
-fn numbered(digits: i128, kind: ColumnType) -> Result<Value, ResultCode> {
+/// Converts an arithmetic result to a value of type `kind`, checking its range.
+fn number_to_value(digits: i128, kind: ColumnType) -> Result<Value, ResultCode> {
     let overflow = ResultCode::ArithmeticOverflow;
     if !kind.is_integer() {
         return bounded(digits).map(Value::Numeric);
@@ -256,16 +266,17 @@ fn arithmetic(step: &Step, a: Number, b: Number, kind: ColumnType) -> Result<i12
         Step::Subtract => a.subtract(b, scale),
         Step::Multiply => a.multiply(b),
         Step::Remainder => a.remainder(b, scale),
-        _ if kind.is_integer() => a.divide_whole(b),
+        _ if kind.is_integer() => a.divide_integers(b),
         _ => a.divide(b, scale),
     }
 }
 
-fn of_text(step: &Step, value: &Value, work: &mut Work) -> Result<Value, ResultCode> {
+fn text_function(step: &Step, value: &Value, work: &mut WorkBudget) -> Result<Value, ResultCode> {
     let Value::Text(text) = value else { return Err(ResultCode::BadDefinition) };
-    work.take(text.len())?;
+    work.charge(text.len())?;
     Ok(match step {
-        // A text of a row has at most 2¹⁶ bytes, and constants are shorter than a transaction.
+        // Cannot overflow: a text in a row has at most 2¹⁶ bytes, and constants are shorter than a
+        // transaction.
         Step::CharLength => Value::Integer(i64::try_from(text.chars().count()).unwrap_or(i64::MAX)),
         Step::Lower => Value::Text(text.to_ascii_lowercase()),
         _ => Value::Text(text.to_ascii_uppercase()),

@@ -1,46 +1,47 @@
-//! Expressions of CHECK constraints and defaults: their types, and their values for a row.
+//! Type checking and evaluation of CHECK and DEFAULT expressions.
 //!
-//! Replicas evaluate the same steps to the same value: integers and decimal fractions are exact and
-//! checked, texts are compared by their bytes, letters are those of ASCII. Nulls are SQL's: a step
-//! with a null operand is null, but for those that say otherwise.
+//! Evaluation is deterministic across replicas: integer and decimal arithmetic is exact and
+//! overflow-checked, text is compared bytewise, and case mapping is ASCII-only. Nulls follow SQL: a
+//! step with a null operand yields null unless it is defined otherwise.
 //!
-//! # Types of results
+//! # Result types
 //! | steps | operands | result |
 //! |---|---|---|
 //! | `add` … `remainder` | integers | the wider of the two |
-//! | `add`, `subtract`, `remainder` | numbers, one a numeric | numeric of the larger scale |
-//! | `multiply` | the same | numeric, scales added |
-//! | `divide` | the same | numeric, the larger scale, 6 at least; rounded, halves away from zero |
-//! | comparisons, `between`, `in` | of one kind | boolean |
+//! | `add`, `subtract`, `remainder` | at least one numeric | numeric with the larger scale |
+//! | `multiply` | at least one numeric | numeric with the sum of the scales |
+//! | `divide` | at least one numeric | numeric with the larger scale, at least 6 |
+//! | comparisons, `between`, `in` | compatible types | boolean |
 //!
-//! A numeric result has up to 38 digits. More is [`ResultCode::ArithmeticOverflow`].
+//! Numeric division rounds half away from zero. A numeric result of more than 38 digits is
+//! [`ResultCode::ArithmeticOverflow`].
 
 mod evaluate;
 mod number;
 mod pattern;
 mod typing;
 
-pub use evaluate::{Given, evaluate, holds};
+pub use evaluate::{DefaultInputs, evaluate, holds};
 pub use typing::{arity, check_condition, check_default};
 
 use kanjo_types::outcome::ResultCode;
 
-/// Most units of work that the expressions of one transaction take: a step is one, and so is each
-/// byte of a text that it looks at.
+/// Work budget for all expressions of one transaction. Each step costs one unit, and so does each
+/// byte of text that it reads.
 pub const WORK_MAX: u64 = 1 << 22;
 
-/// Work that is left to a transaction.
+/// The remaining work budget of a transaction.
 #[derive(Debug, Clone, Copy)]
-pub struct Work(u64);
+pub struct WorkBudget(u64);
 
-impl Default for Work {
+impl Default for WorkBudget {
     fn default() -> Self {
         Self(WORK_MAX)
     }
 }
 
-impl Work {
-    pub(crate) fn take(&mut self, units: usize) -> Result<(), ResultCode> {
+impl WorkBudget {
+    pub(crate) fn charge(&mut self, units: usize) -> Result<(), ResultCode> {
         let left = self.0.checked_sub(units as u64);
         self.0 = left.unwrap_or(0);
         if left.is_some() { Ok(()) } else { Err(ResultCode::TooMuch) }

@@ -1,18 +1,17 @@
-//! Arithmetic of integers and decimal fractions, exact and checked.
+//! Exact, overflow-checked integer and decimal arithmetic.
 
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::relation::PRECISION_MAX;
 use std::cmp::Ordering;
 
-/// A decimal fraction: its digits without the point, and how many of them are behind it. An integer
-/// has none.
+/// A fixed-point decimal with the value `digits` × 10^-`scale`. Integers have scale 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Number {
     pub digits: i128,
     pub scale: u8,
 }
 
-type Computed = Result<i128, ResultCode>;
+type DigitsResult = Result<i128, ResultCode>;
 
 const OVERFLOW: ResultCode = ResultCode::ArithmeticOverflow;
 
@@ -20,15 +19,15 @@ fn power(exponent: u8) -> Result<i128, ResultCode> {
     10i128.checked_pow(u32::from(exponent)).ok_or(OVERFLOW)
 }
 
-/// Has it at most 38 digits?
-pub(super) fn bounded(digits: i128) -> Computed {
-    let most = power(PRECISION_MAX)?.unsigned_abs();
-    if digits.unsigned_abs() < most { Ok(digits) } else { Err(OVERFLOW) }
+/// Checks that the value has at most 38 digits.
+pub(super) fn bounded(digits: i128) -> DigitsResult {
+    let limit = power(PRECISION_MAX)?.unsigned_abs();
+    if digits.unsigned_abs() < limit { Ok(digits) } else { Err(OVERFLOW) }
 }
 
 impl Number {
-    /// The digits at another scale; halves are rounded away from zero.
-    pub(super) fn at_scale(self, scale: u8) -> Computed {
+    /// Rescales the number to `scale`, rounding half away from zero.
+    pub(super) fn at_scale(self, scale: u8) -> DigitsResult {
         if scale >= self.scale {
             return self.digits.checked_mul(power(scale - self.scale)?).ok_or(OVERFLOW);
         }
@@ -38,51 +37,53 @@ impl Number {
         Ok(if rounds { whole + rest.signum() } else { whole })
     }
 
-    /// Which of the two is larger? Exact also where lifting to a common scale leaves 128 bits.
+    /// Compares two numbers. The result is exact even if rescaling to a common scale overflows 128
+    /// bits.
     pub(super) fn compare(self, other: Self) -> Ordering {
         let scale = self.scale.max(other.scale);
         match (self.at_scale(scale), other.at_scale(scale)) {
             (Ok(a), Ok(b)) => a.cmp(&b),
-            // What is lifted out of bounds is farther from zero than what is not, and only the one
-            // of the smaller scale is lifted.
+            // Only the operand with the smaller scale is rescaled. If that overflows, it has the
+            // larger magnitude, so its sign decides.
             (Err(_), _) => self.digits.cmp(&0),
             (_, Err(_)) => 0.cmp(&other.digits),
         }
     }
 
-    pub(super) fn add(self, other: Self, scale: u8) -> Computed {
+    pub(super) fn add(self, other: Self, scale: u8) -> DigitsResult {
         self.at_scale(scale)?.checked_add(other.at_scale(scale)?).ok_or(OVERFLOW)
     }
 
-    pub(super) fn subtract(self, other: Self, scale: u8) -> Computed {
+    pub(super) fn subtract(self, other: Self, scale: u8) -> DigitsResult {
         self.at_scale(scale)?.checked_sub(other.at_scale(scale)?).ok_or(OVERFLOW)
     }
 
-    /// The scale of a product is the sum of the two.
-    pub(super) fn multiply(self, other: Self) -> Computed {
+    /// Multiplies two numbers. The scale of the product is the sum of their scales.
+    pub(super) fn multiply(self, other: Self) -> DigitsResult {
         self.digits.checked_mul(other.digits).ok_or(OVERFLOW)
     }
 
-    /// The remainder, with the sign of the dividend.
-    pub(super) fn remainder(self, other: Self, scale: u8) -> Computed {
+    /// Returns the remainder, which has the sign of the dividend.
+    pub(super) fn remainder(self, other: Self, scale: u8) -> DigitsResult {
         if other.digits == 0 {
             return Err(ResultCode::DivisionByZero);
         }
-        // The smallest number by −1 leaves 128 bits as a quotient, and nothing as a remainder.
+        // `i128::MIN % -1` overflows in the division, but its remainder is 0.
         Ok(self.at_scale(scale)?.checked_rem(other.at_scale(scale)?).unwrap_or(0))
     }
 
-    /// The quotient of integers, without its fraction.
-    pub(super) fn divide_whole(self, other: Self) -> Computed {
+    /// Divides two integers, truncating towards zero.
+    pub(super) fn divide_integers(self, other: Self) -> DigitsResult {
         if other.digits == 0 {
             return Err(ResultCode::DivisionByZero);
         }
         self.digits.checked_div(other.digits).ok_or(OVERFLOW)
     }
 
-    /// The quotient at `scale`, which is not below that of either; halves are rounded away from
-    /// zero. Digit by digit, so that only a result that is too large is an overflow.
-    pub(super) fn divide(self, other: Self, scale: u8) -> Computed {
+    /// Returns the quotient at `scale`, which must be at least the scale of either operand,
+    /// rounding half away from zero. Uses long division, so that it overflows only if the result
+    /// itself is too large.
+    pub(super) fn divide(self, other: Self, scale: u8) -> DigitsResult {
         let divisor = other.digits.unsigned_abs();
         let whole = self.digits.unsigned_abs();
         let (Some(mut quotient), Some(mut rest)) =
@@ -93,9 +94,9 @@ impl Number {
         let more = scale.saturating_add(other.scale).saturating_sub(self.scale);
         for _ in 0..more {
             let digit;
-            (digit, rest) = ten_times(rest, divisor);
-            let lifted = quotient.checked_mul(10).and_then(|lifted| lifted.checked_add(digit));
-            quotient = lifted.ok_or(OVERFLOW)?;
+            (digit, rest) = next_digit(rest, divisor);
+            let shifted = quotient.checked_mul(10).and_then(|shifted| shifted.checked_add(digit));
+            quotient = shifted.ok_or(OVERFLOW)?;
         }
         if rest >= divisor - rest {
             quotient = quotient.checked_add(1).ok_or(OVERFLOW)?;
@@ -106,14 +107,15 @@ impl Number {
     }
 }
 
-/// Ten times `rest`, which is below `divisor`, as a digit and a new rest; no step leaves 128 bits.
-fn ten_times(rest: u128, divisor: u128) -> (u128, u128) {
+/// Returns the quotient and remainder of `10 * rest / divisor` without overflowing 128 bits.
+/// Requires `rest < divisor`.
+fn next_digit(rest: u128, divisor: u128) -> (u128, u128) {
     let mut digit = 0;
     let mut sum = 0;
     for _ in 0..10 {
-        let room = divisor - sum;
-        if rest >= room {
-            sum = rest - room;
+        let headroom = divisor - sum;
+        if rest >= headroom {
+            sum = rest - headroom;
             digit += 1;
         } else {
             sum += rest;

@@ -1,17 +1,17 @@
-//! Patterns of LIKE.
+//! Pattern matching for SQL `LIKE`.
 
-use super::Work;
+use super::WorkBudget;
 use kanjo_types::outcome::ResultCode;
 
-/// A part of a pattern.
+/// One element of a pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Part {
-    /// `%`: any characters.
+    /// `%`: any sequence of characters.
     Any,
-    /// `_`: any character.
+    /// `_`: any single character.
     One,
-    /// This character.
-    Exactly(char),
+    /// A literal character.
+    Literal(char),
 }
 
 fn parts(pattern: &str) -> Vec<Part> {
@@ -21,25 +21,31 @@ fn parts(pattern: &str) -> Vec<Part> {
         parts.push(match character {
             '%' => Part::Any,
             '_' => Part::One,
-            // At the end of a pattern it stands for itself.
-            '\\' => Part::Exactly(characters.next().unwrap_or('\\')),
-            _ => Part::Exactly(character),
+            // A trailing backslash matches itself.
+            '\\' => Part::Literal(characters.next().unwrap_or('\\')),
+            _ => Part::Literal(character),
         });
     }
     parts
 }
 
-/// Is the whole text of the pattern? When what follows a `%` does not fit, the last `%` takes one
-/// character more; earlier ones need never take more. Each comparison is a unit of work.
-pub(super) fn is_like(text: &str, pattern: &str, work: &mut Work) -> Result<bool, ResultCode> {
-    work.take(text.len() + pattern.len())?;
+/// Returns whether the whole text matches the pattern. On a mismatch it backtracks only to the last
+/// `%`, which then consumes one more character; earlier ones never need to. Each comparison costs
+/// one unit of work.
+pub(super) fn is_like(
+    text: &str,
+    pattern: &str,
+    work: &mut WorkBudget,
+) -> Result<bool, ResultCode> {
+    work.charge(text.len() + pattern.len())?;
     let text: Vec<char> = text.chars().collect();
     let parts = parts(pattern);
     let (mut at, mut part) = (0, 0);
-    // After the last `%`: its place, and where in the text what follows it is tried.
+    // The backtrack point: the pattern position after the last `%`, and the text position tried for
+    // it.
     let mut retry: Option<(usize, usize)> = None;
     while let Some(character) = text.get(at) {
-        work.take(1)?;
+        work.charge(1)?;
         match parts.get(part) {
             Some(Part::Any) => {
                 part += 1;
@@ -47,7 +53,7 @@ pub(super) fn is_like(text: &str, pattern: &str, work: &mut Work) -> Result<bool
                 continue;
             }
             Some(Part::One) => part += 1,
-            Some(Part::Exactly(wanted)) if wanted == character => part += 1,
+            Some(Part::Literal(wanted)) if wanted == character => part += 1,
             _ => {
                 let Some((after, from)) = retry else { return Ok(false) };
                 retry = Some((after, from + 1));

@@ -1,7 +1,7 @@
-//! Expressions against a reader of the same words in plain options and 128-bit integers.
+//! Tests of expressions against a reference implementation that uses `Option` and 128-bit integers.
 
 use super::pattern::is_like;
-use super::{Given, Work, check_condition, check_default, evaluate};
+use super::{DefaultInputs, WorkBudget, check_condition, check_default, evaluate};
 use kanjo_types::expression::{DEPTH_MAX, Expression, STEPS_MAX, Step};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::relation::ColumnType;
@@ -28,11 +28,11 @@ fn text(value: &str) -> Step {
 }
 
 fn value_of(steps: Vec<Step>) -> Result<Value, ResultCode> {
-    evaluate(&Expression(steps), None, &Given::default(), &mut Work::default())
+    evaluate(&Expression(steps), None, &DefaultInputs::default(), &mut WorkBudget::default())
 }
 
-/// What a step of two integers gives, by the book.
-fn by_the_book(step: &Step, a: i64, b: i64) -> Result<Value, ResultCode> {
+/// Reference result of a binary step on two integers.
+fn reference_result(step: &Step, a: i64, b: i64) -> Result<Value, ResultCode> {
     let (wide_a, wide_b) = (i128::from(a), i128::from(b));
     let fits = |result: i128| {
         i64::try_from(result).map(Value::Integer).map_err(|_| ResultCode::ArithmeticOverflow)
@@ -55,21 +55,21 @@ fn any_integer() -> impl Strategy<Value = Option<i64>> {
     proptest::option::weighted(0.9, value)
 }
 
-/// The pattern by trying every way.
-fn like_by_trying(text: &[char], pattern: &[char]) -> bool {
+/// Reference implementation of `LIKE` by exhaustive search.
+fn reference_like(text: &[char], pattern: &[char]) -> bool {
     match pattern {
         [] => text.is_empty(),
-        ['%', rest @ ..] => (0..=text.len()).any(|at| like_by_trying(&text[at..], rest)),
+        ['%', rest @ ..] => (0..=text.len()).any(|at| reference_like(&text[at..], rest)),
         ['\\'] => text == ['\\'],
-        ['\\', c, rest @ ..] => text.first() == Some(c) && like_by_trying(&text[1..], rest),
-        ['_', rest @ ..] => !text.is_empty() && like_by_trying(&text[1..], rest),
-        [c, rest @ ..] => text.first() == Some(c) && like_by_trying(&text[1..], rest),
+        ['\\', c, rest @ ..] => text.first() == Some(c) && reference_like(&text[1..], rest),
+        ['_', rest @ ..] => !text.is_empty() && reference_like(&text[1..], rest),
+        [c, rest @ ..] => text.first() == Some(c) && reference_like(&text[1..], rest),
     }
 }
 
 proptest! {
     #[test]
-    fn integers_are_computed_by_the_book(
+    fn integer_steps_match_the_reference(
         a in any_integer(), b in any_integer(),
         step in prop::sample::select(vec![
             Step::Add, Step::Subtract, Step::Multiply, Step::Divide, Step::Remainder, Step::Equal,
@@ -77,14 +77,14 @@ proptest! {
         ]),
     ) {
         let expected = match (a, b) {
-            (Some(a), Some(b)) => by_the_book(&step, a, b),
+            (Some(a), Some(b)) => reference_result(&step, a, b),
             _ => Ok(Value::Null),
         };
         prop_assert_eq!(value_of(vec![integer(a), integer(b), step]), expected);
     }
 
     #[test]
-    fn numerics_of_small_scales_are_those_of_one_large_scale(
+    fn mixed_scales_match_arithmetic_at_a_common_scale(
         a in -10_000i128..10_000, b in -10_000i128..10_000, s in 0u8..4, t in 0u8..4,
     ) {
         let at = |digits: i128, scale: u8| digits * 10i128.pow(4 - u32::from(scale));
@@ -100,7 +100,7 @@ proptest! {
         if b == 0 {
             prop_assert_eq!(run(Step::Divide), Err(ResultCode::DivisionByZero));
         } else {
-            // Six places; halves away from zero.
+            // Six decimal places, rounded half away from zero.
             let (whole, by) = (x.abs() * 1_000_000, y.abs());
             let rounded = (2 * whole + by) / (2 * by) * (x * y).signum();
             prop_assert_eq!(run(Step::Divide), Ok(Value::Numeric(rounded)));
@@ -109,15 +109,15 @@ proptest! {
     }
 
     #[test]
-    fn patterns_take_what_trying_every_way_takes(text in "[ab%_]{0,8}", pattern in "[ab%_\\\\]{0,6}") {
+    fn like_matches_the_reference(text in "[ab%_]{0,8}", pattern in "[ab%_\\\\]{0,6}") {
         let chars = |text: &str| text.chars().collect::<Vec<_>>();
-        let expected = like_by_trying(&chars(&text), &chars(&pattern));
-        prop_assert_eq!(is_like(&text, &pattern, &mut Work::default()), Ok(expected));
+        let expected = reference_like(&chars(&text), &chars(&pattern));
+        prop_assert_eq!(is_like(&text, &pattern, &mut WorkBudget::default()), Ok(expected));
     }
 }
 
 #[test]
-fn truth_has_three_values() {
+fn logic_is_three_valued() {
     let (yes, no, unknown) = (Some(true), Some(false), None);
     for (a, b, both, either) in [
         (yes, yes, yes, yes),
@@ -147,12 +147,12 @@ fn truth_has_three_values() {
 }
 
 #[test]
-fn bounds_of_numbers_are_kept_and_comparisons_exact_beyond_them() {
+fn overflow_is_detected_and_comparisons_stay_exact() {
     let most = 10i128.pow(38) - 1;
     let overflow = Err(ResultCode::ArithmeticOverflow);
     assert_eq!(value_of(vec![numeric(most, 0), numeric(1, 0), Step::Add]), overflow);
     assert_eq!(value_of(vec![integer(Some(i64::MIN)), Step::Negate]), overflow);
-    // Lifted to the scale of the other, the first has 76 digits.
+    // Rescaled to the other operand's scale, the first has 76 digits.
     assert_eq!(
         value_of(vec![numeric(most, 0), numeric(1, 38), Step::Greater]),
         Ok(Value::Boolean(true))
@@ -170,25 +170,25 @@ fn bounds_of_numbers_are_kept_and_comparisons_exact_beyond_them() {
 }
 
 #[test]
-fn unsound_expressions_are_no_definitions() {
-    let fine = |steps: Vec<Step>| check_default(&Expression(steps), ColumnType::Bigint).is_ok();
-    assert!(fine(vec![integer(Some(1))]));
-    assert!(fine(vec![numeric(15, 1)]), "a cast makes it fit");
-    assert!(!fine(vec![text("x")]));
-    assert!(!fine(vec![]));
-    assert!(!fine(vec![integer(None), integer(None)]));
-    assert!(!fine(vec![Step::Add]));
-    assert!(!fine(vec![integer(None), text("x"), Step::Add]));
-    assert!(!fine(vec![Step::Coalesce(0)]));
+fn ill_typed_expressions_are_rejected() {
+    let is_valid = |steps: Vec<Step>| check_default(&Expression(steps), ColumnType::Bigint).is_ok();
+    assert!(is_valid(vec![integer(Some(1))]));
+    assert!(is_valid(vec![numeric(15, 1)]), "it can be cast to the column type");
+    assert!(!is_valid(vec![text("x")]));
+    assert!(!is_valid(vec![]));
+    assert!(!is_valid(vec![integer(None), integer(None)]));
+    assert!(!is_valid(vec![Step::Add]));
+    assert!(!is_valid(vec![integer(None), text("x"), Step::Add]));
+    assert!(!is_valid(vec![Step::Coalesce(0)]));
     let deep = |depth: usize| {
         let adds = vec![Step::Add; depth - 1];
         [vec![integer(Some(1)); depth], adds].concat()
     };
-    assert!(fine(deep(DEPTH_MAX)));
-    assert!(!fine(deep(DEPTH_MAX + 1)));
+    assert!(is_valid(deep(DEPTH_MAX)));
+    assert!(!is_valid(deep(DEPTH_MAX + 1)));
     let long = |negations| [vec![integer(Some(1))], vec![Step::Negate; negations]].concat();
-    assert!(fine(long(STEPS_MAX - 1)));
-    assert!(!fine(long(STEPS_MAX)));
+    assert!(is_valid(long(STEPS_MAX - 1)));
+    assert!(!is_valid(long(STEPS_MAX)));
     let definition = kanjo_types::relation::Definition {
         columns: Vec::new(),
         primary: Vec::new(),
@@ -202,10 +202,10 @@ fn unsound_expressions_are_no_definitions() {
 }
 
 #[test]
-fn work_ends() {
+fn work_budget_is_enforced() {
     let pattern = format!("{}b", "%a".repeat(60));
     let text = "a".repeat(60_000);
-    let mut work = Work(1_000_000);
+    let mut work = WorkBudget(1_000_000);
     let mut found = Ok(false);
     for _ in 0..1_000 {
         found = is_like(&text, &pattern, &mut work);

@@ -1,16 +1,16 @@
-//! The types of expressions, checked when a table is defined.
+//! Type checking of expressions, which runs when a table is defined.
 
 use kanjo_types::expression::{DEPTH_MAX, Expression, STEPS_MAX, Step};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::relation::{ColumnType, Definition, PRECISION_MAX};
 
-/// Digits behind the point that a quotient has at least.
+/// The minimum scale (decimal places) of a numeric quotient.
 const QUOTIENT_SCALE_MIN: u8 = 6;
 
-/// Checks the expression of a CHECK constraint: sound, and boolean.
+/// Checks that the expression of a CHECK constraint is well-typed and boolean.
 ///
 /// # Errors
-/// [`ResultCode::BadDefinition`].
+/// [`ResultCode::BadDefinition`] if it is not.
 pub fn check_condition(expression: &Expression, definition: &Definition) -> Result<(), ResultCode> {
     match type_of(expression, Some(definition)) {
         Some(ColumnType::Boolean) => Ok(()),
@@ -18,19 +18,19 @@ pub fn check_condition(expression: &Expression, definition: &Definition) -> Resu
     }
 }
 
-/// Checks the expression of a default: sound, without columns, and of a type that a cast makes the
-/// column's.
+/// Checks that a DEFAULT expression is well-typed, refers to no columns, and can be cast to the
+/// column type `kind`.
 ///
 /// # Errors
-/// [`ResultCode::BadDefinition`].
+/// [`ResultCode::BadDefinition`] otherwise.
 pub fn check_default(expression: &Expression, kind: ColumnType) -> Result<(), ResultCode> {
     let found = type_of(expression, None);
-    let fits = found.is_some_and(|found| found == kind || casts(found, kind));
+    let fits = found.is_some_and(|found| found == kind || can_cast(found, kind));
     if fits { Ok(()) } else { Err(ResultCode::BadDefinition) }
 }
 
-/// The type of an expression over the columns of a table, or of a default (`None`). `None` when it
-/// is not sound.
+/// Infers the type of an expression over the columns of `definition`, which is `None` for a DEFAULT
+/// expression. Returns `None` if the expression is ill-typed or exceeds the limits.
 fn type_of(expression: &Expression, definition: Option<&Definition>) -> Option<ColumnType> {
     if expression.0.len() > STEPS_MAX {
         return None;
@@ -54,7 +54,7 @@ fn type_of(expression: &Expression, definition: Option<&Definition>) -> Option<C
     }
 }
 
-/// How many operands a step takes.
+/// Returns the number of operands that a step takes.
 #[must_use]
 pub fn arity(step: &Step) -> usize {
     match step {
@@ -75,19 +75,19 @@ pub fn arity(step: &Step) -> usize {
     }
 }
 
-/// The type of a step's result, given those of its operands; columns are for the caller. `None`
-/// when they don't go together.
+/// Returns the result type of a step, or `None` if the operand types are incompatible. The caller
+/// handles column references.
 pub(super) fn result_type(step: &Step, operands: &[ColumnType]) -> Option<ColumnType> {
     use ColumnType::{Boolean, Integer, Text, Timestamptz, Uuid};
     let boolean = |fits: bool| fits.then_some(Boolean);
     match (step, operands) {
         (Step::Constant { kind, value }, []) => {
-            (kind.is_sound() && kind.check(value).is_ok()).then_some(*kind)
+            (kind.is_valid() && kind.check(value).is_ok()).then_some(*kind)
         }
         (Step::Now, []) => Some(Timestamptz),
         (Step::NewUuid, []) => Some(Uuid),
         (Step::CurrentUser, []) => Some(Text(None)),
-        (Step::Cast(to), [from]) => (to.is_sound() && casts(*from, *to)).then_some(*to),
+        (Step::Cast(to), [from]) => (to.is_valid() && can_cast(*from, *to)).then_some(*to),
         (Step::Negate, [number]) => scale_of(*number).map(|_| without_precision(*number)),
         (Step::CharLength, [Text(_)]) => Some(Integer),
         (Step::Lower | Step::Upper, [Text(_)]) => Some(Text(None)),
@@ -98,9 +98,9 @@ pub(super) fn result_type(step: &Step, operands: &[ColumnType]) -> Option<Column
         (Step::Between | Step::In(1..), [first, others @ ..]) => {
             boolean(others.iter().all(|other| can_compare(*first, *other)))
         }
-        (Step::Coalesce(1..), [first, others @ ..]) => {
-            others.iter().try_fold(without_precision(*first), |kind, other| united(kind, *other))
-        }
+        (Step::Coalesce(1..), [first, others @ ..]) => others
+            .iter()
+            .try_fold(without_precision(*first), |kind, other| common_type(kind, *other)),
         (Step::Add | Step::Subtract | Step::Multiply | Step::Divide | Step::Remainder, [a, b]) => {
             arithmetic(step, *a, *b)
         }
@@ -117,7 +117,7 @@ pub(super) fn result_type(step: &Step, operands: &[ColumnType]) -> Option<Column
     }
 }
 
-/// Digits behind the point of a number's type; `None` for what is no number.
+/// Returns the scale (decimal places) of a number type, or `None` for other types.
 pub(super) fn scale_of(kind: ColumnType) -> Option<u8> {
     match kind {
         ColumnType::Numeric { scale, .. } => Some(scale),
@@ -126,7 +126,7 @@ pub(super) fn scale_of(kind: ColumnType) -> Option<u8> {
     }
 }
 
-/// The type of what is computed: bounds of a column don't hold for it.
+/// Drops the precision or length limit of a column type, which does not apply to computed values.
 fn without_precision(kind: ColumnType) -> ColumnType {
     match kind {
         ColumnType::Numeric { scale, .. } => {
@@ -141,8 +141,8 @@ fn can_compare(a: ColumnType, b: ColumnType) -> bool {
     a.compares_with(b) || (scale_of(a).is_some() && scale_of(b).is_some())
 }
 
-/// A type for values of both.
-fn united(a: ColumnType, b: ColumnType) -> Option<ColumnType> {
+/// Returns a type that can hold values of both types, if there is one.
+fn common_type(a: ColumnType, b: ColumnType) -> Option<ColumnType> {
     if a.is_integer() && b.is_integer() {
         return Some(wider(a, b));
     }
@@ -173,8 +173,8 @@ fn arithmetic(step: &Step, a: ColumnType, b: ColumnType) -> Option<ColumnType> {
     fits.then_some(ColumnType::Numeric { precision: PRECISION_MAX, scale })
 }
 
-/// Does a cast make one type the other?
-fn casts(from: ColumnType, to: ColumnType) -> bool {
+/// Returns `true` if `from` can be cast to `to`.
+fn can_cast(from: ColumnType, to: ColumnType) -> bool {
     use ColumnType::{Date, Text, Timestamptz};
     let numbers = scale_of(from).is_some() && scale_of(to).is_some();
     numbers

@@ -1,13 +1,13 @@
-//! Rounds of netting with the ledger as their board.
+//! Tests of netting rounds with the ledger as the bulletin board.
 
 use super::*;
-use crate::testing::{Bench, TOKEN, order};
+use crate::testing::{TOKEN, TestLedger, order};
 use kanjo_netting::Obligation;
 use kanjo_netting::hidden::PairSecret;
-use kanjo_netting::round::{Phase, Round, Times};
+use kanjo_netting::round::{Phase, Round, Timeouts};
 use kanjo_netting::settlement::Books;
 use kanjo_netting::terminal::Terminal;
-use kanjo_types::money::{Act, Direction};
+use kanjo_types::money::{AdminAction, Direction};
 use kanjo_types::policy::Policy;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{KeySignature, TransactionBody, UserId};
@@ -18,8 +18,8 @@ use zeroize::Zeroizing;
 const BANKS: [&str; 3] = ["ann", "bob", "cat"];
 const TIMES: NettingTimes = NettingTimes { gathering_ms: 100, proving_ms: 100, round_ms: 1_000 };
 
-struct World {
-    bench: Bench,
+struct Fixture {
+    bench: TestLedger,
     id: NettingId,
     banks: Vec<Terminal>,
 }
@@ -34,14 +34,14 @@ fn secret(number: u8) -> SecretKey {
 }
 
 fn member_number(name: &str) -> u16 {
-    let place = BANKS.iter().position(|bank| *bank == name).expect("a bank");
-    u16::try_from(place).expect("few")
+    let index = BANKS.iter().position(|bank| *bank == name).expect("a bank");
+    u16::try_from(index).expect("few")
 }
 
-impl World {
-    /// Three banks with 100 each in their wallets and nothing in the netting.
+impl Fixture {
+    /// Creates three banks with 100 each in their wallets and nothing in the netting.
     fn new() -> Self {
-        let mut bench = Bench::new(
+        let mut bench = TestLedger::new(
             &["bank", "ann", "bob", "cat"],
             Policy { freezable: true, ..Policy::default() },
         );
@@ -59,7 +59,7 @@ impl World {
             times: TIMES,
         };
         assert_eq!(bench.run(&["ann"], vec![create.clone()]).result, ResultCode::NotIssuer);
-        bench.done(&["bank"], vec![create.clone()]);
+        bench.run_ok(&["bank"], vec![create.clone()]);
         assert_eq!(bench.run(&["bank"], vec![create]).result, ResultCode::NettingExists);
         let roster = Arc::new(Roster::new(&context, members));
         let bank = |number: u8| {
@@ -79,8 +79,8 @@ impl World {
         let [from, to] = [payer, payee].map(|name| Party(member_number(name)));
         let offer = self.bank(payer).owe(to, vec![Obligation::new(from, to, amount)]);
         let offer = offer.expect("allowed");
-        let answer = self.bank(payee).take_offer(&offer).expect("in order");
-        self.bank(payer).take_acceptance(&answer).expect("signed");
+        let answer = self.bank(payee).accept_offer(&offer).expect("in order");
+        self.bank(payer).record_acceptance(&answer).expect("signed");
     }
 
     fn pay_in(&self, name: &str, amount: u128) -> Operation {
@@ -90,12 +90,13 @@ impl World {
 
     fn paid_in(&mut self, name: &str, amount: u64) {
         let operation = self.pay_in(name, amount.into());
-        self.bench.done(&[name], vec![operation]);
+        self.bench.run_ok(&[name], vec![operation]);
         self.bank(name).paid_in(amount);
     }
 
     fn pay_out(&mut self, name: &str, amount: u64) -> Operation {
-        let payout = self.bank(name).payout(amount, &[7; 32]).expect("it has that much");
+        let payout =
+            self.bank(name).payout(amount, &[7; 32]).expect("the balance covers the amount");
         let (member, to) = (member_number(name), self.bench.wallet(name));
         let (amount, proof) = (Amount(amount.into()), codec::to_bytes(&payout));
         Operation::PayOutOfNetting { netting: self.id, member, to, amount, proof }
@@ -106,33 +107,36 @@ impl World {
     }
 
     fn netting(&self) -> NettingRecord {
-        self.bench.ledger.netting(self.id).expect("it was made").clone()
+        self.bench.ledger.netting(self.id).expect("the netting exists").clone()
     }
 
-    /// What everybody reads from the ledger.
+    /// Returns the public state of the netting, as every member reads it from the ledger.
     fn books(&self) -> Arc<Books> {
         let roster = Arc::new(self.banks[0].roster().clone());
         let (mut balances, mut settled) = (BTreeMap::new(), BTreeMap::new());
         for number in 0..3 {
             let account = self.bench.ledger.netting_account(self.id, number).expect("a member");
             balances.insert(Party(number), account.balance);
-            for Settled { to, count, total } in account.owes.iter().copied() {
-                settled.insert((Party(number), Party(to)), Mark { count, total });
+            for SettledObligations { to, count, total } in account.owes.iter().copied() {
+                settled.insert((Party(number), Party(to)), SettledPrefix { count, total });
             }
         }
-        Arc::new(Books::with(roster, balances, settled))
+        Arc::new(Books::from_parts(roster, balances, settled))
     }
 
-    /// Opens a round and lets all banks post until everything is proven.
+    /// Opens a round and lets all banks post until the settlement is fully proven.
     fn prove(&mut self) -> Settlement {
         let open = self.open("ann");
-        self.bench.done(&["ann"], vec![open]);
+        self.bench.run_ok(&["ann"], vec![open]);
         let netting = self.netting();
-        let times = Times { gathering_ms: TIMES.gathering_ms, proving_ms: TIMES.proving_ms };
+        let times = Timeouts { gathering_ms: TIMES.gathering_ms, proving_ms: TIMES.proving_ms };
         let mut round = Round::open(self.books(), netting.round, times, netting.opened_ms);
         while round.phase() <= Phase::Proving {
             for name in BANKS {
-                let answer = self.bank(name).answer(&round, &[3; 32]).expect("nothing is lost");
+                let answer = self
+                    .bank(name)
+                    .answer(&round, &[3; 32])
+                    .expect("the bank has all the data it needs");
                 let Some(message) = answer else { continue };
                 let post = Operation::PostToNetting {
                     netting: self.id,
@@ -140,12 +144,12 @@ impl World {
                     round: netting.round,
                     message: codec::to_bytes(&message),
                 };
-                self.bench.done(&[name], vec![post]);
-                let taken = round.take(Party(member_number(name)), message, self.bench.time_ms);
+                self.bench.run_ok(&[name], vec![post]);
+                let taken = round.apply(Party(member_number(name)), message, self.bench.time_ms);
                 taken.expect("an honest answer");
             }
         }
-        round.settlement().expect("all is proven")
+        round.settlement().expect("all proofs are posted")
     }
 
     fn settle(&self, name: &str, settlement: &Settlement) -> Operation {
@@ -159,105 +163,107 @@ impl World {
 }
 
 #[test]
-fn a_round_settles_for_all_at_once_and_money_comes_out_where_it_should() {
-    let mut world = World::new();
-    ["ann", "bob"].iter().for_each(|name| world.paid_in(name, 60));
-    assert_eq!((world.bench.balance("ann"), world.netting().held.0), (40, 120));
-    world.owe("ann", "bob", 50);
-    world.owe("bob", "cat", 70);
-    world.owe("cat", "ann", 30);
-    let settlement = world.prove();
-    let operation = world.settle("bob", &settlement);
-    assert_eq!(world.result("bob", operation.clone()), ResultCode::Ok);
-    assert_eq!(world.result("bob", operation), ResultCode::OtherBalance, "not twice");
-    world.banks.iter_mut().for_each(|bank| bank.settle(&settlement).expect("known"));
-    let balances: Vec<i128> = world.banks.iter().map(Terminal::balance).collect();
+fn round_settles_atomically_and_pays_out_the_right_amounts() {
+    let mut fixture = Fixture::new();
+    ["ann", "bob"].iter().for_each(|name| fixture.paid_in(name, 60));
+    assert_eq!((fixture.bench.balance("ann"), fixture.netting().held.0), (40, 120));
+    fixture.owe("ann", "bob", 50);
+    fixture.owe("bob", "cat", 70);
+    fixture.owe("cat", "ann", 30);
+    let settlement = fixture.prove();
+    let operation = fixture.settle("bob", &settlement);
+    assert_eq!(fixture.result("bob", operation.clone()), ResultCode::Ok);
+    assert_eq!(fixture.result("bob", operation), ResultCode::OtherBalance, "not twice");
+    fixture.banks.iter_mut().for_each(|bank| bank.settle(&settlement).expect("known"));
+    let balances: Vec<i128> = fixture.banks.iter().map(Terminal::balance).collect();
     assert_eq!(balances, [40, 40, 40]);
-    let netting = world.netting();
+    let netting = fixture.netting();
     assert_eq!((netting.held.0, netting.settled, netting.settlement), (120, 1, settlement.root()));
     for name in BANKS {
-        let operation = world.pay_out(name, 40);
-        assert_eq!(world.result(name, operation), ResultCode::Ok, "{name}");
+        let operation = fixture.pay_out(name, 40);
+        assert_eq!(fixture.result(name, operation), ResultCode::Ok, "{name}");
     }
-    assert_eq!(BANKS.map(|name| world.bench.balance(name)), [80, 80, 140]);
-    assert_eq!(world.netting().held, Amount::ZERO);
+    assert_eq!(BANKS.map(|name| fixture.bench.balance(name)), [80, 80, 140]);
+    assert_eq!(fixture.netting().held, Amount::ZERO);
 }
 
 #[test]
-fn nothing_settles_late_changed_or_unsigned() {
-    let mut world = World::new();
-    world.paid_in("ann", 60);
-    world.owe("ann", "bob", 50);
-    let settlement = world.prove();
+fn late_stale_or_unsigned_settlements_fail() {
+    let mut fixture = Fixture::new();
+    fixture.paid_in("ann", 60);
+    fixture.owe("ann", "bob", 50);
+    let settlement = fixture.prove();
     let mut unsigned = settlement.clone();
     unsigned.parties[0].signature = settlement.parties[1].signature;
-    let operation = world.settle("ann", &unsigned);
-    assert_eq!(world.result("ann", operation), ResultCode::NoConsent);
+    let operation = fixture.settle("ann", &unsigned);
+    assert_eq!(fixture.result("ann", operation), ResultCode::NoConsent);
 
-    // Frozen money stays where it is.
-    let freeze = Act::Freeze {
+    // A frozen token cannot be settled.
+    let freeze = AdminAction::Freeze {
         token: TOKEN,
         target: FreezeTarget::Token,
         direction: Direction::Both,
-        until_ms: Some(world.bench.time_ms + 5),
+        until_ms: Some(fixture.bench.time_ms + 5),
     };
-    world.bench.done(&["bank"], vec![Operation::Act { order: order(freeze, 0), evidence: vec![] }]);
-    let operation = world.settle("ann", &settlement);
-    assert_eq!(world.result("ann", operation.clone()), ResultCode::TokenFrozen);
-    world.bench.time_ms += 5;
+    fixture
+        .bench
+        .run_ok(&["bank"], vec![Operation::Act { order: order(freeze, 0), evidence: vec![] }]);
+    let operation = fixture.settle("ann", &settlement);
+    assert_eq!(fixture.result("ann", operation.clone()), ResultCode::TokenFrozen);
+    fixture.bench.time_ms += 5;
 
-    // Who pays in meanwhile has another balance than it has proven.
-    world.paid_in("ann", 1);
-    assert_eq!(world.result("ann", operation), ResultCode::OtherBalance);
+    // Paying in changes the balance that the proof was made for.
+    fixture.paid_in("ann", 1);
+    assert_eq!(fixture.result("ann", operation), ResultCode::OtherBalance);
 
-    let open = world.open("bob");
-    assert_eq!(world.result("bob", open.clone()), ResultCode::RoundOpen);
-    world.bench.time_ms = world.netting().until_ms();
-    let settlement = world.prove();
-    world.bench.time_ms = world.netting().until_ms();
-    let operation = world.settle("ann", &settlement);
-    assert_eq!(world.result("ann", operation), ResultCode::NoSuchRound);
-    assert_eq!(world.netting().settled, 0);
+    let open = fixture.open("bob");
+    assert_eq!(fixture.result("bob", open.clone()), ResultCode::RoundOpen);
+    fixture.bench.time_ms = fixture.netting().until_ms();
+    let settlement = fixture.prove();
+    fixture.bench.time_ms = fixture.netting().until_ms();
+    let operation = fixture.settle("ann", &settlement);
+    assert_eq!(fixture.result("ann", operation), ResultCode::NoSuchRound);
+    assert_eq!(fixture.netting().settled, 0);
 }
 
 #[test]
-fn only_members_speak_and_not_without_end() {
-    let mut world = World::new();
-    let open = world.open("ann");
-    assert_eq!(world.result("bob", open.clone()), ResultCode::NotMember);
-    let pay_in = world.pay_in("ann", 1);
-    assert_eq!(world.result("bob", pay_in), ResultCode::NotMember);
-    let too_much = world.pay_in("ann", 101);
-    assert_eq!(world.result("ann", too_much), ResultCode::InsufficientFunds);
+fn only_members_can_post_and_only_up_to_the_limit() {
+    let mut fixture = Fixture::new();
+    let open = fixture.open("ann");
+    assert_eq!(fixture.result("bob", open.clone()), ResultCode::NotMember);
+    let pay_in = fixture.pay_in("ann", 1);
+    assert_eq!(fixture.result("bob", pay_in), ResultCode::NotMember);
+    let too_much = fixture.pay_in("ann", 101);
+    assert_eq!(fixture.result("ann", too_much), ResultCode::InsufficientFunds);
     let post = |member, round| Operation::PostToNetting {
-        netting: NettingId::derive(world.banks[0].roster().id(), TOKEN),
+        netting: NettingId::derive(fixture.banks[0].roster().id(), TOKEN),
         member,
         round,
         message: vec![1],
     };
     let (early, other, late, good) = (post(0, 0), post(3, 1), post(0, 2), post(0, 1));
-    assert_eq!(world.result("ann", early), ResultCode::NoSuchRound);
-    assert_eq!(world.result("ann", open), ResultCode::Ok);
-    assert_eq!(world.result("ann", other), ResultCode::UnknownNetting);
-    assert_eq!(world.result("ann", late), ResultCode::NoSuchRound);
+    assert_eq!(fixture.result("ann", early), ResultCode::NoSuchRound);
+    assert_eq!(fixture.result("ann", open), ResultCode::Ok);
+    assert_eq!(fixture.result("ann", other), ResultCode::UnknownNetting);
+    assert_eq!(fixture.result("ann", late), ResultCode::NoSuchRound);
     for _ in 0..MESSAGES_MAX {
-        assert_eq!(world.result("ann", good.clone()), ResultCode::Ok);
+        assert_eq!(fixture.result("ann", good.clone()), ResultCode::Ok);
     }
-    assert_eq!(world.result("ann", good), ResultCode::TooManyMessages);
+    assert_eq!(fixture.result("ann", good), ResultCode::TooManyMessages);
 }
 
-/// Before a transaction's turn, by any thread.
+/// These checks are stateless and run at admission, on any thread.
 #[test]
-fn proofs_that_do_not_hold_are_refused_before_their_turn() {
-    let mut world = World::new();
-    world.paid_in("ann", 60);
-    world.owe("ann", "bob", 50);
-    let settlement = world.prove();
+fn invalid_proofs_are_refused_at_admission() {
+    let mut fixture = Fixture::new();
+    fixture.paid_in("ann", 60);
+    fixture.owe("ann", "bob", 50);
+    let settlement = fixture.prove();
     let refused = |operation: Operation| {
         let body = TransactionBody {
             version: 1,
-            chain: world.bench.ledger.chain(),
-            author: world.bench.user("ann"),
+            chain: fixture.bench.ledger.chain(),
+            author: fixture.bench.user("ann"),
             valid_until_ms: 0,
             salt: 0,
             operations: vec![operation].into(),
@@ -268,21 +274,21 @@ fn proofs_that_do_not_hold_are_refused_before_their_turn() {
             .map(|refused| refused.refusal)
     };
     let invalid = Some(Refusal::InvalidNetting);
-    assert_eq!(refused(world.settle("ann", &settlement)), None);
+    assert_eq!(refused(fixture.settle("ann", &settlement)), None);
     let mut richer = settlement.clone();
     richer.parties[1].after = richer.parties[0].before;
-    assert_eq!(refused(world.settle("ann", &richer)), invalid);
+    assert_eq!(refused(fixture.settle("ann", &richer)), invalid);
     let mut unproven = settlement.clone();
     unproven.parties[0].proof = settlement.parties[1].proof.clone();
-    assert_eq!(refused(world.settle("ann", &unproven)), invalid);
-    let (netting, member) = (world.id, 0);
+    assert_eq!(refused(fixture.settle("ann", &unproven)), invalid);
+    let (netting, member) = (fixture.id, 0);
     let nonsense = Operation::SettleNetting { netting, member, settlement: vec![1, 2, 3] };
     assert_eq!(refused(nonsense), invalid);
-    let payout = world.banks[0].payout(60, &[7; 32]).expect("it has that much");
+    let payout = fixture.banks[0].payout(60, &[7; 32]).expect("the balance covers the amount");
     let pay_out = |amount| Operation::PayOutOfNetting {
         netting,
         member,
-        to: world.bench.wallet("ann"),
+        to: fixture.bench.wallet("ann"),
         amount: Amount(amount),
         proof: codec::to_bytes(&payout),
     };

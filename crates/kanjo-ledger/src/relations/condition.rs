@@ -1,7 +1,8 @@
-//! Conditions on rows: what a transaction's maker has read.
+//! Conditions on user-defined tables: optimistic concurrency control over the rows that the
+//! transaction's author has read.
 
 use super::{READ_ROWS_MAX, live};
-use crate::execute::Step;
+use crate::execute::OperationResult;
 use crate::ledger::Ledger;
 use crate::table::Row as _;
 use kanjo_types::money::Condition;
@@ -11,8 +12,8 @@ use kanjo_types::row::{RANGE_ROWS_MAX, range_digest, relation_bounds};
 use kanjo_types::{Hash, RelationId};
 
 impl Ledger {
-    /// Checks a condition on tables of users; the others are not for here.
-    pub(crate) fn require_rows(&mut self, condition: &Condition) -> Step {
+    /// Checks a condition on user-defined tables. Fails for any other kind of condition.
+    pub(crate) fn require_rows(&mut self, condition: &Condition) -> OperationResult {
         let (holds, otherwise) = match *condition {
             Condition::RelationIs { relation, hash } => {
                 (self.relation_before(relation) == hash, ResultCode::DefinitionChanged)
@@ -33,8 +34,8 @@ impl Ledger {
         if holds { Ok(()) } else { Err(otherwise) }
     }
 
-    fn check_table(&self, relation: RelationId) -> Step {
-        let record = self.relation_now(relation).ok_or(ResultCode::NoSuchRelation)?;
+    fn check_table(&self, relation: RelationId) -> OperationResult {
+        let record = self.current_relation(relation).ok_or(ResultCode::NoSuchRelation)?;
         record.table().map(|_| ()).ok_or(ResultCode::NotATable)
     }
 
@@ -44,15 +45,15 @@ impl Ledger {
         from: RowKey,
         to: RowKey,
     ) -> Result<Hash, ResultCode> {
-        let (digest, looked_at) = self.digest_within(relation, (from, to), READ_ROWS_MAX + 1);
-        self.scratch.relations.read(looked_at)?;
+        let (digest, scanned) = self.digest_within(relation, (from, to), READ_ROWS_MAX + 1);
+        self.write_set.relations.read(scanned)?;
         digest
     }
 
-    /// What [`Condition::RangeIs`] says of the rows as they are now.
+    /// Returns the digest that [`Condition::RangeIs`] must carry for the current rows of the range.
     ///
     /// # Errors
-    /// [`ResultCode::TooMany`] for more than [`RANGE_ROWS_MAX`] live rows.
+    /// [`ResultCode::TooMany`] if the range has more than [`RANGE_ROWS_MAX`] live rows.
     pub fn range_digest(
         &self,
         relation: RelationId,
@@ -62,20 +63,21 @@ impl Ledger {
         self.digest_within(relation, (from, to), usize::MAX).0
     }
 
-    /// The digest of a range of which at most so many rows are looked at, and how many were.
+    /// Returns the digest of a range, scanning at most `limit` rows, and the number of rows
+    /// scanned.
     fn digest_within(
         &self,
         relation: RelationId,
         (from, to): (RowKey, RowKey),
-        most: usize,
+        limit: usize,
     ) -> (Result<Hash, ResultCode>, usize) {
-        let mut looked_at = 0usize;
-        let rows = self.rows_between(relation, from, to).take(most).inspect(|_| looked_at += 1);
+        let mut scanned = 0usize;
+        let rows = self.rows_between(relation, from, to).take(limit).inspect(|_| scanned += 1);
         let found = rows.filter(|row| live(&row.record).is_some());
         let found: Vec<_> = found.take(RANGE_ROWS_MAX + 1).map(|row| (row.key, row.hash)).collect();
         if found.len() > RANGE_ROWS_MAX {
-            return (Err(ResultCode::TooMany), looked_at);
+            return (Err(ResultCode::TooMany), scanned);
         }
-        (Ok(range_digest(found.into_iter())), looked_at)
+        (Ok(range_digest(found.into_iter())), scanned)
     }
 }

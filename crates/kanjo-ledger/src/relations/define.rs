@@ -1,18 +1,19 @@
-//! Definitions of tables and views.
+//! DDL: creating, altering and dropping user-defined tables and views.
 //!
-//! Checks come in this order: the relation exists; the signers may do it; the definition is the one
-//! that the change was made for; names that it needs exist or are free; the definition is sound.
+//! Checks run in this order: the relation exists; the signers are authorized; the definition is the
+//! one that the change was planned against; the names involved exist or are free; the new
+//! definition is valid.
 
-use super::{Trouble, foreign_keys};
-use crate::execute::Step;
+use super::{Violation, foreign_keys};
+use crate::execute::OperationResult;
 use crate::expression::{check_condition, check_default};
 use crate::ledger::Ledger;
-use crate::turn::Turn;
+use crate::turn::ExecutionContext;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::{Record, Table};
 use kanjo_types::relation::{
-    CONSTRAINTS_MAX, Column, Constraint, DEFINITION_BYTES_MAX, Definition, Index, QUERY_BYTES_MAX,
-    RELATIONS_MAX, RIGHT_REFERENCE, RelationChange, RelationKind, RelationRecord, Target,
+    CONSTRAINTS_MAX, Column, Constraint, DEFINITION_BYTES_MAX, Definition, ForeignKeyTarget, Index,
+    QUERY_BYTES_MAX, RELATIONS_MAX, RIGHT_REFERENCE, RelationChange, RelationKind, RelationRecord,
     check_relation_name, check_table_grants,
 };
 use kanjo_types::row::Value;
@@ -22,35 +23,35 @@ use kanjo_types::{Hash, RelationId, codec};
 impl Ledger {
     pub(crate) fn define(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         relation: Option<RelationId>,
         expected: Hash,
         change: &RelationChange,
-    ) -> Step {
+    ) -> OperationResult {
         if let RelationChange::Create { schema, name, kind } = change {
-            return self.create_relation(turn, relation, expected, (schema, name), kind);
+            return self.create_relation(ctx, relation, expected, (schema, name), kind);
         }
         let number = relation.ok_or(ResultCode::NoSuchRelation)?;
-        let done = self.change_relation(turn, number, expected, change);
-        if done.is_err() && self.scratch.relations.trouble.is_none() {
-            self.scratch.relations.trouble = Some(Trouble::of(number));
+        let result = self.change_relation(ctx, number, expected, change);
+        if result.is_err() && self.write_set.relations.violation.is_none() {
+            self.write_set.relations.violation = Some(Violation::of(number));
         }
-        done
+        result
     }
 
     fn create_relation(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         wanted: Option<RelationId>,
         expected: Hash,
         (schema, name): (&str, &str),
         kind: &RelationKind,
-    ) -> Step {
-        if !self.open_tokens && !self.is_operator(&turn.author) {
+    ) -> OperationResult {
+        if !self.open_tokens && !self.is_operator(&ctx.author) {
             return Err(ResultCode::NotPermitted);
         }
-        let there = u32::try_from(self.standing(Table::Relations).len()).unwrap_or(u32::MAX);
-        let next = there.saturating_add(self.scratch.relations.created).saturating_add(1);
+        let existing = u32::try_from(self.auxiliary(Table::Relations).len()).unwrap_or(u32::MAX);
+        let next = existing.saturating_add(self.write_set.relations.created).saturating_add(1);
         let number = RelationId(next);
         if !expected.is_zero() || wanted.is_some_and(|wanted| wanted != number) {
             return Err(ResultCode::DefinitionChanged);
@@ -67,22 +68,22 @@ impl Ledger {
                     return Err(ResultCode::BadDefinition);
                 }
                 check_definition(definition)?;
-                self.check_targets(turn, number, definition, &definition.constraints)?;
+                self.check_targets(ctx, number, definition, &definition.constraints)?;
                 let names = definition.constraints.iter().map(Constraint::name);
-                self.note_constraints(turn, number, names.map(str::to_owned).collect());
+                self.register_new_constraints(ctx, number, names.map(str::to_owned).collect());
             }
             RelationKind::View(query) if query.len() > QUERY_BYTES_MAX => {
                 return Err(ResultCode::TooMany);
             }
             RelationKind::View(_) => {}
         }
-        self.scratch.relations.created += 1;
-        self.draft_relation(RelationRecord {
+        self.write_set.relations.created += 1;
+        self.stage_relation(RelationRecord {
             number,
             links: Links::default(),
             schema: schema.to_owned(),
             name: name.to_owned(),
-            owner: turn.author,
+            owner: ctx.author,
             kind,
             grants: Vec::new(),
             indexes: Vec::new(),
@@ -93,13 +94,13 @@ impl Ledger {
 
     fn change_relation(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         number: RelationId,
         expected: Hash,
         change: &RelationChange,
-    ) -> Step {
-        let record = self.relation_now(number).ok_or(ResultCode::NoSuchRelation)?;
-        if !turn.signed_by(&record.owner) {
+    ) -> OperationResult {
+        let record = self.current_relation(number).ok_or(ResultCode::NoSuchRelation)?;
+        if !ctx.signed_by(&record.owner) {
             return Err(ResultCode::NotPermitted);
         }
         if self.relation_before(number) != expected {
@@ -109,7 +110,7 @@ impl Ledger {
         match change {
             RelationChange::AddColumn { column } => self.add_column(&mut record, column)?,
             RelationChange::AddConstraint { constraint } => {
-                self.add_constraint(turn, &mut record, constraint)?;
+                self.add_constraint(ctx, &mut record, constraint)?;
             }
             RelationChange::DropConstraint { name } => self.drop_constraint(&mut record, name)?,
             RelationChange::AddIndex { index } => add_index(&mut record, index)?,
@@ -136,54 +137,60 @@ impl Ledger {
                 record.owner = *owner;
             }
             RelationChange::Drop => {
-                if self.targeting(number).iter().any(|other| *other != number) {
+                if self.referencing_tables(number).iter().any(|other| *other != number) {
                     return Err(ResultCode::RelationInUse);
                 }
                 record.dropped = true;
             }
             RelationChange::Create { .. } => return Err(ResultCode::BadDefinition),
         }
-        self.draft_relation(record);
+        self.stage_relation(record);
         Ok(())
     }
 
-    fn draft_relation(&mut self, record: RelationRecord) {
-        self.scratch.relations.relations.insert(record.number);
-        self.draft_standing(Record::Relation(Box::new(record)));
+    fn stage_relation(&mut self, record: RelationRecord) {
+        self.write_set.relations.relations.insert(record.number);
+        self.stage_auxiliary(Record::Relation(Box::new(record)));
     }
 
-    /// New constraints are checked against all rows at the end of the transaction.
-    fn note_constraints(&mut self, turn: &Turn<'_>, number: RelationId, names: Vec<String>) {
-        let new = names.into_iter().map(|name| ((number, name), turn.number));
-        self.scratch.relations.constraints.extend(new);
+    /// Registers new constraints, to be validated against all rows at the end of the transaction.
+    fn register_new_constraints(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        number: RelationId,
+        names: Vec<String>,
+    ) {
+        let new = names.into_iter().map(|name| ((number, name), ctx.number));
+        self.write_set.relations.constraints.extend(new);
     }
 
-    fn check_name_free(&self, schema: &str, name: &str) -> Step {
+    fn check_name_free(&self, schema: &str, name: &str) -> OperationResult {
         check_relation_name(schema)?;
         check_relation_name(name)?;
         let recorded = self.relation_index.names.get(&(schema.to_owned(), name.to_owned()));
-        let mut others = self.scratch.relations.relations.iter().chain(recorded);
-        let has_it = |number: &RelationId| {
-            let record = self.relation_now(*number);
+        let mut others = self.write_set.relations.relations.iter().chain(recorded);
+        let has_name = |number: &RelationId| {
+            let record = self.current_relation(*number);
             record.is_some_and(|record| record.schema == schema && record.name == name)
         };
-        if others.any(has_it) { Err(ResultCode::RelationExists) } else { Ok(()) }
+        if others.any(has_name) { Err(ResultCode::RelationExists) } else { Ok(()) }
     }
 
-    /// Tables whose foreign keys reference a table, drafts included.
-    pub(super) fn targeting(&self, number: RelationId) -> Vec<RelationId> {
-        let drafted = self.scratch.relations.relations.iter().copied();
-        let mut found: Vec<_> = self.relation_index.targeting(number).chain(drafted).collect();
+    /// Returns the tables with a foreign key to table `number`, including pending writes.
+    pub(super) fn referencing_tables(&self, number: RelationId) -> Vec<RelationId> {
+        let written = self.write_set.relations.relations.iter().copied();
+        let mut found: Vec<_> =
+            self.relation_index.referencing_tables(number).chain(written).collect();
         found.sort_unstable();
         found.dedup();
         found.retain(|other| {
-            let definition = self.table_now(*other);
+            let definition = self.current_table(*other);
             definition.is_some_and(|of| foreign_keys(of, number).next().is_some())
         });
         found
     }
 
-    fn add_column(&self, record: &mut RelationRecord, column: &Column) -> Step {
+    fn add_column(&self, record: &mut RelationRecord, column: &Column) -> OperationResult {
         let number = record.number;
         let definition = table_mut(record)?;
         let is_null = column.added.as_ref().is_none_or(Value::is_null);
@@ -196,81 +203,84 @@ impl Ledger {
     }
 
     fn has_rows(&self, number: RelationId) -> bool {
-        let drafted = self.scratch.relations.rows.keys().copied();
+        let written = self.write_set.relations.rows.keys().copied();
         let recorded = self.rows_of(number).map(|row| row.key);
-        let mut keys = drafted.chain(recorded).filter_map(|key| self.row_now(key));
+        let mut keys = written.chain(recorded).filter_map(|key| self.current_row(key));
         keys.any(|row| row.relation == number)
     }
 
     fn add_constraint(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         record: &mut RelationRecord,
         constraint: &Constraint,
-    ) -> Step {
+    ) -> OperationResult {
         let number = record.number;
         let definition = table_mut(record)?;
         definition.constraints.push(constraint.clone());
         resolve_self(definition, number);
         check_definition(definition)?;
         let new = definition.constraints.last().into_iter();
-        self.check_targets(turn, number, definition, new)?;
-        self.note_constraints(turn, number, vec![constraint.name().to_owned()]);
+        self.check_targets(ctx, number, definition, new)?;
+        self.register_new_constraints(ctx, number, vec![constraint.name().to_owned()]);
         Ok(())
     }
 
-    /// A unique key that foreign keys reference stays, unless another one has the same columns.
-    fn drop_constraint(&mut self, record: &mut RelationRecord, name: &str) -> Step {
+    /// Drops a constraint. Fails for a unique key that a foreign key references, unless another key
+    /// has the same columns.
+    fn drop_constraint(&mut self, record: &mut RelationRecord, name: &str) -> OperationResult {
         let number = record.number;
         let definition = table_mut(record)?;
         let position = definition.constraints.iter().position(|of| of.name() == name);
         definition.constraints.remove(position.ok_or(ResultCode::UnknownPart)?);
-        for other in self.targeting(number) {
-            let of_other = if other == number { Some(&*definition) } else { self.table_now(other) };
+        for other in self.referencing_tables(number) {
+            let of_other =
+                if other == number { Some(&*definition) } else { self.current_table(other) };
             let mut keys = of_other.into_iter().flat_map(|of| foreign_keys(of, number));
             if keys.any(|(_, _, columns)| !is_key(definition, columns)) {
                 return Err(ResultCode::RelationInUse);
             }
         }
-        self.scratch.relations.constraints.remove(&(number, name.to_owned()));
+        self.write_set.relations.constraints.remove(&(number, name.to_owned()));
         Ok(())
     }
 
-    /// Checks what new constraints reference.
+    /// Validates the targets of the foreign keys among `new`.
     fn check_targets<'a>(
         &self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         number: RelationId,
         definition: &Definition,
         new: impl IntoIterator<Item = &'a Constraint>,
-    ) -> Step {
+    ) -> OperationResult {
         for constraint in new {
             if let Constraint::Foreign {
                 columns,
-                target: Target::Rows { relation, columns: to },
+                target: ForeignKeyTarget::Rows { relation, columns: to },
                 ..
             } = constraint
             {
-                self.check_target(turn, (number, definition, columns), *relation, to)?;
+                self.check_target(ctx, (number, definition, columns), *relation, to)?;
             }
         }
         Ok(())
     }
 
-    /// Does a foreign key reference a key of a table, of the same types, whose owner permits it?
+    /// Checks that a foreign key references a primary or unique key with compatible column types,
+    /// and that a signer has the right to reference that table.
     fn check_target(
         &self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         (number, definition, columns): (RelationId, &Definition, &[u16]),
         target: RelationId,
         to: &[u16],
-    ) -> Step {
+    ) -> OperationResult {
         let of_target = if target == number {
             definition
         } else {
-            let record = self.relation_now(target).ok_or(ResultCode::NoSuchRelation)?;
+            let record = self.current_relation(target).ok_or(ResultCode::NoSuchRelation)?;
             let of_target = record.table().ok_or(ResultCode::NotATable)?;
-            if !turn.signers().any(|signer| record.permits(&signer, RIGHT_REFERENCE)) {
+            if !ctx.signers().any(|signer| record.permits(&signer, RIGHT_REFERENCE)) {
                 return Err(ResultCode::NotPermitted);
             }
             of_target
@@ -285,8 +295,8 @@ impl Ledger {
     }
 }
 
-/// Checks what needs no other table.
-fn check_definition(definition: &Definition) -> Step {
+/// Validates the parts of a definition that do not depend on other tables.
+fn check_definition(definition: &Definition) -> OperationResult {
     definition.check()?;
     if codec::length(definition) > DEFINITION_BYTES_MAX {
         return Err(ResultCode::TooMany);
@@ -304,7 +314,7 @@ fn check_definition(definition: &Definition) -> Step {
     Ok(())
 }
 
-/// Are these the columns of the primary key or of a unique constraint?
+/// Returns `true` if `columns` are those of the primary key or of a unique constraint.
 fn is_key(definition: &Definition, columns: &[u16]) -> bool {
     definition.primary == columns || definition.unique_over(columns).is_some()
 }
@@ -316,10 +326,11 @@ fn table_mut(record: &mut RelationRecord) -> Result<&mut Definition, ResultCode>
     }
 }
 
-/// Gives foreign keys to "the table itself" its number.
+/// Replaces relation number 0, which marks a self-referencing foreign key, with `number`.
 fn resolve_self(definition: &mut Definition, number: RelationId) {
     for constraint in &mut definition.constraints {
-        if let Constraint::Foreign { target: Target::Rows { relation, .. }, .. } = constraint
+        if let Constraint::Foreign { target: ForeignKeyTarget::Rows { relation, .. }, .. } =
+            constraint
             && relation.0 == 0
         {
             *relation = number;
@@ -327,7 +338,7 @@ fn resolve_self(definition: &mut Definition, number: RelationId) {
     }
 }
 
-fn add_index(record: &mut RelationRecord, index: &Index) -> Step {
+fn add_index(record: &mut RelationRecord, index: &Index) -> OperationResult {
     let definition = table_mut(record)?;
     check_relation_name(&index.name)?;
     definition.check_columns(&index.columns)?;

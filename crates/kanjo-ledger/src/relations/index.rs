@@ -1,50 +1,50 @@
-//! Indexes over tables of users, in memory: names, unique and foreign keys.
+//! In-memory indexes over user-defined tables: relation names, unique keys and foreign keys.
 //!
 //! # Invariants
-//! - They follow from the rows. While a log is redone they are [stale](RelationIndex::stale),
-//!   because partitions then stand at different heights; the next transaction, or the next block,
-//!   begins with making them anew.
-//! - `tables` has every table that is not dropped, with each of its unique constraints and each of
-//!   its foreign keys to rows; under each constraint stand the live rows, those aside that it does
-//!   not concern because of a null.
+//! - The indexes are derived from the rows. They are [stale](RelationIndex::stale) during crash
+//!   recovery, when partitions are at different heights, and are rebuilt before the next
+//!   transaction or block.
+//! - `tables` has an index for each unique constraint and each foreign key to rows of every table
+//!   that is not dropped. Each index holds all live rows, except those that a null exempts from the
+//!   constraint.
 
 use super::{live, relation_of};
 use crate::ledger::Ledger;
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::relation::{Constraint, Definition, RelationRecord, Target};
+use kanjo_types::relation::{Constraint, Definition, ForeignKeyTarget, RelationRecord};
 use kanjo_types::row::Value;
 use kanjo_types::{RelationId, codec};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The values of a row in the columns of a key, encoded.
+/// The encoded values of a row's key columns.
 pub(super) type KeyBytes = Vec<u8>;
 
-/// Rows by the values in the columns of a constraint.
+/// An index of rows by the values in a constraint's columns.
 pub(super) enum ConstraintIndex {
-    /// One row each.
+    /// A unique constraint: one row per key.
     Unique(BTreeMap<KeyBytes, RowKey>),
-    /// Of a foreign key: the rows that reference.
+    /// A foreign key: the referencing rows for each key.
     Foreign(BTreeSet<(KeyBytes, RowKey)>),
 }
 
-/// All of them.
+/// All indexes over user-defined tables.
 #[derive(Default)]
 pub(crate) struct RelationIndex {
-    /// Must they be made anew?
+    /// Whether the indexes must be rebuilt.
     pub stale: bool,
-    /// Rows that the transaction under way changes beside constraints that it adds: these take the
-    /// rows in as they become, not as they were.
+    /// Rows written by the current transaction, if it also adds constraints. The new indexes must
+    /// hold the new versions of these rows and not the old ones.
     pub changing: BTreeSet<RowKey>,
-    /// By schema and name, of relations that are not dropped.
+    /// The relations that are not dropped, by schema and name.
     pub names: BTreeMap<(String, String), RelationId>,
-    /// By table and name of the constraint.
+    /// The constraint indexes, by table and constraint name.
     tables: BTreeMap<RelationId, BTreeMap<String, ConstraintIndex>>,
-    /// Which tables reference which.
-    targeting: BTreeMap<RelationId, BTreeSet<RelationId>>,
+    /// For each table, the tables that reference it.
+    referencing_tables: BTreeMap<RelationId, BTreeSet<RelationId>>,
 }
 
-/// The values in some columns, encoded; `None` when a null is among them and that means that the
-/// constraint does not concern the row.
+/// Encodes the values in `columns`. Returns `None` if one is null and `nulls_count` is false, in
+/// which case the constraint does not apply to the row.
 pub(super) fn key_of(
     definition: &Definition,
     values: &[Value],
@@ -52,36 +52,36 @@ pub(super) fn key_of(
     nulls_count: bool,
 ) -> Option<KeyBytes> {
     let values: Vec<&Value> = definition.values(values, columns).collect();
-    let concerned = nulls_count || !values.iter().any(|value| value.is_null());
-    concerned.then(|| codec::to_bytes(&values))
+    let applies = nulls_count || !values.iter().any(|value| value.is_null());
+    applies.then(|| codec::to_bytes(&values))
 }
 
 impl ConstraintIndex {
-    /// An empty one for a constraint that has one.
+    /// Returns an empty index, or `None` if this kind of constraint needs none.
     fn empty(constraint: &Constraint) -> Option<Self> {
         match constraint {
             Constraint::Unique { .. } => Some(Self::Unique(BTreeMap::new())),
-            Constraint::Foreign { target: Target::Rows { .. }, .. } => {
+            Constraint::Foreign { target: ForeignKeyTarget::Rows { .. }, .. } => {
                 Some(Self::Foreign(BTreeSet::new()))
             }
             _ => None,
         }
     }
 
-    /// Takes a row in, or out.
-    fn put(&mut self, key: KeyBytes, row: RowKey, is_there: bool) {
+    /// Inserts a row if `is_present`, and removes it otherwise.
+    fn put(&mut self, key: KeyBytes, row: RowKey, is_present: bool) {
         match self {
-            Self::Unique(rows) if is_there => drop(rows.insert(key, row)),
-            // Another row may have taken the values over in the same transaction.
+            Self::Unique(rows) if is_present => drop(rows.insert(key, row)),
+            // Another row may have taken over the key in the same transaction.
             Self::Unique(rows) if rows.get(&key) == Some(&row) => drop(rows.remove(&key)),
             Self::Unique(_) => {}
-            Self::Foreign(rows) if is_there => drop(rows.insert((key, row))),
+            Self::Foreign(rows) if is_present => drop(rows.insert((key, row))),
             Self::Foreign(rows) => drop(rows.remove(&(key, row))),
         }
     }
 }
 
-/// The key under which a constraint has a row.
+/// Returns the key under which a row is indexed for a constraint.
 pub(super) fn constraint_key(
     definition: &Definition,
     constraint: &Constraint,
@@ -97,7 +97,7 @@ pub(super) fn constraint_key(
 }
 
 impl RelationIndex {
-    /// The row that has a unique key.
+    /// Returns the row that has `key` in a unique constraint.
     pub(super) fn unique(&self, of: RelationId, constraint: &str, key: &[u8]) -> Option<RowKey> {
         match self.tables.get(&of)?.get(constraint)? {
             ConstraintIndex::Unique(rows) => rows.get(key).copied(),
@@ -105,7 +105,7 @@ impl RelationIndex {
         }
     }
 
-    /// The rows whose foreign key has these values.
+    /// Returns the rows whose foreign key has the value `key`.
     pub(super) fn referencing<'a>(
         &'a self,
         of: RelationId,
@@ -122,31 +122,34 @@ impl RelationIndex {
         rows.take_while(move |(other, _)| other == key).map(|(_, row)| *row)
     }
 
-    /// Tables with foreign keys to a table, as recorded.
-    pub(super) fn targeting(&self, of: RelationId) -> impl Iterator<Item = RelationId> + '_ {
-        self.targeting.get(&of).into_iter().flatten().copied()
+    /// Returns the tables with a foreign key to table `of`, excluding pending writes.
+    pub(super) fn referencing_tables(
+        &self,
+        of: RelationId,
+    ) -> impl Iterator<Item = RelationId> + '_ {
+        self.referencing_tables.get(&of).into_iter().flatten().copied()
     }
 
-    fn forget_relation(&mut self, old: &RelationRecord) {
+    fn remove_relation(&mut self, old: &RelationRecord) {
         let name = (old.schema.clone(), old.name.clone());
         if self.names.get(&name) == Some(&old.number) {
             self.names.remove(&name);
         }
-        for tables in self.targeting.values_mut() {
+        for tables in self.referencing_tables.values_mut() {
             tables.remove(&old.number);
         }
-        self.targeting.retain(|_, tables| !tables.is_empty());
+        self.referencing_tables.retain(|_, tables| !tables.is_empty());
     }
 
-    /// Takes a new version of a relation; `rows` are its rows.
-    fn take_relation<'a>(
+    /// Updates the indexes for a new version of a relation. `rows` are the relation's rows.
+    fn index_relation<'a>(
         &mut self,
         old: Option<&RelationRecord>,
         new: &RelationRecord,
         rows: impl Iterator<Item = &'a Record>,
     ) {
         if let Some(old) = old {
-            self.forget_relation(old);
+            self.remove_relation(old);
         }
         let number = new.number;
         if !new.dropped {
@@ -157,8 +160,10 @@ impl RelationIndex {
             return;
         };
         for constraint in &definition.constraints {
-            if let Constraint::Foreign { target: Target::Rows { relation, .. }, .. } = constraint {
-                self.targeting.entry(*relation).or_default().insert(number);
+            if let Constraint::Foreign { target: ForeignKeyTarget::Rows { relation, .. }, .. } =
+                constraint
+            {
+                self.referencing_tables.entry(*relation).or_default().insert(number);
             }
         }
         let mut before = self.tables.remove(&number).unwrap_or_default();
@@ -169,25 +174,25 @@ impl RelationIndex {
         let (kept, new): (Vec<_>, Vec<_>) = definition.constraints.iter().partition(is_old);
         let kept = kept.into_iter().filter_map(|of| before.remove_entry(of.name()));
         let mut indexes: BTreeMap<String, ConstraintIndex> = kept.collect();
-        let mut made: Vec<(&Constraint, ConstraintIndex)> =
+        let mut created: Vec<(&Constraint, ConstraintIndex)> =
             new.into_iter().filter_map(|of| Some((of, ConstraintIndex::empty(of)?))).collect();
-        if !made.is_empty() {
+        if !created.is_empty() {
             let changing = &self.changing;
             for row in rows.filter_map(live).filter(|row| !changing.contains(&row.key)) {
                 let values = row.values.as_deref().unwrap_or_default();
-                for (constraint, index) in &mut made {
+                for (constraint, index) in &mut created {
                     if let Some(key) = constraint_key(definition, constraint, values) {
                         index.put(key, row.key, true);
                     }
                 }
             }
         }
-        indexes.extend(made.into_iter().map(|(of, index)| (of.name().to_owned(), index)));
+        indexes.extend(created.into_iter().map(|(of, index)| (of.name().to_owned(), index)));
         self.tables.insert(number, indexes);
     }
 
-    /// Takes a version of a row in, or out.
-    fn take_row(&mut self, definition: &Definition, record: &Record, is_there: bool) {
+    /// Adds a row version to its table's indexes if `is_present`, and removes it otherwise.
+    fn index_row(&mut self, definition: &Definition, record: &Record, is_present: bool) {
         let Some(row) = live(record) else { return };
         let Some(indexes) = self.tables.get_mut(&row.relation) else { return };
         let values = row.values.as_deref().unwrap_or_default();
@@ -195,32 +200,32 @@ impl RelationIndex {
             if let Some(index) = indexes.get_mut(constraint.name())
                 && let Some(key) = constraint_key(definition, constraint, values)
             {
-                index.put(key, row.key, is_there);
+                index.put(key, row.key, is_present);
             }
         }
     }
 }
 
 impl Ledger {
-    /// Keeps the indexes when a version is about to be taken into the tables.
-    pub(crate) fn index_standing(&mut self, table: Table, key: RowKey, record: &Record) {
+    /// Updates the indexes for a record version that is about to be installed.
+    pub(crate) fn update_relation_index(&mut self, table: Table, key: RowKey, record: &Record) {
         if self.relation_index.stale || !matches!(table, Table::Relations | Table::Rows) {
             return;
         }
         let mut index = std::mem::take(&mut self.relation_index);
-        let old = self.standing(table).get(&key).map(|row| &row.record);
+        let old = self.auxiliary(table).get(&key).map(|row| &row.record);
         match record {
             Record::Relation(relation) => {
                 let rows = self.rows_of(relation.number).map(|row| &row.record);
-                index.take_relation(old.and_then(relation_of), relation, rows);
+                index.index_relation(old.and_then(relation_of), relation, rows);
             }
             Record::Row(row) => {
-                let relation = self.standing(Table::Relations);
+                let relation = self.auxiliary(Table::Relations);
                 let relation = relation.get(&RowKey::relation(row.relation));
                 let relation = relation.and_then(|of| relation_of(&of.record));
                 if let Some(definition) = relation.and_then(RelationRecord::table) {
-                    old.into_iter().for_each(|old| index.take_row(definition, old, false));
-                    index.take_row(definition, record, true);
+                    old.into_iter().for_each(|old| index.index_row(definition, old, false));
+                    index.index_row(definition, record, true);
                 }
             }
             _ => {}
@@ -228,17 +233,17 @@ impl Ledger {
         self.relation_index = index;
     }
 
-    /// Makes the indexes anew from the rows, if they are stale.
-    pub(crate) fn settle_indexes(&mut self) {
+    /// Rebuilds the indexes from the rows if they are stale.
+    pub(crate) fn rebuild_stale_indexes(&mut self) {
         if !self.relation_index.stale {
             return;
         }
         let mut index = RelationIndex::default();
         for partition in crate::ledger::partitions() {
-            for row in self.standing(Table::Relations).rows(partition) {
+            for row in self.auxiliary(Table::Relations).rows(partition) {
                 if let Some(relation) = relation_of(&row.record) {
                     let rows = self.rows_of(relation.number).map(|row| &row.record);
-                    index.take_relation(None, relation, rows);
+                    index.index_relation(None, relation, rows);
                 }
             }
         }

@@ -1,12 +1,13 @@
-//! What rows refer to: in the end each names the hash of the record that each of its foreign keys
-//! leads to, as it is after the transaction.
+//! Hash links of foreign keys: each row stores, per foreign key, the hash of the referenced record
+//! as it is after the transaction.
 //!
-//! So a row is made after those that it references. Where rows reference each other in a circle,
-//! the one that comes first names the other as it was before the transaction, or zero.
+//! Rows are therefore committed in topological order, after the rows that they reference. In a
+//! reference cycle, the row committed first links to the other's version from before the
+//! transaction, or to zero.
 
 use super::Origin;
 use crate::ledger::Ledger;
-use crate::scratch::{Scratch, Touched};
+use crate::scratch::{WriteKey, WriteSet};
 use crate::table::Row as _;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::relation::LedgerTable;
@@ -15,39 +16,39 @@ use kanjo_types::{Hash, TokenId, UserId, WalletId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
-/// What a foreign key of a row leads to.
+/// The target of a row's foreign key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum LinkTo {
-    /// Nothing: one of its columns is null.
-    Nothing,
+pub(crate) enum LinkTarget {
+    /// No target, because one of the key's columns is null.
+    Null,
     /// A user.
     User(UserId),
     /// A wallet.
     Wallet(WalletId),
     /// A token.
     Token(TokenId),
-    /// A row beside the balances.
-    Standing(Table, RowKey),
+    /// A row of an auxiliary table.
+    Auxiliary(Table, RowKey),
 }
 
-/// An id from its text form, if that is the one form it has.
+/// Parses an id from a text value, accepting only its canonical form.
 fn id_of<T: FromStr + ToString>(value: &Value) -> Option<T> {
     let Value::Text(text) = value else { return None };
     T::from_str(text).ok().filter(|id| id.to_string() == *text)
 }
 
 impl Ledger {
-    /// The row of the ledger's own that a value names, drafts included.
-    pub(super) fn ledger_row(&self, table: LedgerTable, value: &Value) -> Option<LinkTo> {
+    /// Resolves a value to a row of a built-in table, including pending writes.
+    pub(super) fn ledger_row(&self, table: LedgerTable, value: &Value) -> Option<LinkTarget> {
         match table {
             LedgerTable::Users => {
-                id_of(value).filter(|user| self.user_known(user)).map(LinkTo::User)
+                id_of(value).filter(|user| self.user_known(user)).map(LinkTarget::User)
             }
             LedgerTable::Wallets => {
                 let wallet = id_of(value)?;
-                self.owner_of(wallet).map(|_| LinkTo::Wallet(wallet))
+                self.owner_of(wallet).map(|_| LinkTarget::Wallet(wallet))
             }
-            LedgerTable::Tokens => self.token_named(value).map(LinkTo::Token),
+            LedgerTable::Tokens => self.token_named(value).map(LinkTarget::Token),
             LedgerTable::Pendings => {
                 self.item(Table::Pendings, id_of::<kanjo_types::PendingId>(value)?.0)
             }
@@ -64,9 +65,9 @@ impl Ledger {
         }
     }
 
-    fn item(&self, table: Table, id: [u8; 16]) -> Option<LinkTo> {
+    fn item(&self, table: Table, id: [u8; 16]) -> Option<LinkTarget> {
         let key = RowKey::item(id);
-        self.standing_record(table, key).map(|_| LinkTo::Standing(table, key))
+        self.auxiliary_record(table, key).map(|_| LinkTarget::Auxiliary(table, key))
     }
 
     fn token_named(&self, value: &Value) -> Option<TokenId> {
@@ -76,71 +77,72 @@ impl Ledger {
                 self.token_record(token).map(|_| token)
             }
             Value::Text(symbol) => {
-                let drafted = || {
-                    let mut drafts = self.scratch.tokens.iter();
-                    drafts.find(|(_, draft)| draft.symbol == *symbol).map(|(token, _)| *token)
+                let written = || {
+                    let mut writes = self.write_set.tokens.iter();
+                    writes.find(|(_, write)| write.symbol == *symbol).map(|(token, _)| *token)
                 };
-                self.symbols.get(symbol).copied().or_else(drafted)
+                self.symbols.get(symbol).copied().or_else(written)
             }
             _ => None,
         }
     }
 
-    /// The references of a drafted row, whose targets stand in the tables by now.
-    pub(crate) fn references(&self, row: &RowRecord, scratch: &Scratch) -> Vec<Hash> {
-        let relation = self.standing_hash(Table::Relations, RowKey::relation(row.relation));
-        let links = scratch.relations.links.get(&row.key).into_iter().flatten();
-        let hash_of = |link: &LinkTo| match link {
-            LinkTo::Nothing => None,
-            LinkTo::User(user) => self.users.get(user).map(|row| row.hash()),
-            LinkTo::Wallet(wallet) => self.wallets.get(wallet).map(|row| row.hash()),
-            LinkTo::Token(token) => self.tokens.get(token).map(|row| row.hash()),
-            LinkTo::Standing(table, key) => Some(self.standing_hash(*table, *key)),
+    /// Returns the hash links of a written row, whose targets must already be installed.
+    pub(crate) fn references(&self, row: &RowRecord, writes: &WriteSet) -> Vec<Hash> {
+        let relation = self.auxiliary_hash(Table::Relations, RowKey::relation(row.relation));
+        let links = writes.relations.links.get(&row.key).into_iter().flatten();
+        let hash_of = |link: &LinkTarget| match link {
+            LinkTarget::Null => None,
+            LinkTarget::User(user) => self.users.get(user).map(|row| row.hash()),
+            LinkTarget::Wallet(wallet) => self.wallets.get(wallet).map(|row| row.hash()),
+            LinkTarget::Token(token) => self.tokens.get(token).map(|row| row.hash()),
+            LinkTarget::Auxiliary(table, key) => Some(self.auxiliary_hash(*table, *key)),
         };
         let targets = links.map(|link| hash_of(link).unwrap_or(Hash::ZERO));
         std::iter::once(relation).chain(targets).collect()
     }
 
-    /// Puts drafted rows behind everything else, those first that others reference.
+    /// Moves the written rows to the end of the commit order, referenced rows first.
     pub(super) fn order_rows(&mut self) {
-        let is_row = |touched: &Touched| matches!(touched, Touched::Standing(Table::Rows, _));
-        let order = std::mem::take(&mut self.scratch.order);
+        let is_row = |entry: &WriteKey| matches!(entry, WriteKey::Auxiliary(Table::Rows, _));
+        let order = std::mem::take(&mut self.write_set.order);
         let (rows, others): (Vec<_>, Vec<_>) = order.into_iter().partition(is_row);
-        let rows = rows.into_iter().filter_map(|touched| match touched {
-            Touched::Standing(_, key) => Some(key),
+        let rows = rows.into_iter().filter_map(|entry| match entry {
+            WriteKey::Auxiliary(_, key) => Some(key),
             _ => None,
         });
-        let scratch = &self.scratch.relations;
-        let sorted = sorted(rows, &scratch.rows, &scratch.links).into_iter();
-        let sorted = sorted.map(|key| Touched::Standing(Table::Rows, key));
-        self.scratch.order = others.into_iter().chain(sorted).collect();
+        let writes = &self.write_set.relations;
+        let sorted = sorted(rows, &writes.rows, &writes.links).into_iter();
+        let sorted = sorted.map(|key| WriteKey::Auxiliary(Table::Rows, key));
+        self.write_set.order = others.into_iter().chain(sorted).collect();
     }
 }
 
-/// Rows after those of them that they link to, otherwise in their order.
+/// Sorts `rows` topologically, so that each follows the rows it links to, and otherwise keeps their
+/// order.
 fn sorted(
     rows: impl Iterator<Item = RowKey>,
-    drafted: &BTreeMap<RowKey, Origin>,
-    links: &BTreeMap<RowKey, Vec<LinkTo>>,
+    written: &BTreeMap<RowKey, Origin>,
+    links: &BTreeMap<RowKey, Vec<LinkTarget>>,
 ) -> Vec<RowKey> {
     let targets = |row: &RowKey| -> Vec<RowKey> {
         let links = links.get(row).into_iter().flatten();
         let targets = links.filter_map(|link| match link {
-            LinkTo::Standing(Table::Rows, key) if drafted.contains_key(key) => Some(*key),
+            LinkTarget::Auxiliary(Table::Rows, key) if written.contains_key(key) => Some(*key),
             _ => None,
         });
-        // Taken from the end below.
+        // Reversed, because the targets are popped from the end below.
         let mut targets: Vec<RowKey> = targets.collect();
         targets.reverse();
         targets
     };
     let mut seen = BTreeSet::new();
-    let mut sorted = Vec::with_capacity(drafted.len());
+    let mut sorted = Vec::with_capacity(written.len());
     for row in rows {
         if !seen.insert(row) {
             continue;
         }
-        // A path of links, each row with the targets that are still to be looked at.
+        // Depth-first search stack: each row with its unvisited targets.
         let mut path = vec![(row, targets(&row))];
         while let Some((row, open)) = path.last_mut() {
             match open.pop() {

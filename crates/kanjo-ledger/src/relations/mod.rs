@@ -1,13 +1,13 @@
-//! Tables that users define: their definitions, their rows, and what must hold of them.
+//! User-defined tables: their definitions, rows and constraints.
 //!
 //! ```text
-//! define ─▶ draft of the relation ┐                     ┌▶ unique, foreign, new constraints
-//! write  ─▶ draft of each row     ┴─▶ end of operations ┴▶ order of rows, references ─▶ commit
-//!           types, NULL, CHECK        (finish)             (links)
+//! define ─▶ stage the relation ┐                     ┌▶ unique keys, foreign keys, new constraints
+//! write  ─▶ stage each row     ┴─▶ end of operations ┴▶ row order, hash links ─▶ commit
+//!           types, NULL, CHECK
 //! ```
-//! Unique and foreign constraints are looked at when all operations have passed, so that a
-//! transaction may break them on its way. `expected` hashes and conditions speak of what was there
-//! before the transaction, whatever it has drafted since: that is what its maker has read.
+//! Unique and foreign key constraints are deferred until all operations have succeeded, so a
+//! transaction may violate them temporarily. `expected` hashes and conditions refer to the state
+//! before the transaction and ignore its pending writes, because that is the state its author read.
 
 mod condition;
 mod define;
@@ -17,36 +17,37 @@ mod links;
 mod write;
 
 pub(crate) use index::RelationIndex;
-pub(crate) use links::LinkTo;
+pub(crate) use links::LinkTarget;
 
-use crate::expression::Work;
+use crate::expression::WorkBudget;
 use crate::ledger::Ledger;
-use crate::rows::StandingRow;
+use crate::rows::AuxiliaryRow;
 use crate::table::Row as _;
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::relation::{Constraint, Definition, RelationRecord, Target};
+use kanjo_types::relation::{Constraint, Definition, ForeignKeyTarget, RelationRecord};
 use kanjo_types::row::{RowRecord, relation_bounds};
 use kanjo_types::{Hash, RelationId, ResultCode};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most rows that the conditions and new constraints of one transaction look at.
+/// Limit on the rows that the conditions and new constraints of one transaction may scan.
 const READ_ROWS_MAX: usize = 1 << 17;
 const _: () = assert!(kanjo_types::relation::CHECKED_ROWS_MAX <= READ_ROWS_MAX);
 
-/// What a failed operation on a table of users failed at; the receipt has only code and operation.
+/// The location of a failure in a user-defined table. The receipt holds only the result code and
+/// the operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Trouble {
-    /// Which table.
+pub struct Violation {
+    /// The table.
     pub relation: RelationId,
-    /// Which change of the operation, counted from 0, where it was one.
+    /// The zero-based index of the failed change within the operation, if applicable.
     pub change: Option<u32>,
-    /// Which column, where it was one.
+    /// The column that was violated, if applicable.
     pub column: Option<String>,
-    /// Which constraint, where it was one.
+    /// The constraint that was violated, if applicable.
     pub constraint: Option<String>,
 }
 
-impl Trouble {
+impl Violation {
     pub(crate) fn of(relation: RelationId) -> Self {
         Self { relation, change: None, column: None, constraint: None }
     }
@@ -56,55 +57,56 @@ impl Trouble {
     }
 }
 
-/// A failure, with what it was at.
-pub(crate) type Troubled<T> = Result<T, (ResultCode, Trouble)>;
+/// A result whose error includes the location of the violation.
+pub(crate) type ViolationResult<T> = Result<T, (ResultCode, Violation)>;
 
-/// Which change drafted a row.
+/// The operation and the change that wrote a row.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Origin {
     pub operation: u32,
     pub change: u32,
 }
 
-/// What a transaction would change in tables of users, beside its drafts.
+/// The bookkeeping for a transaction's changes to user-defined tables. The records themselves are
+/// in the write set.
 #[derive(Default)]
-pub(crate) struct RelationScratch {
-    /// Relations drafted.
+pub(crate) struct RelationWrites {
+    /// The relations written.
     pub relations: BTreeSet<RelationId>,
-    /// How many of them are new.
+    /// The number of relations created.
     pub created: u32,
-    /// Rows drafted, and by which change last.
+    /// The rows written, each with the last change that wrote it.
     pub rows: BTreeMap<RowKey, Origin>,
-    /// Constraints that are new, and by which operation.
+    /// The constraints added, each with the operation that added it.
     pub constraints: BTreeMap<(RelationId, String), u32>,
-    /// What the rows drafted refer to; set at the end.
-    pub links: BTreeMap<RowKey, Vec<LinkTo>>,
-    /// How many rows were looked at.
+    /// The foreign key targets of the written rows. Set at the end of the transaction.
+    pub links: BTreeMap<RowKey, Vec<LinkTarget>>,
+    /// The number of rows scanned.
     pub read: usize,
-    /// What is left for expressions.
-    pub work: Work,
-    /// Why it failed.
-    pub trouble: Option<Trouble>,
+    /// The remaining work budget for expressions.
+    pub work: WorkBudget,
+    /// The location of the failure, if the transaction failed.
+    pub violation: Option<Violation>,
 }
 
-impl RelationScratch {
+impl RelationWrites {
     pub(crate) fn is_untouched(&self) -> bool {
         self.relations.is_empty() && self.rows.is_empty()
     }
 
-    /// Is there anything to forget?
+    /// Returns `true` if there is any state to clear.
     pub(crate) fn is_used(&self) -> bool {
-        !self.is_untouched() || self.trouble.is_some() || self.read > 0
+        !self.is_untouched() || self.violation.is_some() || self.read > 0
     }
 
-    /// Takes rows from those that may be looked at.
+    /// Counts scanned rows against [`READ_ROWS_MAX`].
     fn read(&mut self, rows: usize) -> Result<(), ResultCode> {
         self.read = self.read.saturating_add(rows);
         if self.read > READ_ROWS_MAX { Err(ResultCode::TooMuch) } else { Ok(()) }
     }
 }
 
-/// The record of a row that is not deleted.
+/// Returns the row record, unless it is a tombstone or another kind of record.
 pub(crate) fn live(record: &Record) -> Option<&RowRecord> {
     match record {
         Record::Row(row) if row.values.is_some() => Some(row),
@@ -119,7 +121,8 @@ pub(crate) fn relation_of(record: &Record) -> Option<&RelationRecord> {
     }
 }
 
-/// The foreign keys of a definition that reference rows of a table.
+/// Returns the name, columns and target columns of each foreign key in `definition` that references
+/// table `of`.
 fn foreign_keys(
     definition: &Definition,
     of: RelationId,
@@ -128,7 +131,7 @@ fn foreign_keys(
         Constraint::Foreign {
             name,
             columns,
-            target: Target::Rows { relation, columns: to },
+            target: ForeignKeyTarget::Rows { relation, columns: to },
             ..
         } if *relation == of => Some((&**name, &**columns, &**to)),
         _ => None,
@@ -136,58 +139,60 @@ fn foreign_keys(
 }
 
 impl Ledger {
-    /// Where the last executed transaction failed, if it did at a table of users.
+    /// Returns where the last executed transaction failed, if it failed in a user-defined table.
     #[must_use]
-    pub fn trouble(&self) -> Option<&Trouble> {
-        self.scratch.relations.trouble.as_ref()
+    pub fn violation(&self) -> Option<&Violation> {
+        self.write_set.relations.violation.as_ref()
     }
 
-    /// The newest version of a relation that is not dropped, drafts included.
-    pub(crate) fn relation_now(&self, relation: RelationId) -> Option<&RelationRecord> {
-        let record = self.standing_record(Table::Relations, RowKey::relation(relation))?;
+    /// Returns the latest version of a relation, including pending writes, unless it is dropped.
+    pub(crate) fn current_relation(&self, relation: RelationId) -> Option<&RelationRecord> {
+        let record = self.auxiliary_record(Table::Relations, RowKey::relation(relation))?;
         relation_of(record).filter(|record| !record.dropped)
     }
 
-    /// The definition of a table, drafts included.
-    fn table_now(&self, relation: RelationId) -> Option<&Definition> {
-        self.relation_now(relation)?.table()
+    /// Returns the definition of a table, including pending writes.
+    fn current_table(&self, relation: RelationId) -> Option<&Definition> {
+        self.current_relation(relation)?.table()
     }
 
-    /// Hash of a relation's record before this transaction; zero when it was not there or dropped.
+    /// Returns the hash of a relation's record before this transaction, or zero if it was absent or
+    /// dropped.
     fn relation_before(&self, relation: RelationId) -> Hash {
-        let row = self.standing(Table::Relations).get(&RowKey::relation(relation));
+        let row = self.auxiliary(Table::Relations).get(&RowKey::relation(relation));
         let live = row.filter(|row| relation_of(&row.record).is_some_and(|of| !of.dropped));
         live.map_or(Hash::ZERO, |row| row.hash())
     }
 
-    /// The newest version of a row that is not deleted, drafts included.
-    fn row_now(&self, key: RowKey) -> Option<&RowRecord> {
-        self.standing_record(Table::Rows, key).and_then(live)
+    /// Returns the latest version of a row, including pending writes, unless it is deleted.
+    fn current_row(&self, key: RowKey) -> Option<&RowRecord> {
+        self.auxiliary_record(Table::Rows, key).and_then(live)
     }
 
-    /// A row before this transaction, if it was not deleted.
-    fn row_before(&self, key: RowKey) -> Option<&StandingRow> {
-        self.standing(Table::Rows).get(&key).filter(|row| live(&row.record).is_some())
+    /// Returns a row as it was before this transaction, unless it was deleted.
+    fn row_before(&self, key: RowKey) -> Option<&AuxiliaryRow> {
+        self.auxiliary(Table::Rows).get(&key).filter(|row| live(&row.record).is_some())
     }
 
-    /// Recorded rows of a table between two keys, ascending, with those that are deleted.
+    /// Returns the recorded rows of a table from `from` to `to` inclusive, in ascending order,
+    /// including tombstones.
     pub fn rows_between(
         &self,
         relation: RelationId,
         from: RowKey,
         to: RowKey,
-    ) -> impl Iterator<Item = &StandingRow> {
+    ) -> impl Iterator<Item = &AuxiliaryRow> {
         let (first, last) = relation_bounds(relation);
         let (from, to) = (from.max(first), to.min(last));
-        let rows = self.standing(Table::Rows);
+        let rows = self.auxiliary(Table::Rows);
         let floor = rows.floor(first.partition(), &from);
-        let slots = std::iter::successors(Some(floor), |slot| rows.following(*slot));
+        let slots = std::iter::successors(Some(floor), |slot| rows.successor(*slot));
         let found = slots.filter_map(|slot| rows.at(slot)).skip_while(move |row| row.key < from);
         found.take_while(move |row| row.key <= to)
     }
 
-    /// All recorded rows of a table, ascending, with those that are deleted.
-    fn rows_of(&self, relation: RelationId) -> impl Iterator<Item = &StandingRow> {
+    /// Returns all recorded rows of a table in ascending order, including tombstones.
+    fn rows_of(&self, relation: RelationId) -> impl Iterator<Item = &AuxiliaryRow> {
         self.rows_between(relation, RowKey::MIN, RowKey::MAX)
     }
 }

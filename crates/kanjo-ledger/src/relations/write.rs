@@ -1,16 +1,16 @@
-//! Changes of rows.
+//! DML: inserting, updating and deleting rows of user-defined tables.
 //!
-//! Checks come in this order: the table exists and is one; the signers have the right for each kind
-//! of change; the definition is the one that the changes were planned under; then, change by
-//! change: the row is as expected, types and NOT NULL by column, size, CHECK by constraint, and for
-//! a new row that its key is free.
+//! Checks run in this order: the relation exists and is a table; the signers have the right for
+//! each kind of change; the definition is the one that the changes were planned against. Then, for
+//! each change: the row has the expected version; types and NOT NULL by column; the row size; CHECK
+//! by constraint; and for an insert, that its key is free.
 
-use super::{Origin, Trouble, Troubled};
-use crate::execute::Step;
-use crate::expression::{Work, holds};
+use super::{Origin, Violation, ViolationResult};
+use crate::execute::OperationResult;
+use crate::expression::{WorkBudget, holds};
 use crate::ledger::Ledger;
 use crate::table::Row as _;
-use crate::turn::Turn;
+use crate::turn::ExecutionContext;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::{Record, RowKey};
 use kanjo_types::relation::{
@@ -31,42 +31,44 @@ fn right_for(change: &RowChange) -> u8 {
 impl Ledger {
     pub(crate) fn write(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         relation: RelationId,
         definition: Hash,
         changes: &[RowChange],
-    ) -> Step {
-        self.check_write(turn, relation, definition, changes).inspect_err(|_| {
-            self.scratch.relations.trouble = Some(Trouble::of(relation));
+    ) -> OperationResult {
+        self.check_write(ctx, relation, definition, changes).inspect_err(|_| {
+            self.write_set.relations.violation = Some(Violation::of(relation));
         })?;
-        let mut work = self.scratch.relations.work;
+        let mut work = self.write_set.relations.work;
         for (change, number) in changes.iter().zip(0u32..) {
-            let row = self.planned(relation, change, &mut work).map_err(|(code, trouble)| {
-                let trouble = Trouble { change: Some(number), ..trouble };
-                self.scratch.relations.trouble = Some(trouble);
-                code
-            })?;
-            let origin = Origin { operation: turn.number, change: number };
-            self.scratch.relations.rows.insert(row.key, origin);
-            self.draft_standing(Record::Row(Box::new(row)));
+            let row = self.new_row_version(relation, change, &mut work).map_err(
+                |(code, violation)| {
+                    let violation = Violation { change: Some(number), ..violation };
+                    self.write_set.relations.violation = Some(violation);
+                    code
+                },
+            )?;
+            let origin = Origin { operation: ctx.number, change: number };
+            self.write_set.relations.rows.insert(row.key, origin);
+            self.stage_auxiliary(Record::Row(Box::new(row)));
         }
-        self.scratch.relations.work = work;
+        self.write_set.relations.work = work;
         Ok(())
     }
 
     fn check_write(
         &self,
-        turn: &Turn<'_>,
+        ctx: &ExecutionContext<'_>,
         relation: RelationId,
         definition: Hash,
         changes: &[RowChange],
-    ) -> Step {
-        let record = self.relation_now(relation).ok_or(ResultCode::NoSuchRelation)?;
+    ) -> OperationResult {
+        let record = self.current_relation(relation).ok_or(ResultCode::NoSuchRelation)?;
         record.table().ok_or(ResultCode::NotATable)?;
         let needed = changes.iter().fold(0, |all, change| all | right_for(change));
         let rights = [RIGHT_INSERT, RIGHT_UPDATE, RIGHT_DELETE].into_iter();
         let mut missing = rights.filter(|right| {
-            needed & right != 0 && !turn.signers().any(|signer| record.permits(&signer, *right))
+            needed & right != 0 && !ctx.signers().any(|signer| record.permits(&signer, *right))
         });
         if missing.next().is_some() {
             return Err(ResultCode::NotPermitted);
@@ -77,17 +79,17 @@ impl Ledger {
         Ok(())
     }
 
-    /// The version of a row that a change makes.
-    fn planned(
+    /// Validates a change and returns the row version that it produces.
+    fn new_row_version(
         &self,
         relation: RelationId,
         change: &RowChange,
-        work: &mut Work,
-    ) -> Troubled<RowRecord> {
-        let plain = |code| (code, Trouble::of(relation));
-        let definition = self.relation_now(relation).and_then(RelationRecord::table);
-        let definition = definition.ok_or(plain(ResultCode::NoSuchRelation))?;
-        let made = |key, values| RowRecord {
+        work: &mut WorkBudget,
+    ) -> ViolationResult<RowRecord> {
+        let at_table = |code| (code, Violation::of(relation));
+        let definition = self.current_relation(relation).and_then(RelationRecord::table);
+        let definition = definition.ok_or(at_table(ResultCode::NoSuchRelation))?;
+        let version = |key, values| RowRecord {
             relation,
             key,
             links: Links::default(),
@@ -96,48 +98,50 @@ impl Ledger {
         };
         match change {
             RowChange::Insert { values } => {
-                let key = fitting(relation, definition, values, work)?;
-                if self.row_now(key).is_some() {
-                    return Err(plain(ResultCode::RowExists));
+                let key = validate_row(relation, definition, values, work)?;
+                if self.current_row(key).is_some() {
+                    return Err(at_table(ResultCode::RowExists));
                 }
-                Ok(made(key, Some(values.clone())))
+                Ok(version(key, Some(values.clone())))
             }
             RowChange::Update { key, expected, values } => {
-                self.check_expected(relation, *key, *expected).map_err(plain)?;
-                if fitting(relation, definition, values, work)? != *key {
-                    return Err(plain(ResultCode::KeyChanged));
+                self.check_expected(relation, *key, *expected).map_err(at_table)?;
+                if validate_row(relation, definition, values, work)? != *key {
+                    return Err(at_table(ResultCode::KeyChanged));
                 }
-                Ok(made(*key, Some(values.clone())))
+                Ok(version(*key, Some(values.clone())))
             }
             RowChange::Delete { key, expected } => {
-                self.check_expected(relation, *key, *expected).map_err(plain)?;
-                Ok(made(*key, None))
+                self.check_expected(relation, *key, *expected).map_err(at_table)?;
+                Ok(version(*key, None))
             }
         }
     }
 
-    /// Is the row there, and was it before the transaction what the change's maker has read?
-    fn check_expected(&self, relation: RelationId, key: RowKey, expected: Hash) -> Step {
-        let there = self.row_now(key).is_some_and(|row| row.relation == relation);
+    /// Checks that the row exists and that its version before this transaction is the one that the
+    /// author read.
+    fn check_expected(&self, relation: RelationId, key: RowKey, expected: Hash) -> OperationResult {
+        let exists = self.current_row(key).is_some_and(|row| row.relation == relation);
         let before = self.row_before(key).map_or(Hash::ZERO, |row| row.hash());
-        if there && before == expected { Ok(()) } else { Err(ResultCode::RowChanged) }
+        if exists && before == expected { Ok(()) } else { Err(ResultCode::RowChanged) }
     }
 }
 
-/// Do values keep types, NOT NULL, size and CHECK? Gives the row's key.
-fn fitting(
+/// Checks types, NOT NULL, size and CHECK constraints, and returns the row's key.
+fn validate_row(
     relation: RelationId,
     definition: &Definition,
     values: &[Value],
-    work: &mut Work,
-) -> Troubled<RowKey> {
-    let plain = |code| (code, Trouble::of(relation));
+    work: &mut WorkBudget,
+) -> ViolationResult<RowKey> {
+    let at_table = |code| (code, Violation::of(relation));
     if values.len() != definition.columns.len() {
-        return Err(plain(ResultCode::WrongType));
+        return Err(at_table(ResultCode::WrongType));
     }
     for ((column, value), position) in definition.columns.iter().zip(values).zip(0u16..) {
-        let at_column =
-            |code| (code, Trouble { column: Some(column.name.clone()), ..Trouble::of(relation) });
+        let at_column = |code| {
+            (code, Violation { column: Some(column.name.clone()), ..Violation::of(relation) })
+        };
         let needed = column.not_null || definition.primary.contains(&position);
         if needed && value.is_null() {
             return Err(at_column(ResultCode::NullValue));
@@ -145,12 +149,12 @@ fn fitting(
         column.kind.check(value).map_err(at_column)?;
     }
     if values_bytes(values) > ROW_BYTES_MAX {
-        return Err(plain(ResultCode::RowTooLarge));
+        return Err(at_table(ResultCode::RowTooLarge));
     }
     let key = row_key(relation, definition.values(values, &definition.primary));
-    let key = key.ok_or(plain(ResultCode::RowTooLarge))?;
+    let key = key.ok_or(at_table(ResultCode::RowTooLarge))?;
     for constraint in &definition.constraints {
-        keeps(relation, definition, constraint, values, work)?;
+        check_constraint(relation, definition, constraint, values, work)?;
     }
     Ok(key)
 }
@@ -159,19 +163,19 @@ fn values_bytes(values: &[Value]) -> usize {
     values.iter().map(codec::length).sum()
 }
 
-/// Does a row keep a constraint, if it is a CHECK?
-pub(super) fn keeps(
+/// Checks a row against `constraint` if that is a CHECK constraint.
+pub(super) fn check_constraint(
     relation: RelationId,
     definition: &Definition,
     constraint: &Constraint,
     values: &[Value],
-    work: &mut Work,
-) -> Troubled<()> {
+    work: &mut WorkBudget,
+) -> ViolationResult<()> {
     let Constraint::Check { name, expression } = constraint else { return Ok(()) };
-    let troubled = |code| (code, Trouble::constraint(relation, name));
+    let violated = |code| (code, Violation::constraint(relation, name));
     match holds(expression, definition, values, work) {
         Ok(true) => Ok(()),
-        Ok(false) => Err(troubled(ResultCode::CheckFailed)),
-        Err(code) => Err(troubled(code)),
+        Ok(false) => Err(violated(ResultCode::CheckFailed)),
+        Err(code) => Err(violated(code)),
     }
 }

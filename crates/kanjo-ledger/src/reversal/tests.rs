@@ -1,34 +1,37 @@
+//! Unit tests of reversals, claims and reversal proofs.
+
 use super::*;
-use crate::testing::{Bench, TOKEN, act_of, order};
-use kanjo_types::money::{Act, Role};
+use crate::testing::{TOKEN, TestLedger, action_of, order};
+use kanjo_types::money::{AdminAction, Role};
 use kanjo_types::policy::{Fee, Policy};
-use kanjo_types::standing::{ActStatus, ClaimRecord};
+use kanjo_types::standing::{ActionStatus, ClaimRecord};
 use kanjo_types::stored::Entry;
 use kanjo_types::{ClaimId, Operation};
 
 const NAMES: [&str; 6] = ["bank", "ann", "bob", "cid", "dee", "eve"];
 const WINDOW_MS: u64 = 1_000;
 
-fn bench(moved_on: MovedOn) -> Bench {
+fn bench(moved_on: ClawbackPolicy) -> TestLedger {
     let reversal = Some(ReversalRule { window_ms: WINDOW_MS, moved_on });
-    let mut bench = Bench::new(&NAMES, Policy { reversal, ..Policy::default() });
+    let mut bench = TestLedger::new(&NAMES, Policy { reversal, ..Policy::default() });
     bench.issue("ann", 100);
     bench
 }
 
-fn reverse(bench: &Bench, originals: &[TransactionId], trail: &[TransactionId]) -> Operation {
-    let act = Act::Reverse { token: TOKEN, originals: originals.to_vec(), trail: trail.to_vec() };
+fn reverse(bench: &TestLedger, originals: &[TransactionId], trail: &[TransactionId]) -> Operation {
+    let act =
+        AdminAction::Reverse { token: TOKEN, originals: originals.to_vec(), trail: trail.to_vec() };
     let mut evidence = bench.evidence_of(originals);
     evidence.extend(bench.evidence_of(trail));
     Operation::Act { order: order(act, 0), evidence }
 }
 
-fn reversed(bench: &mut Bench, originals: &[TransactionId], trail: &[TransactionId]) -> Entry {
+fn reversed(bench: &mut TestLedger, originals: &[TransactionId], trail: &[TransactionId]) -> Entry {
     let operation = reverse(bench, originals, trail);
     bench.run(&["bank"], vec![operation])
 }
 
-fn balances(bench: &Bench) -> [u128; 6] {
+fn balances(bench: &TestLedger) -> [u128; 6] {
     NAMES.map(|name| bench.balance(name))
 }
 
@@ -51,19 +54,19 @@ fn claims(entry: &Entry) -> Vec<&ClaimRecord> {
 #[test]
 fn claims_fill_creditors_in_order() {
     let wallet = |number| WalletId([number; 16]);
-    let owed = matched(
+    let owed = match_debts(
         &[(wallet(1), 5), (wallet(2), 4)],
         &[(wallet(3), 3), (wallet(4), 0), (wallet(5), 6)],
     );
     let parts: Vec<(u8, u8, u128)> =
         owed.iter().map(|owed| (owed.debtor.0[0], owed.creditor.0[0], owed.amount)).collect();
     assert_eq!(parts, [(1, 3, 3), (1, 5, 2), (2, 5, 4)]);
-    assert_eq!(matched(&[], &[(wallet(3), 3)]), []);
+    assert_eq!(match_debts(&[], &[(wallet(3), 3)]), []);
 }
 
 #[test]
-fn a_payment_is_undone_once_and_says_so() {
-    let mut bench = bench(MovedOn::Refuse);
+fn payment_is_reversed_once_and_the_reversal_is_recorded() {
+    let mut bench = bench(ClawbackPolicy::Refuse);
     let paid = bench.pay("ann", "bob", 30);
     let entry = reversed(&mut bench, &[paid], &[]);
     assert_eq!(entry.result, ResultCode::Ok);
@@ -85,8 +88,8 @@ fn a_payment_is_undone_once_and_says_so() {
 }
 
 #[test]
-fn a_series_takes_from_its_end_and_gives_to_its_start() {
-    let mut bench = bench(MovedOn::Refuse);
+fn reversing_a_series_moves_money_from_its_end_to_its_start() {
+    let mut bench = bench(ClawbackPolicy::Refuse);
     let first = bench.pay("ann", "bob", 30);
     let second = bench.pay("bob", "cid", 30);
     assert_eq!(reversed(&mut bench, &[first], &[]).result, ResultCode::FundsMoved);
@@ -102,12 +105,12 @@ fn a_series_takes_from_its_end_and_gives_to_its_start() {
             _ => false,
         })
     };
-    assert!(touched("ann") && touched("cid") && !touched("bob"), "b has nothing to do with it");
+    assert!(touched("ann") && touched("cid") && !touched("bob"), "the intermediary is not touched");
 }
 
 #[test]
-fn what_can_not_be_reversed() {
-    let mut bench = bench(MovedOn::Refuse);
+fn irreversible_transactions_are_rejected() {
+    let mut bench = bench(ClawbackPolicy::Refuse);
     let issued = bench.issue("bob", 5);
     assert_eq!(reversed(&mut bench, &[issued], &[]).result, ResultCode::NotReversible);
     let too_much = bench.transfer("bob", "cid", 6);
@@ -116,7 +119,7 @@ fn what_can_not_be_reversed() {
     let failed = reversed(&mut bench, &[failed.record.id], &[]);
     assert_eq!(failed.result, ResultCode::NotReversible);
     let there_and_back = vec![bench.transfer("bob", "cid", 5), bench.transfer("cid", "bob", 5)];
-    let nothing = bench.done(&["bob", "cid"], there_and_back);
+    let nothing = bench.run_ok(&["bob", "cid"], there_and_back);
     assert_eq!(reversed(&mut bench, &[nothing], &[]).result, ResultCode::NotReversible);
     let paid = bench.pay("ann", "bob", 1);
     let with_trail = reversed(&mut bench, &[paid], &[nothing]);
@@ -125,7 +128,7 @@ fn what_can_not_be_reversed() {
     let by_ann = bench.run(&["ann"], vec![operation]);
     assert_eq!(by_ann.result, ResultCode::NotHolder);
     let later = bench.pay("ann", "bob", 1);
-    // Each transaction is a millisecond after the one before.
+    // Each transaction runs one millisecond after the previous one.
     bench.time_ms += WINDOW_MS;
     assert_eq!(reversed(&mut bench, &[later], &[]).result, ResultCode::ReversalTooLate);
     let last = bench.pay("ann", "bob", 1);
@@ -135,11 +138,11 @@ fn what_can_not_be_reversed() {
 
 #[test]
 fn fees_come_back_with_the_payment() {
-    let reversal = Some(ReversalRule { window_ms: WINDOW_MS, moved_on: MovedOn::Refuse });
-    // Wallet ids follow from the genesis, which the token is not part of.
-    let receiver = Bench::new(&NAMES, Policy::default()).wallet("eve");
+    let reversal = Some(ReversalRule { window_ms: WINDOW_MS, moved_on: ClawbackPolicy::Refuse });
+    // Wallet ids derive from the genesis, which does not include the token.
+    let receiver = TestLedger::new(&NAMES, Policy::default()).wallet("eve");
     let fee = Some(Fee { flat: Amount(2), basis_points: 1_000, receiver });
-    let mut bench = Bench::new(&NAMES, Policy { reversal, fee, ..Policy::default() });
+    let mut bench = TestLedger::new(&NAMES, Policy { reversal, fee, ..Policy::default() });
     bench.issue("ann", 100);
     let paid = bench.pay("ann", "bob", 40);
     assert_eq!(balances(&bench), [0, 54, 40, 0, 0, 6]);
@@ -148,8 +151,8 @@ fn fees_come_back_with_the_payment() {
 }
 
 #[test]
-fn claims_are_left_and_settled() {
-    let mut bench = bench(MovedOn::Claim);
+fn claims_are_created_and_settled() {
+    let mut bench = bench(ClawbackPolicy::Claim);
     let paid = bench.pay("ann", "bob", 30);
     bench.pay("bob", "cid", 20);
     let entry = reversed(&mut bench, &[paid], &[]);
@@ -166,10 +169,10 @@ fn claims_are_left_and_settled() {
     bench.pay("cid", "bob", 15);
     let transfer = bench.transfer("bob", "cid", 1);
     assert_eq!(bench.run(&["bob"], vec![transfer]).result, ResultCode::ClaimOpen);
-    let first = bench.done(&["eve"], settle(id));
+    let first = bench.run_ok(&["eve"], settle(id));
     assert_eq!(balances(&bench), [0, 95, 0, 5, 0, 0]);
     bench.pay("ann", "bob", 7);
-    bench.done(&["eve"], settle(id));
+    bench.run_ok(&["eve"], settle(id));
     assert_eq!(balances(&bench), [0, 93, 2, 5, 0, 0]);
     assert_eq!(bench.run(&["eve"], settle(id)).result, ResultCode::ClaimSettled);
     bench.pay("bob", "cid", 2);
@@ -178,7 +181,7 @@ fn claims_are_left_and_settled() {
 
 #[test]
 fn the_money_is_followed() {
-    let mut bench = bench(MovedOn::Follow);
+    let mut bench = bench(ClawbackPolicy::Follow);
     let unrelated = bench.pay("ann", "cid", 1);
     bench.pay("cid", "ann", 1);
     bench.issue("bob", 5);
@@ -205,14 +208,14 @@ fn the_money_is_followed() {
 }
 
 #[test]
-fn only_what_was_received_before_is_followed() {
-    let mut bench = bench(MovedOn::Follow);
+fn only_money_received_before_a_payment_is_followed() {
+    let mut bench = bench(ClawbackPolicy::Follow);
     bench.issue("bob", 50);
     let first = bench.pay("ann", "bob", 10);
     let on = bench.pay("bob", "cid", 60);
     let second = bench.pay("ann", "bob", 40);
     bench.pay("bob", "dee", 40);
-    // Of the 60 only 10 were ann's; the 40 came later and went to dee.
+    // Only 10 of the 60 came from Ann; the 40 arrived later and went to Dee.
     let entry = reversed(&mut bench, &[second, first], &[on]);
     assert_eq!(entry.result, ResultCode::FundsMoved);
     let entry = reversed(&mut bench, &[first], &[on]);
@@ -221,8 +224,8 @@ fn only_what_was_received_before_is_followed() {
 }
 
 #[test]
-fn followed_money_that_came_back_to_its_payer_is_there() {
-    let mut bench = bench(MovedOn::Follow);
+fn followed_money_may_have_returned_to_its_payer() {
+    let mut bench = bench(ClawbackPolicy::Follow);
     let paid = bench.pay("ann", "bob", 30);
     let back = bench.pay("bob", "ann", 30);
     assert_eq!(reversed(&mut bench, &[paid], &[back]).result, ResultCode::Ok);
@@ -230,29 +233,29 @@ fn followed_money_that_came_back_to_its_payer_is_there() {
 }
 
 #[test]
-fn changed_evidence_proves_nothing() {
-    let mut bench = bench(MovedOn::Refuse);
+fn tampered_proof_is_rejected() {
+    let mut bench = bench(ClawbackPolicy::Refuse);
     let other = bench.pay("ann", "bob", 7);
     let paid = bench.pay("ann", "bob", 30);
     let good = bench.evidence(paid);
     let other = bench.evidence(other);
-    let act = || Act::Reverse { token: TOKEN, originals: vec![paid], trail: vec![] };
-    type Change<'a> = &'a dyn Fn(&mut Evidence);
+    let act = || AdminAction::Reverse { token: TOKEN, originals: vec![paid], trail: vec![] };
+    type Change<'a> = &'a dyn Fn(&mut ReversalEvidence);
     let changes: [(&str, Change<'_>); 14] = [
         ("another block", &|evidence| evidence.header = other.header.clone()),
         ("a changed header", &|evidence| evidence.header.time_ms += 1),
-        ("a block to come", &|evidence| evidence.header.height = 1_000),
+        ("a future block", &|evidence| evidence.header.height = 1_000),
         ("another transaction", &|evidence| *evidence = other.clone()),
         ("a changed record", &|evidence| evidence.record.time_ms += 1),
         ("another position", &|evidence| evidence.record.position = 1),
         ("a changed result", &|evidence| evidence.receipt.result = ResultCode::PolicyForbids),
         ("a longer path", &|evidence| evidence.path.push(Hash::ZERO)),
         ("other rows", &|evidence| evidence.rows.clone_from(&other.rows)),
-        ("a row less", &|evidence| drop(evidence.rows.pop())),
-        ("rows turned round", &|evidence| evidence.rows.reverse()),
-        ("other states before", &|evidence| evidence.before.clone_from(&other.before)),
-        ("a state before less", &|evidence| drop(evidence.before.pop())),
-        ("a state before more", &|evidence| evidence.before.push(other.rows[0].clone())),
+        ("a missing row", &|evidence| drop(evidence.rows.pop())),
+        ("rows in reverse order", &|evidence| evidence.rows.reverse()),
+        ("other previous states", &|evidence| evidence.before.clone_from(&other.before)),
+        ("a missing previous state", &|evidence| drop(evidence.before.pop())),
+        ("a surplus previous state", &|evidence| evidence.before.push(other.rows[0].clone())),
     ];
     for (name, change) in changes {
         let mut evidence = good.clone();
@@ -270,16 +273,16 @@ fn changed_evidence_proves_nothing() {
 }
 
 #[test]
-fn a_reversal_is_proposed_and_then_approved_with_evidence() {
-    let mut bench = bench(MovedOn::Refuse);
-    let set_role = Act::SetRole {
+fn reversal_proof_is_supplied_with_the_final_approval() {
+    let mut bench = bench(ClawbackPolicy::Refuse);
+    let set_role = AdminAction::SetRole {
         token: TOKEN,
         grant: bench.grant(Role::Reverser, &["bank", "dee", "eve"], 2),
     };
     let operation = Operation::Act { order: order(set_role, 0), evidence: vec![] };
-    bench.done(&["bank"], vec![operation]);
+    bench.run_ok(&["bank"], vec![operation]);
     let paid = bench.pay("ann", "bob", 30);
-    let act = Act::Reverse { token: TOKEN, originals: vec![paid], trail: vec![] };
+    let act = AdminAction::Reverse { token: TOKEN, originals: vec![paid], trail: vec![] };
     let expires_ms = bench.time_ms + 100;
     let proposed = |evidence| Operation::Act { order: order(act.clone(), expires_ms), evidence };
     let early = bench.evidence_of(&[paid]);
@@ -287,8 +290,8 @@ fn a_reversal_is_proposed_and_then_approved_with_evidence() {
     assert_eq!(entry.result, ResultCode::BadEvidence);
     let entry = bench.run(&["ann", "dee"], vec![proposed(vec![])]);
     assert_eq!(entry.result, ResultCode::Ok);
-    let record = act_of(&entry);
-    assert_eq!(record.status, ActStatus::Proposed);
+    let record = action_of(&entry);
+    assert_eq!(record.status, ActionStatus::Proposed);
     assert_eq!((record.maker, &record.agreed), (bench.user("ann"), &vec![bench.user("dee")]));
     let approve = |evidence| vec![Operation::ApproveAct { act: record.id, evidence }];
     assert_eq!(bench.run(&["ann"], approve(vec![])).result, ResultCode::NotHolder);
@@ -297,8 +300,8 @@ fn a_reversal_is_proposed_and_then_approved_with_evidence() {
     let evidence = bench.evidence_of(&[paid]);
     let entry = bench.run(&["eve"], approve(evidence));
     assert_eq!(entry.result, ResultCode::Ok);
-    assert_eq!(act_of(&entry).status, ActStatus::Done);
-    assert_eq!(act_of(&entry).links.version, 2);
+    assert_eq!(action_of(&entry).status, ActionStatus::Done);
+    assert_eq!(action_of(&entry).links.version, 2);
     assert_eq!(balances(&bench), [0, 100, 0, 0, 0, 0]);
     assert_eq!(bench.run(&["bank"], approve(vec![])).result, ResultCode::ActClosed);
 }
@@ -306,12 +309,12 @@ fn a_reversal_is_proposed_and_then_approved_with_evidence() {
 #[test]
 fn the_largest_batch_of_payments_can_be_undone() {
     use kanjo_types::transaction::{OPERATIONS_MAX, TRANSACTION_BYTES_MAX};
-    let mut bench = bench(MovedOn::Refuse);
+    let mut bench = bench(ClawbackPolicy::Refuse);
     bench.issue("ann", 20_000);
     let owner = bench.user("bob");
     let numbers = || 1..=OPERATIONS_MAX as u64;
     let opened = numbers().map(|number| Operation::CreateWallet { owner, number }).collect();
-    bench.done(&["bob"], opened);
+    bench.run_ok(&["bob"], opened);
     let chain = bench.ledger.chain();
     let pay = |number| Operation::Transfer {
         token: TOKEN,
@@ -321,8 +324,8 @@ fn the_largest_batch_of_payments_can_be_undone() {
         reference: String::new(),
     };
     let batch: Vec<Operation> = numbers().map(pay).collect();
-    bench.done(&["ann"], batch.clone());
-    let second = bench.done(&["ann"], batch);
+    bench.run_ok(&["ann"], batch.clone());
+    let second = bench.run_ok(&["ann"], batch);
     let undo = reverse(&bench, &[second], &[]);
     assert!(kanjo_types::codec::to_bytes(&undo).len() > TRANSACTION_BYTES_MAX);
     assert_eq!(bench.run(&["bank"], vec![undo]).result, ResultCode::Ok);

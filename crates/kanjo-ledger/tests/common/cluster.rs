@@ -1,23 +1,22 @@
-//! Members of a cluster under test: their keys, what they sign, and what must hold of every
-//! membership.
+//! Fixtures for cluster members: their keys, their signed messages, and the membership invariants.
 
 use kanjo_ledger::Ledger;
 use kanjo_types::block::{Certificate, Vote, vote_digest};
-use kanjo_types::genesis::{Link, Voter};
+use kanjo_types::genesis::{Voter, VoterEndpoint};
 use kanjo_types::membership::{
-    MemberKind, Membership, NodeCertificate, Notice, Statement, notice_digest,
+    MemberKind, Membership, NodeCertificate, Notice, NoticeSignature, notice_digest,
 };
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{Hash, PublicKey};
 
-/// The vote key of the node with this number.
+/// Returns the vote key of node `number`.
 pub fn node_key(number: u16) -> SecretKey {
     let mut seed = [0x70u8; 32];
     seed[..2].copy_from_slice(&number.to_le_bytes());
     SecretKey::from_seed(KeyKind::Ed25519, seed).unwrap()
 }
 
-/// The certificate of the node with this number.
+/// Returns the certificate of node `number`.
 pub fn node(number: u16, kind: MemberKind) -> NodeCertificate {
     let PublicKey::Ed25519(vote_key) = node_key(number).public() else { panic!("Ed25519") };
     let mut link_key = [0x71u8; 32];
@@ -33,23 +32,30 @@ pub fn node(number: u16, kind: MemberKind) -> NodeCertificate {
     }
 }
 
-/// Voters of a genesis: executors first.
-pub fn first_voters(executors: u16, witnesses: u16) -> Vec<Voter> {
+/// Returns the voters of a genesis, executors first.
+pub fn genesis_voters(executors: u16, witnesses: u16) -> Vec<Voter> {
     let voter = |number| {
         let kind = if number < executors { MemberKind::Executor } else { MemberKind::Witness };
         let node = node(number, kind);
         let (key, attestor) = (node.link_key, node.attestor);
-        let link = Link { key, address: node.address, api: node.api, attestor };
-        Voter { kind, link: Some(link), ..Voter::alone(&node.name, node.vote_key) }
+        let link = VoterEndpoint { key, address: node.address, api: node.api, attestor };
+        Voter { kind, link: Some(link), ..Voter::standalone(&node.name, node.vote_key) }
     };
     (0..executors + witnesses).map(voter).collect()
 }
 
-/// What members say about a notice, in an epoch.
-pub fn state(ledger: &Ledger, epoch: u64, notice: &Notice, members: &[u16]) -> Vec<Statement> {
+/// Returns the signatures of `members` on a notice in `epoch`.
+pub fn sign_notice(
+    ledger: &Ledger,
+    epoch: u64,
+    notice: &Notice,
+    members: &[u16],
+) -> Vec<NoticeSignature> {
     let digest = notice_digest(ledger.chain(), epoch, notice);
-    let statement =
-        |member: &u16| Statement { member: *member, signature: node_key(*member).sign(&digest) };
+    let statement = |member: &u16| NoticeSignature {
+        member: *member,
+        signature: node_key(*member).sign(&digest),
+    };
     members.iter().map(statement).collect()
 }
 
@@ -64,9 +70,9 @@ pub fn certificate(epoch: u64, height: u64, header: &Hash, voters: &[u16]) -> Ce
     Certificate { epoch, votes }
 }
 
-/// Evidence that a voter voted otherwise at a height, against the certificate of all other voters
-/// of that height's epoch.
-pub fn doubt(ledger: &Ledger, height: u64, voter: u16) -> Notice {
+/// Builds the proof that `voter` voted for a different header at `height` than the one certified by
+/// all other voters of that epoch.
+pub fn wrong_vote_notice(ledger: &Ledger, height: u64, voter: u16) -> Notice {
     let membership = ledger.membership_at(height);
     let others = membership.voters().map(|(number, _)| number).filter(|number| *number != voter);
     let (voted, certified) = (Hash([1; 32]), Hash([2; 32]));
@@ -79,8 +85,8 @@ pub fn doubt(ledger: &Ledger, height: u64, voter: u16) -> Notice {
     }
 }
 
-/// Epochs follow one another, their heights ascend, members keep their numbers, and there is always
-/// a voter that executes.
+/// Asserts that epochs are consecutive, their heights ascend, members keep their numbers, and every
+/// epoch has a voting executor.
 pub fn check(ledger: &Ledger) {
     let newest = ledger.membership();
     let mut before: Option<&Membership> = None;
@@ -90,7 +96,7 @@ pub fn check(ledger: &Ledger) {
         let mut voters = membership.voters();
         assert!(voters.any(|(_, member)| member.executes()), "a voter executes");
         if let Some(before) = before {
-            assert!(membership.height > before.height, "one epoch in a block");
+            assert!(membership.height > before.height, "at most one epoch per block");
             assert!(membership.members.len() >= before.members.len(), "numbers are kept");
             let pairs = membership.members.iter().zip(&before.members);
             for (now, then) in pairs {
@@ -99,7 +105,7 @@ pub fn check(ledger: &Ledger) {
                 assert_eq!(now.since_epoch == epoch, changed);
             }
             let at = ledger.membership_at(membership.height);
-            assert_eq!(*at, *before, "it does not count in its own block");
+            assert_eq!(*at, *before, "a membership is not in force in its own block");
         }
         assert_eq!(*ledger.membership_at(membership.height + 1), *membership);
         before = Some(membership);

@@ -1,41 +1,42 @@
-//! Copies of partitions made at different heights, and the ledger that a restart makes of them.
+//! Fuzzy checkpoints for tests: partition checkpoints taken at different heights, and recovery from
+//! them.
 
 use super::Chain;
 use kanjo_ledger::{Ledger, PartitionSnapshot};
 use kanjo_types::codec;
 use kanjo_types::stored::{decode_block, encode_block};
 
-/// Of each partition the height of its copy, and its bytes.
-pub struct Copies(Vec<Option<(u64, Vec<u8>)>>);
+/// For each partition, the height and the bytes of its checkpoint.
+pub struct Checkpoints(Vec<Option<(u64, Vec<u8>)>>);
 
-impl Copies {
+impl Checkpoints {
     pub fn none() -> Self {
         Self(vec![None; 64])
     }
 
-    /// Copies those partitions whose turn `number` is, as they are now.
-    pub fn make(&mut self, chain: &Chain, turns: &[u8], number: usize) {
-        for (partition, turn) in (0u16..).zip(turns) {
-            if usize::from(*turn) == number {
+    /// Checkpoints the current state of each partition whose entry in `schedule` equals `number`.
+    pub fn take(&mut self, chain: &Chain, schedule: &[u8], number: usize) {
+        for (partition, scheduled) in (0u16..).zip(schedule) {
+            if usize::from(*scheduled) == number {
                 let bytes = codec::to_bytes(&chain.ledger.snapshot(partition));
                 self.0[usize::from(partition)] = Some((chain.height(), bytes));
             }
         }
     }
 
-    /// Loads the copies made up to block `last` and redoes the log up to it.
+    /// Loads the checkpoints taken up to block `last` and redoes the log up to that block.
     pub fn restart(&self, chain: &Chain, last: usize) -> Ledger {
         let usable = |partition: u16| {
-            let copy = self.0[usize::from(partition)].as_ref();
-            copy.filter(|(height, _)| *height <= last as u64)
+            let checkpoint = self.0[usize::from(partition)].as_ref();
+            checkpoint.filter(|(height, _)| *height <= last as u64)
         };
         let mut restored = Ledger::new(&chain.genesis);
         for partition in 0..64 {
             if let Some((_, bytes)) = usable(partition) {
-                let copy: PartitionSnapshot = codec::from_bytes(bytes).unwrap();
-                // A second time, to see that it replaces what was there.
-                restored.load(partition, copy.clone());
-                restored.load(partition, copy);
+                let checkpoint: PartitionSnapshot = codec::from_bytes(bytes).unwrap();
+                // Load twice, to check that loading replaces the previous contents.
+                restored.load(partition, checkpoint.clone());
+                restored.load(partition, checkpoint);
             }
         }
         for block in chain.blocks.iter().take(last + 1) {

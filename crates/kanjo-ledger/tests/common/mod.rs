@@ -1,5 +1,4 @@
-//! A chain of blocks under test: whatever is executed on it is checked from every side after each
-//! block.
+//! Test harness: a chain of blocks that checks the ledger's invariants after every block.
 #![allow(
     dead_code,
     clippy::unwrap_used,
@@ -14,21 +13,21 @@ pub mod rules;
 
 use kanjo_ledger::block::{build_trees, genesis_block, roots};
 use kanjo_ledger::{
-    BlockContext, Ledger, NoticeError, PartitionSnapshot, Prepared, Verified, evidence, prepare,
-    verify,
+    BlockContext, Ledger, NoticeError, PartitionSnapshot, PreparedTransaction, VerifiedTransaction,
+    evidence, prepare, verify,
 };
 use kanjo_proof::state::StateTree;
 use kanjo_types::block::{Certificate, HEADER_VERSION, Header, SupplyChange};
-use kanjo_types::genesis::{Cluster, FirstToken, FirstUser, FirstWallet, Rules, Voter};
+use kanjo_types::genesis::{Cluster, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter};
 use kanjo_types::hash::{TAG_SIGNERS, digest};
-use kanjo_types::membership::{Notice, Statement};
-use kanjo_types::money::Evidence;
+use kanjo_types::membership::{Notice, NoticeSignature};
+use kanjo_types::money::ReversalEvidence;
 use kanjo_types::record::{PARTITIONS, RowKey};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::{
-    Block, Entry, Location, Named, Row, decode_block, encode_block, paying_states,
+    Block, Entry, ImpliedKeys, Location, Row, decode_block, encode_block, paying_states,
 };
-use kanjo_types::transaction::{LEDGER, Refused};
+use kanjo_types::transaction::{LEDGER, RefusalError};
 use kanjo_types::{
     Access, Amount, ChainId, Genesis, Hash, KeySignature, Operation, Policy, Record, ResultCode,
     SignedTransaction, Table, TransactionBody, TransactionId, UserId, codec,
@@ -36,10 +35,10 @@ use kanjo_types::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Time of every genesis here.
+/// The time of every test genesis.
 pub const START_MS: u64 = 1_700_000_000_000;
 
-/// Keys of one user, in the order of its access.
+/// The secret keys of one user, in the order of its `Access`.
 #[derive(Clone)]
 pub struct KeySet {
     pub access: Access,
@@ -47,7 +46,7 @@ pub struct KeySet {
 }
 
 impl KeySet {
-    /// `threshold` of one key of each kind in `kinds`, derived from `name`.
+    /// Derives one key per entry of `kinds` from `name`, of which `threshold` must sign.
     pub fn new(name: &str, threshold: u8, kinds: &[KeyKind]) -> Self {
         let seed = |number: usize| {
             let mut seed = [7u8; 32];
@@ -65,19 +64,18 @@ impl KeySet {
         Self { access, seeds }
     }
 
-    /// One Ed25519 key.
+    /// Creates a set with a single Ed25519 key.
     pub fn single(name: &str) -> Self {
         Self::new(name, 1, &[KeyKind::Ed25519])
     }
 
-    /// As many signatures as needed, by the first keys.
+    /// Signs with the first `threshold` keys.
     pub fn sign(&self, body: TransactionBody) -> SignedTransaction {
         let positions: Vec<u8> = (0..self.access.threshold()).collect();
         self.sign_at(body, &positions)
     }
 
-    /// Signatures that claim the given key positions; a position without key is signed by the
-    /// first.
+    /// Signs with the keys at `positions`. A position that has no key is signed with the first key.
     pub fn sign_at(&self, body: TransactionBody, positions: &[u8]) -> SignedTransaction {
         let digest = body.id().0;
         let signature = |position: &u8| {
@@ -90,7 +88,7 @@ impl KeySet {
     }
 }
 
-/// A genesis to add users, tokens and wallets to.
+/// Returns a genesis without users, tokens or wallets.
 pub fn empty_genesis() -> Genesis {
     let rules = Rules {
         replay_window_ms: 60_000,
@@ -103,7 +101,7 @@ pub fn empty_genesis() -> Genesis {
         name: "test".to_owned(),
         time_ms: START_MS,
         rules,
-        voters: vec![Voter::alone("v", [1; 32])],
+        voters: vec![Voter::standalone("v", [1; 32])],
         cluster: Cluster::default(),
         users: Vec::new(),
         tokens: Vec::new(),
@@ -111,12 +109,12 @@ pub fn empty_genesis() -> Genesis {
     }
 }
 
-pub fn first_user(name: &str, keys: &KeySet) -> FirstUser {
-    FirstUser { name: name.to_owned(), access: keys.access.clone() }
+pub fn genesis_user(name: &str, keys: &KeySet) -> GenesisUser {
+    GenesisUser { name: name.to_owned(), access: keys.access.clone() }
 }
 
-pub fn first_token(symbol: &str, issuer: &str) -> FirstToken {
-    FirstToken {
+pub fn genesis_token(symbol: &str, issuer: &str) -> GenesisToken {
+    GenesisToken {
         symbol: symbol.to_owned(),
         name: format!("{symbol} of {issuer}"),
         decimals: 0,
@@ -125,15 +123,15 @@ pub fn first_token(symbol: &str, issuer: &str) -> FirstToken {
     }
 }
 
-pub fn first_wallet(owner: &str, number: u64, balances: &[(&str, u128)]) -> FirstWallet {
+pub fn genesis_wallet(owner: &str, number: u64, balances: &[(&str, u128)]) -> GenesisWallet {
     let balances =
         balances.iter().map(|(symbol, amount)| ((*symbol).to_owned(), Amount(*amount))).collect();
-    FirstWallet { owner: owner.to_owned(), number, balances }
+    GenesisWallet { owner: owner.to_owned(), number, balances }
 }
 
-/// What is known of the newest version of a row.
+/// The harness's own record of a row's latest version.
 #[derive(Clone, Copy)]
-struct Known {
+struct LatestVersion {
     version: u64,
     hash: Hash,
     transaction: Hash,
@@ -144,22 +142,22 @@ pub fn snapshots(ledger: &Ledger) -> Vec<PartitionSnapshot> {
     (0..64).map(|partition| ledger.snapshot(partition)).collect()
 }
 
-/// The ledger under test, one that only redoes blocks, and everything seen so far.
+/// The ledger under test, a second ledger that only redoes its blocks, and the history so far.
 pub struct Chain {
     pub genesis: Genesis,
     pub ledger: Ledger,
     pub tree: StateTree,
     pub redone: Ledger,
     pub blocks: Vec<Block>,
-    /// How many transactions of the last block are the ledger's own.
+    /// The number of timer transactions in the last block.
     pub due: usize,
-    /// Trees and the redone ledger are compared at each so many heights: it takes long.
+    /// The interval, in blocks, of the expensive comparison of the trees and the redone ledger.
     pub compared_every: u64,
-    /// By key of the wallet's state.
+    /// Overdrafts by wallet-state key.
     overdrafts: BTreeMap<RowKey, u128>,
     credits: BTreeMap<RowKey, u128>,
-    known: BTreeMap<(Table, RowKey), Known>,
-    taken: BTreeSet<Hash>,
+    latest: BTreeMap<(Table, RowKey), LatestVersion>,
+    recorded_ids: BTreeSet<Hash>,
 }
 
 impl Chain {
@@ -180,8 +178,8 @@ impl Chain {
             compared_every: 1,
             overdrafts: BTreeMap::new(),
             credits: BTreeMap::new(),
-            known: BTreeMap::new(),
-            taken: BTreeSet::new(),
+            latest: BTreeMap::new(),
+            recorded_ids: BTreeSet::new(),
         };
         let link = chain.chain().0;
         chain.check_rows(&block.genesis_rows, link, Location::default());
@@ -198,33 +196,36 @@ impl Chain {
         self.blocks.last().unwrap().header.height
     }
 
-    /// The route of a node: shape, then signatures against the present keys.
-    pub fn admit(&self, transaction: &SignedTransaction) -> Result<Verified, Refused> {
+    /// Admits a transaction as a node does: validation, then signatures against the current keys.
+    pub fn admit(
+        &self,
+        transaction: &SignedTransaction,
+    ) -> Result<VerifiedTransaction, RefusalError> {
         self.admit_raw(codec::to_bytes(transaction))
     }
 
-    pub fn admit_raw(&self, raw: Vec<u8>) -> Result<Verified, Refused> {
-        let prepared: Prepared = prepare(raw.into(), self.chain())?;
+    pub fn admit_raw(&self, raw: Vec<u8>) -> Result<VerifiedTransaction, RefusalError> {
+        let prepared: PreparedTransaction = prepare(raw.into(), self.chain())?;
         let mut batch = vec![(prepared, None)];
         self.ledger.look_up(&mut batch);
-        verify(batch).pop().unwrap().map_err(|unfit| unfit.refused)
+        verify(batch).pop().unwrap().map_err(|mismatch| mismatch.refused)
     }
 
-    /// Executes one block, payments together where that can be.
+    /// Executes one block, batching transfers where possible.
     pub fn block(
         &mut self,
         time_ms: u64,
-        transactions: &[Verified],
-    ) -> Vec<Result<Entry, Refused>> {
+        transactions: &[VerifiedTransaction],
+    ) -> Vec<Result<Entry, RefusalError>> {
         let context = BlockContext { height: self.height() + 1, time_ms };
         self.ledger.begin_block(context);
         let mut outcomes = Vec::new();
-        let mut entries = self.ledger.run_due(context).expect("what is due can be recorded");
+        let mut entries = self.ledger.run_timers(context).expect("due timers can be recorded");
         self.due = entries.len();
         while let Some(transaction) = transactions.get(outcomes.len()) {
             let position = u32::try_from(entries.len()).unwrap();
             let next = transactions[outcomes.len()..].iter();
-            let mut executed = self.ledger.execute_together(context, position, next);
+            let mut executed = self.ledger.execute_batch(context, position, next);
             if executed.is_empty() {
                 let transaction = self.with_headers(transaction.clone());
                 executed.push(self.ledger.execute(context, position, &transaction));
@@ -236,21 +237,21 @@ impl Chain {
         outcomes
     }
 
-    /// A block in which the ledger takes notices of members; those not taken leave no trace.
-    pub fn hear(
+    /// Executes a block of member notices. Rejected notices leave no trace.
+    pub fn apply_notices(
         &mut self,
         time_ms: u64,
-        notices: &[(Notice, Vec<Statement>)],
+        notices: &[(Notice, Vec<NoticeSignature>)],
     ) -> Vec<Result<Entry, NoticeError>> {
         let context = BlockContext { height: self.height() + 1, time_ms };
         self.ledger.begin_block(context);
-        let mut entries = self.ledger.run_due(context).expect("what is due can be recorded");
+        let mut entries = self.ledger.run_timers(context).expect("due timers can be recorded");
         let mut outcomes = Vec::new();
         for (notice, statements) in notices {
             let position = u32::try_from(entries.len()).unwrap();
             let before = Arc::clone(self.ledger.membership());
             let (notice, statements) = (notice.clone(), statements.clone());
-            let outcome = self.ledger.take_notice(context, position, notice, statements);
+            let outcome = self.ledger.apply_notice(context, position, notice, statements);
             match &outcome {
                 Ok(entry) => entries.push(entry.clone()),
                 Err(_) => assert_eq!(*self.ledger.membership(), before, "nothing changes"),
@@ -261,7 +262,7 @@ impl Chain {
         outcomes
     }
 
-    /// Ends a block, and checks everything that must hold after it.
+    /// Ends a block and checks all invariants.
     fn finish(&mut self, context: BlockContext, entries: Vec<Entry>) {
         let time_ms = context.time_ms;
         let roots = roots(&entries);
@@ -285,27 +286,27 @@ impl Chain {
         let certificate = Certificate { epoch: 0, votes: Vec::new() };
         let block = Block { header, certificate, entries, genesis_rows: Vec::new() };
         let changed = self.check_block(&block);
-        // Who redoes a block must know which trees are others now.
-        let places = effects.leaves.iter().map(|leaf| (leaf.table, leaf.partition));
+        // Redo must report exactly the trees that changed.
+        let keys = effects.leaves.iter().map(|leaf| (leaf.table, leaf.partition));
         let expected: BTreeSet<_> =
-            places.filter(|(table, _)| *table != Table::WalletStates).collect();
+            keys.filter(|(table, _)| *table != Table::WalletStates).collect();
         assert_eq!(changed, expected);
         self.blocks.push(block);
         self.check_state();
     }
 
-    /// Header hashes of the earlier blocks that its evidence refers to, as a node gives them.
-    pub fn with_headers(&self, mut transaction: Verified) -> Verified {
+    /// Supplies the header hashes that the transaction's reversal proofs refer to, as a node does.
+    pub fn with_headers(&self, mut transaction: VerifiedTransaction) -> VerifiedTransaction {
         let hash = |height: u64| {
             let block = self.blocks.get(usize::try_from(height).ok()?)?;
             Some((height, block.header.hash()))
         };
-        let headers = transaction.wanted_headers().into_iter().filter_map(hash).collect();
+        let headers = transaction.required_header_heights().into_iter().filter_map(hash).collect();
         transaction.set_headers(headers);
         transaction
     }
 
-    /// Gives the places that changed when it was redone.
+    /// Checks a block, redoes it, and returns the tables and partitions that the redo changed.
     fn check_block(&mut self, block: &Block) -> BTreeSet<(Table, u16)> {
         for (position, entry) in (0u32..).zip(&block.entries) {
             self.check_entry(entry, Location { height: block.header.height, position });
@@ -319,39 +320,45 @@ impl Chain {
 
     fn check_entry(&mut self, entry: &Entry, at: Location) {
         let transaction: SignedTransaction = codec::from_bytes(&entry.raw).unwrap();
-        assert!(self.taken.insert(entry.record.id.0), "no id is recorded twice");
+        assert!(self.recorded_ids.insert(entry.record.id.0), "no id is recorded twice");
         assert_eq!(entry.record.id, transaction.body.id());
         assert_eq!(entry.record.witness, transaction.witness());
         assert_eq!((entry.record.height, entry.record.position), (at.height, at.position));
         assert_eq!(entry.hash, Record::Transaction(entry.record.clone().into()).hash());
         let author_record = self.signers_record(&transaction.body);
-        assert_eq!(entry.record.author_record, author_record, "the signers' versions before");
+        assert_eq!(
+            entry.record.author_record, author_record,
+            "links to the signers' previous records"
+        );
         if entry.result != ResultCode::Ok {
-            assert!(entry.rows.is_empty() && entry.record.spent.is_empty(), "failed: no trace");
-            let failed = entry.failed_operation.expect("which one") as usize;
+            assert!(
+                entry.rows.is_empty() && entry.record.spent.is_empty(),
+                "a failed transaction changes nothing"
+            );
+            let failed = entry.failed_operation.expect("the failed operation") as usize;
             assert!(failed < transaction.body.operations.len());
             return;
         }
         assert_eq!(entry.failed_operation, None);
-        let spent: Vec<(Hash, Hash)> = spent_places(&transaction.body.operations, &entry.rows)
+        let spent: Vec<(Hash, Hash)> = spent_keys(&transaction.body.operations, &entry.rows)
             .iter()
-            .filter_map(|key| self.known.get(&(Table::WalletStates, *key)))
-            .map(|known| (known.hash, known.transaction))
+            .filter_map(|key| self.latest.get(&(Table::WalletStates, *key)))
+            .map(|latest| (latest.hash, latest.transaction))
             .collect();
         let claimed: Vec<(Hash, Hash)> =
             entry.record.spent.iter().map(|spent| (spent.state, spent.transaction)).collect();
-        assert_eq!(claimed, spent, "the spent states and the transactions before");
+        assert_eq!(claimed, spent, "links to the spent states and their transactions");
         self.check_overdrafts(&entry.rows);
-        self.note_overdrafts(&entry.rows);
+        self.record_overdrafts(&entry.rows);
         self.check_rows(&entry.rows, entry.hash, at);
     }
 
-    /// The record of the only signer, or a digest over those of all; zero for the ledger itself and
-    /// for a user that is not there yet.
+    /// Returns the record hash of a single signer, or the digest for several. It is zero for system
+    /// transactions and for a user that does not exist yet.
     fn signers_record(&self, body: &TransactionBody) -> Hash {
         let record = |user: &UserId| {
-            let known = self.known.get(&(Table::Users, RowKey::user(*user)));
-            known.map_or(Hash::ZERO, |known| known.hash)
+            let latest = self.latest.get(&(Table::Users, RowKey::user(*user)));
+            latest.map_or(Hash::ZERO, |latest| latest.hash)
         };
         if body.author == LEDGER || body.parties().is_empty() {
             return record(&body.author);
@@ -365,20 +372,22 @@ impl Chain {
     fn check_rows(&mut self, rows: &[Row], transaction: Hash, at: Location) {
         let mut seen = BTreeSet::new();
         for row in rows {
-            let place = row.record.place().expect("a row");
-            assert!(seen.insert(place), "one new version of a row in a transaction");
+            let row_key = row.record.table_and_key().expect("a row");
+            assert!(seen.insert(row_key), "one new version of a row in a transaction");
             assert_eq!(row.hash, row.record.hash());
             assert_eq!(row.record.transaction(), transaction);
-            let before = self.known.get(&place);
-            assert_eq!(row.record.version(), before.map_or(0, |known| known.version) + 1);
-            assert_eq!(row.record.previous(), before.map_or(Hash::ZERO, |known| known.hash));
-            assert_eq!(row.previous_at, before.map_or_else(Location::default, |known| known.at));
-            let known = Known { version: row.record.version(), hash: row.hash, transaction, at };
-            self.known.insert(place, known);
+            let before = self.latest.get(&row_key);
+            assert_eq!(row.record.version(), before.map_or(0, |latest| latest.version) + 1);
+            assert_eq!(row.record.previous(), before.map_or(Hash::ZERO, |latest| latest.hash));
+            assert_eq!(row.previous_at, before.map_or_else(Location::default, |latest| latest.at));
+            let latest =
+                LatestVersion { version: row.record.version(), hash: row.hash, transaction, at };
+            self.latest.insert(row_key, latest);
         }
     }
 
-    /// Sums and rules; at some heights also trees and the redone ledger.
+    /// Checks the supply and the money invariants, and at some heights the trees and the redone
+    /// ledger.
     fn check_state(&self) {
         self.ledger.audit_supply().expect("balances add up");
         rules::check(&self.ledger);
@@ -387,7 +396,8 @@ impl Chain {
         }
     }
 
-    /// Trees built at once against those built in steps, and the ledger that only redoes blocks.
+    /// Compares the incrementally updated trees with trees built in bulk, and the ledger with the
+    /// redone one.
     pub fn compare(&self) {
         self.redone.audit_supply().expect("balances add up after redo");
         assert_eq!(self.tree.root(), build_trees(&self.ledger).root(), "trees");
@@ -399,23 +409,23 @@ impl Chain {
     }
 }
 
-/// What a transaction spends: the states its operations pay from, then those whose keys the log
-/// keeps with them.
-fn spent_places(operations: &[Operation], rows: &[Row]) -> Vec<RowKey> {
-    let mut named = Named::new(operations);
-    let mut places: Vec<RowKey> =
+/// Returns the states that a transaction spends: those its operations pay from, then those that the
+/// log stores with an explicit key.
+fn spent_keys(operations: &[Operation], rows: &[Row]) -> Vec<RowKey> {
+    let mut named = ImpliedKeys::new(operations);
+    let mut keys: Vec<RowKey> =
         paying_states(operations).iter().map(|key| RowKey::wallet_state(key.0, key.1)).collect();
     for row in rows {
         let Record::WalletState(state) = &row.record else { continue };
         let is_next = named.is_next((state.wallet, state.token));
-        assert_eq!(row.named, is_next, "whether the operations name the state");
+        assert_eq!(row.implied, is_next, "whether the operations name the state");
         let key = RowKey::wallet_state(state.wallet, state.token);
         let is_short = is_next && state.extra.is_none();
-        if !is_short && !places.contains(&key) {
-            places.push(key);
+        if !is_short && !keys.contains(&key) {
+            keys.push(key);
         }
     }
-    places
+    keys
 }
 
 pub fn body(
@@ -435,18 +445,18 @@ pub fn body(
     }
 }
 
-/// Evidence of a recorded transaction from the blocks of the chain.
-pub fn evidence_of(chain: &Chain, id: TransactionId) -> Option<Evidence> {
+/// Builds the reversal proof of a recorded transaction from the chain's blocks.
+pub fn evidence_of(chain: &Chain, id: TransactionId) -> Option<ReversalEvidence> {
     let find = |block: &Block| block.entries.iter().position(|entry| entry.record.id == id);
     let (block, position) =
         chain.blocks.iter().find_map(|block| find(block).map(|position| (block, position)))?;
-    evidence::make(&block.header, &block.entries, u32::try_from(position).ok()?, |row| {
+    evidence::build(&block.header, &block.entries, u32::try_from(position).ok()?, |row| {
         let before = &chain.blocks[usize::try_from(row.previous_at.height).ok()?];
         let rows: &[Row] = match before.header.height {
             0 => &before.genesis_rows,
             _ => &before.entries[usize::try_from(row.previous_at.position).ok()?].rows,
         };
-        let same = |other: &&Row| other.record.place() == row.record.place();
+        let same = |other: &&Row| other.record.table_and_key() == row.record.table_and_key();
         rows.iter().find(same).map(|row| row.record.clone())
     })
 }

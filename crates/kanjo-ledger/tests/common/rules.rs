@@ -1,4 +1,4 @@
-//! What the rules of money promise of every state, checked from the rows themselves.
+//! The money invariants that every state must satisfy, checked directly from the rows.
 
 use super::Chain;
 use kanjo_ledger::Ledger;
@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 
 type Sums = BTreeMap<(WalletId, TokenId), u128>;
 
-/// The newest versions in a table of what stands beside the balances.
+/// Returns the latest records of an auxiliary table.
 pub fn records(ledger: &Ledger, table: Table) -> impl Iterator<Item = &Record> {
-    let rows = (0..64).flat_map(move |partition| ledger.standing(table).rows(partition));
+    let rows = (0..64).flat_map(move |partition| ledger.auxiliary(table).rows(partition));
     rows.map(|row| &row.record)
 }
 
@@ -48,42 +48,46 @@ fn owed(ledger: &Ledger) -> Sums {
     sums
 }
 
-/// Chains of pending payments stand and fall as one.
+/// Asserts that all payments of a linked chain have the same status and expiry.
 fn check_chains(ledger: &Ledger) {
     for head in pendings(ledger).filter(|pending| pending.chain == pending.id) {
         for member in &head.members {
-            let row = ledger.standing(Table::Pendings).get(&RowKey::item(member.0)).unwrap();
+            let row = ledger.auxiliary(Table::Pendings).get(&RowKey::item(member.0)).unwrap();
             let Record::Pending(member) = &row.record else { panic!("no pending payment") };
             assert_eq!(member.chain, head.id);
             let same = match (member.status, head.status) {
                 (PendingStatus::Posted(_), PendingStatus::Posted(_)) => true,
                 (member, head) => member == head,
             };
-            assert!(same, "a chain is settled whole");
+            assert!(same, "a chain is settled as a whole");
             assert_eq!(member.expires_ms, head.expires_ms);
         }
     }
 }
 
-/// Sums of reservations and claims, overdrafts, one form of every state.
+/// Asserts that reserved amounts and claims match their tables, and that overdrafts and extra
+/// fields are canonical.
 pub fn check(ledger: &Ledger) {
     let (mut reserved, mut owed) = (reserved(ledger), owed(ledger));
     for row in (0..64).flat_map(|partition| ledger.states().rows(partition)) {
         let extra = row.extra();
         let key = (row.wallet, row.token);
-        assert_eq!(row.extra, extra.canonical(), "one form of what is beside the balance");
+        assert_eq!(row.extra, extra.canonical(), "the extra fields are canonical");
         assert!(row.balance.0 == 0 || extra.overdraft.0 == 0, "no balance while overdrawn");
         assert_eq!(extra.reserved.0, reserved.remove(&key).unwrap_or(0), "open pendings");
         assert_eq!(extra.claims.0, owed.remove(&key).unwrap_or(0), "open claims");
     }
-    assert!(reserved.values().chain(owed.values()).all(|sum| *sum == 0), "each has a state");
+    assert!(
+        reserved.values().chain(owed.values()).all(|sum| *sum == 0),
+        "every reservation and claim has a wallet state"
+    );
     check_chains(ledger);
     super::cluster::check(ledger);
 }
 
 impl Chain {
-    /// Nobody is overdrawn further than its credit limit allows before or after the transaction.
-    /// To be called before its rows are taken in.
+    /// Asserts that no overdraft grows beyond the credit limit in force before or after the
+    /// transaction. Call it before [`Chain::record_overdrafts`].
     pub fn check_overdrafts(&self, rows: &[Row]) {
         let terms = |row: &Row| match &row.record {
             Record::Terms(terms) => Some(((terms.wallet, terms.token), terms.credit.0)),
@@ -93,17 +97,17 @@ impl Chain {
         for row in rows {
             let Record::WalletState(state) = &row.record else { continue };
             let key = (state.wallet, state.token);
-            let place = (Table::WalletStates, RowKey::wallet_state(key.0, key.1));
-            let before = self.overdrafts.get(&place.1).copied().unwrap_or(0);
+            let row_key = (Table::WalletStates, RowKey::wallet_state(key.0, key.1));
+            let before = self.overdrafts.get(&row_key.1).copied().unwrap_or(0);
             let after = state.extra.as_deref().map_or(0, |extra: &StateExtra| extra.overdraft.0);
-            let old = self.credits.get(&place.1).copied().unwrap_or(0);
+            let old = self.credits.get(&row_key.1).copied().unwrap_or(0);
             let credit = new_terms.get(&key).copied().unwrap_or(0).max(old);
             assert!(after <= before || after <= credit, "overdrawn by {after}, allowed {credit}");
         }
     }
 
-    /// Remembers what [`Chain::check_overdrafts`] compares with.
-    pub fn note_overdrafts(&mut self, rows: &[Row]) {
+    /// Records the overdrafts and credit limits that [`Chain::check_overdrafts`] compares with.
+    pub fn record_overdrafts(&mut self, rows: &[Row]) {
         for row in rows {
             match &row.record {
                 Record::WalletState(state) => {

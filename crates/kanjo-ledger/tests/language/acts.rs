@@ -1,9 +1,11 @@
-//! Administrative acts in words, and the evidence that reversals bring.
+//! Scenario syntax for administrative actions and reversal proofs.
 
-use super::words::{Words, amount, moment, seconds};
-use super::world::World;
+use super::words::{Words, amount, ledger_time, seconds};
+use super::world::ScenarioState;
 use crate::common::evidence_of;
-use kanjo_types::money::{Act, Direction, Evidence, FreezeTarget, Grant, Order, Reason, Role};
+use kanjo_types::money::{
+    ActionRequest, AdminAction, Direction, FreezeTarget, Grant, Reason, ReversalEvidence, Role,
+};
 use kanjo_types::{ActId, Amount, Hash, Operation, ResultCode, TransactionId};
 
 fn role(text: &str) -> Role {
@@ -19,16 +21,16 @@ fn role(text: &str) -> Role {
     }
 }
 
-impl World {
+impl ScenarioState {
     fn grant(&mut self, role: Role, names: &[&str], threshold: Option<&str>) -> Grant {
         let threshold = threshold.map_or(1, |text| text.parse().unwrap());
         let mut holders = self.users(names);
-        // `zed + zed` is no mistake of the table: it is one that the ledger must find.
+        // Duplicates such as `zed + zed` are deliberate: the ledger must reject them.
         holders.retain(|user| *user != kanjo_types::UserId([0; 16]));
         Grant { role, holders, threshold }
     }
 
-    /// `granting freezer to fred + fiona threshold 2 and approver to ann`.
+    /// Parses `granting freezer to fred + fiona threshold 2 and approver to ann`.
     pub fn grants(&mut self, words: &mut Words<'_>) -> Vec<Grant> {
         let Some(at) = words.0.iter().position(|word| *word == "granting") else {
             return Vec::new();
@@ -45,26 +47,30 @@ impl World {
             .collect()
     }
 
-    pub fn act_id(&self, text: &str) -> ActId {
-        let (id, operation) = self.made_by(text, |one| matches!(one, Operation::Act { .. }));
+    pub fn action_id(&self, text: &str) -> ActId {
+        let (id, operation) = self.created_by(text, |one| matches!(one, Operation::Act { .. }));
         ActId::derive(id, operation, 0)
     }
 
-    /// What deals with acts: orders them, or answers to an order.
-    pub fn act_operation(&mut self, who: &str, text: &str) -> Operation {
+    /// Parses an operation that orders an action or responds to one.
+    pub fn action_operation(&mut self, who: &str, text: &str) -> Operation {
         let mut words = Words::new(text);
         let code = words.clause("because").unwrap_or("TEST").to_owned();
-        let expires = words.clause("agreeing by").map(moment);
+        let expires = words.clause("agreeing by").map(ledger_time);
         match words.0[..] {
-            ["approves", act] => Operation::ApproveAct { act: self.act_id(act), evidence: vec![] },
-            ["approves", act, "with", "evidence"] => {
-                let record = self.act_record(act).expect("a recorded act");
-                let Act::Reverse { originals, trail, .. } = record.act else { panic!("{text}") };
-                let evidence = originals.iter().chain(&trail).map(|id| self.evidence(*id));
-                Operation::ApproveAct { evidence: evidence.collect(), act: self.act_id(act) }
+            ["approves", act] => {
+                Operation::ApproveAct { act: self.action_id(act), evidence: vec![] }
             }
-            ["rejects", act] => Operation::RejectAct { act: self.act_id(act) },
-            ["finishes", act] => Operation::FinishAct { act: self.act_id(act) },
+            ["approves", act, "with", "evidence"] => {
+                let record = self.action_record(act).expect("a recorded action");
+                let AdminAction::Reverse { originals, trail, .. } = record.act else {
+                    panic!("{text}")
+                };
+                let evidence = originals.iter().chain(&trail).map(|id| self.evidence(*id));
+                Operation::ApproveAct { evidence: evidence.collect(), act: self.action_id(act) }
+            }
+            ["rejects", act] => Operation::RejectAct { act: self.action_id(act) },
+            ["finishes", act] => Operation::FinishAct { act: self.action_id(act) },
             ["names", "guardians", ..] => {
                 let (delay, _) = words.measure("after").expect("after which delay");
                 let threshold = words.clause("threshold");
@@ -77,12 +83,20 @@ impl World {
                 let (act, evidence) = self.act(who, text, &mut words);
                 let reason = Reason { code, reference: String::new() };
                 let expires_ms = expires.unwrap_or(self.time_ms + 60_000);
-                Operation::Act { order: Box::new(Order { act, reason, expires_ms }), evidence }
+                Operation::Act {
+                    order: Box::new(ActionRequest { act, reason, expires_ms }),
+                    evidence,
+                }
             }
         }
     }
 
-    fn act(&mut self, who: &str, text: &str, words: &mut Words<'_>) -> (Act, Vec<Evidence>) {
+    fn act(
+        &mut self,
+        who: &str,
+        text: &str,
+        words: &mut Words<'_>,
+    ) -> (AdminAction, Vec<ReversalEvidence>) {
         let act = match words.0[0] {
             "reverses" => return self.reversal(words),
             "freezes" | "unfreezes" => self.freeze(words),
@@ -90,57 +104,57 @@ impl World {
             "makes" => {
                 let threshold = words.clause("threshold");
                 let names = words.names("makes").expect("whom");
-                let [name, "of", symbol] = words.0[..] else { panic!("{}", self.place) };
-                Act::SetRole {
+                let [name, "of", symbol] = words.0[..] else { panic!("{}", self.location) };
+                AdminAction::SetRole {
                     token: self.token(symbol),
                     grant: self.grant(role(name), &names, threshold),
                 }
             }
             _ => match words.0[..] {
-                ["orders", value, symbol, "issued", "to", to] => Act::Issue {
+                ["orders", value, symbol, "issued", "to", to] => AdminAction::Issue {
                     token: self.token(symbol),
                     to: self.wallet(to),
                     amount: amount(value),
                 },
-                ["orders", value, symbol, "redeemed"] => Act::Redeem {
+                ["orders", value, symbol, "redeemed"] => AdminAction::Redeem {
                     token: self.token(symbol),
                     from: self.wallet(who),
                     amount: amount(value),
                 },
-                ["orders", value, symbol, "redeemed", "from", from] => Act::Redeem {
+                ["orders", value, symbol, "redeemed", "from", from] => AdminAction::Redeem {
                     token: self.token(symbol),
                     from: self.wallet(from),
                     amount: amount(value),
                 },
-                ["puts", symbol, "under", policy] => Act::SetPolicy {
+                ["puts", symbol, "under", policy] => AdminAction::SetPolicy {
                     token: self.token(symbol),
                     policy: Box::new(self.policy(policy)),
                 },
-                ["recovers", user, "with", set] => Act::Recover {
+                ["recovers", user, "with", set] => AdminAction::Recover {
                     user: self.user(user),
                     access: Box::new(self.key_set(set).access),
                 },
-                ["audits", "block", height, "for", symbol] => Act::Audit {
+                ["audits", "block", height, "for", symbol] => AdminAction::Audit {
                     token: self.token(symbol),
                     height: height.parse().unwrap(),
                     header: Hash([1; 32]),
                 },
-                _ => panic!("{}: '{text}' is not understood", self.place),
+                _ => panic!("{}: '{text}' is not understood", self.location),
             },
         };
         (act, Vec::new())
     }
 
-    /// `freezes wallet bob in JPY both until 50`, `unfreezes user bob in JPY`, `freezes all in
-    /// JPY`.
-    fn freeze(&mut self, words: &mut Words<'_>) -> Act {
-        let until_ms = words.clause("until").map(moment);
+    /// Parses `freezes wallet bob in JPY both until 50`, `unfreezes user bob in JPY` or `freezes
+    /// all in JPY`.
+    fn freeze(&mut self, words: &mut Words<'_>) -> AdminAction {
+        let until_ms = words.clause("until").map(ledger_time);
         let token = words.clause("in").expect("in which token");
         let target = match words.0[1..] {
             ["wallet", wallet, ..] => FreezeTarget::Wallet(self.wallet(wallet)),
             ["user", user, ..] => FreezeTarget::User(self.user(user)),
             ["all", ..] => FreezeTarget::Token,
-            _ => panic!("{}: what is frozen?", self.place),
+            _ => panic!("{}: what is frozen?", self.location),
         };
         let direction = match words.0.last() {
             Some(&"incoming") => Direction::Incoming,
@@ -149,31 +163,32 @@ impl World {
         };
         let token = self.token(token);
         if words.0[0] == "freezes" {
-            Act::Freeze { token, target, direction, until_ms }
+            AdminAction::Freeze { token, target, direction, until_ms }
         } else {
-            Act::Unfreeze { token, target }
+            AdminAction::Unfreeze { token, target }
         }
     }
 
-    /// `sets alice in JPY approved class 1 credit 50`.
-    fn terms(&mut self, words: &mut Words<'_>) -> Act {
+    /// Parses `sets alice in JPY approved class 1 credit 50`.
+    fn terms(&mut self, words: &mut Words<'_>) -> AdminAction {
         let token = words.clause("in").expect("in which token");
         let class = words.clause("class").map_or(0, |text| text.parse().unwrap());
         let value = |text: Option<&str>| text.map_or(Amount::ZERO, amount);
         let credit = value(words.clause("credit"));
         let floor = value(words.clause("floor"));
         let approved = words.flag("approved");
-        let ["sets", wallet] = words.0[..] else { panic!("{}: {:?}", self.place, words.0) };
+        let ["sets", wallet] = words.0[..] else { panic!("{}: {:?}", self.location, words.0) };
         let (token, wallet) = (self.token(token), self.wallet(wallet));
-        Act::SetTerms { token, wallet, approved, class, credit, floor }
+        AdminAction::SetTerms { token, wallet, approved, class, credit, floor }
     }
 
-    pub fn evidence(&mut self, id: TransactionId) -> Evidence {
+    pub fn evidence(&mut self, id: TransactionId) -> ReversalEvidence {
         evidence_of(self.chain(), id).expect("it was recorded")
     }
 
-    /// `reverses t2 + t1 in JPY following t3`, each with its evidence unless it says otherwise.
-    fn reversal(&mut self, words: &mut Words<'_>) -> (Act, Vec<Evidence>) {
+    /// Parses `reverses t2 + t1 in JPY following t3`. Attaches each transaction's proof unless a
+    /// clause says otherwise.
+    fn reversal(&mut self, words: &mut Words<'_>) -> (AdminAction, Vec<ReversalEvidence>) {
         let without = words.flag("without evidence");
         let shown = words.names("showing");
         let altered = words.clause("altering its");
@@ -199,7 +214,7 @@ impl World {
         if many {
             originals = (0..257u16).map(numbered).collect();
         }
-        (Act::Reverse { token, originals, trail }, evidence)
+        (AdminAction::Reverse { token, originals, trail }, evidence)
     }
 }
 
@@ -209,8 +224,8 @@ fn numbered(number: u16) -> TransactionId {
     TransactionId(Hash(id))
 }
 
-/// Changes evidence, so that it no longer proves what it says.
-fn alter(evidence: &mut Evidence, part: &str) {
+/// Tampers with one part of a reversal proof.
+fn alter(evidence: &mut ReversalEvidence, part: &str) {
     let flip = |hash: &mut Hash| hash.0[5] ^= 1;
     match part {
         "header" => evidence.header.time_ms += 1,

@@ -1,39 +1,40 @@
-//! The cluster: its start, changes by governors, what members say.
+//! Scenario syntax for the cluster: its genesis, changes by governors, and member notices.
 
 use super::words::Words;
-use super::world::World;
-use crate::common::cluster::{doubt, first_voters, node, state};
+use super::world::ScenarioState;
+use crate::common::cluster::{genesis_voters, node, sign_notice, wrong_vote_notice};
 use kanjo_types::membership::{
-    Measurement, MemberKind, MemberStatus, MembershipChange, Notice, Statement,
+    Measurement, MemberKind, MemberStatus, MembershipChange, Notice, NoticeSignature,
 };
 use kanjo_types::{Hash, Operation};
 
-/// A program by its name.
-fn program(name: &str) -> Hash {
+/// Returns the measurement hash of the binary called `name`.
+fn binary_hash(name: &str) -> Hash {
     let mut bytes = [0u8; 32];
     bytes.iter_mut().zip(name.bytes()).for_each(|(to, from)| *to = from);
     Hash(bytes)
 }
 
 fn measurement(name: &str) -> Measurement {
-    Measurement { program: program(name), note: name.to_owned() }
+    Measurement { program: binary_hash(name), note: name.to_owned() }
 }
 
 fn numbers(words: &[&str]) -> Vec<u16> {
     words.iter().filter(|word| **word != "+").map(|word| word.parse().unwrap()).collect()
 }
 
-impl World {
-    /// `cluster: 4 voters, 3 voters + 1 witnesses, governed by ann + bob threshold 2, running p q`.
+impl ScenarioState {
+    /// Parses `cluster: 4 voters, 3 voters + 1 witnesses, governed by ann + bob threshold 2,
+    /// running p q`.
     pub fn cluster(&mut self, words: &[&str]) {
         match words {
             [executors, "voters"] => {
                 let executors = executors.replace('_', "").parse().unwrap();
-                self.genesis.voters = first_voters(executors, 0);
+                self.genesis.voters = genesis_voters(executors, 0);
             }
             [executors, "voters", "+", witnesses, "witnesses"] => {
                 let counts = (executors.parse().unwrap(), witnesses.parse().unwrap());
-                self.genesis.voters = first_voters(counts.0, counts.1);
+                self.genesis.voters = genesis_voters(counts.0, counts.1);
             }
             ["governed", "by", ..] => {
                 let mut words = Words(words.to_vec());
@@ -47,12 +48,12 @@ impl World {
                 let programs = programs.iter().map(|name| measurement(name)).collect();
                 self.genesis.cluster.measurements = programs;
             }
-            other => panic!("{}: cluster {other:?}", self.place),
+            other => panic!("{}: cluster {other:?}", self.location),
         }
     }
 
-    /// `admits 7`, `admits witness 7 called node-1 with vote key of 2`, `removes 1`, `readmits 1`,
-    /// `allows p`, `forbids p`.
+    /// Parses `admits 7`, `admits witness 7 called node-1 with vote key of 2`, `removes 1`,
+    /// `readmits 1`, `allows p` or `forbids p`.
     pub fn change_membership(&mut self, text: &str) -> Operation {
         let mut words = Words::new(text);
         let witness = words.flag("witness");
@@ -79,36 +80,37 @@ impl World {
                 MembershipChange::Readmit { member: number.parse().unwrap(), reason }
             }
             ["allows", name] => MembershipChange::Allow { measurement: measurement(name) },
-            ["forbids", name] => MembershipChange::Disallow { program: program(name) },
-            _ => panic!("{}: '{text}' is not understood", self.place),
+            ["forbids", name] => MembershipChange::Disallow { program: binary_hash(name) },
+            _ => panic!("{}: '{text}' is not understood", self.location),
         };
         Operation::ChangeMembership { change }
     }
 
-    /// What the row `says` makes of the members in `who`: `1 leaves`, `1 returns`, `2 + 3 are
-    /// gone`, `2 voted otherwise at 4`.
-    fn notice(&mut self, who: &str, says: &str) -> (Notice, Vec<Statement>) {
+    /// Builds a notice signed by the members in `who` from `1 leaves`, `1 returns`, `2 + 3 gone` or
+    /// `2 voted otherwise at 4`.
+    fn notice(&mut self, who: &str, says: &str) -> (Notice, Vec<NoticeSignature>) {
         let notice = match says.split_whitespace().collect::<Vec<_>>()[..] {
             [member, "leaves"] => Notice::Leave { member: member.parse().unwrap() },
             [member, "returns"] => Notice::Return { member: member.parse().unwrap() },
             [ref members @ .., "gone"] => Notice::Eject { members: numbers(members) },
             [member, "voted", "otherwise", "at", height] => {
                 let (height, member) = (height.parse().unwrap(), member.parse().unwrap());
-                doubt(&self.chain().ledger, height, member)
+                wrong_vote_notice(&self.chain().ledger, height, member)
             }
-            _ => panic!("{}: '{says}' is not understood", self.place),
+            _ => panic!("{}: '{says}' is not understood", self.location),
         };
         let words: Vec<&str> = who.split_whitespace().skip(1).collect();
         let ledger = &self.chain().ledger;
-        let statements = state(ledger, ledger.membership().epoch, &notice, &numbers(&words));
+        let statements = sign_notice(ledger, ledger.membership().epoch, &notice, &numbers(&words));
         (notice, statements)
     }
 
-    /// `says: 1 leaves`, or `says: 1 leaves; 2 leaves` in one block: `taken`, or why not.
-    pub fn hear(&mut self, who: &str, says: &str) -> String {
+    /// Applies `says: 1 leaves`, or `says: 1 leaves; 2 leaves` in one block. Returns `taken` or the
+    /// error for each notice.
+    pub fn apply_notices(&mut self, who: &str, says: &str) -> String {
         let notices: Vec<_> = says.split(';').map(|one| self.notice(who, one)).collect();
         let time_ms = self.time_ms;
-        let outcomes = self.chain().hear(time_ms, &notices);
+        let outcomes = self.chain().apply_notices(time_ms, &notices);
         let texts = outcomes.iter().map(|outcome| match outcome {
             Ok(_) => "taken".to_owned(),
             Err(error) => error.to_string(),

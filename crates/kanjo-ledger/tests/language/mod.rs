@@ -1,4 +1,4 @@
-//! The language of scenario tables: `tests/scenarios/README.md`.
+//! Interpreter for the scenario tables. The language is described in `tests/scenarios/README.md`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod acts;
@@ -10,8 +10,8 @@ mod tables;
 mod words;
 mod world;
 
-pub use tables::SHOWN_ELSEWHERE;
-pub use world::World;
+pub use tables::NOT_COVERED_BY_SCENARIOS;
+pub use world::ScenarioState;
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ pub struct Scenario {
     lines: Vec<(usize, String)>,
 }
 
-/// All scenarios, file by file.
+/// Loads all scenarios, in file order.
 pub fn scenarios() -> Vec<Scenario> {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenarios");
     let mut paths: Vec<_> = std::fs::read_dir(folder)
@@ -49,12 +49,12 @@ pub fn scenarios() -> Vec<Scenario> {
     found
 }
 
-/// Plays a scenario; gives back the codes it has shown.
+/// Runs a scenario and returns the result codes that it covered.
 pub fn play(scenario: &Scenario) -> BTreeSet<String> {
-    let mut world = World::new();
+    let mut state = ScenarioState::new();
     for (number, line) in &scenario.lines {
-        world.place = format!("{}:{number} ({})", scenario.file, scenario.title);
-        world.line(line);
+        state.location = format!("{}:{number} ({})", scenario.file, scenario.title);
+        state.line(line);
     }
-    world.seen
+    state.covered_codes
 }

@@ -1,8 +1,8 @@
-//! What the words of a row ask the ledger to do.
+//! Parses the `does` cell of a scenario row into operations.
 
-use super::words::{Words, amount, moment, purse, seconds};
-use super::world::World;
-use kanjo_types::money::{Condition, Every, Leg, WhenShort, attribute_commitment};
+use super::words::{Words, amount, ledger_time, seconds, wallet_ref};
+use super::world::ScenarioState;
+use kanjo_types::money::{Condition, Leg, OnInsufficientFunds, Recurrence, attribute_commitment};
 use kanjo_types::record::RowKey;
 use kanjo_types::{
     Access, BundleId, ClaimId, Hash, Operation, PendingId, Record, ScheduleId, Table,
@@ -10,7 +10,7 @@ use kanjo_types::{
 
 const LONG: &str = "this reference is one byte longer than the 64 bytes that it may have";
 
-impl World {
+impl ScenarioState {
     pub fn operation(&mut self, who: &str, text: &str) -> Vec<Operation> {
         if let [times, "x", ..] = text.split_whitespace().collect::<Vec<_>>()[..] {
             let (_, rest) = text.split_once(" x ").unwrap();
@@ -35,7 +35,7 @@ impl World {
                 self.change_membership(text)
             }
             "commits" | "erases" | "settles" | "gives" => self.other(who, text),
-            _ => self.act_operation(who, text),
+            _ => self.action_operation(who, text),
         };
         vec![one]
     }
@@ -58,7 +58,7 @@ impl World {
                 Operation::CreateUser { access, number: 0 }
             }
             ["opens", "wallet", wallet] => {
-                let (owner, number) = purse(wallet);
+                let (owner, number) = wallet_ref(wallet);
                 Operation::CreateWallet { owner: self.user(owner), number }
             }
             ["creates", "token", symbol, "for", issuer] => Operation::CreateToken {
@@ -75,7 +75,7 @@ impl World {
             ["changes", "keys", "of", whose, "to", set] => {
                 Operation::RotateKeys { user: self.user(whose), access: self.key_set(set).access }
             }
-            _ => panic!("{}: '{text}' is not understood", self.place),
+            _ => panic!("{}: '{text}' is not understood", self.location),
         }
     }
 
@@ -102,14 +102,14 @@ impl World {
                 reference: if long { LONG.to_owned() } else { String::new() },
             },
             ["pays", ppm, "ppm", "interest", "on", symbol] => {
-                panic!("{}: {ppm} {symbol}: 'gives' interest", self.place)
+                panic!("{}: {ppm} {symbol}: 'gives' interest", self.location)
             }
-            _ => panic!("{}: '{text}' is not understood", self.place),
+            _ => panic!("{}: '{text}' is not understood", self.location),
         }
     }
 
     pub fn pending_id(&self, text: &str) -> PendingId {
-        let (id, operation) = self.made_by(text, |one| matches!(one, Operation::Reserve { .. }));
+        let (id, operation) = self.created_by(text, |one| matches!(one, Operation::Reserve { .. }));
         PendingId::derive(id, operation, 0)
     }
 
@@ -126,7 +126,7 @@ impl World {
                 from: self.wallet(from),
                 to: self.wallet(to),
                 amount: amount(value),
-                expires_ms: moment(until.expect("until when")),
+                expires_ms: ledger_time(until.expect("until when")),
                 agent,
                 linked,
                 reference: if long { LONG.to_owned() } else { String::new() },
@@ -139,17 +139,18 @@ impl World {
             }
             ["voids", pending] => Operation::Void { pending: self.pending_id(pending) },
             ["expires", pending] => Operation::ExpirePending { pending: self.pending_id(pending) },
-            _ => panic!("{}: '{text}' is not understood", self.place),
+            _ => panic!("{}: '{text}' is not understood", self.location),
         }
     }
 
     pub fn bundle_id(&self, text: &str) -> BundleId {
         let makes = |one: &Operation| matches!(one, Operation::ProposeBundle { .. });
-        let (id, operation) = self.made_by(text, makes);
+        let (id, operation) = self.created_by(text, makes);
         BundleId::derive(id, operation, 0)
     }
 
-    /// `proposes to bob + carol until 30: 5 JPY alice > bob & 3 USD bob > alice if CONDITION & …`.
+    /// Parses bundle operations, such as `proposes to bob + carol until 30: 5 JPY alice > bob & 3
+    /// USD bob > alice if CONDITION & …`.
     fn bundle(&mut self, text: &str) -> Operation {
         let (head, rest) = text.split_once(':').unwrap_or((text, ""));
         let mut words = Words::new(head);
@@ -171,14 +172,14 @@ impl World {
                     parties: self.users(names),
                     conditions: conditions.map(|one| self.condition(one)).collect(),
                     legs,
-                    expires_ms: moment(until),
+                    expires_ms: ledger_time(until),
                 }
             }
-            _ => panic!("{}: '{text}' is not understood", self.place),
+            _ => panic!("{}: '{text}' is not understood", self.location),
         }
     }
 
-    /// `5 JPY alice > bob`, `65 x 5 JPY alice > bob`.
+    /// Parses `5 JPY alice > bob` or `65 x 5 JPY alice > bob`.
     fn legs(&mut self, text: &str) -> Vec<Leg> {
         match text.split_whitespace().collect::<Vec<_>>()[..] {
             [times, "x", ..] => {
@@ -192,7 +193,7 @@ impl World {
                 amount: amount(value),
                 reference: String::new(),
             }],
-            _ => panic!("{}: leg '{text}'", self.place),
+            _ => panic!("{}: leg '{text}'", self.location),
         }
     }
 
@@ -224,29 +225,31 @@ impl World {
                 token: self.token(symbol),
                 state: Hash::ZERO,
             },
-            ["time", "from", time] => Condition::NotBefore { time_ms: moment(time) },
-            ["time", "until", time] => Condition::NotAfter { time_ms: moment(time) },
-            _ => panic!("{}: condition '{text}'", self.place),
+            ["time", "from", time] => Condition::NotBefore { time_ms: ledger_time(time) },
+            ["time", "until", time] => Condition::NotAfter { time_ms: ledger_time(time) },
+            _ => panic!("{}: condition '{text}'", self.location),
         }
     }
 
-    /// Hash of the state of a wallet that a transaction made.
+    /// Returns the hash of the wallet state that the transaction `name` produced.
     fn state_after(&mut self, wallet: &str, symbol: &str, name: &str) -> Hash {
-        let place =
+        let row_key =
             (Table::WalletStates, RowKey::wallet_state(self.wallet(wallet), self.token(symbol)));
         let id = self.transaction(name);
         let mut entries = self.chain().blocks.iter().flat_map(|block| &block.entries);
         let entry = entries.find(|entry| entry.record.id == id).expect("was recorded");
-        let row = entry.rows.iter().find(|row| row.record.place() == Some(place));
+        let row = entry.rows.iter().find(|row| row.record.table_and_key() == Some(row_key));
         row.expect("it touched the wallet").hash
     }
 
     pub fn schedule_id(&self, text: &str) -> ScheduleId {
-        let (id, operation) = self.made_by(text, |one| matches!(one, Operation::Schedule { .. }));
+        let (id, operation) =
+            self.created_by(text, |one| matches!(one, Operation::Schedule { .. }));
         ScheduleId::derive(id, operation, 0)
     }
 
-    /// `schedules 5 JPY to bob at 10 every 60 s times 3 or skips`.
+    /// Parses schedule operations, such as `schedules 5 JPY to bob at 10 every 60 s times 3 or
+    /// skips`.
     fn schedule(&mut self, who: &str, text: &str) -> Operation {
         let (head, short) = text.split_once(" or ").unwrap_or((text, "skips"));
         let mut words = Words::new(head);
@@ -254,22 +257,23 @@ impl World {
         let from = words.clause("from").unwrap_or(who);
         let at = words.clause("at");
         let every = words.measure("every").map(|(number, unit)| match unit {
-            "months" => Every::Months(number.parse().unwrap()),
-            "s" => Every::Milliseconds(seconds(number)),
+            "months" => Recurrence::Months(number.parse().unwrap()),
+            "s" => Recurrence::Milliseconds(seconds(number)),
             other => panic!("{other}"),
         });
         let times = words.clause("times").map(|times| times.parse().unwrap());
         let when_short = match short.split_whitespace().collect::<Vec<_>>()[..] {
-            ["skips"] => WhenShort::Skip,
-            ["stops"] => WhenShort::Stop,
-            ["waits"] => WhenShort::Wait { priority: 0 },
+            ["skips"] => OnInsufficientFunds::Skip,
+            ["stops"] => OnInsufficientFunds::Stop,
+            ["waits"] => OnInsufficientFunds::Wait { priority: 0 },
             ["waits", "with", "priority", priority] => {
-                WhenShort::Wait { priority: priority.parse().unwrap() }
+                OnInsufficientFunds::Wait { priority: priority.parse().unwrap() }
             }
-            ["retries", times, "after", time, "s"] => {
-                WhenShort::Retry { after_ms: seconds(time), times: times.parse().unwrap() }
-            }
-            _ => panic!("{}: '{short}'", self.place),
+            ["retries", times, "after", time, "s"] => OnInsufficientFunds::Retry {
+                after_ms: seconds(time),
+                times: times.parse().unwrap(),
+            },
+            _ => panic!("{}: '{short}'", self.location),
         };
         match words.0[..] {
             ["schedules", value, symbol, "to", to] => Operation::Schedule {
@@ -277,7 +281,7 @@ impl World {
                 from: self.wallet(from),
                 to: self.wallet(to),
                 amount: amount(value),
-                first_ms: moment(at.expect("at which time")),
+                first_ms: ledger_time(at.expect("at which time")),
                 every,
                 times,
                 when_short,
@@ -289,11 +293,11 @@ impl World {
             ["runs", schedule] => {
                 Operation::RunSchedule { schedule: self.schedule_id(schedule), version: 1 }
             }
-            _ => panic!("{}: '{text}' is not understood", self.place),
+            _ => panic!("{}: '{text}' is not understood", self.location),
         }
     }
 
-    /// `nets a + b in JPY`; `limits netting 5 to bob in JPY`, `limits netting off in JPY`.
+    /// Parses `nets a + b in JPY`, `limits netting 5 to bob in JPY` or `limits netting off in JPY`.
     fn netting(&mut self, who: &str, text: &str) -> Operation {
         let mut words = Words::new(text);
         let from = words.clause("from").unwrap_or(who);
@@ -313,16 +317,16 @@ impl World {
                 schedules.sort_unstable();
                 Operation::NetPayments { token: self.token(symbol), schedules }
             }
-            _ => panic!("{}: '{text}' is not understood", self.place),
+            _ => panic!("{}: '{text}' is not understood", self.location),
         }
     }
 
-    /// Claim number 2 of the reversal r1: `r1#2`.
+    /// Resolves a claim reference: `r1#2` is the second claim of reversal `r1`.
     pub fn claim_id(&self, text: &str) -> ClaimId {
         let (reversal, part) = text.split_once('#').unwrap_or((text, "1"));
         let makes =
             |one: &Operation| matches!(one, Operation::Act { .. } | Operation::ApproveAct { .. });
-        let (id, operation) = self.made_by(reversal, makes);
+        let (id, operation) = self.created_by(reversal, makes);
         ClaimId::derive(id, operation, part.parse::<u32>().unwrap() - 1)
     }
 
@@ -356,13 +360,13 @@ impl World {
                     year: year.parse().unwrap(),
                 }
             }
-            _ => panic!("{}: '{text}' is not understood", self.place),
+            _ => panic!("{}: '{text}' is not understood", self.location),
         }
     }
 
-    /// The newest version of what stands beside the balances.
-    pub fn standing(&mut self, table: Table, key: RowKey) -> Option<Record> {
-        let rows = self.chain().ledger.standing(table);
+    /// Returns the latest version of an auxiliary row.
+    pub fn auxiliary_record(&mut self, table: Table, key: RowKey) -> Option<Record> {
+        let rows = self.chain().ledger.auxiliary(table);
         rows.get(&key).map(|row| row.record.clone())
     }
 }

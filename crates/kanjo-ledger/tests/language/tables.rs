@@ -1,6 +1,6 @@
-//! Tables of users: definitions, rows, and conditions on them.
+//! Scenario syntax for user-defined tables: definitions, rows and conditions.
 
-use super::world::World;
+use super::world::ScenarioState;
 use kanjo_types::expression::{Expression, Step};
 use kanjo_types::money::Condition;
 use kanjo_types::record::RowKey;
@@ -9,11 +9,11 @@ use kanjo_types::row::{RowChange, Value, key_bounds, row_key};
 use kanjo_types::{Hash, Operation, Record, RelationId, ResultCode, Table};
 use std::collections::BTreeMap;
 
-/// Names of tables, and what was read of them.
+/// The scenario's tables by name, and the hashes that it has remembered.
 #[derive(Default)]
 pub struct Tables {
     by_name: BTreeMap<String, (RelationId, Definition)>,
-    /// Height, and tables planned since.
+    /// A height, and the number of tables planned at it so far.
     planned: (u64, u32),
     remembered: BTreeMap<String, Hash>,
 }
@@ -42,11 +42,11 @@ fn right(word: &str) -> u8 {
     }
 }
 
-impl World {
+impl ScenarioState {
     fn definition(&self, table: &str) -> Definition {
         let none = Definition { columns: vec![], primary: vec![], constraints: vec![] };
         let Some((number, planned)) = self.tables.by_name.get(table) else { return none };
-        let relations = self.chain.as_ref().expect("a chain").ledger.standing(Table::Relations);
+        let relations = self.chain.as_ref().expect("a chain").ledger.auxiliary(Table::Relations);
         match relations.get(&RowKey::relation(*number)).map(|row| &row.record) {
             Some(Record::Relation(relation)) => relation.table().cloned().unwrap_or(none),
             _ => planned.clone(),
@@ -57,9 +57,9 @@ impl World {
         self.tables.by_name.get(table).map_or(RelationId(999), |(number, _)| *number)
     }
 
-    fn defined(&mut self, table: &str) -> Hash {
+    fn definition_hash(&mut self, table: &str) -> Hash {
         let number = self.relation(table);
-        let relations = self.chain().ledger.standing(Table::Relations);
+        let relations = self.chain().ledger.auxiliary(Table::Relations);
         let found = relations.get(&RowKey::relation(number)).filter(|row| match &row.record {
             Record::Relation(relation) => !relation.dropped,
             _ => false,
@@ -107,10 +107,10 @@ impl World {
         row_key(self.relation(table), [&value]).expect("a key")
     }
 
-    /// Hash of a row that is not deleted.
+    /// Returns the hash of a row, or zero if it is absent or deleted.
     fn row_hash(&mut self, table: &str, word: &str) -> Hash {
         let key = self.key(table, word);
-        let row = self.chain().ledger.standing(Table::Rows).get(&key);
+        let row = self.chain().ledger.auxiliary(Table::Rows).get(&key);
         let live =
             row.filter(|row| matches!(&row.record, Record::Row(row) if row.values.is_some()));
         live.map_or(Hash::ZERO, |row| row.hash)
@@ -139,7 +139,7 @@ impl World {
         Expression(words.iter().map(step).collect())
     }
 
-    fn target(&self, word: &str) -> Target {
+    fn target(&self, word: &str) -> ForeignKeyTarget {
         let ledger = match word {
             "wallets" => LedgerTable::Wallets,
             "users" => LedgerTable::Users,
@@ -152,13 +152,14 @@ impl World {
                     name => vec![Self::position(&of_target, name)],
                 };
                 let relation = if table == "itself" { RelationId(0) } else { self.relation(table) };
-                return Target::Rows { relation, columns };
+                return ForeignKeyTarget::Rows { relation, columns };
             }
         };
-        Target::Ledger(ledger)
+        ForeignKeyTarget::Ledger(ledger)
     }
 
-    /// `wallet text required references wallets`, `code int unique`, `check positive amount 0 >=`.
+    /// Parses a column or constraint: `wallet text required references wallets`, `code int unique`
+    /// or `check positive amount 0 >=`.
     fn add_item(&self, definition: &mut Definition, item: &str) {
         let words: Vec<&str> = item.split_whitespace().collect();
         if let ["check", name, steps @ ..] = &words[..] {
@@ -166,7 +167,7 @@ impl World {
             let name = (*name).to_owned();
             return definition.constraints.push(Constraint::Check { name, expression });
         }
-        let [name, rest @ ..] = &words[..] else { panic!("{}: {item}", self.place) };
+        let [name, rest @ ..] = &words[..] else { panic!("{}: {item}", self.location) };
         let is_new = !definition.columns.iter().any(|column| column.name == *name);
         if is_new {
             definition.columns.push(Column {
@@ -205,8 +206,9 @@ impl World {
             self.tables.planned = (height, 0);
         }
         self.tables.planned.1 += 1;
-        let there = u32::try_from(self.chain().ledger.standing(Table::Relations).len()).unwrap();
-        let number = RelationId(there + self.tables.planned.1);
+        let existing =
+            u32::try_from(self.chain().ledger.auxiliary(Table::Relations).len()).unwrap();
+        let number = RelationId(existing + self.tables.planned.1);
         let definition = match &kind {
             RelationKind::Table(definition) => definition.clone(),
             RelationKind::View(_) => self.definition(""),
@@ -254,11 +256,11 @@ impl World {
                 let to = (*user != "everybody").then(|| self.user(user));
                 RelationChange::SetGrants { grants: vec![TableGrant { to, rights }] }
             }
-            _ => panic!("{}: '{words:?}' is not understood", self.place),
+            _ => panic!("{}: '{words:?}' is not understood", self.location),
         }
     }
 
-    /// What a row says of tables.
+    /// Parses a DDL or DML operation.
     pub fn table_operation(&mut self, text: &str) -> Operation {
         let (text, other_definition) = match text.strip_suffix(" under another definition") {
             Some(text) => (text, true),
@@ -281,7 +283,7 @@ impl World {
                 return self.create(name, RelationKind::Table(definition));
             }
             ["alters", table, ref rest @ ..] => {
-                let (relation, expected) = (self.relation(table), self.defined(table));
+                let (relation, expected) = (self.relation(table), self.definition_hash(table));
                 let change = Box::new(self.alter(table, rest));
                 let expected = hash(expected, other_definition);
                 return Operation::Define { relation: Some(relation), expected, change };
@@ -304,16 +306,16 @@ impl World {
                 let expected = hash(self.row_hash(table, key), unread);
                 (table, vec![RowChange::Delete { key: self.key(table, key), expected }])
             }
-            _ => panic!("{}: '{text}' is not understood", self.place),
+            _ => panic!("{}: '{text}' is not understood", self.location),
         };
-        let definition = hash(self.defined(table), other_definition);
+        let definition = hash(self.definition_hash(table), other_definition);
         Operation::Write { relation: self.relation(table), definition, changes }
     }
 
-    /// `row 1 of T unchanged`, `rows 1 to 5 of T unchanged`, `T unchanged`: since it was
-    /// remembered.
+    /// Parses `row 1 of T unchanged`, `rows 1 to 5 of T unchanged` or `table T unchanged`, each
+    /// relative to an earlier `remember`.
     pub fn table_condition(&mut self, text: &str) -> Option<Condition> {
-        let remembered = |world: &Self, what: String| world.tables.remembered[&what];
+        let remembered = |state: &Self, what: String| state.tables.remembered[&what];
         match text.split_whitespace().collect::<Vec<_>>()[..] {
             ["no", "row", key, "of", table] => Some(Condition::RowIs {
                 relation: self.relation(table),
@@ -344,12 +346,12 @@ impl World {
         key_bounds(self.relation(table), &ends[..1], &ends[1..]).expect("bounds")
     }
 
-    /// `remember`, `live`, `row`, `trouble`.
+    /// Handles the lines `remember`, `live`, `row` and `trouble`. Returns `false` for any other.
     pub fn table_check(&mut self, what: &str, words: &[&str]) -> bool {
-        let place = self.place.clone();
+        let location = self.location.clone();
         match (what, words) {
             ("remember", [table]) => {
-                let hash = self.defined(table);
+                let hash = self.definition_hash(table);
                 self.tables.remembered.insert((*table).to_owned(), hash);
             }
             ("remember", [table, key]) => {
@@ -367,23 +369,23 @@ impl World {
                 let rows = self.chain().ledger.rows_between(relation, RowKey::MIN, RowKey::MAX);
                 let live = rows
                     .filter(|row| matches!(&row.record, Record::Row(row) if row.values.is_some()));
-                assert_eq!(live.count(), count.parse::<usize>().unwrap(), "{place}");
+                assert_eq!(live.count(), count.parse::<usize>().unwrap(), "{location}");
             }
             ("row", [table, key, values @ ..]) => {
                 let values = self.values(table, values);
                 let key = self.key(table, key);
-                let row = &self.chain().ledger.standing(Table::Rows).get(&key).unwrap().record;
-                let Record::Row(row) = row.clone() else { panic!("{place}") };
+                let row = &self.chain().ledger.auxiliary(Table::Rows).get(&key).unwrap().record;
+                let Record::Row(row) = row.clone() else { panic!("{location}") };
                 let definition = self.definition(table);
                 let all: Vec<u16> = (0..).take(definition.columns.len()).collect();
                 let found = row.values.unwrap_or_default();
                 let found: Vec<Value> = definition.values(&found, &all).cloned().collect();
-                assert_eq!(found, values, "{place}");
+                assert_eq!(found, values, "{location}");
             }
             ("trouble", [name]) => {
-                let trouble = self.chain().ledger.trouble().cloned().expect("a trouble");
-                let found = trouble.constraint.or(trouble.column);
-                assert_eq!(found.as_deref(), Some(*name), "{place}");
+                let violation = self.chain().ledger.violation().cloned().expect("a violation");
+                let found = violation.constraint.or(violation.column);
+                assert_eq!(found.as_deref(), Some(*name), "{location}");
             }
             _ => return false,
         }
@@ -391,5 +393,6 @@ impl World {
     }
 }
 
-/// Codes that no small scenario can show; `tests/tables.rs` does.
-pub const SHOWN_ELSEWHERE: [ResultCode; 2] = [ResultCode::TooMany, ResultCode::TokensExhausted];
+/// Codes that no small scenario can produce. See `tests/tables.rs` for the limits on tables.
+pub const NOT_COVERED_BY_SCENARIOS: [ResultCode; 2] =
+    [ResultCode::TooMany, ResultCode::TokensExhausted];

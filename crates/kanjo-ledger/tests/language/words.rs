@@ -1,4 +1,4 @@
-//! Reading words: numbers, times, and clauses that may stand anywhere in an operation.
+//! Parsing helpers: numbers, times, and clauses that may appear anywhere in an operation.
 
 use crate::common::START_MS;
 use kanjo_types::Amount;
@@ -21,15 +21,16 @@ pub fn kind(text: &str) -> KeyKind {
     }
 }
 
-/// Seconds in milliseconds.
+/// Parses a number of seconds and returns it in milliseconds.
 pub fn seconds(text: &str) -> u64 {
     let (whole, fraction) = text.trim().split_once('.').unwrap_or((text.trim(), "0"));
     let fraction: u64 = format!("{fraction:0<3}").parse().expect("milliseconds");
     whole.parse::<u64>().unwrap_or_else(|_| panic!("time '{text}'")) * 1_000 + fraction
 }
 
-/// Ledger time from seconds after the genesis; `ever` is the end of all time, `long-ago` its start.
-pub fn moment(text: &str) -> u64 {
+/// Parses seconds after the genesis into ledger time. `ever` is the latest possible time and
+/// `long-ago` the earliest.
+pub fn ledger_time(text: &str) -> u64 {
     match text {
         "ever" => u64::MAX,
         "long-ago" => 0,
@@ -37,15 +38,15 @@ pub fn moment(text: &str) -> u64 {
     }
 }
 
-/// `bob/2` is bob's wallet number 2, `bob` his first.
-pub fn purse(text: &str) -> (&str, u64) {
+/// Parses a wallet reference: `bob/2` is Bob's wallet number 2, and `bob` is his first.
+pub fn wallet_ref(text: &str) -> (&str, u64) {
     match text.split_once('/') {
         Some((name, number)) => (name, number.parse().expect("number of a wallet")),
         None => (text, 0),
     }
 }
 
-/// The words of an operation, from which clauses are taken one by one.
+/// The words of an operation, from which clauses are removed one by one.
 pub struct Words<'a>(pub Vec<&'a str>);
 
 impl<'a> Words<'a> {
@@ -53,21 +54,21 @@ impl<'a> Words<'a> {
         Self(text.split_whitespace().collect())
     }
 
-    /// Takes out all of `keys` followed by one word; gives back that word.
+    /// Removes the phrase `keys` and the word after it, and returns that word.
     pub fn clause(&mut self, keys: &str) -> Option<&'a str> {
         let keys: Vec<&str> = keys.split(' ').collect();
         let at = self.0.windows(keys.len() + 1).position(|words| words[..keys.len()] == keys)?;
         self.0.drain(at..=at + keys.len()).next_back()
     }
 
-    /// Takes out `key`, a number and its unit.
+    /// Removes `key` and the number and unit after it, and returns those two.
     pub fn measure(&mut self, key: &str) -> Option<(&'a str, &'a str)> {
         let at = self.0.iter().position(|word| *word == key)?;
         let taken: Vec<&str> = self.0.drain(at..at + 3).collect();
         Some((taken[1], taken[2]))
     }
 
-    /// Takes out `key` and the names after it: `a + b + c`.
+    /// Removes `key` and the list `a + b + c` after it, and returns the names.
     pub fn names(&mut self, key: &str) -> Option<Vec<&'a str>> {
         let at = self.0.iter().position(|word| *word == key)?;
         let mut end = at + 2;
@@ -77,7 +78,7 @@ impl<'a> Words<'a> {
         Some(self.0.drain(at..end).skip(1).step_by(2).collect())
     }
 
-    /// Takes out a text; was it there?
+    /// Removes the phrase `text` and returns whether it was present.
     pub fn flag(&mut self, text: &str) -> bool {
         let keys: Vec<&str> = text.split(' ').collect();
         match self.0.windows(keys.len()).position(|words| words == keys) {

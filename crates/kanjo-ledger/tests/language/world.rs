@@ -1,52 +1,52 @@
-//! One scenario under way: names, rows, and what came of them.
+//! The state of a running scenario, and the execution of its rows.
 
-use super::start::Later;
+use super::start::DeferredToken;
 use super::tables::Tables;
-use super::words::{purse, seconds};
+use super::words::{seconds, wallet_ref};
 use crate::common::{self, Chain, KeySet, START_MS};
-use kanjo_ledger::Verified;
+use kanjo_ledger::VerifiedTransaction;
 use kanjo_types::{
     ChainId, Genesis, Hash, KeySignature, Operation, SignedTransaction, TokenId, TransactionId,
     UserId, WalletId, codec,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A transaction as written in a row of a table.
-pub struct Prepared {
+/// A transaction that a scenario row has named for later use.
+pub struct NamedTransaction {
     pub signed: SignedTransaction,
-    pub verified: Option<Verified>,
+    pub verified: Option<VerifiedTransaction>,
 }
 
-/// Names and the chain of a scenario.
-pub struct World {
+/// The chain of a scenario and the names that it has defined.
+pub struct ScenarioState {
     pub genesis: Genesis,
     pub chain: Option<Chain>,
     pub key_sets: BTreeMap<String, KeySet>,
     pub policies: BTreeMap<String, String>,
-    pub later: Vec<Later>,
+    pub deferred: Vec<DeferredToken>,
     pub people: BTreeMap<String, UserId>,
-    pub kept: BTreeMap<String, Prepared>,
+    pub named: BTreeMap<String, NamedTransaction>,
     pub time_ms: u64,
     pub salt: u64,
-    pub place: String,
-    pub seen: BTreeSet<String>,
+    pub location: String,
+    pub covered_codes: BTreeSet<String>,
     pub tables: Tables,
 }
 
-impl World {
+impl ScenarioState {
     pub fn new() -> Self {
         Self {
             genesis: common::empty_genesis(),
             chain: None,
             key_sets: BTreeMap::new(),
             policies: BTreeMap::new(),
-            later: Vec::new(),
+            deferred: Vec::new(),
             people: BTreeMap::new(),
-            kept: BTreeMap::new(),
+            named: BTreeMap::new(),
             time_ms: START_MS,
             salt: 0,
-            place: String::new(),
-            seen: BTreeSet::new(),
+            location: String::new(),
+            covered_codes: BTreeSet::new(),
             tables: Tables::default(),
         }
     }
@@ -57,11 +57,11 @@ impl World {
             match cells[..] {
                 ["time", "who", "does", "result"] => {}
                 [time, who, does, result] => self.row(time, who, does, result),
-                _ => panic!("{}: a row has four cells", self.place),
+                _ => panic!("{}: a row has four cells", self.location),
             }
             return;
         }
-        let (word, rest) = line.split_once(':').unwrap_or_else(|| panic!("{}: ?", self.place));
+        let (word, rest) = line.split_once(':').unwrap_or_else(|| panic!("{}: ?", self.location));
         if word == "policy" {
             let (name, text) = rest.split_once('=').expect("policy: NAME = …");
             self.policies.insert(name.trim().to_owned(), text.trim().to_owned());
@@ -93,7 +93,7 @@ impl World {
         *self.people.entry(name.to_owned()).or_insert_with(|| UserId::derive(chain, &access, 0))
     }
 
-    /// Users in ascending order.
+    /// Returns the ids of the named users in ascending order.
     pub fn users(&mut self, names: &[&str]) -> Vec<UserId> {
         let mut users: Vec<UserId> = names.iter().map(|name| self.user(name)).collect();
         users.sort_unstable();
@@ -104,7 +104,7 @@ impl World {
         if text == "nowhere" {
             return WalletId([0xdd; 16]);
         }
-        let (name, number) = purse(text);
+        let (name, number) = wallet_ref(text);
         let owner = self.user(name);
         WalletId::derive(self.chain_id(), owner, number)
     }
@@ -122,19 +122,20 @@ impl World {
         if name == "nothing" {
             return TransactionId(Hash([0xcc; 32]));
         }
-        let kept = self.kept.get(name).unwrap_or_else(|| panic!("{}: '{name}'?", self.place));
-        kept.signed.body.id()
+        let named = self.named.get(name).unwrap_or_else(|| panic!("{}: '{name}'?", self.location));
+        named.signed.body.id()
     }
 
-    /// Transaction and operation that made a thing: `p1` by the first operation of p1 that makes
-    /// such a thing, `p1.2` by its second operation; `nothing` was never made.
-    pub fn made_by(&self, text: &str, makes: fn(&Operation) -> bool) -> (TransactionId, u32) {
+    /// Returns the transaction id and operation index that created an object. `p1` is the first
+    /// operation of transaction `p1` that matches `makes`, `p1.2` is its second operation, and
+    /// `nothing` does not exist.
+    pub fn created_by(&self, text: &str, makes: fn(&Operation) -> bool) -> (TransactionId, u32) {
         let (name, number) = text.split_once('.').unwrap_or((text, ""));
         let id = self.transaction(name);
         if name == "nothing" {
             return (id, 0);
         }
-        let operations = &self.kept[name].signed.body.operations;
+        let operations = &self.named[name].signed.body.operations;
         let parties = usize::from(matches!(operations[0], Operation::Parties { .. }));
         let position = match number.parse::<usize>() {
             Ok(number) => number - 1 + parties,
@@ -144,9 +145,9 @@ impl World {
     }
 }
 
-impl World {
-    /// Signs what a row says. `who` is `alice`, `alice with KEYS`, `alice with 0 2`, `alice with
-    /// KEYS 0 2`, `alice + bob`, `alice + bob without bob`.
+impl ScenarioState {
+    /// Builds and signs a row's transaction. `who` is `alice`, `alice with KEYS`, `alice with 0 2`,
+    /// `alice with KEYS 0 2`, `alice + bob` or `alice + bob without bob`.
     fn sign(&mut self, who: &str, does: &str) -> SignedTransaction {
         let (who, without) = who.split_once(" without ").unwrap_or((who, ""));
         let (names, with) = who.split_once(" with ").unwrap_or((who, ""));
@@ -176,7 +177,7 @@ impl World {
                 ["for", "another", "ledger"] => body.chain = ChainId::default(),
                 ["in", "version", version] => body.version = version.parse().unwrap(),
                 ["altered", "afterwards"] => altered = true,
-                ref other => panic!("{}: '{other:?}' is not understood", self.place),
+                ref other => panic!("{}: '{other:?}' is not understood", self.location),
             }
         }
         let mut words: Vec<&str> = with.split_whitespace().collect();
@@ -190,7 +191,8 @@ impl World {
         signed
     }
 
-    /// Lets the parties sign, by ascending user; their keys are counted on from the author's.
+    /// Adds the parties' signatures in ascending user order. Their key indexes continue after the
+    /// author's.
     fn add_signatures(
         &mut self,
         signed: &mut SignedTransaction,
@@ -226,27 +228,28 @@ impl World {
             ["time", "passes"] => self.pass_time(),
             ["sends", "noise"] => self.send_raw(vec![1; 300]),
             ["sends", "too", "much"] => self.send_raw(vec![1; (2 << 20) + 1]),
-            ["sends", kept, "again"] => {
-                let signed = self.kept[kept].signed.clone();
+            ["sends", named, "again"] => {
+                let signed = self.named[named].signed.clone();
                 self.send_raw(codec::to_bytes(&signed))
             }
-            ["sends", kept, "with", "another", "signature", "again"] => {
-                let mut signed = self.kept[kept].signed.clone();
+            ["sends", named, "with", "another", "signature", "again"] => {
+                let mut signed = self.named[named].signed.clone();
                 signed.signatures[0].signature[3] ^= 1;
                 self.send_raw(codec::to_bytes(&signed))
             }
-            ["says:", ..] => self.hear(who, does.trim_start_matches("says:")),
+            ["says:", ..] => self.apply_notices(who, does.trim_start_matches("says:")),
             [first, "and", second, "have", "their", "turn"] => {
-                let verified = |kept: &str| self.kept[kept].verified.clone().expect("was checked");
+                let verified =
+                    |named: &str| self.named[named].verified.clone().expect("was checked");
                 let both = [verified(first), verified(second)];
                 let time_ms = self.time_ms;
                 let outcomes = self.chain().block(time_ms, &both);
                 let codes = outcomes.into_iter().map(|one| one.unwrap().result.code());
-                self.seen.extend(codes.clone().map(str::to_owned));
+                self.covered_codes.extend(codes.clone().map(str::to_owned));
                 codes.collect::<Vec<_>>().join("; ")
             }
-            [kept, "has", "its", "turn"] => {
-                let verified = self.kept[kept].verified.clone().expect("was checked");
+            [named, "has", "its", "turn"] => {
+                let verified = self.named[named].verified.clone().expect("was checked");
                 self.execute(verified)
             }
             ["hands", "in:", ..] => {
@@ -254,25 +257,25 @@ impl World {
                 let signed = self.sign(who, does.trim());
                 let admitted = self.chain().admit(&signed);
                 let result = admitted.as_ref().map_or_else(refused, |_| "checked".to_owned());
-                let kept = Prepared { signed, verified: admitted.ok() };
-                self.kept.insert(name.clone().expect("a name"), kept);
+                let named = NamedTransaction { signed, verified: admitted.ok() };
+                self.named.insert(name.clone().expect("a name"), named);
                 result
             }
             _ => {
                 let signed = self.sign(who, does);
                 if let Some(name) = &name {
-                    let kept = Prepared { signed: signed.clone(), verified: None };
-                    self.kept.insert(name.clone(), kept);
+                    let named = NamedTransaction { signed: signed.clone(), verified: None };
+                    self.named.insert(name.clone(), named);
                 }
                 self.send_raw(codec::to_bytes(&signed))
             }
         };
-        assert_eq!(found, expected, "{}: {who} {does}", self.place);
+        assert_eq!(found, expected, "{}: {who} {does}", self.location);
         let code = found.trim_start_matches("refused: ").split(' ').next().unwrap_or_default();
-        self.seen.insert(code.to_owned());
+        self.covered_codes.insert(code.to_owned());
     }
 
-    /// A block without transactions but the ledger's own.
+    /// Executes a block that contains only due timers.
     fn pass_time(&mut self) -> String {
         let time_ms = self.time_ms;
         self.chain().block(time_ms, &[]);
@@ -289,7 +292,7 @@ impl World {
         }
     }
 
-    fn execute(&mut self, verified: Verified) -> String {
+    fn execute(&mut self, verified: VerifiedTransaction) -> String {
         let time_ms = self.time_ms;
         let body = &verified.prepared().transaction().body;
         let parties = u32::from(!body.parties().is_empty());
@@ -299,13 +302,14 @@ impl World {
             Ok(entry) => match entry.failed_operation {
                 None => entry.result.code().to_owned(),
                 Some(_) if is_single => entry.result.code().to_owned(),
-                // Bankers count from 1, and don't count the parties.
+                // Scenario tables number operations from 1 and do not count the `Parties`
+                // operation.
                 Some(number) => format!("{} in {}", entry.result.code(), number + 1 - parties),
             },
         }
     }
 }
 
-fn refused(error: &kanjo_types::transaction::Refused) -> String {
+fn refused(error: &kanjo_types::transaction::RefusalError) -> String {
     format!("refused: {}", error.refusal.code())
 }

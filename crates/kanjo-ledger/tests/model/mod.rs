@@ -1,4 +1,5 @@
-//! The rules again, as plainly as they can be said: maps of balances, copied for every transaction.
+//! A naive reference model of the basic operations: maps of balances that are cloned for every
+//! transaction.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use kanjo_ledger::Ledger;
@@ -99,7 +100,8 @@ impl Model {
         }
     }
 
-    /// What admission must say, given who really signed (single keys only).
+    /// Returns the refusal expected at admission, given who really signed. Supports single keys
+    /// only.
     pub fn admission(&self, body: &TransactionBody, signed_by: &Access) -> Option<Refusal> {
         let shape = body.operations.iter().find_map(|operation| match operation {
             Operation::Issue { amount, .. }
@@ -181,12 +183,12 @@ impl Model {
             Operation::Issue { .. } | Operation::Redeem { .. } | Operation::Transfer { .. } => {
                 return state.move_money(author, operation);
             }
-            other => panic!("{other:?} is not among the plain operations"),
+            other => panic!("the model does not support {other:?}"),
         }
         Ok(())
     }
 
-    /// Balances, supplies, owners and keys are the ledger's.
+    /// Asserts that the ledger has the same balances, supplies, owners and keys as the model.
     pub fn compare(&self, ledger: &Ledger) {
         assert_eq!(ledger.users().len(), self.state.users.len());
         assert_eq!(ledger.wallets().len(), self.state.wallets.len());

@@ -1,4 +1,4 @@
-//! Nobody loses money but by what it signed, or by what the rules take.
+//! Checks that a wallet loses money only through what its owner signed or what the rules permit.
 
 use super::Run;
 use kanjo_types::record::WalletStateRecord;
@@ -8,7 +8,7 @@ use kanjo_types::transaction::LEDGER;
 use kanjo_types::{Operation, Record, SignedTransaction, TokenId, UserId, WalletId, codec};
 use std::collections::BTreeMap;
 
-/// Balance, reserved money and overdraft as one number; above 2¹²⁷ − 1 it stays there.
+/// Returns a wallet's net worth, saturating at 2¹²⁷ − 1.
 fn worth(state: &WalletStateRecord) -> i128 {
     let number = |amount: u128| i128::try_from(amount).unwrap_or(i128::MAX);
     let extra = state.extra();
@@ -16,8 +16,8 @@ fn worth(state: &WalletStateRecord) -> i128 {
     held.saturating_sub(number(extra.overdraft.0))
 }
 
-/// Acts, bundles and claims take from others than those who sign; their own rules are checked
-/// elsewhere.
+/// Returns `true` for actions, bundles and claims, which debit wallets of non-signers. Their rules
+/// are checked elsewhere.
 fn takes_from_others(operation: &Operation) -> bool {
     matches!(
         operation,
@@ -30,8 +30,8 @@ fn takes_from_others(operation: &Operation) -> bool {
     )
 }
 
-/// Whose money an entry may take by what was agreed to earlier: payers of pending payments that it
-/// posts, and the payer of a schedule that it runs.
+/// Returns the wallets that an entry may debit under an earlier authorization: the payers of
+/// pending payments that it posts and of a schedule that it runs.
 fn agreed_earlier(entry: &Entry) -> Vec<WalletId> {
     let payer = |record: &Record| match record {
         Record::Pending(one) if matches!(one.status, PendingStatus::Posted(_)) => Some(one.from),
@@ -45,10 +45,10 @@ fn agreed_earlier(entry: &Entry) -> Vec<WalletId> {
 }
 
 impl Run {
-    /// Looks through all entries; gives back how many were looked at.
+    /// Checks all entries and returns the number that the check applied to.
     pub fn check_losses(&self) -> usize {
         let mut known: BTreeMap<(WalletId, TokenId), i128> = BTreeMap::new();
-        let mut looked_at = 0;
+        let mut checked = 0;
         let mut look = |row: &kanjo_types::stored::Row| match &row.record {
             Record::WalletState(state) => {
                 let new = worth(state);
@@ -66,16 +66,16 @@ impl Run {
                 if body.operations.iter().any(takes_from_others) {
                     continue;
                 }
-                looked_at += 1;
+                checked += 1;
                 let signers: Vec<UserId> =
                     body.parties().iter().copied().chain([body.author]).collect();
                 let agreed = agreed_earlier(entry);
                 for loser in losers {
                     let own = signers.contains(&self.owner(loser)) && body.author != LEDGER;
-                    assert!(own || agreed.contains(&loser), "{loser} lost by {body:?}");
+                    assert!(own || agreed.contains(&loser), "{loser} lost money through {body:?}");
                 }
             }
         }
-        looked_at
+        checked
     }
 }

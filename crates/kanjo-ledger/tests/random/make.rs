@@ -1,9 +1,9 @@
-//! Operations made of plans and of what there is.
+//! Turns plans into operations that fit the current ledger state.
 
 use super::run::Run;
 use super::{Kind, Plan, SECOND_MS, USERS};
 use crate::common::rules::{claims, pendings, records};
-use kanjo_types::money::{Condition, Every, Grant, Leg, Role, WhenShort};
+use kanjo_types::money::{Condition, Grant, Leg, OnInsufficientFunds, Recurrence, Role};
 use kanjo_types::record::Table;
 use kanjo_types::standing::{BundleStatus, PendingStatus, ScheduleStatus};
 use kanjo_types::{
@@ -11,16 +11,16 @@ use kanjo_types::{
     WalletId,
 };
 
-/// One of several; `None` when there is none.
+/// Picks one item, or returns `None` if there are none.
 pub fn one_of<T: Clone>(items: &[T], pick: u8) -> Option<T> {
     items.get(usize::from(pick) % items.len().max(1)).cloned()
 }
 
-type Made = Option<(Operation, Vec<UserId>)>;
+type OperationWithSigners = Option<(Operation, Vec<UserId>)>;
 
 impl Run {
-    /// The operation, and whose signatures it takes.
-    pub fn operation(&self, plan: &Plan, time_ms: u64) -> Made {
+    /// Returns the operation for a plan and the users that must sign it.
+    pub fn operation(&self, plan: &Plan, time_ms: u64) -> OperationWithSigners {
         let Plan { kind, token, from, to, pick, amount, .. } = *plan;
         let (token, amount) = (TokenId(u32::from(token)), Amount(amount));
         let issuer = self.user(0);
@@ -73,18 +73,18 @@ impl Run {
             }
             Kind::Settle => return self.settle(plan),
             Kind::Interest => return self.interest(plan, token),
-            _ => return self.act_operation(plan, token, time_ms),
+            _ => return self.action_operation(plan, token, time_ms),
         })
     }
 
-    fn pay(&self, plan: &Plan, token: TokenId) -> Made {
+    fn pay(&self, plan: &Plan, token: TokenId) -> OperationWithSigners {
         let Plan { from, to, pick, flag, .. } = *plan;
         let amount = Amount(plan.amount);
         let payer = self.wallet(from, pick);
         let receiver = self.wallet(to, pick.wrapping_mul(7));
         let reference = String::new();
         if flag {
-            // All that somebody holds who was paid just now: it can't be taken back then.
+            // Spend all that a recent payee holds, so that a reversal finds the money gone.
             let from = self.last_touched(token, pick)?;
             let amount = self.held(from, token)?;
             let pay = Operation::Transfer { token, from, to: receiver, amount, reference };
@@ -94,7 +94,7 @@ impl Run {
         Some((pay, vec![self.user(from)]))
     }
 
-    fn reserve(&self, plan: &Plan, token: TokenId, time_ms: u64) -> Made {
+    fn reserve(&self, plan: &Plan, token: TokenId, time_ms: u64) -> OperationWithSigners {
         let Plan { from, to, pick, flag, .. } = *plan;
         let amount = Amount(plan.amount);
         let payer = self.wallet(from, pick);
@@ -112,17 +112,18 @@ impl Run {
         Some((reserve, vec![self.user(from)]))
     }
 
-    fn new_schedule(&self, plan: &Plan, token: TokenId, time_ms: u64) -> Made {
+    fn new_schedule(&self, plan: &Plan, token: TokenId, time_ms: u64) -> OperationWithSigners {
         let Plan { from, to, pick, flag, .. } = *plan;
         let amount = Amount(plan.amount);
         let payer = self.wallet(from, pick);
         let receiver = self.wallet(to, pick.wrapping_mul(7));
         let every = match pick % 4 {
             0 => None,
-            1 => Some(Every::Months(1)),
-            _ => Some(Every::Milliseconds(60 * SECOND_MS)),
+            1 => Some(Recurrence::Months(1)),
+            _ => Some(Recurrence::Milliseconds(60 * SECOND_MS)),
         };
-        // Most of those that may wait are in the plain token: the others are not netted.
+        // Put most queueable payments in the token without rules, because the others cannot be
+        // netted.
         let token = if every.is_none() && !pick.is_multiple_of(16) { TokenId(1) } else { token };
         let schedule = Operation::Schedule {
             token,
@@ -133,18 +134,18 @@ impl Run {
             every,
             times: every.filter(|_| flag).map(|_| u32::from(pick % 3) + 1),
             when_short: match pick % 3 {
-                _ if every.is_none() => WhenShort::Wait { priority: pick % 3 },
-                0 => WhenShort::Skip,
-                1 => WhenShort::Stop,
-                _ => WhenShort::Retry { after_ms: 60 * SECOND_MS, times: 2 },
+                _ if every.is_none() => OnInsufficientFunds::Wait { priority: pick % 3 },
+                0 => OnInsufficientFunds::Skip,
+                1 => OnInsufficientFunds::Stop,
+                _ => OnInsufficientFunds::Retry { after_ms: 60 * SECOND_MS, times: 2 },
             },
             reference: String::new(),
         };
         Some((schedule, vec![self.user(from)]))
     }
 
-    /// Some that wait, and perhaps one that does not.
-    fn net(&self, plan: &Plan, token: TokenId) -> Made {
+    /// Nets the waiting payments, sometimes along with others that are not waiting.
+    fn net(&self, plan: &Plan, token: TokenId) -> OperationWithSigners {
         let token = if plan.pick > 15 { TokenId(1) } else { token };
         let schedules = records(&self.chain.ledger, Table::Schedules);
         let mut schedules: Vec<ScheduleId> = schedules
@@ -159,7 +160,7 @@ impl Run {
         Some((Operation::NetPayments { token, schedules }, vec![self.user(plan.from)]))
     }
 
-    fn limit(&self, plan: &Plan, token: TokenId) -> Made {
+    fn limit(&self, plan: &Plan, token: TokenId) -> OperationWithSigners {
         let Plan { from, to, pick, flag, .. } = *plan;
         let (payer, receiver) = (self.wallet(from, pick), self.wallet(to, pick.wrapping_mul(7)));
         let (to, most) = (flag.then_some(receiver), (pick % 4 > 0).then_some(Amount(plan.amount)));
@@ -167,7 +168,7 @@ impl Run {
         Some((limit, vec![self.user(from)]))
     }
 
-    fn cancel(&self, plan: &Plan) -> Made {
+    fn cancel(&self, plan: &Plan) -> OperationWithSigners {
         let Plan { pick, flag, .. } = *plan;
         let schedules = records(&self.chain.ledger, Table::Schedules);
         let found: Vec<(ScheduleId, WalletId)> = schedules
@@ -182,7 +183,7 @@ impl Run {
         Some((Operation::CancelSchedule { schedule }, vec![self.owner(from)]))
     }
 
-    fn erase(&self, plan: &Plan) -> Made {
+    fn erase(&self, plan: &Plan) -> OperationWithSigners {
         let known: Vec<(UserId, String)> = records(&self.chain.ledger, Table::Attributes)
             .filter_map(|record| match record {
                 Record::Attribute(one) => Some((one.user, one.name.clone())),
@@ -193,7 +194,7 @@ impl Run {
         Some((Operation::EraseAttribute { user, name }, vec![user]))
     }
 
-    fn settle(&self, plan: &Plan) -> Made {
+    fn settle(&self, plan: &Plan) -> OperationWithSigners {
         let Plan { from, pick, flag, .. } = *plan;
         let all = claims(&self.chain.ledger);
         let open: Vec<ClaimId> =
@@ -201,7 +202,7 @@ impl Run {
         Some((Operation::SettleClaim { claim: one_of(&open, pick)? }, vec![self.user(from)]))
     }
 
-    fn interest(&self, plan: &Plan, token: TokenId) -> Made {
+    fn interest(&self, plan: &Plan, token: TokenId) -> OperationWithSigners {
         let to = (0..USERS).map(|user| self.wallet(user, 0)).collect();
         let interest = Operation::PayInterest {
             token,
@@ -222,7 +223,7 @@ impl Run {
 
     fn held(&self, wallet: WalletId, token: TokenId) -> Option<Amount> {
         let state = self.chain.ledger.states().get(&(wallet, token))?;
-        // About what is left for the payment when the fee is paid, too.
+        // Leave roughly enough for the fee.
         let left = state.balance.0 - state.balance.0 / 20;
         Some(Amount(left.saturating_sub(u128::from(token.0 == 2))))
     }
@@ -247,7 +248,7 @@ impl Run {
         }
     }
 
-    fn settle_pending(&self, plan: &Plan, amount: Amount) -> Made {
+    fn settle_pending(&self, plan: &Plan, amount: Amount) -> OperationWithSigners {
         let heads: Vec<(PendingId, UserId)> = pendings(&self.chain.ledger)
             .filter(|one| one.chain == one.id || plan.pick > 250)
             .filter(|one| one.status == PendingStatus::Open || plan.pick < 20)
@@ -262,7 +263,7 @@ impl Run {
         Some((operation, vec![agent]))
     }
 
-    fn bundle(&self, plan: &Plan, token: TokenId, time_ms: u64) -> Made {
+    fn bundle(&self, plan: &Plan, token: TokenId, time_ms: u64) -> OperationWithSigners {
         let Plan { kind, from, to, pick, amount, flag, .. } = *plan;
         if kind == Kind::Propose {
             let back = TokenId(u32::from(pick % super::TOKENS) + 1);

@@ -1,8 +1,8 @@
-//! Random histories with every operation of the ledger.
+//! Generator of random histories that cover the ledger's money and administrative operations.
 //!
-//! A plan says roughly what is to be done; what that is in detail is decided when its turn comes,
-//! by what there is then ([`make`]): which pending payments are open, who holds a role, which
-//! transactions could be reversed.
+//! A plan describes an operation only roughly. The details are filled in at execution time
+//! ([`make`]) from the current state: which pending payments are open, who holds a role, and which
+//! transactions can be reversed.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod acts;
@@ -15,11 +15,11 @@ pub use run::{Run, run};
 use proptest::prelude::*;
 
 pub const USERS: u8 = 6;
-/// The plain token and four with rules.
+/// The number of tokens: one without rules and four with.
 pub const TOKENS: u8 = 5;
 pub const SECOND_MS: u64 = 1_000;
 
-/// One kind of operation.
+/// The kind of operation that a plan produces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Pay,
@@ -56,7 +56,7 @@ pub enum Kind {
     Limit,
 }
 
-/// An operation to be made of what there is at its turn: the numbers choose.
+/// The plan of an operation. Its numbers select among the objects that exist at execution time.
 #[derive(Debug, Clone)]
 pub struct Plan {
     pub kind: Kind,
@@ -68,24 +68,24 @@ pub struct Plan {
     pub flag: bool,
 }
 
-/// A transaction.
+/// The plan of a transaction.
 #[derive(Debug, Clone)]
-pub struct Sent {
+pub struct TransactionPlan {
     pub plans: Vec<Plan>,
-    /// Everybody whose signature an operation takes signs; otherwise the first alone.
-    pub together: bool,
-    /// Somebody else signs instead.
+    /// Whether all required signers sign, or only the first.
+    pub all_sign: bool,
+    /// A user who signs instead of the required signers.
     pub stranger: Option<u8>,
 }
 
 #[derive(Debug, Clone)]
 pub struct History {
-    pub blocks: Vec<(u64, Vec<Sent>)>,
-    /// For each partition the block after which it is copied, for the restart.
-    pub copied: Vec<u8>,
+    pub blocks: Vec<(u64, Vec<TransactionPlan>)>,
+    /// For each partition, the block after which it is checkpointed for the restart.
+    pub checkpoint_schedule: Vec<u8>,
     /// The block after which the ledger is restarted.
-    pub cut: u8,
-    /// The token of most operations.
+    pub restart_after: u8,
+    /// The token that most operations use.
     pub focus: u8,
 }
 
@@ -134,17 +134,14 @@ fn plans() -> impl Strategy<Value = Plan> {
     )
 }
 
-fn sents() -> impl Strategy<Value = Sent> {
+fn transaction_plans() -> impl Strategy<Value = TransactionPlan> {
     let plans = prop_oneof![
         8 => prop::collection::vec(plans(), 1..2),
         2 => prop::collection::vec(plans(), 2..6),
     ];
     let stranger = prop::option::weighted(0.05, 0..USERS);
-    (plans, prop::bool::weighted(0.8), stranger).prop_map(|(plans, together, stranger)| Sent {
-        plans,
-        together,
-        stranger,
-    })
+    (plans, prop::bool::weighted(0.8), stranger)
+        .prop_map(|(plans, all_sign, stranger)| TransactionPlan { plans, all_sign, stranger })
 }
 
 pub fn histories() -> impl Strategy<Value = History> {
@@ -153,12 +150,15 @@ pub fn histories() -> impl Strategy<Value = History> {
         6 => 5 * SECOND_MS..40 * SECOND_MS,
         1 => 500 * SECOND_MS..200_000 * SECOND_MS,
     ];
-    let blocks = prop::collection::vec((gap, prop::collection::vec(sents(), 0..9)), 1..48);
-    let copied = prop::collection::vec(0..50u8, 64);
-    (blocks, copied, any::<u8>(), 1..=TOKENS).prop_map(|(blocks, copied, cut, focus)| History {
-        blocks,
-        copied,
-        cut,
-        focus,
-    })
+    let blocks =
+        prop::collection::vec((gap, prop::collection::vec(transaction_plans(), 0..9)), 1..48);
+    let checkpoint_schedule = prop::collection::vec(0..50u8, 64);
+    (blocks, checkpoint_schedule, any::<u8>(), 1..=TOKENS).prop_map(
+        |(blocks, checkpoint_schedule, restart_after, focus)| History {
+            blocks,
+            checkpoint_schedule,
+            restart_after,
+            focus,
+        },
+    )
 }

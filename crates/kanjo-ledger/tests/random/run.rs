@@ -1,13 +1,13 @@
-//! Plays a history on a chain, and remembers what is needed to play it again in other ways.
+//! Runs a history on a chain and records what is needed to replay it in other ways.
 
-use super::{History, Kind, Plan, Sent, TOKENS, USERS};
-use crate::common::copies::Copies;
+use super::{History, Kind, Plan, TOKENS, TransactionPlan, USERS};
+use crate::common::copies::Checkpoints;
 use crate::common::{self, Chain, KeySet, START_MS};
-use kanjo_ledger::{BlockContext, Verified};
-use kanjo_types::money::{Act, Grant, Order, Reason, Role};
-use kanjo_types::policy::{ClassLimits, Fee, MovedOn, Policy, ReversalRule};
+use kanjo_ledger::{BlockContext, VerifiedTransaction};
+use kanjo_types::money::{ActionRequest, AdminAction, Grant, Reason, Role};
+use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::stored::Entry;
-use kanjo_types::transaction::Refused;
+use kanjo_types::transaction::RefusalError;
 use kanjo_types::{
     Amount, Genesis, KeySignature, Operation, SignedTransaction, TokenId, UserId, WalletId,
 };
@@ -15,27 +15,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const KEY_SETS: u8 = 3;
 
-/// One block as it was fed, with what came of it, the ledger's own work first.
-pub struct Fed {
+/// One executed block: its inputs and their results, and its timer transactions.
+pub struct ExecutedBlock {
     pub context: BlockContext,
-    pub items: Vec<(Verified, Result<Entry, Refused>)>,
+    pub items: Vec<(VerifiedTransaction, Result<Entry, RefusalError>)>,
     pub due: Vec<Entry>,
     pub next_due_ms: Option<u64>,
 }
 
 pub struct Run {
     pub chain: Chain,
-    pub fed: Vec<Fed>,
-    /// By partition: height and bytes.
-    pub copies: Copies,
-    /// How often each kind of operation was in a transaction that passed.
+    pub executed: Vec<ExecutedBlock>,
+    /// The partition checkpoints taken so far.
+    pub checkpoints: Checkpoints,
+    /// For each kind of operation, how often it occurred in a successful transaction.
     pub done: BTreeMap<Kind, u32>,
     pub users: Vec<UserId>,
     pub key_sets: Vec<Vec<KeySet>>,
     salt: u64,
 }
 
-/// The policy at creation of each token but the first, which is plain.
+/// Returns the charter of a token. Token 1 has no rules.
 pub fn charter(run_wallet: impl Fn(u8) -> WalletId, token: u8) -> Policy {
     let limit = |amount: u128| Some(Amount(amount));
     let reversal = |window_ms, moved_on| Some(ReversalRule { window_ms, moved_on });
@@ -47,7 +47,7 @@ pub fn charter(run_wallet: impl Fn(u8) -> WalletId, token: u8) -> Policy {
         2 => Policy {
             supply_cap: limit(5_000),
             freezable: true,
-            reversal: reversal(600_000, MovedOn::Claim),
+            reversal: reversal(600_000, ClawbackPolicy::Claim),
             fee: fee(1, 100, 0),
             allow_list: true,
             credit: true,
@@ -62,10 +62,14 @@ pub fn charter(run_wallet: impl Fn(u8) -> WalletId, token: u8) -> Policy {
             ],
             notice_ms: 5_000,
         },
-        3 => Policy { reversal: reversal(60_000, MovedOn::Refuse), credit: true, ..plain() },
-        4 => Policy { reversal: reversal(600_000, MovedOn::Follow), freezable: true, ..plain() },
+        3 => Policy { reversal: reversal(60_000, ClawbackPolicy::Refuse), credit: true, ..plain() },
+        4 => Policy {
+            reversal: reversal(600_000, ClawbackPolicy::Follow),
+            freezable: true,
+            ..plain()
+        },
         _ => Policy {
-            reversal: reversal(600_000, MovedOn::Claim),
+            reversal: reversal(600_000, ClawbackPolicy::Claim),
             fee: fee(0, 500, 1),
             credit: true,
             ..plain()
@@ -87,17 +91,17 @@ fn genesis() -> Genesis {
     genesis.rules.operators = vec!["0".to_owned()];
     for user in 0..USERS {
         let name = user.to_string();
-        genesis.users.push(common::first_user(&name, &key_set(user, 0)));
+        genesis.users.push(common::genesis_user(&name, &key_set(user, 0)));
         let held: &[(&str, u128)] = if user == 5 { &[] } else { &[("JPY", 100)] };
-        genesis.wallets.push(common::first_wallet(&name, 0, held));
+        genesis.wallets.push(common::genesis_wallet(&name, 0, held));
     }
-    genesis.tokens.push(common::first_token("JPY", "0"));
+    genesis.tokens.push(common::genesis_token("JPY", "0"));
     genesis
 }
 
-fn ordered(act: Act) -> Operation {
+fn ordered(act: AdminAction) -> Operation {
     let reason = Reason { code: "START".to_owned(), reference: String::new() };
-    let order = Box::new(Order { act, reason, expires_ms: START_MS });
+    let order = Box::new(ActionRequest { act, reason, expires_ms: START_MS });
     Operation::Act { order, evidence: Vec::new() }
 }
 
@@ -110,8 +114,8 @@ impl Run {
             .collect();
         let id = |sets: &Vec<KeySet>| UserId::derive(chain.chain(), &sets[0].access, 0);
         let users = key_sets.iter().map(id).collect();
-        let (fed, copies, done) = (Vec::new(), Copies::none(), BTreeMap::new());
-        let mut run = Self { chain, fed, copies, done, users, key_sets, salt: 0 };
+        let (executed, checkpoints, done) = (Vec::new(), Checkpoints::none(), BTreeMap::new());
+        let mut run = Self { chain, executed, checkpoints, done, users, key_sets, salt: 0 };
         run.make_tokens();
         run
     }
@@ -120,17 +124,18 @@ impl Run {
         self.users[usize::from(number)]
     }
 
-    /// Wallet `pick` of a user: nearly always the first.
+    /// Returns one of a user's wallets, almost always the first.
     pub fn wallet(&self, user: u8, pick: u8) -> WalletId {
         let number = u64::from(pick >= 250);
         WalletId::derive(self.chain.chain(), self.user(user), number)
     }
 
     pub fn time_ms(&self) -> u64 {
-        self.fed.last().map_or(START_MS, |fed| fed.context.time_ms)
+        self.executed.last().map_or(START_MS, |executed| executed.context.time_ms)
     }
 
-    /// Tokens with rules, approved and funded wallets, some credit: the first block.
+    /// Executes the first block, which creates the tokens with rules, approves and funds wallets,
+    /// and grants some credit.
     fn make_tokens(&mut self) {
         let mut operations = Vec::new();
         for token in 2..=TOKENS {
@@ -143,7 +148,7 @@ impl Run {
                 grants: Vec::new(),
             });
             for user in 0..USERS {
-                let act = Act::SetTerms {
+                let act = AdminAction::SetTerms {
                     token: TokenId(u32::from(token)),
                     wallet: self.wallet(user, 0),
                     approved: token == 2,
@@ -170,23 +175,23 @@ impl Run {
             let mut holders = vec![self.user(0), self.user(other)];
             holders.sort_unstable();
             let grant = Grant { role, holders, threshold: 2 };
-            operations.push(ordered(Act::SetRole { token: TokenId(token), grant }));
+            operations.push(ordered(AdminAction::SetRole { token: TokenId(token), grant }));
         }
         let first = self.signed(&[self.user(0)], operations, START_MS);
         let first = self.chain.admit(&first).expect("well formed");
         self.block(START_MS, vec![first]);
-        let done = &self.fed[0].items[0].1;
+        let done = &self.executed[0].items[0].1;
         assert!(done.as_ref().is_ok_and(|entry| entry.result.is_ok()), "{done:?}");
     }
 
-    /// Keys that a user has at present.
+    /// Returns the user's current keys.
     fn keys_of(&self, user: UserId) -> &KeySet {
         let access = &self.chain.ledger.users().get(&user).expect("a user").access;
         let mut sets = self.key_sets.iter().flatten();
         sets.find(|set| set.access == *access).expect("known keys")
     }
 
-    /// Signed by all, the author first.
+    /// Builds a transaction signed by all `signers`, the first of whom is the author.
     fn signed(
         &mut self,
         signers: &[UserId],
@@ -211,8 +216,8 @@ impl Run {
         signed
     }
 
-    fn block(&mut self, time_ms: u64, transactions: Vec<Verified>) {
-        let transactions: Vec<Verified> =
+    fn block(&mut self, time_ms: u64, transactions: Vec<VerifiedTransaction>) {
+        let transactions: Vec<VerifiedTransaction> =
             transactions.into_iter().map(|one| self.chain.with_headers(one)).collect();
         let outcomes = self.chain.block(time_ms, &transactions);
         let block = self.chain.blocks.last().unwrap();
@@ -220,35 +225,40 @@ impl Run {
         let context = BlockContext { height: self.chain.height(), time_ms };
         let items = transactions.into_iter().zip(outcomes).collect();
         let next_due_ms = self.chain.ledger.next_due_ms();
-        self.fed.push(Fed { context, items, due, next_due_ms });
+        self.executed.push(ExecutedBlock { context, items, due, next_due_ms });
     }
 
-    /// Makes, signs and admits what a transaction of the history plans.
-    fn admit(&mut self, sent: &Sent, focus: u8, time_ms: u64) -> Option<Verified> {
+    /// Builds, signs and admits a planned transaction.
+    fn admit(
+        &mut self,
+        planned: &TransactionPlan,
+        focus: u8,
+        time_ms: u64,
+    ) -> Option<VerifiedTransaction> {
         let mut operations = Vec::new();
         let mut signers: Vec<UserId> = Vec::new();
-        for plan in &sent.plans {
+        for plan in &planned.plans {
             let token = if plan.amount % 5 < 3 { focus } else { plan.token };
             let (operation, needed) = self.operation(&Plan { token, ..plan.clone() }, time_ms)?;
             operations.push(operation);
             signers.extend(needed);
         }
-        if !sent.together {
+        if !planned.all_sign {
             signers.truncate(1);
         }
-        if let Some(stranger) = sent.stranger {
+        if let Some(stranger) = planned.stranger {
             signers = vec![self.user(stranger)];
         }
         let signed = self.signed(&signers, operations, time_ms);
-        // Amounts of zero and a few other shapes are refused here.
+        // Validation refuses zero amounts and a few other invalid operations here.
         self.chain.admit(&signed).ok()
     }
 
-    fn count(&mut self, sents: &[&Sent]) {
-        let fed = self.fed.last().unwrap();
-        for (sent, (_, outcome)) in sents.iter().zip(&fed.items) {
+    fn count(&mut self, planned_transactions: &[&TransactionPlan]) {
+        let executed = self.executed.last().unwrap();
+        for (planned, (_, outcome)) in planned_transactions.iter().zip(&executed.items) {
             if outcome.as_ref().is_ok_and(|entry| entry.result.is_ok()) {
-                for plan in &sent.plans {
+                for plan in &planned.plans {
                     *self.done.entry(plan.kind).or_default() += 1;
                 }
             }
@@ -256,22 +266,22 @@ impl Run {
     }
 }
 
-/// Plays a history. [`Chain`] checks after every block what must hold.
+/// Runs a history. [`Chain`] checks the invariants after every block.
 pub fn run(history: &History) -> Run {
     let mut run = Run::new();
-    for (number, (gap, sents)) in history.blocks.iter().enumerate() {
+    for (number, (gap, planned_transactions)) in history.blocks.iter().enumerate() {
         let time_ms = run.time_ms() + gap;
         let mut admitted = Vec::new();
-        let mut taken = Vec::new();
-        for sent in sents {
-            if let Some(verified) = run.admit(sent, history.focus, time_ms) {
+        let mut admitted_plans = Vec::new();
+        for planned in planned_transactions {
+            if let Some(verified) = run.admit(planned, history.focus, time_ms) {
                 admitted.push(verified);
-                taken.push(sent);
+                admitted_plans.push(planned);
             }
         }
         run.block(time_ms, admitted);
-        run.count(&taken);
-        run.copies.make(&run.chain, &history.copied, number);
+        run.count(&admitted_plans);
+        run.checkpoints.take(&run.chain, &history.checkpoint_schedule, number);
     }
     run.chain.compare();
     run

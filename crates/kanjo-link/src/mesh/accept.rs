@@ -1,11 +1,12 @@
-//! The answering side: takes connections of members, and gives what they bring to the handler.
+//! Inbound connections: accepts and authenticates members, and dispatches their requests and
+//! messages to the handler.
 
-use super::dial::advance;
-use super::link::{Queue, Wires, tune};
-use super::{Class, PeerState, Shared};
+use super::dial::drive_handshake;
+use super::link::{ConnectionIo, Queue, configure_socket};
+use super::{PeerState, Shared, TrafficClass};
 use crate::bus::Topic;
-use crate::keys::PublicLinkKey;
-use crate::session::{Handshake, LinkError, Session};
+use crate::keys::TransportPublicKey;
+use crate::session::{ConnectionError, Handshake, Session};
 use crate::wire::Item;
 use bytes::Bytes;
 use std::collections::HashMap;
@@ -17,21 +18,21 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
-/// Pause after the kernel couldn't give a connection, out of file handles for instance.
-const PAUSE: Duration = Duration::from_millis(100);
-/// One of so many refused strangers is logged.
+/// Delay after a failed `accept`, for example when file descriptors are exhausted.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Only one in this many rejections of unknown keys is logged.
 const LOG_EVERY: u64 = 1_000;
 
-/// The accepted connections: one for each member and class.
+/// The inbound connections: at most one per member and traffic class.
 #[derive(Default)]
-pub(super) struct Accepted {
-    by_place: HashMap<(PublicLinkKey, Class), AbortHandle>,
+pub(super) struct InboundConnections {
+    by_key_and_class: HashMap<(TransportPublicKey, TrafficClass), AbortHandle>,
 }
 
-impl Accepted {
-    /// Ends the connections of those that `keep` doesn't name.
-    pub(super) fn retain(&mut self, keep: impl Fn(&PublicLinkKey) -> bool) {
-        self.by_place.retain(|(key, _), handle| {
+impl InboundConnections {
+    /// Closes the connections whose key `keep` rejects.
+    pub(super) fn retain(&mut self, keep: impl Fn(&TransportPublicKey) -> bool) {
+        self.by_key_and_class.retain(|(key, _), handle| {
             let kept = keep(key);
             if !kept {
                 handle.abort();
@@ -41,28 +42,29 @@ impl Accepted {
     }
 }
 
-/// Takes connections until the task is aborted; all of them end with it.
+/// Accepts connections until the task is aborted, which also closes all of them.
 pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener) {
-    let room = Arc::new(Semaphore::new(shared.limits.handshakes_max));
+    let handshake_permits = Arc::new(Semaphore::new(shared.limits.handshakes_max));
     let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
         match listener.accept().await {
-            Ok((stream, _)) => match Arc::clone(&room).try_acquire_owned() {
+            Ok((stream, _)) => match Arc::clone(&handshake_permits).try_acquire_owned() {
                 Ok(permit) => {
-                    // The task needs its own handle to be found by the next one of its kind.
+                    // The task registers its own abort handle so that a newer connection can
+                    // replace it.
                     let (sender, receiver) = tokio::sync::oneshot::channel();
                     let task = serve(Arc::clone(&shared), stream, permit, receiver);
-                    // It waits for this handle, so it is there.
+                    // Cannot fail: the task is waiting for the handle.
                     let _ = sender.send(connections.spawn(task));
                 }
                 Err(_) => {
-                    shared.counters.turned_away.one();
+                    shared.counters.shed_connections.increment();
                 }
             },
             Err(error) => {
-                tracing::warn!(%error, "no connection could be accepted");
-                tokio::time::sleep(PAUSE).await;
+                tracing::warn!(%error, "failed to accept a connection");
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
@@ -72,69 +74,70 @@ async fn serve(
     shared: Arc<Shared>,
     stream: TcpStream,
     permit: OwnedSemaphorePermit,
-    own: tokio::sync::oneshot::Receiver<AbortHandle>,
+    abort_handle: tokio::sync::oneshot::Receiver<AbortHandle>,
 ) {
-    tune(&stream, &shared.limits);
-    let Ok(own) = own.await else { return };
-    let shaken = timeout(shared.limits.handshake, shake(&shared, stream)).await;
+    configure_socket(&stream, &shared.limits);
+    let Ok(abort_handle) = abort_handle.await else { return };
+    let outcome = timeout(shared.limits.handshake_timeout, accept_handshake(&shared, stream)).await;
     drop(permit);
-    let shaken = shaken.unwrap_or(Err(LinkError::Slow));
-    match shaken {
+    let outcome = outcome.unwrap_or(Err(ConnectionError::Timeout));
+    match outcome {
         Ok((stream, session, key, class)) => {
-            let Some(peer) = register(&shared, key, class, own) else { return };
+            let Some(peer) = register(&shared, key, class, abort_handle) else { return };
             let error = run(&shared, &peer, class, stream, session).await;
-            if error.is_breach() {
-                shared.counters.broken.one();
-                tracing::warn!(member = peer.peer.number, %error, "link from a member broken");
+            if error.is_protocol_violation() {
+                shared.counters.protocol_violations.increment();
+                tracing::warn!(member = peer.peer.number, %error, "closed a connection after a protocol violation");
             }
         }
-        Err(LinkError::UnknownKey(key)) => {
-            let before = shared.counters.unknown_keys.one();
+        Err(ConnectionError::UnknownKey(key)) => {
+            let before = shared.counters.unknown_keys.increment();
             if before.is_multiple_of(LOG_EVERY) {
                 let key = hex::encode(key);
-                tracing::warn!(key, before, "a stranger was turned away");
+                tracing::warn!(key, before, "rejected a connection with an unknown key");
             }
         }
-        Err(LinkError::Slow) => {
-            shared.counters.slow_handshakes.one();
+        Err(ConnectionError::Timeout) => {
+            shared.counters.slow_handshakes.increment();
         }
         Err(_) => {
-            shared.counters.failed_handshakes.one();
+            shared.counters.failed_handshakes.increment();
         }
     }
 }
 
-async fn shake(
+async fn accept_handshake(
     shared: &Shared,
     mut stream: TcpStream,
-) -> Result<(TcpStream, Session, PublicLinkKey, Class), LinkError> {
+) -> Result<(TcpStream, Session, TransportPublicKey, TrafficClass), ConnectionError> {
     let known = shared.peers.read().by_key.keys().copied().collect();
-    let mut handshake = Handshake::answer(&shared.identity, known)?;
-    let end = advance(&mut stream, &mut handshake).await?;
-    let &[class] = end.greeting.as_slice() else { return Err(LinkError::Record) };
-    let class = Class::from_number(class).ok_or(LinkError::Record)?;
+    let mut handshake = Handshake::accept(&shared.identity, known)?;
+    let end = drive_handshake(&mut stream, &mut handshake).await?;
+    let &[class] = end.greeting.as_slice() else { return Err(ConnectionError::Record) };
+    let class = TrafficClass::from_number(class).ok_or(ConnectionError::Record)?;
     Ok((stream, end.session, end.peer, class))
 }
 
-/// Finds the member and takes the place of an older connection of it.
+/// Looks up the member and registers the connection, replacing its previous one of this class.
 fn register(
     shared: &Shared,
-    key: PublicLinkKey,
-    class: Class,
-    own: AbortHandle,
+    key: TransportPublicKey,
+    class: TrafficClass,
+    abort_handle: AbortHandle,
 ) -> Option<Arc<PeerState>> {
-    // Held over both steps, so that a member that is removed meanwhile doesn't slip in.
+    // Hold the lock across lookup and insert, so that a concurrently removed member is not
+    // registered.
     let peers = shared.peers.read();
     let peer = peers.by_key.get(&key).and_then(|number| peers.by_number.get(number)).cloned()?;
-    let older = shared.accepted.lock().by_place.insert((key, class), own);
+    let older = shared.accepted.lock().by_key_and_class.insert((key, class), abort_handle);
     if let Some(older) = older {
         if !older.is_finished() {
-            shared.counters.replaced.one();
+            shared.counters.replaced.increment();
         }
         older.abort();
     }
-    shared.counters.accepted.one();
-    // It is there, so it can be dialled.
+    shared.counters.accepted.increment();
+    // The member is online, so retry the outbound connections now.
     for lane in &peer.lanes {
         lane.wake.notify_one();
     }
@@ -144,18 +147,21 @@ fn register(
 async fn run(
     shared: &Arc<Shared>,
     peer: &Arc<PeerState>,
-    class: Class,
+    class: TrafficClass,
     stream: TcpStream,
     session: Session,
-) -> LinkError {
+) -> ConnectionError {
     let (queue, receiver) = Queue::new(&shared.limits);
     queue.push_wait(Item::Welcome).await;
     let (from, to) = stream.into_split();
-    let wires =
-        Wires::new(&shared.counters, (&peer.bytes_in, &peer.bytes_out), shared.limits.silence * 2);
-    let Session { sealer, mut opener } = session;
+    let wires = ConnectionIo::new(
+        &shared.counters,
+        (&peer.bytes_in, &peer.bytes_out),
+        shared.limits.idle_timeout * 2,
+    );
+    let Session { encryptor: sealer, decryptor: mut opener } = session;
     opener.set_message_max(class.message_max());
-    let mut desk = Desk {
+    let mut dispatcher = Dispatcher {
         shared: Arc::clone(shared),
         from: peer.peer.number,
         class,
@@ -164,60 +170,60 @@ async fn run(
         bytes: Arc::default(),
     };
     let ended = tokio::select! {
-        ended = wires.read(from, opener, |item| desk.deal(item)) => ended,
+        ended = wires.read(from, opener, |item| dispatcher.dispatch(item)) => ended,
         ended = wires.write(to, sealer, &queue, receiver) => ended,
     };
-    ended.err().unwrap_or(LinkError::Closed)
+    ended.err().unwrap_or(ConnectionError::Closed)
 }
 
-/// Gives what one connection brings to the handler. Calls under way end with it.
-struct Desk {
+/// Dispatches one connection's items to the handler. Dropping it cancels the in-flight calls.
+struct Dispatcher {
     shared: Arc<Shared>,
     from: u16,
-    class: Class,
+    class: TrafficClass,
     queue: Queue,
     calls: JoinSet<()>,
-    /// Bytes of calls under way.
+    /// Total request bytes of the in-flight calls.
     bytes: Arc<AtomicUsize>,
 }
 
-/// Counts the bytes of a call as long as it is under way.
-struct Held(Arc<AtomicUsize>, usize);
+/// Counts a request's bytes against the limit until dropped.
+struct Permit(Arc<AtomicUsize>, usize);
 
-impl Drop for Held {
+impl Drop for Permit {
     fn drop(&mut self) {
         self.0.fetch_sub(self.1, Ordering::AcqRel);
     }
 }
 
-impl Desk {
-    fn deal(&mut self, item: Item) -> Result<(), LinkError> {
+impl Dispatcher {
+    fn dispatch(&mut self, item: Item) -> Result<(), ConnectionError> {
         match item {
             Item::Request { id, topic, ttl_ms, body } => {
                 let ttl = Duration::from_millis(u64::from(ttl_ms));
                 self.call(id, topic, ttl, body);
             }
             Item::Message { topic, body } => {
-                // A topic of a later version is no fault of the connection.
+                // Ignore unknown topics, which may come from a newer version.
                 if let Some(topic) = self.topic(topic) {
-                    self.shared.counters.topic(topic).received.one();
+                    self.shared.counters.topic(topic).received.increment();
                     self.shared.handler.message(self.from, topic, body);
                 }
             }
             Item::Ping(id) => {
-                // A full queue shows that this side is alive.
+                // If the queue is full, the queued traffic already proves liveness.
                 let _ = self.queue.push(Item::Pong(id), None);
             }
-            Item::Welcome | Item::Answer { .. } | Item::Refusal { .. } | Item::Pong(_) => {
-                return Err(LinkError::Record);
+            Item::Welcome | Item::Response { .. } | Item::Refusal { .. } | Item::Pong(_) => {
+                return Err(ConnectionError::Record);
             }
         }
         Ok(())
     }
 
-    /// Only topics of the connection's class: otherwise bulk could delay votes after all.
+    /// Accepts only topics of this connection's class, so that bulk traffic cannot delay votes.
     fn topic(&self, number: u8) -> Option<Topic> {
-        Topic::from_number(number).filter(|topic| Class::of(*topic) == self.class)
+        Topic::from_number(number).filter(|topic| TrafficClass::of(*topic) == self.class)
     }
 
     fn call(&mut self, id: u64, topic: u8, ttl: Duration, body: Bytes) {
@@ -228,26 +234,26 @@ impl Desk {
         let limits = &self.shared.limits;
         let length = body.len();
         let before = self.bytes.fetch_add(length, Ordering::AcqRel);
-        let held = Held(Arc::clone(&self.bytes), length);
-        let too_many = self.calls.len() >= limits.calls_of(self.class);
+        let held = Permit(Arc::clone(&self.bytes), length);
+        let too_many = self.calls.len() >= limits.calls_max_for(self.class);
         if too_many || (before > 0 && before.saturating_add(length) > limits.call_bytes) {
-            self.shared.counters.busy.one();
-            return self.refuse(id, "too many calls are under way");
+            self.shared.counters.busy.increment();
+            return self.refuse(id, "too many calls in flight");
         }
-        self.shared.counters.topic(topic).received.one();
-        let asked = self.shared.handler.call(self.from, topic, body);
-        let (shared, queue, most) =
+        self.shared.counters.topic(topic).received.increment();
+        let response = self.shared.handler.call(self.from, topic, body);
+        let (shared, queue, body_max) =
             (Arc::clone(&self.shared), self.queue.clone(), self.class.body_max());
         self.calls.spawn(async move {
             let _held = held;
-            let item = match timeout(ttl, asked).await {
-                Ok(Ok(body)) if body.len() > most => {
-                    Item::refusal(id, "the answer is too large".to_owned())
+            let item = match timeout(ttl, response).await {
+                Ok(Ok(body)) if body.len() > body_max => {
+                    Item::refusal(id, "the response is too large".to_owned())
                 }
-                Ok(Ok(body)) => Item::Answer { id, body },
+                Ok(Ok(body)) => Item::Response { id, body },
                 Ok(Err(text)) => Item::refusal(id, text),
                 Err(_) => {
-                    shared.counters.expired.one();
+                    shared.counters.expired.increment();
                     return;
                 }
             };
@@ -256,7 +262,7 @@ impl Desk {
     }
 
     fn refuse(&self, id: u64, why: &str) {
-        // With a full queue the caller waits for its time to live instead.
+        // If the queue is full, the caller times out instead.
         let _ = self.queue.push(Item::refusal(id, why.to_owned()), None);
     }
 }

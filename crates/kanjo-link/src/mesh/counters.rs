@@ -1,9 +1,9 @@
-//! What a mesh counts.
+//! Mesh metrics.
 
 use crate::bus::Topic;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A number that only grows.
+/// A monotonic counter.
 #[derive(Debug, Default)]
 pub(super) struct Counter(AtomicU64);
 
@@ -12,7 +12,7 @@ impl Counter {
         self.0.fetch_add(more as u64, Ordering::Relaxed);
     }
 
-    pub(super) fn one(&self) -> u64 {
+    pub(super) fn increment(&self) -> u64 {
         self.0.fetch_add(1, Ordering::Relaxed)
     }
 
@@ -22,7 +22,7 @@ impl Counter {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct OfTopic {
+pub(super) struct TopicCounters {
     pub(super) called: Counter,
     pub(super) sent: Counter,
     pub(super) dropped: Counter,
@@ -31,7 +31,7 @@ pub(super) struct OfTopic {
 
 #[derive(Debug, Default)]
 pub(super) struct Counters {
-    topics: [OfTopic; Topic::ALL.len()],
+    topics: [TopicCounters; Topic::ALL.len()],
     pub(super) unreachable: Counter,
     pub(super) timeouts: Counter,
     pub(super) refused: Counter,
@@ -43,18 +43,18 @@ pub(super) struct Counters {
     pub(super) unknown_keys: Counter,
     pub(super) failed_handshakes: Counter,
     pub(super) slow_handshakes: Counter,
-    pub(super) turned_away: Counter,
-    pub(super) broken: Counter,
+    pub(super) shed_connections: Counter,
+    pub(super) protocol_violations: Counter,
 }
 
 impl Counters {
-    pub(super) fn topic(&self, topic: Topic) -> &OfTopic {
-        // The list is as long as there are topics, so there is always one.
+    pub(super) fn topic(&self, topic: Topic) -> &TopicCounters {
+        // The array has an entry for every topic, so the fallback is never used.
         let [first, ..] = &self.topics;
         self.topics.get(usize::from(topic.number())).unwrap_or(first)
     }
 
-    pub(super) fn snapshot(&self) -> Snapshot {
+    pub(super) fn snapshot(&self) -> MetricsSnapshot {
         let of_topic = |topic| {
             let counted = self.topic(topic);
             TopicSnapshot {
@@ -65,7 +65,7 @@ impl Counters {
                 received: counted.received.get(),
             }
         };
-        Snapshot {
+        MetricsSnapshot {
             topics: Topic::ALL.map(of_topic),
             unreachable: self.unreachable.get(),
             timeouts: self.timeouts.get(),
@@ -78,56 +78,56 @@ impl Counters {
             unknown_keys: self.unknown_keys.get(),
             failed_handshakes: self.failed_handshakes.get(),
             slow_handshakes: self.slow_handshakes.get(),
-            turned_away: self.turned_away.get(),
-            broken: self.broken.get(),
+            shed_connections: self.shed_connections.get(),
+            protocol_violations: self.protocol_violations.get(),
         }
     }
 }
 
-/// Counts of one topic, since the start.
+/// The counters of one topic since startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicSnapshot {
-    /// Which.
+    /// The topic.
     pub topic: Topic,
-    /// Calls made, to one member each.
+    /// Calls made.
     pub called: u64,
-    /// Messages queued for sending, to one member each.
+    /// Messages queued for sending, counted once per recipient.
     pub sent: u64,
-    /// Messages that were lost here: receiver away, queue full, too large.
+    /// Messages dropped locally: receiver offline, queue full or body too large.
     pub dropped: u64,
-    /// Calls and messages given to the handler.
+    /// Calls and messages dispatched to the handler.
     pub received: u64,
 }
 
-/// All counts since the start.
+/// A snapshot of all counters since startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Snapshot {
-    /// By topic.
+pub struct MetricsSnapshot {
+    /// Per-topic counters.
     pub topics: [TopicSnapshot; Topic::ALL.len()],
-    /// Calls that failed because the member was away or its queue full.
+    /// Calls that failed because the member was offline or its queue was full.
     pub unreachable: u64,
-    /// Calls without an answer in time.
+    /// Calls that timed out.
     pub timeouts: u64,
-    /// Calls that were refused by the other side.
+    /// Calls that the peer rejected.
     pub refused: u64,
-    /// Requests whose time was over before they were sent or answered.
+    /// Requests whose TTL expired before they were sent or answered.
     pub expired: u64,
-    /// Calls of others that were refused because too many were under way.
+    /// Inbound calls rejected because too many were in flight.
     pub busy: u64,
-    /// Connections made.
+    /// Outbound connections established.
     pub dialled: u64,
-    /// Connections accepted, after the handshake.
+    /// Inbound connections that completed the handshake.
     pub accepted: u64,
-    /// Accepted connections that replaced an older one of the same member.
+    /// Inbound connections that replaced an older one from the same member.
     pub replaced: u64,
     /// Handshakes with a key that is not a member's.
     pub unknown_keys: u64,
-    /// Handshakes that failed: other ledger, altered, or no handshake at all.
+    /// Failed handshakes: wrong ledger, tampering, or not a handshake at all.
     pub failed_handshakes: u64,
-    /// Handshakes that took too long.
+    /// Handshakes that timed out.
     pub slow_handshakes: u64,
-    /// Connections closed at once because too many handshakes were under way.
-    pub turned_away: u64,
-    /// Connections that ended by a wrong seal, frame or item.
-    pub broken: u64,
+    /// Connections closed immediately because too many handshakes were in flight.
+    pub shed_connections: u64,
+    /// Connections closed because of an invalid authentication tag, frame or item.
+    pub protocol_violations: u64,
 }

@@ -1,8 +1,8 @@
-//! One connection after its handshake: queue, writing, reading.
+//! An established connection: its send queue and its read and write loops.
 
 use super::counters::{Counter, Counters};
 use super::{Limits, READ_BYTES, WRITE_BYTES};
-use crate::session::{LinkError, Opener, Outgoing, Sealer};
+use crate::session::{ConnectionError, Decryptor, Encryptor, OutgoingMessage};
 use crate::wire::Item;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -13,84 +13,89 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
-/// Something to send, and until when it makes sense.
-pub(super) struct Queued {
+/// A queued item with an optional deadline.
+pub(super) struct QueuedItem {
     item: Item,
-    until: Option<Instant>,
+    deadline: Option<Instant>,
 }
 
-/// The sending end of a connection's queue, bounded in items and bytes.
+/// The sending end of a connection's queue, bounded by item count and by bytes.
 #[derive(Clone)]
 pub(super) struct Queue {
-    sender: mpsc::Sender<Queued>,
+    sender: mpsc::Sender<QueuedItem>,
     bytes: Arc<AtomicUsize>,
     bytes_max: usize,
 }
 
-/// The queue is full, or its connection gone.
-pub(super) struct Full;
+/// The queue is full or the connection is closed.
+pub(super) struct QueueFull;
 
 impl Queue {
-    pub(super) fn new(limits: &Limits) -> (Self, mpsc::Receiver<Queued>) {
+    pub(super) fn new(limits: &Limits) -> (Self, mpsc::Receiver<QueuedItem>) {
         let (sender, receiver) = mpsc::channel(limits.queue_items.max(1));
         let bytes_max = limits.queue_bytes;
         (Self { sender, bytes: Arc::default(), bytes_max }, receiver)
     }
 
-    /// Queues at once or not at all. An empty queue takes an item of any size.
-    pub(super) fn push(&self, item: Item, until: Option<Instant>) -> Result<(), Full> {
+    /// Enqueues without waiting. An empty queue accepts an item of any size.
+    pub(super) fn push(&self, item: Item, deadline: Option<Instant>) -> Result<(), QueueFull> {
         let length = item.body_len();
         let before = self.bytes.fetch_add(length, Ordering::AcqRel);
         let fits = before == 0 || before.saturating_add(length) <= self.bytes_max;
-        if fits && self.sender.try_send(Queued { item, until }).is_ok() {
+        if fits && self.sender.try_send(QueuedItem { item, deadline }).is_ok() {
             return Ok(());
         }
         self.bytes.fetch_sub(length, Ordering::AcqRel);
-        Err(Full)
+        Err(QueueFull)
     }
 
-    /// Queues, waiting for room: for answers, whose number is bounded elsewhere.
+    /// Enqueues, waiting for a free slot and ignoring the byte limit. Used for responses, whose
+    /// number is bounded elsewhere.
     pub(super) async fn push_wait(&self, item: Item) {
         let length = item.body_len();
         self.bytes.fetch_add(length, Ordering::AcqRel);
-        if self.sender.send(Queued { item, until: None }).await.is_err() {
+        if self.sender.send(QueuedItem { item, deadline: None }).await.is_err() {
             self.bytes.fetch_sub(length, Ordering::AcqRel);
         }
     }
 
-    fn taken(&self, queued: &Queued) {
+    fn release(&self, queued: &QueuedItem) {
         self.bytes.fetch_sub(queued.item.body_len(), Ordering::AcqRel);
     }
 }
 
-/// What both directions of a connection share.
-pub(super) struct Wires<'a> {
+/// State shared by a connection's read and write loops.
+pub(super) struct ConnectionIo<'a> {
     pub(super) counters: &'a Counters,
     pub(super) bytes_in: &'a Counter,
     pub(super) bytes_out: &'a Counter,
-    /// No byte read for this long, and no large piece written either: the connection is dead.
-    pub(super) silence: Duration,
+    /// The connection is considered dead after this long without a read or a large write.
+    pub(super) idle_timeout: Duration,
     began: Instant,
-    /// When a large piece was last written, in milliseconds since the beginning.
+    /// Time of the last large write, in milliseconds since the connection was established.
     wrote_ms: AtomicU64,
 }
 
-impl<'a> Wires<'a> {
+impl<'a> ConnectionIo<'a> {
     pub(super) fn new(
         counters: &'a Counters,
         bytes: (&'a Counter, &'a Counter),
-        silence: Duration,
+        idle_timeout: Duration,
     ) -> Self {
         let (bytes_in, bytes_out) = bytes;
         let (began, wrote_ms) = (Instant::now(), AtomicU64::new(0));
-        Self { counters, bytes_in, bytes_out, silence, began, wrote_ms }
+        Self { counters, bytes_in, bytes_out, idle_timeout, began, wrote_ms }
     }
 
     fn now_ms(&self) -> u64 {
         u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    async fn flush(&self, half: &mut OwnedWriteHalf, out: &mut Vec<u8>) -> Result<(), LinkError> {
+    async fn flush(
+        &self,
+        half: &mut OwnedWriteHalf,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ConnectionError> {
         half.write_all(out).await?;
         self.bytes_out.add(out.len());
         if out.len() >= WRITE_BYTES {
@@ -100,24 +105,24 @@ impl<'a> Wires<'a> {
         Ok(())
     }
 
-    /// Sends what is queued until the connection or the queue ends. What lies in the queue at one
-    /// time goes out in one write.
+    /// Sends queued items until the connection or the queue closes. Items that are queued together
+    /// are coalesced into one write.
     pub(super) async fn write(
         &self,
         mut half: OwnedWriteHalf,
-        mut sealer: Sealer,
+        mut encryptor: Encryptor,
         queue: &Queue,
-        mut receiver: mpsc::Receiver<Queued>,
-    ) -> Result<(), LinkError> {
+        mut receiver: mpsc::Receiver<QueuedItem>,
+    ) -> Result<(), ConnectionError> {
         let mut out = Vec::new();
         while let Some(first) = receiver.recv().await {
             let mut next = Some(first);
             while let Some(queued) = next {
-                queue.taken(&queued);
-                if let Some(item) = self.still_wanted(queued) {
+                queue.release(&queued);
+                if let Some(item) = self.apply_deadline(queued) {
                     let (head, body) = item.into_parts();
-                    let mut message = Outgoing::new(&head, body)?;
-                    while !sealer.seal(&mut message, &mut out, WRITE_BYTES)? {
+                    let mut message = OutgoingMessage::new(&head, body)?;
+                    while !encryptor.encrypt(&mut message, &mut out, WRITE_BYTES)? {
                         self.flush(&mut half, &mut out).await?;
                     }
                 }
@@ -127,16 +132,16 @@ impl<'a> Wires<'a> {
                 self.flush(&mut half, &mut out).await?;
             }
         }
-        Err(LinkError::Closed)
+        Err(ConnectionError::Closed)
     }
 
-    /// Requests carry the time that is left for them.
-    fn still_wanted(&self, queued: Queued) -> Option<Item> {
-        let Queued { mut item, until } = queued;
-        if let (Item::Request { ttl_ms, .. }, Some(until)) = (&mut item, until) {
-            let left = until.saturating_duration_since(Instant::now());
+    /// Drops an expired request, or sets its TTL to the remaining time.
+    fn apply_deadline(&self, queued: QueuedItem) -> Option<Item> {
+        let QueuedItem { mut item, deadline } = queued;
+        if let (Item::Request { ttl_ms, .. }, Some(deadline)) = (&mut item, deadline) {
+            let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                self.counters.expired.one();
+                self.counters.expired.increment();
                 return None;
             }
             let left_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
@@ -145,44 +150,44 @@ impl<'a> Wires<'a> {
         Some(item)
     }
 
-    /// Gives what comes to `deal` until the connection ends.
+    /// Passes incoming items to `dispatch` until the connection closes.
     pub(super) async fn read(
         &self,
         mut half: OwnedReadHalf,
-        mut opener: Opener,
-        mut deal: impl FnMut(Item) -> Result<(), LinkError>,
-    ) -> Result<(), LinkError> {
+        mut decryptor: Decryptor,
+        mut dispatch: impl FnMut(Item) -> Result<(), ConnectionError>,
+    ) -> Result<(), ConnectionError> {
         loop {
-            while let Some(message) = opener.take()? {
-                deal(Item::parse(message)?)?;
+            while let Some(message) = decryptor.take()? {
+                dispatch(Item::parse(message)?)?;
             }
-            let buffer = opener.buffer();
+            let buffer = decryptor.buffer();
             buffer.reserve(READ_BYTES);
-            match timeout(self.silence, half.read_buf(buffer)).await {
-                Ok(Ok(0)) => return Err(LinkError::Closed),
+            match timeout(self.idle_timeout, half.read_buf(buffer)).await {
+                Ok(Ok(0)) => return Err(ConnectionError::Closed),
                 Ok(Ok(count)) => self.bytes_in.add(count),
                 Ok(Err(error)) => return Err(error.into()),
-                Err(_) if self.writes() => {}
-                Err(_) => return Err(LinkError::Slow),
+                Err(_) if self.is_sending_bulk() => {}
+                Err(_) => return Err(ConnectionError::Timeout),
             }
         }
     }
 
-    /// Is a long message on its way out? Then the other side may be too busy to say anything.
-    fn writes(&self) -> bool {
-        let silence_ms = u64::try_from(self.silence.as_millis()).unwrap_or(u64::MAX);
+    /// Returns whether a large message is being sent, which may keep the peer too busy to reply.
+    fn is_sending_bulk(&self) -> bool {
+        let silence_ms = u64::try_from(self.idle_timeout.as_millis()).unwrap_or(u64::MAX);
         let wrote_ms = self.wrote_ms.load(Ordering::Relaxed);
         wrote_ms > 0 && self.now_ms().saturating_sub(wrote_ms) < silence_ms
     }
 }
 
-/// Small messages go at once; the kernel notices a dead other side by itself too.
-pub(super) fn tune(stream: &TcpStream, limits: &Limits) {
-    // None of these is needed for correctness, so a kernel that refuses one is no error.
+/// Enables `TCP_NODELAY`, and TCP keepalive so that the kernel also detects a dead peer.
+pub(super) fn configure_socket(stream: &TcpStream, limits: &Limits) {
+    // These options are not needed for correctness, so failures are ignored.
     let _ = stream.set_nodelay(true);
     let socket = socket2::SockRef::from(stream);
-    let alive = socket2::TcpKeepalive::new().with_time(limits.silence);
+    let alive = socket2::TcpKeepalive::new().with_time(limits.idle_timeout);
     let _ = socket.set_tcp_keepalive(&alive);
     #[cfg(target_os = "linux")]
-    let _ = socket.set_tcp_user_timeout(Some(limits.silence));
+    let _ = socket.set_tcp_user_timeout(Some(limits.idle_timeout));
 }

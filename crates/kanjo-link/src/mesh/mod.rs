@@ -1,41 +1,42 @@
-//! The built-in bus: TCP connections with Noise sessions between all members.
+//! The built-in bus: a full mesh of Noise-encrypted TCP connections between all members.
 //!
 //! ```text
 //!   member 0                                             member 1
-//!   ┌ lanes to 1 ─┐  control: elect, transfer, votes,    ┌ accepted ─┐
-//!   │ queue ▶ task├── notices, final, measures ─────────▶│ desk      ├─▶ Handler
-//!   │ queue ▶ task├── append, roots ────────────────────▶│ desk      │
-//!   │ queue ▶ task├── bulk: snapshot, fetch ────────────▶│ desk      │
-//!   └─────────────┘◀── answers and pongs on the same ────└───────────┘
-//!                      and three more the other way round, dialled by member 1
+//!   ┌ lanes to 1 ─┐  control: elect, transfer, votes,    ┌ inbound ───┐
+//!   │ queue ▶ task├── notices, final, measures ─────────▶│ dispatcher ├─▶ Handler
+//!   │ queue ▶ task├── append ───────────────────────────▶│ dispatcher │
+//!   │ queue ▶ task├── bulk: snapshot, fetch ────────────▶│ dispatcher │
+//!   └─────────────┘◀── responses and pongs ──────────────└────────────┘
+//!                      plus three connections in the other direction, dialled by member 1
 //! ```
 //!
-//! Who asks dials. Each class of topics has a connection of its own, so that bulk never delays
-//! heartbeats, nor entries votes.
+//! Requests travel on connections that the requester dials. Each traffic class has its own
+//! connection to avoid head-of-line blocking: bulk transfers never delay heartbeats, and log
+//! entries never delay votes.
 //!
-//! Invariants:
-//! - A handler is called only for members, by the number that belongs to the proven key.
-//! - Bounded: handshakes under way, accepted connections (one for each member and class), calls
-//!   under way and their bytes in each direction, queues in items and bytes.
-//! - A call to a member without a connection fails at once.
-//! - Any error ends the connection; the dialling side makes a new one, with growing pauses.
+//! # Invariants
+//! - The handler is called only for members, with the number that belongs to the authenticated key.
+//! - All resources are bounded: in-flight handshakes, inbound connections (one per member and
+//!   class), in-flight calls and their bytes in each direction, and queues by items and bytes.
+//! - A call to a disconnected member fails immediately.
+//! - Any error closes the connection. The dialling side reconnects with exponential backoff.
 
 mod accept;
 mod counters;
 mod dial;
 mod link;
 
-pub use counters::{Snapshot, TopicSnapshot};
+pub use counters::{MetricsSnapshot, TopicSnapshot};
 
 use crate::bus::{BoxFuture, Bus, BusError, Handler, Topic};
 use crate::frame::MESSAGE_MAX;
-use crate::keys::{LinkKey, PublicLinkKey, is_usable};
-use crate::session::{Identity, LinkError, PURPOSE_MESH};
+use crate::keys::{TransportKey, TransportPublicKey, is_usable};
+use crate::session::{ConnectionError, Identity, PURPOSE_MESH};
 use crate::wire::{HEAD_MAX, Item};
-use accept::Accepted;
+use accept::InboundConnections;
 use bytes::Bytes;
 use counters::{Counter, Counters};
-use dial::{Lane, NoCall};
+use dial::{CallStartError, Lane};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
@@ -51,27 +52,27 @@ const READ_BYTES: usize = 256 << 10;
 const WRITE_BYTES: usize = 256 << 10;
 const CONTROL_MAX: usize = 4 << 20;
 
-/// Which connection a topic travels on.
+/// A traffic class, which selects the connection that a topic uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
-pub enum Class {
-    /// Small and urgent.
+pub enum TrafficClass {
+    /// Small, latency-sensitive messages.
     Control = 0,
-    /// Entries of the log and heartbeats, in order.
+    /// Raft log entries, in order.
     Append = 1,
-    /// Large and patient.
+    /// Large transfers that tolerate latency.
     Bulk = 2,
 }
 
-impl Class {
-    /// All of them, by number.
+impl TrafficClass {
+    /// All classes, indexed by number.
     pub const ALL: [Self; 3] = [Self::Control, Self::Append, Self::Bulk];
 
-    /// The class of a topic.
+    /// Returns the traffic class of a topic.
     #[must_use]
     pub const fn of(topic: Topic) -> Self {
         match topic {
-            // Roots come before the entry that they are for.
+            // Decompression hints must arrive before the entry they belong to.
             Topic::Append | Topic::Roots => Self::Append,
             Topic::Snapshot | Topic::Fetch | Topic::Netting | Topic::Ring | Topic::PastRoots => {
                 Self::Bulk
@@ -87,7 +88,7 @@ impl Class {
         }
     }
 
-    /// Most bytes of a body.
+    /// Returns the maximum body size in bytes.
     #[must_use]
     pub const fn body_max(self) -> usize {
         self.message_max() - HEAD_MAX
@@ -109,47 +110,48 @@ impl Class {
     }
 }
 
-/// A member as links see it.
+/// A member's network identity and address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Its number.
+    /// The member number.
     pub number: u16,
-    /// Its key.
-    pub key: PublicLinkKey,
-    /// Its `host:port`.
+    /// The member's public transport key.
+    pub key: TransportPublicKey,
+    /// The member's `host:port`.
     pub address: String,
 }
 
-/// Bounds of a mesh.
+/// Timeouts and resource limits of a mesh.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// For connecting, and for the whole handshake.
-    pub handshake: Duration,
-    /// Handshakes under way with others that dial.
+    /// Timeout for the TCP connect, and separately for the whole handshake.
+    pub handshake_timeout: Duration,
+    /// Maximum concurrent inbound handshakes.
     pub handshakes_max: usize,
-    /// Between two pings.
-    pub ping_every: Duration,
-    /// A connection on which nothing comes for this long is given up; more than two pings.
-    pub silence: Duration,
-    /// Calls under way on one connection.
+    /// Interval between pings.
+    pub ping_interval: Duration,
+    /// A connection is closed after this long without incoming data. Must exceed two ping
+    /// intervals.
+    pub idle_timeout: Duration,
+    /// Maximum in-flight calls per connection.
     pub calls_max: usize,
-    /// The same for bulk, whose answers are large.
+    /// Maximum in-flight calls per bulk connection; lower because the responses are large.
     pub bulk_calls_max: usize,
-    /// Bytes of calls of others under way on one connection.
+    /// Maximum total request bytes of in-flight inbound calls per connection.
     pub call_bytes: usize,
-    /// Items waiting to be sent on one connection.
+    /// Maximum queued items per connection.
     pub queue_items: usize,
-    /// Bytes waiting to be sent on one connection; one item may be larger.
+    /// Maximum queued bytes per connection. A single item may exceed it.
     pub queue_bytes: usize,
 }
 
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            handshake: Duration::from_secs(3),
+            handshake_timeout: Duration::from_secs(3),
             handshakes_max: 64,
-            ping_every: Duration::from_secs(1),
-            silence: Duration::from_secs(5),
+            ping_interval: Duration::from_secs(1),
+            idle_timeout: Duration::from_secs(5),
             calls_max: 256,
             bulk_calls_max: 16,
             call_bytes: 2 * MESSAGE_MAX,
@@ -160,68 +162,68 @@ impl Default for Limits {
 }
 
 impl Limits {
-    fn calls_of(&self, class: Class) -> usize {
-        if class == Class::Bulk { self.bulk_calls_max } else { self.calls_max }
+    fn calls_max_for(&self, class: TrafficClass) -> usize {
+        if class == TrafficClass::Bulk { self.bulk_calls_max } else { self.calls_max }
     }
 }
 
-/// What a mesh is started with.
+/// Configuration of a mesh.
 #[derive(Clone, Debug)]
 pub struct MeshConfig {
     /// Chain id of the ledger.
     pub chain: [u8; 32],
-    /// Our number.
+    /// This node's member number.
     pub me: u16,
-    /// Our key.
-    pub key: LinkKey,
-    /// `host:port` to listen on; port 0 takes a free one.
+    /// This node's transport key.
+    pub key: TransportKey,
+    /// The `host:port` to listen on. Port 0 selects a free port.
     pub listen: String,
-    /// The members; we may be among them.
+    /// The members, which may include this node.
     pub peers: Vec<Peer>,
-    /// Bounds.
+    /// Timeouts and resource limits.
     pub limits: Limits,
 }
 
-/// How the link to a member stands.
+/// The connection status of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerStatus {
-    /// Who, and where.
+    /// The member's identity and address.
     pub peer: Peer,
-    /// Are the connections that we dial up, by [`Class::ALL`]?
+    /// Whether each outbound connection is up, in the order of [`TrafficClass::ALL`].
     pub connected: [bool; 3],
-    /// Why the first that isn't is not.
+    /// The reason why the first disconnected class is down, if any.
     pub why: Option<String>,
-    /// Smoothed time of a ping and its answer; none before the first one.
+    /// Smoothed ping round-trip time; `None` before the first sample.
     pub round_trip_us: Option<u64>,
-    /// Bytes received, sealed, since the member was added.
+    /// Encrypted bytes received since the member was added.
     pub bytes_in: u64,
-    /// Bytes sent, sealed, since the member was added.
+    /// Encrypted bytes sent since the member was added.
     pub bytes_out: u64,
 }
 
-/// A member, its lanes and their figures.
+/// A member's outbound lanes and statistics.
 struct PeerState {
     peer: Peer,
     lanes: [Arc<Lane>; 3],
     bytes_in: Counter,
     bytes_out: Counter,
-    /// 0: not measured.
+    /// Smoothed round-trip time; 0 before the first sample.
     round_trip_us: AtomicU64,
     tasks: Mutex<Vec<AbortHandle>>,
 }
 
 impl PeerState {
-    fn lane(&self, class: Class) -> &Arc<Lane> {
+    fn lane(&self, class: TrafficClass) -> &Arc<Lane> {
         let [control, append, bulk] = &self.lanes;
         match class {
-            Class::Control => control,
-            Class::Append => append,
-            Class::Bulk => bulk,
+            TrafficClass::Control => control,
+            TrafficClass::Append => append,
+            TrafficClass::Bulk => bulk,
         }
     }
 
-    /// An eighth of every new measurement goes into the figure.
-    fn measured(&self, round_trip: Duration) {
+    /// Adds a round-trip sample to the exponential moving average, with weight 1/8.
+    fn record_round_trip(&self, round_trip: Duration) {
         let new = u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX).max(1);
         let old = self.round_trip_us.load(Ordering::Relaxed);
         let smooth = if old == 0 { new } else { old - old / 8 + new / 8 };
@@ -229,13 +231,13 @@ impl PeerState {
     }
 
     fn status(&self) -> PeerStatus {
-        let connected = Class::ALL.map(|class| self.lane(class).live().is_some());
-        let down = self.lanes.iter().find(|lane| lane.live().is_none());
+        let connected = TrafficClass::ALL.map(|class| self.lane(class).connection().is_some());
+        let down = self.lanes.iter().find(|lane| lane.connection().is_none());
         let round_trip_us = self.round_trip_us.load(Ordering::Relaxed);
         PeerStatus {
             peer: self.peer.clone(),
             connected,
-            why: down.map(|lane| lane.why()),
+            why: down.map(|lane| lane.down_reason()),
             round_trip_us: (round_trip_us > 0).then_some(round_trip_us),
             bytes_in: self.bytes_in.get(),
             bytes_out: self.bytes_out.get(),
@@ -252,27 +254,27 @@ impl PeerState {
 #[derive(Default)]
 struct Peers {
     by_number: BTreeMap<u16, Arc<PeerState>>,
-    by_key: HashMap<PublicLinkKey, u16>,
+    by_key: HashMap<TransportPublicKey, u16>,
 }
 
-/// What all tasks of a mesh share.
+/// State shared by all tasks of a mesh.
 struct Shared {
     identity: Identity,
     me: u16,
     limits: Limits,
     handler: Arc<dyn Handler>,
     peers: RwLock<Peers>,
-    accepted: Mutex<Accepted>,
+    accepted: Mutex<InboundConnections>,
     counters: Counters,
     closed: AtomicBool,
 }
 
-/// The built-in bus. Ends when dropped or closed.
+/// The built-in bus. Shuts down when dropped or closed.
 pub struct Mesh {
     shared: Arc<Shared>,
     runtime: Handle,
     address: SocketAddr,
-    /// Taken by whoever waits for its end.
+    /// The listener task; `shut_down` takes it to await it.
     listening: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -283,14 +285,15 @@ impl std::fmt::Debug for Mesh {
 }
 
 impl Mesh {
-    /// Listens, and dials the members. Must be called in a tokio runtime, whose tasks it uses.
+    /// Starts listening and dials the members. Must be called within a Tokio runtime, on which it
+    /// spawns its tasks.
     ///
     /// # Errors
-    /// [`LinkError::Io`]: the address can't be listened on.
+    /// Returns [`ConnectionError::Io`] if the address cannot be bound.
     pub async fn start(
         config: MeshConfig,
         handler: Arc<dyn Handler>,
-    ) -> Result<Arc<Self>, LinkError> {
+    ) -> Result<Arc<Self>, ConnectionError> {
         let listener = TcpListener::bind(&config.listen).await?;
         let address = listener.local_addr()?;
         let MeshConfig { chain, me, key, peers, limits, .. } = config;
@@ -312,15 +315,17 @@ impl Mesh {
         Ok(mesh)
     }
 
-    /// Where it listens.
+    /// Returns the listening address.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Replaces the members. Links to those that stay as they were go on; all others end. Of two
-    /// with one key, or one number, only the one with the lower number, or the first, counts; we
-    /// ourselves don't, nor keys that prove nothing ([`is_usable`]).
+    /// Replaces the set of members. Connections to unchanged members stay open and all others are
+    /// closed.
+    ///
+    /// If two peers share a key, the lower number wins; if they share a number, the first wins.
+    /// This node itself and low-order keys (see [`is_usable`]) are ignored.
     pub fn set_peers(&self, mut wanted: Vec<Peer>) {
         wanted.sort_by_key(|peer| peer.number);
         let own = self.shared.identity.key.public();
@@ -343,31 +348,33 @@ impl Mesh {
                 Some(same) if same.peer == peer => same,
                 other => {
                     changed.extend(other);
-                    self.begin(peer)
+                    self.start_peer(peer)
                 }
             };
             peers.by_number.insert(number, state);
         }
         changed.extend(old.by_number.into_values());
-        for gone in &changed {
-            gone.stop();
+        for removed in &changed {
+            removed.stop();
         }
-        // An accepted connection carries its member's number and figures, so it ends with them.
-        let ended = |key: &PublicLinkKey| changed.iter().any(|gone| gone.peer.key == *key);
+        // An inbound connection holds its member's number and counters, so it must close too.
+        let ended =
+            |key: &TransportPublicKey| changed.iter().any(|removed| removed.peer.key == *key);
         self.shared.accepted.lock().retain(|key| peers.by_key.contains_key(key) && !ended(key));
     }
 
-    fn begin(&self, peer: Peer) -> Arc<PeerState> {
+    fn start_peer(&self, peer: Peer) -> Arc<PeerState> {
         let state = Arc::new(PeerState {
             peer,
-            lanes: Class::ALL.map(|class| Arc::new(Lane::new(class))),
+            lanes: TrafficClass::ALL.map(|class| Arc::new(Lane::new(class))),
             bytes_in: Counter::default(),
             bytes_out: Counter::default(),
             round_trip_us: AtomicU64::new(0),
             tasks: Mutex::default(),
         });
         let keep = |lane: &Arc<Lane>| {
-            let task = dial::keep(Arc::clone(&self.shared), Arc::clone(&state), Arc::clone(lane));
+            let task =
+                dial::maintain(Arc::clone(&self.shared), Arc::clone(&state), Arc::clone(lane));
             self.runtime.spawn(task).abort_handle()
         };
         let tasks = state.lanes.iter().map(keep).collect();
@@ -375,19 +382,19 @@ impl Mesh {
         state
     }
 
-    /// How the links stand, by number.
+    /// Returns the connection status of each member, ordered by number.
     #[must_use]
     pub fn peers(&self) -> Vec<PeerStatus> {
         self.shared.peers.read().by_number.values().map(|peer| peer.status()).collect()
     }
 
-    /// What was counted since the start.
+    /// Returns a snapshot of the metrics.
     #[must_use]
-    pub fn counters(&self) -> Snapshot {
+    pub fn counters(&self) -> MetricsSnapshot {
         self.shared.counters.snapshot()
     }
 
-    /// Ends all links and stops listening. Calls under way fail.
+    /// Closes all connections and stops listening. In-flight calls fail.
     pub fn close(&self) {
         let mut peers = self.shared.peers.write();
         self.shared.closed.store(true, Ordering::Release);
@@ -400,12 +407,12 @@ impl Mesh {
         *peers = Peers::default();
     }
 
-    /// As [`Self::close`], and waits until the address is free again.
+    /// Calls [`Self::close`] and waits until the listening address is released.
     pub async fn shut_down(&self) {
         self.close();
         let listening = self.listening.lock().take();
         if let Some(listening) = listening {
-            // It was aborted: the error says so.
+            // The task was aborted, so an error is expected.
             let _ = listening.await;
         }
     }
@@ -414,7 +421,7 @@ impl Mesh {
         if self.shared.closed.load(Ordering::Acquire) {
             return Err(BusError::Closed);
         }
-        let unknown = || BusError::Unreachable { to, why: "not a member with a link".to_owned() };
+        let unknown = || BusError::Unreachable { to, why: "not a member of the mesh".to_owned() };
         self.shared.peers.read().by_number.get(&to).cloned().ok_or_else(unknown)
     }
 
@@ -423,37 +430,38 @@ impl Mesh {
         to: u16,
         topic: Topic,
         body: Bytes,
-        until: Instant,
-    ) -> Result<(dial::Pending, tokio::sync::oneshot::Receiver<dial::Answer>), BusError> {
-        let class = Class::of(topic);
+        deadline: Instant,
+    ) -> Result<(dial::PendingCall, tokio::sync::oneshot::Receiver<dial::CallResult>), BusError>
+    {
+        let class = TrafficClass::of(topic);
         if body.len() > class.body_max() {
             return Err(BusError::TooLarge);
         }
         let peer = self.find(to)?;
         let lane = peer.lane(class);
         let unreachable = |why: String| BusError::Unreachable { to, why };
-        let live = lane.live().ok_or_else(|| unreachable(lane.why()))?;
+        let live = lane.connection().ok_or_else(|| unreachable(lane.down_reason()))?;
         let (pending, receiver) =
-            live.begin(self.shared.limits.calls_of(class)).map_err(|error| match error {
-                NoCall::Gone => unreachable("the connection broke".to_owned()),
-                NoCall::TooMany => unreachable("too many calls are under way".to_owned()),
+            live.begin(self.shared.limits.calls_max_for(class)).map_err(|error| match error {
+                CallStartError::Closed => unreachable("the connection broke".to_owned()),
+                CallStartError::TooMany => unreachable("too many calls in flight".to_owned()),
             })?;
         let request = Item::Request { id: pending.id, topic: topic.number(), ttl_ms: 0, body };
         live.queue
-            .push(request, Some(until))
+            .push(request, Some(deadline))
             .map_err(|_| unreachable("the queue is full".to_owned()))?;
         Ok((pending, receiver))
     }
 
     fn send_to(&self, peer: &PeerState, topic: Topic, body: Bytes) {
-        let class = Class::of(topic);
+        let class = TrafficClass::of(topic);
         let counted = self.shared.counters.topic(topic);
         let fits = body.len() <= class.body_max();
-        let live = peer.lane(class).live().filter(|_| fits);
+        let live = peer.lane(class).connection().filter(|_| fits);
         let item = Item::Message { topic: topic.number(), body };
         match live.map(|live| live.queue.push(item, None)) {
-            Some(Ok(())) => counted.sent.one(),
-            Some(Err(_)) | None => counted.dropped.one(),
+            Some(Ok(())) => counted.sent.increment(),
+            Some(Err(_)) | None => counted.dropped.increment(),
         };
     }
 }
@@ -466,15 +474,15 @@ impl Bus for Mesh {
         body: Bytes,
         ttl: Duration,
     ) -> BoxFuture<'static, Result<Bytes, BusError>> {
-        self.shared.counters.topic(topic).called.one();
+        self.shared.counters.topic(topic).called.increment();
         let now = Instant::now();
-        let until = now.checked_add(ttl).unwrap_or(now + Duration::from_secs(86_400));
-        let begun = self.begin_call(to, topic, body, until);
+        let deadline = now.checked_add(ttl).unwrap_or(now + Duration::from_secs(86_400));
+        let begun = self.begin_call(to, topic, body, deadline);
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
             let answer = match begun {
                 Err(error) => Err(error),
-                Ok((_pending, receiver)) => match timeout_at(until, receiver).await {
+                Ok((_pending, receiver)) => match timeout_at(deadline, receiver).await {
                     Ok(Ok(answer)) => answer,
                     Ok(Err(_)) => {
                         let why = "the connection broke during the call".to_owned();
@@ -484,9 +492,9 @@ impl Bus for Mesh {
                 },
             };
             match &answer {
-                Err(BusError::Unreachable { .. }) => shared.counters.unreachable.one(),
-                Err(BusError::Timeout) => shared.counters.timeouts.one(),
-                Err(BusError::Refused(_)) => shared.counters.refused.one(),
+                Err(BusError::Unreachable { .. }) => shared.counters.unreachable.increment(),
+                Err(BusError::Timeout) => shared.counters.timeouts.increment(),
+                Err(BusError::Refused(_)) => shared.counters.refused.increment(),
                 Err(BusError::TooLarge | BusError::Closed) | Ok(_) => 0,
             };
             answer
@@ -497,7 +505,7 @@ impl Bus for Mesh {
         match self.find(to) {
             Ok(peer) => self.send_to(&peer, topic, body),
             Err(_) => {
-                self.shared.counters.topic(topic).dropped.one();
+                self.shared.counters.topic(topic).dropped.increment();
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use kanjo_link::mesh::{Limits, Mesh, MeshConfig, Peer};
-use kanjo_link::{BoxFuture, Bus, BusError, Handler, LinkKey, Topic};
+use kanjo_link::{BoxFuture, Bus, BusError, Handler, Topic, TransportKey};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,50 +12,50 @@ use std::time::{Duration, Instant};
 pub const CHAIN: [u8; 32] = [7; 32];
 pub const SECOND: Duration = Duration::from_secs(1);
 
-pub fn key(number: u16) -> LinkKey {
-    LinkKey::from_private(&[number as u8 + 1; 32]).unwrap()
+pub fn key(number: u16) -> TransportKey {
+    TransportKey::from_private(&[number as u8 + 1; 32]).unwrap()
 }
 
 pub fn limits() -> Limits {
-    Limits { ping_every: Duration::from_millis(50), ..Limits::default() }
+    Limits { ping_interval: Duration::from_millis(50), ..Limits::default() }
 }
 
-/// Echoes on Elect, Append, Fetch; refuses on Final; sleeps for ever on Transfer.
+/// A handler that refuses on `Final`, never responds on `Transfer`, and echoes otherwise.
 #[derive(Default)]
-pub struct Desk {
-    pub heard: Mutex<Vec<(u16, Topic, Bytes)>>,
-    pub asked: Mutex<Vec<u16>>,
-    pub asleep: Arc<AtomicUsize>,
+pub struct TestHandler {
+    pub messages: Mutex<Vec<(u16, Topic, Bytes)>>,
+    pub callers: Mutex<Vec<u16>>,
+    pub hanging: Arc<AtomicUsize>,
 }
 
-struct Asleep(Arc<AtomicUsize>);
+struct HangingCall(Arc<AtomicUsize>);
 
-impl Drop for Asleep {
+impl Drop for HangingCall {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
-impl Handler for Desk {
+impl Handler for TestHandler {
     fn call(
         &self,
         from: u16,
         topic: Topic,
         body: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, String>> {
-        self.asked.lock().push(from);
+        self.callers.lock().push(from);
         if topic == Topic::Transfer {
-            self.asleep.fetch_add(1, Ordering::SeqCst);
-            let asleep = Asleep(Arc::clone(&self.asleep));
+            self.hanging.fetch_add(1, Ordering::SeqCst);
+            let hanging = HangingCall(Arc::clone(&self.hanging));
             return Box::pin(async move {
-                let _asleep = asleep;
+                let _asleep = hanging;
                 std::future::pending().await
             });
         }
         Box::pin(async move {
             match topic {
                 Topic::Final => Err("not here".to_owned()),
-                // The longer, the sooner: answers overtake each other.
+                // Longer bodies are answered sooner, so responses arrive out of order.
                 Topic::Votes => {
                     let pause = 60u64.saturating_sub(body.len() as u64);
                     tokio::time::sleep(Duration::from_millis(pause)).await;
@@ -67,14 +67,14 @@ impl Handler for Desk {
     }
 
     fn message(&self, from: u16, topic: Topic, body: Bytes) {
-        self.heard.lock().push((from, topic, body));
+        self.messages.lock().push((from, topic, body));
     }
 }
 
 pub struct Node {
     pub number: u16,
     pub mesh: Arc<Mesh>,
-    pub desk: Arc<Desk>,
+    pub handler: Arc<TestHandler>,
 }
 
 impl Node {
@@ -83,15 +83,15 @@ impl Node {
     }
 
     pub async fn start_at(number: u16, listen: &str, limits: Limits, peers: Vec<Peer>) -> Self {
-        let desk = Arc::new(Desk::default());
+        let desk = Arc::new(TestHandler::default());
         let listen = listen.to_owned();
         let config =
             MeshConfig { chain: CHAIN, me: number, key: key(number), listen, peers, limits };
         let began = Instant::now();
         loop {
-            // Another test's outgoing connection may have this port for a moment.
+            // Another test's outbound connection may briefly occupy this port.
             match Mesh::start(config.clone(), Arc::clone(&desk) as Arc<dyn Handler>).await {
-                Ok(mesh) => return Self { number, mesh, desk },
+                Ok(mesh) => return Self { number, mesh, handler: desk },
                 Err(error) => assert!(began.elapsed() < 20 * SECOND, "{error}"),
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -117,7 +117,7 @@ impl Node {
     }
 }
 
-/// Nodes 0 to `count` − 1, all connected.
+/// Starts nodes 0 to `count` − 1 and waits until they are fully connected.
 pub async fn nodes(count: u16, limits: Limits) -> Vec<Node> {
     let mut nodes = Vec::new();
     for number in 0..count {
@@ -139,11 +139,11 @@ pub async fn all_connected(nodes: &[Node]) {
     }
 }
 
-/// Waits until it holds; fails after a long time.
+/// Waits until the condition holds. Panics after 20 seconds.
 pub async fn until(holds: impl Fn() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < 20 * SECOND, "it never held");
+        assert!(began.elapsed() < 20 * SECOND, "timed out waiting for the condition");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -1,9 +1,11 @@
 //! Signatures of blocks that a member missed: see [`checks`](super::checks).
 
 use crate::cluster::checks::{Asked, Progress, TRANSACTIONS_MIN};
-use crate::cluster::replayer::{Jobs, PART_MIN, Replayer, ToReplay};
+use crate::cluster::replayer::{BlockVerifier, CHUNK_MIN, ToVerifier, WorkerPool};
 use bytes::Bytes;
-use kanjo_ledger::recompute::{Difference, Looked, Ready, ReadyBlock, check_all};
+use kanjo_ledger::recompute::{
+    BlockMismatch, CheckedBlock, CheckedTransaction, DecodedBlock, check_all,
+};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -17,20 +19,20 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 struct Open {
     /// Its place in the group.
     at: usize,
-    looked: Looked,
+    looked: DecodedBlock,
     asked: Asked,
 }
 
-impl Replayer {
+impl BlockVerifier {
     /// Takes the word of others for what enough of them have checked, and checks the rest: all of
     /// it, or a share when others come back as well.
     pub(super) fn check_with_others(
         &self,
-        group: &[ToReplay],
+        group: &[ToVerifier],
         blocks: Vec<Vec<Bytes>>,
-        jobs: &Jobs,
-    ) -> Result<Vec<ReadyBlock>, Difference> {
-        let mut ready: Vec<ReadyBlock> = blocks.iter().map(|_| ReadyBlock::default()).collect();
+        jobs: &WorkerPool,
+    ) -> Result<Vec<CheckedBlock>, BlockMismatch> {
+        let mut ready: Vec<CheckedBlock> = blocks.iter().map(|_| CheckedBlock::default()).collect();
         let mut open = self.look(group, blocks, jobs)?;
         while !open.is_empty() {
             let since = Instant::now();
@@ -41,7 +43,7 @@ impl Replayer {
                 match progress.next() {
                     Some(Progress::Checked) => {
                         taken += block.looked.count();
-                        put(&mut ready, block.at, block.looked.take()?);
+                        put(&mut ready, block.at, block.looked.assume_valid()?);
                     }
                     Some(Progress::UnderWay) => under_way.push(block),
                     _ => free.push(block),
@@ -66,21 +68,21 @@ impl Replayer {
     /// Decodes blocks and finds the keys that must have signed.
     fn look(
         &self,
-        group: &[ToReplay],
+        group: &[ToVerifier],
         blocks: Vec<Vec<Bytes>>,
-        jobs: &Jobs,
-    ) -> Result<Vec<Open>, Difference> {
+        jobs: &WorkerPool,
+    ) -> Result<Vec<Open>, BlockMismatch> {
         let shared = Arc::clone(&self.shared);
         let look = move |raws| {
             let looked =
-                Looked::new(shared.chain, raws, |batch| shared.ledger.read().look_up(batch))?;
+                DecodedBlock::new(shared.chain, raws, |batch| shared.ledger.read().look_up(batch))?;
             let digest = (looked.count() >= TRANSACTIONS_MIN).then(|| looked.digest()).flatten();
             Ok((looked, digest))
         };
         let mut open = Vec::with_capacity(group.len());
-        for ((at, next), looked) in group.iter().enumerate().zip(jobs.each(blocks, look)) {
+        for ((at, next), looked) in group.iter().enumerate().zip(jobs.map_parallel(blocks, look)) {
             let (looked, digest) = looked?;
-            if let ToReplay::Height { placed, .. } = next {
+            if let ToVerifier::Height { placed, .. } = next {
                 let asked = Asked { digest, maker: placed.proposer };
                 open.push(Open { at, looked, asked });
             }
@@ -92,15 +94,15 @@ impl Replayer {
     fn check_here(
         &self,
         blocks: Vec<Open>,
-        group: &[ToReplay],
-        ready: &mut [ReadyBlock],
-        jobs: &Jobs,
-    ) -> Result<(), Difference> {
+        group: &[ToVerifier],
+        ready: &mut [CheckedBlock],
+        jobs: &WorkerPool,
+    ) -> Result<(), BlockMismatch> {
         let checks = &self.others.cluster.checks;
         let digests: Vec<_> = blocks.iter().filter_map(|block| block.asked.digest).collect();
         digests.iter().for_each(|digest| checks.note(*digest, Progress::UnderWay));
         let of_group = blocks.iter().filter_map(|block| group.get(block.at));
-        self.roots.learn(of_group.filter_map(ToReplay::made_by));
+        self.roots.learn(of_group.filter_map(ToVerifier::made_by));
         let check = |part: Vec<Open>| {
             let (places, blocks): (Vec<_>, _) =
                 part.into_iter().map(|it| ((it.at, it.asked.digest), it.looked)).unzip();
@@ -108,12 +110,13 @@ impl Replayer {
         };
         let (count, since) = (count(&blocks), Instant::now());
         let parts = portions(blocks, self.shared.config.verify_threads());
-        let checked: Result<Vec<Vec<_>>, _> = jobs.each(parts, check).into_iter().collect();
+        let checked: Result<Vec<Vec<_>>, _> = jobs.map_parallel(parts, check).into_iter().collect();
         self.others.patience.checked(since.elapsed(), count);
         // What is not noted as checked below is open again.
         digests.iter().for_each(|digest| checks.note(*digest, Progress::Open));
         for ((at, digest), block) in checked?.into_iter().flatten() {
-            let is_checked = !block.iter().any(|it| matches!(it, Ready::Later(_)));
+            let is_checked =
+                !block.iter().any(|it| matches!(it, CheckedTransaction::NeedsRecheck(_)));
             if let Some(digest) = digest.filter(|_| is_checked) {
                 checks.note(digest, Progress::Checked);
             }
@@ -123,7 +126,7 @@ impl Replayer {
     }
 }
 
-fn put(ready: &mut [ReadyBlock], at: usize, block: ReadyBlock) {
+fn put(ready: &mut [CheckedBlock], at: usize, block: CheckedBlock) {
     if let Some(place) = ready.get_mut(at) {
         *place = block;
     }
@@ -156,7 +159,7 @@ fn needed(counts: impl Iterator<Item = usize>, enough: usize) -> usize {
 /// Blocks in up to `most` parts with about as many transactions each.
 fn portions(blocks: Vec<Open>, most: usize) -> Vec<Vec<Open>> {
     let all = count(&blocks);
-    let size = all.div_ceil(most.min(all / PART_MIN).max(1));
+    let size = all.div_ceil(most.min(all / CHUNK_MIN).max(1));
     let (mut parts, mut taken) = (Vec::new(), size);
     for block in blocks {
         if taken >= size || parts.is_empty() {

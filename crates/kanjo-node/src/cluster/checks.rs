@@ -13,7 +13,7 @@
 //!
 //! # Invariants
 //! - A word is about what was signed, the signatures, and the records whose keys must have made
-//!   them ([`Looked::digest`](kanjo_ledger::recompute::Looked::digest)): never about a height.
+//!   them ([`DecodedBlock::digest`](kanjo_ledger::recompute::Looked::digest)): never about a height.
 //! - Every block is executed here, whoever checked its signatures.
 
 use crate::cluster::ClusterState;

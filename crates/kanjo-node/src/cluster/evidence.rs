@@ -1,18 +1,20 @@
-//! Members ask each other what stands behind their sentinels, and keep what they found.
+//! Remote attestation: members request attestation reports from each other's sentinels and keep the
+//! appraisal results.
 //!
 //! ```text
 //!  this node ── topic evidence: fresh nonce ──▶ member ──▶ its sentinel
-//!      └── appraise ◀── evidence (EAT) ◀───────────┘
+//!      └── appraise ◀── report (EAT) ◀─────────────┘
 //! ```
-//! When a link comes up, and again every minute. What is refused is a doubt on the status page and
-//! nothing more: another node's word on evidence that only it has seen is no proof for the ledger.
+//! A member is attested when its connection comes up and then every minute. A rejected report only
+//! shows as a suspicion on the status page: the ledger cannot act on a report that a single node
+//! has seen.
 
 use crate::cluster::ClusterState;
 use crate::cluster::signing::ToSign;
 use bytes::Bytes;
 use crossbeam_channel::Sender;
 use kanjo_link::bus::Topic;
-use kanjo_sentinel::appraisal::{AppraisalError, Appraised, Known, appraise};
+use kanjo_sentinel::appraisal::{Appraisal, AppraisalContext, AppraisalError, appraise};
 use kanjo_sentinel::evidence::NONCE_LEN;
 use kanjo_types::membership::MemberStatus;
 use kanjo_types::{ChainId, Hash};
@@ -23,91 +25,95 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-/// How often a member is asked.
-const EVERY: Duration = Duration::from_secs(60);
-/// A member that did not answer is asked again after this.
+/// Interval between attestations of a member.
+const INTERVAL: Duration = Duration::from_secs(60);
+/// Delay before retrying a failed attestation.
 const RETRY: Duration = Duration::from_secs(5);
-/// How long an answer may take: a TPM signs slowly, and its sentinel has other work.
-const CALL: Duration = Duration::from_secs(10);
-/// How often to look whose turn it is.
-const LOOK: Duration = Duration::from_millis(250);
-/// A member that asks more often than this is told to wait: votes need the sentinel, too.
-const LEAST: Duration = Duration::from_secs(2);
-/// Bytes of a nonce asked with here.
+/// Timeout of a request. A TPM signs slowly, and its sentinel has other work.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval at which the schedule is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Minimum interval between requests from one member, because votes need the sentinel too.
+const REQUEST_INTERVAL_MIN: Duration = Duration::from_secs(2);
+/// Length of the nonces that this node sends.
 const NONCE_BYTES: usize = 32;
 
-/// What is known of a member's evidence.
+/// The outcome of attesting a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Finding {
-    Appraised(Appraised),
+pub(crate) enum AttestationOutcome {
+    Appraised(Appraisal),
     Refused(String),
     Unanswered(String),
 }
 
-/// A finding, when, and what went before.
+/// A member's latest outcome, with its time and the last successful appraisal.
 #[derive(Clone, Debug)]
-pub(crate) struct Found {
-    pub finding: Finding,
+pub(crate) struct AttestationRecord {
+    pub outcome: AttestationOutcome,
     pub at: Instant,
-    /// The certificate that it is about, and what was appraised of it last.
-    last: Option<(Hash, Appraised)>,
+    /// The hash of the member's certificate, and the last successful appraisal under it.
+    last: Option<(Hash, Appraisal)>,
 }
 
-/// Findings by member.
+/// Attestation results and rate limits, by member.
 #[derive(Default)]
-pub(crate) struct Findings {
-    by_member: Mutex<BTreeMap<u16, Found>>,
-    asked: Mutex<BTreeMap<u16, Instant>>,
+pub(crate) struct Attestations {
+    by_member: Mutex<BTreeMap<u16, AttestationRecord>>,
+    requests: Mutex<BTreeMap<u16, Instant>>,
 }
 
-impl Findings {
-    pub(crate) fn of(&self, member: u16) -> Option<Found> {
+impl Attestations {
+    pub(crate) fn get(&self, member: u16) -> Option<AttestationRecord> {
         self.by_member.lock().get(&member).cloned()
     }
 
-    /// Members whose evidence is refused, when, and why.
+    /// Returns the members whose report was rejected, with the time and the reason.
     pub(crate) fn refused(&self) -> Vec<(u16, Instant, String)> {
-        let refused = |(member, found): (&u16, &Found)| match &found.finding {
-            Finding::Refused(why) => Some((*member, found.at, format!("its evidence: {why}"))),
+        let refused = |(member, record): (&u16, &AttestationRecord)| match &record.outcome {
+            AttestationOutcome::Refused(why) => {
+                Some((*member, record.at, format!("attestation rejected: {why}")))
+            }
             _ => None,
         };
         self.by_member.lock().iter().filter_map(refused).collect()
     }
 
-    fn last(&self, member: u16, certificate: Hash) -> Option<Appraised> {
+    fn last(&self, member: u16, certificate: Hash) -> Option<Appraisal> {
         let last = self.by_member.lock().get(&member)?.last.clone();
         last.filter(|(of, _)| *of == certificate).map(|(_, appraised)| appraised)
     }
 
-    fn note(&self, member: u16, certificate: Hash, finding: Finding) {
+    fn insert(&self, member: u16, certificate: Hash, outcome: AttestationOutcome) {
         let mut by_member = self.by_member.lock();
-        let before = by_member.get(&member).map(|found| &found.finding);
-        if let (Finding::Unanswered(_), Some(Finding::Refused(_))) = (&finding, before) {
-            // Silence takes nothing back.
+        let before = by_member.get(&member).map(|record| &record.outcome);
+        if let (AttestationOutcome::Unanswered(_), Some(AttestationOutcome::Refused(_))) =
+            (&outcome, before)
+        {
+            // A missing response does not clear a rejection.
             return;
         }
-        let last = match &finding {
-            Finding::Appraised(appraised) => Some((certificate, appraised.clone())),
-            _ => by_member.get(&member).and_then(|found| found.last.clone()),
+        let last = match &outcome {
+            AttestationOutcome::Appraised(appraised) => Some((certificate, appraised.clone())),
+            _ => by_member.get(&member).and_then(|record| record.last.clone()),
         };
-        by_member.insert(member, Found { finding, at: Instant::now(), last });
+        by_member.insert(member, AttestationRecord { outcome, at: Instant::now(), last });
     }
 
-    /// May this member ask now?
-    fn may_ask(&self, member: u16) -> bool {
-        let mut asked = self.asked.lock();
-        let is_soon = asked.get(&member).is_some_and(|at| at.elapsed() < LEAST);
+    /// Applies the rate limit: returns whether a request from `member` is allowed now.
+    fn admit_request(&self, member: u16) -> bool {
+        let mut requests = self.requests.lock();
+        let is_soon = requests.get(&member).is_some_and(|at| at.elapsed() < REQUEST_INTERVAL_MIN);
         if !is_soon {
-            asked.insert(member, Instant::now());
+            requests.insert(member, Instant::now());
         }
         !is_soon
     }
 }
 
-/// Answers a member that asks for the evidence of this node's sentinel.
+/// Handles a member's request for an attestation report from this node's sentinel.
 ///
 /// # Errors
-/// Why it gets none.
+/// Returns the reason if the nonce is invalid, the member is rate-limited, or the sentinel fails.
 pub(crate) async fn answer(
     cluster: Arc<ClusterState>,
     signer: Sender<ToSign>,
@@ -115,77 +121,78 @@ pub(crate) async fn answer(
     nonce: Bytes,
 ) -> Result<Bytes, String> {
     if !NONCE_LEN.contains(&nonce.len()) {
-        return Err("a nonce has 8 to 64 bytes".to_owned());
+        return Err("the nonce must have 8 to 64 bytes".to_owned());
     }
-    if !cluster.evidence.may_ask(from) {
-        return Err("asked too soon; come again".to_owned());
+    if !cluster.attestations.admit_request(from) {
+        return Err("too many attestation requests; retry later".to_owned());
     }
     let stopping = || "this node is stopping".to_owned();
     let (reply, evidence) = oneshot::channel();
-    signer.send(ToSign::Evidence { nonce: nonce.to_vec(), reply }).map_err(|_| stopping())?;
+    signer.send(ToSign::Attestation { nonce: nonce.to_vec(), reply }).map_err(|_| stopping())?;
     evidence.await.map_err(|_| stopping())?.map(Bytes::from)
 }
 
-/// Asks, judges, and keeps what it found.
+/// The task that requests and appraises attestation reports.
 pub(crate) struct Appraiser {
     pub chain: ChainId,
     pub cluster: Arc<ClusterState>,
     pub reachable: Arc<dyn Fn() -> BTreeSet<u16> + Send + Sync>,
 }
 
-/// Who has been asked, and whose turn is when.
+/// The requests in flight, and the time of each member's next attestation.
 #[derive(Default)]
-struct Turns {
-    under_way: BTreeSet<u16>,
+struct AttestationSchedule {
+    in_flight: BTreeSet<u16>,
     next: BTreeMap<u16, Instant>,
 }
 
-impl Turns {
-    /// Who is to be asked now: who can be reached and was not, and whose time has come.
+impl AttestationSchedule {
+    /// Returns the reachable members that are due and have no request in flight, and marks them as
+    /// in flight.
     fn due(&mut self, reachable: &BTreeSet<u16>, now: Instant) -> Vec<u16> {
         self.next.retain(|member, _| reachable.contains(member));
         let is_due = |member: &&u16| {
-            !self.under_way.contains(*member)
+            !self.in_flight.contains(*member)
                 && self.next.get(*member).is_none_or(|next| *next <= now)
         };
         let due: Vec<u16> = reachable.iter().filter(is_due).copied().collect();
-        self.under_way.extend(&due);
+        self.in_flight.extend(&due);
         due
     }
 
     fn done(&mut self, member: u16, next: Instant) {
-        self.under_way.remove(&member);
+        self.in_flight.remove(&member);
         self.next.insert(member, next);
     }
 }
 
 impl Appraiser {
-    /// Works until the runtime ends.
+    /// Runs until the runtime shuts down.
     pub(crate) async fn run(self) {
         let this = Arc::new(self);
-        let mut turns = Turns::default();
-        let mut asked = JoinSet::new();
-        let mut ticks = tokio::time::interval(LOOK);
+        let mut schedule = AttestationSchedule::default();
+        let mut requests = JoinSet::new();
+        let mut ticks = tokio::time::interval(POLL_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 _ = ticks.tick() => {
-                    for member in turns.due(&this.askable(), Instant::now()) {
-                        asked.spawn(this.clone().ask(member));
+                    for member in schedule.due(&this.attestable(), Instant::now()) {
+                        requests.spawn(this.clone().attest(member));
                     }
                 }
-                Some(done) = asked.join_next() => match done {
-                    Ok((member, wait)) => turns.done(member, Instant::now() + wait),
+                Some(done) = requests.join_next() => match done {
+                    Ok((member, wait)) => schedule.done(member, Instant::now() + wait),
                     Err(error) => {
-                        tracing::error!(%error, "an appraisal ended badly");
-                        turns.under_way.clear();
+                        tracing::error!(%error, "an attestation task failed");
+                        schedule.in_flight.clear();
                     }
                 },
             }
         }
     }
 
-    fn askable(&self) -> BTreeSet<u16> {
+    fn attestable(&self) -> BTreeSet<u16> {
         let membership = self.cluster.membership();
         let mut reachable = (self.reachable)();
         reachable.retain(|number| {
@@ -196,52 +203,57 @@ impl Appraiser {
         reachable
     }
 
-    /// Asks a member and judges what it answers; gives the time until it is asked again.
-    async fn ask(self: Arc<Self>, member: u16) -> (u16, Duration) {
+    /// Attests one member. Returns the member and the delay until its next attestation.
+    async fn attest(self: Arc<Self>, member: u16) -> (u16, Duration) {
         let mut nonce = [0u8; NONCE_BYTES];
         if let Err(error) = getrandom::fill(&mut nonce) {
-            tracing::error!(%error, "no randomness for a nonce");
+            tracing::error!(%error, "cannot generate a random nonce");
             return (member, RETRY);
         }
         let bus = &self.cluster.bus;
-        let answer = bus.call(member, Topic::Evidence, Bytes::copy_from_slice(&nonce), CALL).await;
-        let is_good = self.judge(member, &nonce, answer.map_err(|error| error.to_string()));
-        // Not all at once: a TPM may stand behind it.
-        let apart = Duration::from_millis(u64::from(self.cluster.me % 32) * 250);
-        (member, if is_good { EVERY + apart } else { RETRY })
+        let answer = bus
+            .call(member, Topic::Evidence, Bytes::copy_from_slice(&nonce), REQUEST_TIMEOUT)
+            .await;
+        let is_good =
+            self.appraise_response(member, &nonce, answer.map_err(|error| error.to_string()));
+        // Stagger the requests of different nodes, because the sentinel may use a slow TPM.
+        let stagger = Duration::from_millis(u64::from(self.cluster.me % 32) * 250);
+        (member, if is_good { INTERVAL + stagger } else { RETRY })
     }
 
-    /// True when the evidence holds.
-    fn judge(&self, member: u16, nonce: &[u8], answer: Result<Bytes, String>) -> bool {
+    /// Appraises a response and records the outcome. Returns `true` if the report is valid.
+    fn appraise_response(&self, member: u16, nonce: &[u8], answer: Result<Bytes, String>) -> bool {
         let membership = self.cluster.membership();
         let Some(certificate) = membership.member(member).map(|member| &member.certificate) else {
             return false;
         };
-        let (findings, hash) = (&self.cluster.evidence, certificate.hash(self.chain));
+        let (attestations, hash) = (&self.cluster.attestations, certificate.hash(self.chain));
         let evidence = match answer {
             Ok(evidence) => evidence,
             Err(why) => {
-                findings.note(member, hash, Finding::Unanswered(why));
+                attestations.insert(member, hash, AttestationOutcome::Unanswered(why));
                 return false;
             }
         };
-        let before = findings.last(member, hash);
-        let known = Known { chain: self.chain, certificate, nonce, before: before.as_ref() };
+        let before = attestations.last(member, hash);
+        let known =
+            AppraisalContext { chain: self.chain, certificate, nonce, before: before.as_ref() };
         match appraise(&evidence, known, |program| membership.allows(program)) {
             Ok(appraised) => {
-                findings.note(member, hash, Finding::Appraised(appraised));
+                attestations.insert(member, hash, AttestationOutcome::Appraised(appraised));
                 true
             }
             Err(error) => {
                 let name = &certificate.name;
-                tracing::warn!(member, name, %error, "evidence of a member is refused");
-                if let AppraisalError::CountSetBack { .. } | AppraisalError::VotesSetBack { .. } =
-                    error
+                tracing::warn!(member, name, %error, "rejected a member's attestation report");
+                if let AppraisalError::CounterRolledBack { .. }
+                | AppraisalError::VotesRolledBack { .. } = error
                 {
-                    // It will count on from there; that it was set back must not be forgotten.
-                    self.cluster.note_doubt(member, error.to_string());
+                    // Later reports count on from the lower value and pass, so record the counter
+                    // rollback separately.
+                    self.cluster.record_suspicion(member, error.to_string());
                 }
-                findings.note(member, hash, Finding::Refused(error.to_string()));
+                attestations.insert(member, hash, AttestationOutcome::Refused(error.to_string()));
                 false
             }
         }
@@ -253,46 +265,50 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_is_asked_when_it_comes_and_when_its_time_has_come() {
-        let (mut turns, start) = (Turns::default(), Instant::now());
+    fn a_member_is_attested_on_connect_and_then_periodically() {
+        let (mut schedule, start) = (AttestationSchedule::default(), Instant::now());
         let both = BTreeSet::from([1, 2]);
-        assert_eq!(turns.due(&both, start), [1, 2]);
-        assert!(turns.due(&both, start).is_empty(), "both are being asked");
-        turns.done(1, start + EVERY);
-        turns.done(2, start + RETRY);
-        assert!(turns.due(&both, start).is_empty());
-        assert_eq!(turns.due(&both, start + RETRY), [2]);
-        turns.done(2, start + RETRY + EVERY);
-        assert!(turns.due(&BTreeSet::from([2]), start + RETRY).is_empty());
-        assert_eq!(turns.due(&both, start + RETRY), [1], "its link was down meanwhile");
+        assert_eq!(schedule.due(&both, start), [1, 2]);
+        assert!(schedule.due(&both, start).is_empty(), "both requests are in flight");
+        schedule.done(1, start + INTERVAL);
+        schedule.done(2, start + RETRY);
+        assert!(schedule.due(&both, start).is_empty());
+        assert_eq!(schedule.due(&both, start + RETRY), [2]);
+        schedule.done(2, start + RETRY + INTERVAL);
+        assert!(schedule.due(&BTreeSet::from([2]), start + RETRY).is_empty());
+        assert_eq!(schedule.due(&both, start + RETRY), [1], "it has reconnected");
     }
 
     #[test]
-    fn whoever_asks_too_often_waits_and_others_do_not() {
-        let findings = Findings::default();
-        assert!(findings.may_ask(1));
-        assert!(!findings.may_ask(1));
-        assert!(findings.may_ask(2));
+    fn requests_are_rate_limited_per_member() {
+        let attestations = Attestations::default();
+        assert!(attestations.admit_request(1));
+        assert!(!attestations.admit_request(1));
+        assert!(attestations.admit_request(2));
     }
 
     #[test]
-    fn a_refusal_is_a_doubt_until_evidence_holds_again() {
-        let (findings, certificate) = (Findings::default(), Hash([1; 32]));
-        let appraised = Appraised {
+    fn a_rejection_stays_until_a_valid_report_arrives() {
+        let (attestations, certificate) = (Attestations::default(), Hash([1; 32]));
+        let appraised = Appraisal {
             attestor: kanjo_sentinel::attestor::AttestorKind::Software,
             is_pinned: true,
             measurement: Hash([2; 32]),
             count: 3,
             highest_vote: None,
         };
-        findings.note(4, certificate, Finding::Appraised(appraised.clone()));
-        findings.note(4, certificate, Finding::Refused("wrong".to_owned()));
-        assert_eq!(findings.last(4, certificate), Some(appraised.clone()), "is remembered");
-        assert_eq!(findings.last(4, Hash([9; 32])), None, "a new certificate begins anew");
-        assert_eq!(findings.refused().len(), 1);
-        findings.note(4, certificate, Finding::Unanswered("away".to_owned()));
-        assert_eq!(findings.refused().len(), 1, "silence takes nothing back");
-        findings.note(4, certificate, Finding::Appraised(appraised));
-        assert!(findings.refused().is_empty());
+        attestations.insert(4, certificate, AttestationOutcome::Appraised(appraised.clone()));
+        attestations.insert(4, certificate, AttestationOutcome::Refused("wrong".to_owned()));
+        assert_eq!(
+            attestations.last(4, certificate),
+            Some(appraised.clone()),
+            "the last appraisal is kept"
+        );
+        assert_eq!(attestations.last(4, Hash([9; 32])), None, "a new certificate resets it");
+        assert_eq!(attestations.refused().len(), 1);
+        attestations.insert(4, certificate, AttestationOutcome::Unanswered("away".to_owned()));
+        assert_eq!(attestations.refused().len(), 1, "no response keeps the rejection");
+        attestations.insert(4, certificate, AttestationOutcome::Appraised(appraised));
+        assert!(attestations.refused().is_empty());
     }
 }

@@ -1,13 +1,13 @@
-//! What members ask each other for outside the engine: certificates whose votes a node did not
-//! hear, because a message was lost or because it was not there.
+//! Certificate fetching: requests from a peer the certificates whose votes this node missed,
+//! because a message was lost or the node was offline.
 //!
 //! ```text
-//! request := from: u64, count: u32
-//! answer  := SignedHeader*
+//! request  := from: u64, count: u32
+//! response := SignedHeader*
 //! ```
-//! Both are Borsh. Nothing in an answer is trusted: certificates are checked by the membership.
-//! Entries of the log come from the engine alone, also for a node that starts with nothing: it
-//! takes them faster than it executes them.
+//! Both are Borsh-encoded. Responses are not trusted: certificates are verified against the
+//! membership. Log entries always come through Raft, even for an empty node, because replication is
+//! faster than execution.
 
 use crate::cluster::ClusterState;
 use crate::shared::Shared;
@@ -18,36 +18,37 @@ use kanjo_proof::trust::SignedHeader;
 use kanjo_types::codec;
 use std::time::Duration;
 
-/// Most certificates in an answer.
+/// Maximum number of certificates in a response.
 pub(crate) const CERTIFICATES_MAX: u32 = 512;
 
-/// Which certificates are asked for.
+/// The range of certificates requested.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Request {
     pub from: u64,
     pub count: u32,
 }
 
-/// Answers a request from the log. Blocks on the disk.
+/// Serves a request from the log. Blocks on disk I/O.
 pub(crate) fn answer(shared: &Shared, body: &[u8]) -> Result<Bytes, String> {
     let Request { from, count } = codec::from_bytes(body).map_err(|error| error.to_string())?;
     let next = shared.log.next_height();
     let to = next.min(from.saturating_add(u64::from(count.min(CERTIFICATES_MAX))));
-    let signed = (from..to).map(|height| shared.log.signed(height));
+    let signed = (from..to).map(|height| shared.log.signed_header(height));
     let signed: Vec<SignedHeader> =
         signed.collect::<Result<_, _>>().map_err(|error| error.to_string())?;
     Ok(Bytes::from(codec::to_bytes(&signed)))
 }
 
-/// Asks a member for certificates `from` a height on; nothing when none came.
-pub(crate) async fn ask(
+/// Requests up to `count` certificates from `member`, starting at height `from`. Returns `None` if
+/// none arrive.
+pub(crate) async fn request(
     cluster: &ClusterState,
     member: u16,
     from: u64,
     count: u32,
-    within: Duration,
+    timeout: Duration,
 ) -> Option<Vec<SignedHeader>> {
     let body = Bytes::from(codec::to_bytes(&Request { from, count }));
-    let answer = cluster.bus.call(member, Topic::Fetch, body, within).await.ok()?;
+    let answer = cluster.bus.call(member, Topic::Fetch, body, timeout).await.ok()?;
     codec::from_bytes::<Vec<SignedHeader>>(&answer).ok().filter(|signed| !signed.is_empty())
 }

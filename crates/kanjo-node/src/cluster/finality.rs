@@ -1,27 +1,28 @@
-//! The thread that makes blocks final, by the rules of `kanjo_member::finality`.
+//! The finality thread: drives the finality state machine of `kanjo-replica` and performs its
+//! actions.
 //!
 //! ```text
-//!   sealer ── Sealed ─┐      ┌─▶ engine: propose (blocks made here)
-//!   engine ─ Committed┼─▶ ■ ─┼─▶ replayer (blocks made elsewhere) ─▶ sequencer ─▶ sealer
+//!   sealer ── Sealed ─┐      ┌─▶ Raft: propose (locally produced blocks)
+//!   Raft ── Committed ┼─▶ ■ ─┼─▶ block verifier (other blocks) ─▶ sequencer ─▶ sealer
 //!   signer ── Signed ─┤      ├─▶ signer: vote, once committed and executed
-//!   bus ───── Ballot ─┘      └─▶ release, once certified: answers, streams; keeper: certificates
+//!   bus ── PeerVotes ─┘      └─▶ once certified: publisher, certificate writer
 //! ```
-//! It never waits for another stage, so that no circle of stages can stand still.
+//! This thread never blocks on another stage, which rules out deadlock in the cycle of stages.
 
 use crate::cluster::ClusterState;
-use crate::cluster::replayer::ToReplay;
+use crate::cluster::replayer::ToVerifier;
 use crate::cluster::signing::ToSign;
-use crate::flow::Flow;
+use crate::flow::InFlightLimiter;
 use crate::metrics::Stage;
-use crate::release::Release;
-use crate::sealer::Sealed;
+use crate::release::Publisher;
+use crate::sealer::SealedBatch;
 use crate::shared::{Shared, ToSequencer};
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TrySendError};
 use kanjo_consensus::boundary::CommittedEntry;
 use kanjo_consensus::vote::SignedVote;
 use kanjo_member::finality::{
-    Action, Batch, ExecutedBlock, Failure, Finality, Input, Surroundings, VOTES_AHEAD,
+    Action, Batch, ExecutedBlock, Failure, Finality, Input, StepContext, VOTES_AHEAD,
 };
 use kanjo_proof::trust::SignedHeader;
 use kanjo_types::Hash;
@@ -32,48 +33,48 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 const _: () = assert!((VOTES_AHEAD as usize) < kanjo_sentinel::rules::VOTES_REMEMBERED);
 
-/// How often a witness looks whether executors had their time.
+/// Interval at which a witness checks whether its wait for executors has timed out.
 const WITNESS_TICK: Duration = Duration::from_millis(50);
-/// How long a stop waits for blocks under way.
-const FINISH_TIME: Duration = Duration::from_secs(5);
+/// Time that a shutdown waits for in-flight blocks.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the finality thread is told.
+/// A message to the finality thread.
 pub(crate) enum Event {
-    /// From the sealer, in order of heights.
-    Sealed(Box<Sealed>),
-    /// From the engine, in order of heights, with its share of the room for entries under way.
+    /// A batch from the sealer, in height order.
+    Sealed(Box<SealedBatch>),
+    /// A committed Raft entry, in height order, with its permit from the in-flight memory budget.
     Committed(Box<CommittedEntry>, OwnedSemaphorePermit),
-    /// Own votes.
+    /// This node's votes.
     Signed(Vec<SignedVote>),
-    /// Votes of a member.
-    Ballots(Vec<SignedVote>),
-    /// Certificates got from a peer.
+    /// Another member's votes.
+    PeerVotes(Vec<SignedVote>),
+    /// Certificates fetched from a peer.
     Fetched(Vec<SignedHeader>),
-    /// The term in which this node leads; nothing when it leads no more.
+    /// The term in which this node leads; `None` if it no longer leads.
     Role { term: Option<u64> },
-    /// Certificates were written: the sentinel may go on.
-    Kept,
-    /// This witness called an executor in vain.
-    Unanswered(u16),
-    /// Nothing came for a while.
+    /// Certificates were written to disk, so more votes may be signed.
+    CertificatesPersisted,
+    /// An executor did not answer this witness's probes.
+    ProbeTimedOut(u16),
+    /// A timer tick without other input.
     Tick,
-    /// The engine's voters are changed: make blocks again, behind what is committed.
+    /// A Raft reconfiguration ended: block production resumes after the committed entries.
     Resume,
-    /// Ends the thread when what is under way is final, or soon.
+    /// Ends the thread once the in-flight blocks are final, or after a timeout.
     Finish,
-    /// Ends the thread.
+    /// Ends the thread immediately.
     Stop,
 }
 
-/// A block on its way to the engine.
+/// A block to propose to Raft.
 pub(crate) struct Proposal {
     pub height: u64,
     pub header: Hash,
     pub bytes: Bytes,
 }
 
-impl Batch for Sealed {
-    type Mark = oneshot::Sender<()>;
+impl Batch for SealedBatch {
+    type Barrier = oneshot::Sender<()>;
 
     fn block(&self) -> Option<ExecutedBlock> {
         let block = self.block.as_ref()?;
@@ -81,36 +82,36 @@ impl Batch for Sealed {
             height: block.header.height,
             hash: block.hash,
             bytes: block.bytes.clone(),
-            is_made: block.is_made,
+            is_local: block.is_local,
             membership: block.membership.clone(),
             difference: block.difference.as_ref().map(ToString::to_string),
         })
     }
 
-    fn take_marks(&mut self) -> Vec<Self::Mark> {
-        std::mem::take(&mut self.marks)
+    fn take_barriers(&mut self) -> Vec<Self::Barrier> {
+        std::mem::take(&mut self.barriers)
     }
 }
 
-type Todo = Action<Sealed, OwnedSemaphorePermit>;
+type FinalityAction = Action<SealedBatch, OwnedSemaphorePermit>;
 
-/// What the finality thread works with.
+/// The state and channels of the finality thread.
 pub(crate) struct FinalityThread {
     pub shared: Arc<Shared>,
     pub cluster: Arc<ClusterState>,
     pub events: Receiver<Event>,
     pub sequencer: Sender<ToSequencer>,
-    pub replayer: Sender<ToReplay>,
+    pub verifier: Sender<ToVerifier>,
     pub signer: Sender<ToSign>,
     pub proposals: tokio::sync::mpsc::UnboundedSender<Proposal>,
-    pub release: Release,
-    pub flow: Arc<Flow>,
-    pub rules: Finality<Sealed, OwnedSemaphorePermit>,
+    pub publisher: Publisher,
+    pub limiter: Arc<InFlightLimiter>,
+    pub machine: Finality<SealedBatch, OwnedSemaphorePermit>,
     /// The newest final header.
     pub newest: Option<SignedHeader>,
-    /// For times that a witness is told.
-    pub begin: Instant,
-    /// Set when the node stops.
+    /// The origin of the timestamps passed to a witness's state machine.
+    pub started_at: Instant,
+    /// The shutdown deadline, once the node is stopping.
     pub finish_by: Option<Instant>,
 }
 
@@ -120,43 +121,43 @@ impl FinalityThread {
         while let Some(event) = self.next_event() {
             let input = match event {
                 Event::Sealed(sealed) => {
-                    if let Some(block) = sealed.block.as_ref().filter(|block| block.is_made) {
-                        self.cluster.tell_roots(&block.notes.rs);
+                    if let Some(block) = sealed.block.as_ref().filter(|block| block.is_local) {
+                        self.cluster.tell_roots(&block.summary.rs);
                     }
                     Input::Sealed(sealed)
                 }
                 Event::Committed(entry, permit) => Input::Committed(entry, permit),
-                Event::Signed(votes) | Event::Ballots(votes) => Input::Votes(votes),
+                Event::Signed(votes) | Event::PeerVotes(votes) => Input::Votes(votes),
                 Event::Fetched(signed) => Input::Fetched(signed),
                 Event::Role { term } => Input::Role { term },
-                Event::Kept => Input::Kept,
+                Event::CertificatesPersisted => Input::CertificatesPersisted,
                 Event::Resume => Input::Resume,
-                Event::Unanswered(executor) => Input::Unanswered(executor),
+                Event::ProbeTimedOut(executor) => Input::ProbeTimedOut(executor),
                 Event::Tick => Input::Tick,
                 Event::Finish => {
-                    self.finish_by = Some(Instant::now() + FINISH_TIME);
+                    self.finish_by = Some(Instant::now() + DRAIN_TIMEOUT);
                     Input::Tick
                 }
                 Event::Stop => break,
             };
-            self.rules.step(input, self.surroundings());
-            while let Some(action) = self.rules.next_action() {
-                self.carry_out(action);
+            self.machine.step(input, self.step_context());
+            while let Some(action) = self.machine.next_action() {
+                self.perform(action);
             }
-            if self.shared.stopping() && self.shared.is_rewinding() {
+            if self.shared.stopping() && self.shared.is_rolling_back() {
                 break;
             }
             cpu.lap();
         }
-        self.flow.close();
+        self.limiter.close();
     }
 
-    /// The next event; nothing when it is time to end.
+    /// Waits for the next event. Returns `None` when the thread should end.
     fn next_event(&self) -> Option<Event> {
         match self.finish_by {
-            Some(_) if self.rules.is_idle() => None,
+            Some(_) if self.machine.is_idle() => None,
             Some(finish_by) => self.events.recv_deadline(finish_by).ok(),
-            // It looks at the clock in between.
+            // A witness needs ticks to notice timeouts.
             None if self.cluster.is_witness => match self.events.recv_timeout(WITNESS_TICK) {
                 Err(RecvTimeoutError::Timeout) => Some(Event::Tick),
                 event => event.ok(),
@@ -165,75 +166,79 @@ impl FinalityThread {
         }
     }
 
-    fn surroundings(&self) -> Surroundings {
-        let now_ms = if self.cluster.is_witness { self.begin.elapsed().as_millis() } else { 0 };
-        Surroundings {
+    fn step_context(&self) -> StepContext {
+        let now_ms =
+            if self.cluster.is_witness { self.started_at.elapsed().as_millis() } else { 0 };
+        StepContext {
             now_ms: u64::try_from(now_ms).unwrap_or(u64::MAX),
-            kept_to: self.cluster.kept_to.load(Ordering::Acquire),
+            persisted_to: self.cluster.persisted_to.load(Ordering::Acquire),
             leading_term: self.cluster.leading_term.load(Ordering::Acquire),
         }
     }
 
-    /// Tells the sequencer; it may be busy, so that another thread waits for it.
-    fn tell(&self, message: ToSequencer) {
+    /// Sends a message to the sequencer without blocking. If its queue is full, the block verifier
+    /// forwards the message instead.
+    fn send_to_sequencer(&self, message: ToSequencer) {
         if let Err(TrySendError::Full(message)) = self.sequencer.try_send(message) {
-            self.replay(ToReplay::PassOn(message));
+            self.send_to_verifier(ToVerifier::Forward(message));
         }
     }
 
-    fn replay(&self, message: ToReplay) {
-        let _ = self.replayer.send(message);
+    fn send_to_verifier(&self, message: ToVerifier) {
+        let _ = self.verifier.send(message);
     }
 
-    fn carry_out(&mut self, action: Todo) {
+    fn perform(&mut self, action: FinalityAction) {
         match action {
             Action::Propose { height, header, bytes } => {
-                // The engine may be gone; then this node stops or rewinds.
+                // If Raft has stopped, this node is already shutting down or rolling back.
                 let _ = self.proposals.send(Proposal { height, header, bytes });
             }
-            Action::Placed { entry, hash, void } => self.placed(&entry, hash, void),
-            Action::Replay { placed, block, leads_after } => {
-                self.replay(ToReplay::Height { placed, block, leads_after });
+            Action::HeaderAssigned { entry, hash, void } => {
+                self.on_header_assigned(&entry, hash, void)
             }
-            Action::Free(permit) => drop(permit),
-            Action::Lead => self.replay(ToReplay::PassOn(ToSequencer::Lead)),
-            Action::Resume => self.replay(ToReplay::PassOn(ToSequencer::Resume)),
-            Action::Follow => self.tell(ToSequencer::Follow),
-            Action::Made { lowest } => self.cluster.note_made(lowest),
-            Action::Drained(marks) => marks.into_iter().for_each(|mark| {
-                let _ = mark.send(());
+            Action::Execute { assigned: placed, block, leads_after } => {
+                self.send_to_verifier(ToVerifier::Height { placed, block, leads_after });
+            }
+            Action::ReleasePermit(permit) => drop(permit),
+            Action::Lead => self.send_to_verifier(ToVerifier::Forward(ToSequencer::Lead)),
+            Action::Resume => self.send_to_verifier(ToVerifier::Forward(ToSequencer::Resume)),
+            Action::Follow => self.send_to_sequencer(ToSequencer::Follow),
+            Action::LowestUncommitted { lowest } => self.cluster.set_lowest_uncommitted(lowest),
+            Action::Drained(barriers) => barriers.into_iter().for_each(|barrier| {
+                let _ = barrier.send(());
             }),
-            Action::AskVote { epoch, height, header, challenge } => {
+            Action::SignVote { epoch, height, header, challenge } => {
                 let _ = self.signer.send(ToSign::Vote { epoch, height, header, challenge });
             }
             Action::SetMembership(membership) => self.cluster.set_membership(membership),
-            Action::OtherRows(error) => {
-                tracing::warn!(%error, "a change of the membership is not taken");
+            Action::MembershipRejected(error) => {
+                tracing::warn!(%error, "ignoring a membership change");
             }
             Action::BadVote { voter, height, why } => {
-                tracing::warn!(voter, height, %why, "a vote does not count");
-                self.cluster.note_doubt(voter, format!("vote at height {height}: {why}"));
+                tracing::warn!(voter, height, %why, "ignoring an invalid vote");
+                self.cluster.record_suspicion(voter, format!("vote at height {height}: {why}"));
             }
-            Action::Differs { notice } => {
-                tracing::error!(?notice, "a member voted for another header");
-                self.cluster.offer_notice(notice);
+            Action::ConflictingVote { notice } => {
+                tracing::error!(?notice, "a member voted for a different header");
+                self.cluster.queue_notice(notice);
             }
-            Action::Final { signed } => self.final_height(signed),
-            Action::Release { batch, is_newest } => self.let_out(*batch, is_newest),
-            Action::HeightOnly { remembers } => {
+            Action::Final { signed } => self.on_final(signed),
+            Action::Release { batch, is_newest } => self.publish_batch(*batch, is_newest),
+            Action::AdvanceTip { checkpoint } => {
                 if let Some(newest) = &self.newest {
-                    self.release.height_only(newest, remembers);
+                    self.publisher.advance_tip(newest, checkpoint);
                 }
             }
-            Action::Strengthen { height, certificate } => {
-                self.cluster.strengthen(height, certificate);
+            Action::UpdateCertificate { height, certificate } => {
+                self.cluster.update_certificate(height, certificate);
             }
-            Action::Rewind { reason, void } => self.shared.rewind(&reason, void),
+            Action::Rollback { reason, void } => self.shared.request_rollback(&reason, void),
             Action::Fail(failure) => self.fail(&failure),
         }
     }
 
-    fn placed(&self, entry: &CommittedEntry, hash: Hash, void: Option<&'static str>) {
+    fn on_header_assigned(&self, entry: &CommittedEntry, hash: Hash, void: Option<&'static str>) {
         let (height, proposer) = (entry.index, entry.proposer);
         if let Some(why) = void {
             tracing::warn!(height, why, proposer, "a block in the log is void");
@@ -241,23 +246,23 @@ impl FinalityThread {
         self.shared.pending_headers.write().insert(height, hash);
     }
 
-    fn final_height(&mut self, signed: SignedHeader) {
+    fn on_final(&mut self, signed: SignedHeader) {
         self.shared.pending_headers.write().remove(&signed.header.height);
-        self.cluster.keep_recent(&signed);
+        self.cluster.insert_unpersisted(&signed);
         self.newest = Some(signed);
     }
 
-    fn let_out(&self, mut sealed: Sealed, is_newest: bool) {
+    fn publish_batch(&self, mut sealed: SealedBatch, is_newest: bool) {
         if let Some(block) = &sealed.block
-            && block.is_made
+            && block.is_local
         {
-            self.flow.leave(block.bytes.len());
+            self.limiter.release(block.bytes.len());
         }
         if let Some(newest) = &self.newest {
             sealed.proofs.iter_mut().for_each(|proof| proof.certify(newest));
         }
         let signed = self.newest.as_ref().filter(|_| is_newest);
-        self.release.release(sealed, signed.cloned());
+        self.publisher.publish_batch(sealed, signed.cloned());
     }
 
     fn fail(&self, failure: &Failure) {

@@ -1,4 +1,4 @@
-//! What other members send: the engine's calls, votes, notices, questions.
+//! Message router: dispatches Raft RPCs, votes, notices and other requests from peers.
 
 use crate::cluster::ClusterState;
 use crate::cluster::evidence;
@@ -9,7 +9,7 @@ use crate::cluster::signing::ToSign;
 use crate::shared::Shared;
 use bytes::Bytes;
 use crossbeam_channel::Sender;
-use kanjo_consensus::engine::Engine;
+use kanjo_consensus::engine::RaftNode;
 use kanjo_consensus::vote::decode_votes;
 use kanjo_link::bus::{BoxFuture, Handler, Topic};
 use openraft_rt_tokio::TokioRuntime;
@@ -17,21 +17,21 @@ use parking_lot::RwLock;
 use std::sync::{Arc, Weak};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-/// Answers made from the disk at the same time.
+/// Maximum number of requests served from disk concurrently.
 const READERS_MAX: usize = 2;
 
-/// Routes what comes over the bus. Links exist before the engine does: until then callers are told
-/// to come again.
+/// Routes incoming bus traffic. Connections come up before Raft starts; until then, requests fail
+/// with an error that asks the caller to retry.
 #[derive(Default)]
 pub(crate) struct Router {
     parts: RwLock<Option<Routes>>,
 }
 
-/// Where things go.
+/// The destinations of incoming messages.
 pub(crate) struct Routes {
     pub shared: Weak<Shared>,
     pub cluster: Arc<ClusterState>,
-    pub engine: Engine<TokioRuntime>,
+    pub raft: RaftNode<TokioRuntime>,
     pub finality: Sender<Event>,
     pub manager: mpsc::UnboundedSender<ToManager>,
     pub signer: Sender<ToSign>,
@@ -42,57 +42,59 @@ impl Routes {
     pub(crate) fn new(
         shared: &Arc<Shared>,
         cluster: Arc<ClusterState>,
-        engine: Engine<TokioRuntime>,
+        raft: RaftNode<TokioRuntime>,
         finality: Sender<Event>,
         manager: mpsc::UnboundedSender<ToManager>,
         signer: Sender<ToSign>,
     ) -> Self {
         let (shared, readers) = (Arc::downgrade(shared), Arc::new(Semaphore::new(READERS_MAX)));
-        Self { shared, cluster, engine, finality, manager, signer, readers }
+        Self { shared, cluster, raft, finality, manager, signer, readers }
     }
 
-    /// An answer made from the disk, in its turn.
+    /// Runs a disk read on a blocking thread, within the concurrency limit.
     fn read(
         &self,
         work: impl FnOnce() -> Result<Bytes, String> + Send + 'static,
     ) -> BoxFuture<'static, Result<Bytes, String>> {
         let readers = self.readers.clone();
         Box::pin(async move {
-            let _turn = readers.acquire_owned().await.map_err(|error| error.to_string())?;
+            let _permit = readers.acquire_owned().await.map_err(|error| error.to_string())?;
             let done = tokio::task::spawn_blocking(work).await;
             done.map_err(|error| error.to_string())?
         })
     }
 
-    /// A member says that a height is final there.
-    fn heard(&self, from: u16, body: &[u8]) {
-        let validity = match self.cluster.heard.take(from, body) {
-            Ok(validity) => validity,
-            Err(why) => return self.cluster.note_doubt(from, why),
+    /// Handles a member's announcement that a height is final.
+    fn on_announcement(&self, from: u16, body: &[u8]) {
+        let announcement = match self.cluster.announcements.receive(from, body) {
+            Ok(announcement) => announcement,
+            Err(why) => return self.cluster.record_suspicion(from, why),
         };
         let tip = self.shared.upgrade().map(|shared| shared.tip());
-        if let Some(tip) = tip.filter(|tip| tip.height == validity.height)
-            && tip.header_hash != validity.header
+        if let Some(tip) = tip.filter(|tip| tip.height == announcement.height)
+            && tip.header_hash != announcement.header
         {
-            let (height, theirs, ours) = (tip.height, validity.header, tip.header_hash);
-            let why = format!("says that {theirs} is final at height {height}; here it is {ours}");
+            let (height, theirs, ours) = (tip.height, announcement.header, tip.header_hash);
+            let why =
+                format!("announced {theirs} as final at height {height}, but this node has {ours}");
             tracing::error!(from, why, "two headers at one height");
-            self.cluster.note_doubt(from, why);
+            self.cluster.record_suspicion(from, why);
         }
     }
 }
 
 fn starting() -> String {
-    "this node is starting; come again".to_owned()
+    "this node is starting; retry later".to_owned()
 }
 
 impl Router {
-    /// From now on things go there.
+    /// Starts routing to `routes`.
     pub(crate) fn open(&self, routes: Routes) {
         *self.parts.write() = Some(routes);
     }
 
-    /// Nothing goes anywhere any more. Links hold this, and what it leads to holds the links.
+    /// Stops routing. This breaks a reference cycle: the connections own the router, and the routes
+    /// own the connections.
     pub(crate) fn close(&self) {
         let routes = self.parts.write().take();
         drop(routes);
@@ -110,13 +112,14 @@ impl Handler for Router {
         let Some(routes) = parts.as_ref() else {
             return Box::pin(async { Err(starting()) });
         };
-        // Entries, or heartbeats; candidates are told apart by the engine, which names the leader.
+        // Counts as a sign of life. Candidates are recorded too, but only the member that Raft
+        // names as leader is ever looked up.
         if matches!(topic, Topic::Append | Topic::Elect) {
-            routes.cluster.heard_from(from);
+            routes.cluster.record_raft_message(from);
         }
         match topic {
             Topic::Append | Topic::Elect | Topic::Transfer | Topic::Snapshot => {
-                routes.engine.handle(from, topic, body)
+                routes.raft.handle(from, topic, body)
             }
             Topic::Fetch => {
                 let shared = routes.shared.clone();
@@ -131,13 +134,13 @@ impl Handler for Router {
             }
             Topic::Checked => {
                 let shared = routes.shared.upgrade();
-                let comes_back = shared.is_some_and(|shared| shared.is_far_behind());
+                let comes_back = shared.is_some_and(|shared| shared.is_catching_up());
                 let answer = routes.cluster.checks.answer(&body, comes_back);
                 Box::pin(async move { answer })
             }
             Topic::Notices => {
                 let (reply, answer) = oneshot::channel();
-                let sent = routes.manager.send(ToManager::Asked { from, body, reply });
+                let sent = routes.manager.send(ToManager::Request { from, body, reply });
                 Box::pin(async move {
                     sent.map_err(|_| "this node is stopping".to_owned())?;
                     answer.await.map_err(|_| "this node is stopping".to_owned())?
@@ -152,7 +155,9 @@ impl Handler for Router {
             | Topic::Measures
             | Topic::Netting
             | Topic::Ring
-            | Topic::Roots => Box::pin(async move { Err(format!("topic {topic} takes no calls")) }),
+            | Topic::Roots => {
+                Box::pin(async move { Err(format!("topic {topic} does not accept requests")) })
+            }
         }
     }
 
@@ -161,17 +166,20 @@ impl Handler for Router {
         let Some(routes) = parts.as_ref() else { return };
         match topic {
             Topic::Votes => match decode_votes(body) {
-                // Each speaks for itself, so that nobody can use up another's place.
+                // Accept only the sender's own votes, so that nobody can occupy another voter's
+                // slot.
                 Ok(votes) if votes.iter().all(|vote| vote.vote.voter == from) => {
-                    let _ = routes.finality.send(Event::Ballots(votes));
+                    let _ = routes.finality.send(Event::PeerVotes(votes));
                 }
-                Ok(_) => routes.cluster.note_doubt(from, "sent votes of others".to_owned()),
-                Err(error) => routes.cluster.note_doubt(from, error.to_string()),
+                Ok(_) => {
+                    routes.cluster.record_suspicion(from, "sent votes of other members".to_owned())
+                }
+                Err(error) => routes.cluster.record_suspicion(from, error.to_string()),
             },
             Topic::Measures => {
-                let _ = routes.manager.send(ToManager::Measured { from, body });
+                let _ = routes.manager.send(ToManager::Telemetry { from, body });
             }
-            Topic::Final => routes.heard(from, &body),
+            Topic::Final => routes.on_announcement(from, &body),
             Topic::Roots => routes.cluster.hear_roots(from, &body),
             _ => {}
         }

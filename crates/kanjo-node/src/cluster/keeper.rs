@@ -1,13 +1,14 @@
-//! Writes certificates behind finality, then lets index and checkpoints go on.
+//! Certificate writer: persists certificates asynchronously after finality, then passes their
+//! blocks on to the indexer and the checkpointer.
 //!
-//! A certificate that is lost with the power can be had again: the entry is in the engine's log,
-//! and a sentinel signs the same header again. So payments don't wait for this write.
+//! Payments do not wait for this write. A certificate lost in a power failure can be rebuilt,
+//! because the entry is in the Raft log and a sentinel will sign the same header again.
 
-use crate::background::{PartitionCopy, ToIndex};
-use crate::blocks::Recent;
+use crate::background::{IndexJob, PartitionCheckpoint};
+use crate::blocks::UnpersistedCertificates;
 use crate::cluster::finality::Event;
 use crate::metrics::Stage;
-use crate::release::{Kept, pass_on};
+use crate::release::{PersistJob, dispatch_write_behind};
 use crate::shared::{Health, Shared};
 use crossbeam_channel::{Receiver, Sender};
 use kanjo_store::BlockRef;
@@ -17,42 +18,42 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How long certificates gather for one write.
-const GATHER: Duration = Duration::from_millis(25);
-/// Most in one write.
+/// Time for which certificates are collected into one write.
+const GROUP_COMMIT_DELAY: Duration = Duration::from_millis(25);
+/// Maximum number of jobs in one write.
 const GROUP_MAX: usize = 1_024;
-/// How often a full disk is tried again.
-const FULL_RETRY: Duration = Duration::from_millis(200);
+/// Retry interval while the disk is full.
+const DISK_FULL_RETRY: Duration = Duration::from_millis(200);
 
-/// The thread's work.
-pub(crate) struct Keeper {
+/// The certificate writer thread.
+pub(crate) struct CertificateWriter {
     pub shared: Arc<Shared>,
     pub log: BlockLog,
-    pub kept: Receiver<Kept>,
-    pub recent: Recent,
+    pub jobs: Receiver<PersistJob>,
+    pub unpersisted: UnpersistedCertificates,
     pub finality: Sender<Event>,
-    pub index: Sender<ToIndex>,
-    pub copies: Sender<PartitionCopy>,
+    pub index: Sender<IndexJob>,
+    pub checkpoints: Sender<PartitionCheckpoint>,
 }
 
-impl Keeper {
-    /// Works until nobody is left to send, or a write fails.
+impl CertificateWriter {
+    /// Runs until the channel is closed or a write fails.
     pub(crate) fn run(mut self) {
         let cpu = self.shared.metrics.thread(Stage::Log);
-        while let Ok(first) = self.kept.recv() {
+        while let Ok(first) = self.jobs.recv() {
             if self.shared.health() != Health::Stopping {
-                std::thread::sleep(GATHER);
+                std::thread::sleep(GROUP_COMMIT_DELAY);
             }
             let mut group = vec![first];
-            group.extend(self.kept.try_iter().take(GROUP_MAX - 1));
+            group.extend(self.jobs.try_iter().take(GROUP_MAX - 1));
             if let Err(error) = self.append(&group) {
                 return self.shared.fail(format!("certificates: {error}"));
             }
-            self.shared.kept_certificates(self.log.next_height());
-            let _ = self.finality.send(Event::Kept);
+            self.shared.set_certificates_persisted(self.log.next_height());
+            let _ = self.finality.send(Event::CertificatesPersisted);
             for kept in group {
                 if let Some(signed) = &kept.signed {
-                    self.recent.write().remove(&signed.header.height);
+                    self.unpersisted.write().remove(&signed.header.height);
                 }
                 if let (Some(cluster), Some(signed), Some((height, notes))) =
                     (&self.shared.cluster, &kept.signed, &kept.index)
@@ -60,13 +61,13 @@ impl Keeper {
                 {
                     cluster.keep_roots(*height, &notes.rs);
                 }
-                pass_on(&self.shared, kept, &self.index, &self.copies);
+                dispatch_write_behind(&self.shared, kept, &self.index, &self.checkpoints);
             }
             cpu.lap();
         }
     }
 
-    fn append(&mut self, group: &[Kept]) -> Result<(), AppendError> {
+    fn append(&mut self, group: &[PersistJob]) -> Result<(), AppendError> {
         let signed: Vec<_> = group.iter().filter_map(|kept| kept.signed.as_ref()).collect();
         let bytes: Vec<Vec<u8>> = signed.iter().map(|signed| codec::to_bytes(*signed)).collect();
         let blocks: Vec<BlockRef<'_>> = signed
@@ -82,12 +83,12 @@ impl Keeper {
             let appended = self.log.append(&blocks);
             let is_full = matches!(appended, Err(AppendError::DiskFull { .. }));
             if let Some(cluster) = &self.shared.cluster {
-                cluster.kept_waits.store(is_full, Ordering::Release);
+                cluster.certificates_blocked.store(is_full, Ordering::Release);
             }
             match appended {
                 Ok(_) => return Ok(()),
                 Err(AppendError::DiskFull { .. }) if !self.shared.stopping() => {
-                    std::thread::sleep(FULL_RETRY);
+                    std::thread::sleep(DISK_FULL_RETRY);
                 }
                 Err(error) => return Err(error),
             }

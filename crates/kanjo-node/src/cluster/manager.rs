@@ -1,34 +1,34 @@
-//! Keeps the cluster in order: the engine's voters in line with the membership, members that left
-//! or were ejected back in, unreachable voters out, lost certificates fetched.
+//! Cluster manager: the control loop for failover, Raft reconfiguration, ejection, rejoining and
+//! recovery of lost votes.
 //!
-//! ```text
-//!  membership (ledger) ≠ voters (engine)   leader: pause, change the engine's voters, go on
-//!  leader's links broken, or no word       followers: elect another one, without waiting
-//!  voter unreachable for the set time      leader: ask the others; a majority agrees: Eject
-//!  committed, computed, not certified      repeat own votes, fetch certificates
-//!  nothing final, strangers in the log     link with members that the log adds
-//!  own standing                            [`super::standing`]
-//! ```
-//! Everything that changes the membership is a notice that the ledger checks; this is only who
-//! asks.
+//! | condition | reaction |
+//! |---|---|
+//! | Raft voters differ from the ledger's | leader: pause, reconfigure Raft, resume |
+//! | leader disconnected or silent | followers: elect another one at once |
+//! | voter unreachable for `eject_after` | leader: collect a majority, submit `Eject` |
+//! | committed and executed, but not certified | resend own votes, fetch certificates |
+//! | no progress, unknown members in the log | connect to the members that the log adds |
+//! | this node must leave or rejoin | see the `lifecycle` module |
+//!
+//! Every membership change is a notice that the ledger validates; the manager only initiates it.
 
 use crate::cluster::fetch;
 use crate::cluster::finality::Event;
 use crate::cluster::measures;
 use crate::cluster::roles::Assignment;
 use crate::cluster::signing::ToSign;
-use crate::cluster::silence::Calling;
+use crate::cluster::silence::LeaderProbe;
 use crate::cluster::{ClusterState, SentinelState};
 use crate::shared::{Health, Shared, ToSequencer};
 use bytes::Bytes;
 use crossbeam_channel::Sender;
 use kanjo_api::cluster::NodeRole;
-use kanjo_consensus::engine::{Engine, EngineState, Role};
+use kanjo_consensus::engine::{RaftNode, RaftStatus, Role};
 use kanjo_link::bus::Topic;
-use kanjo_member::conduct::{self, Absent, Question};
+use kanjo_member::conduct::{self, FailureDetector, MembershipRequest};
 use kanjo_member::foresight;
 use kanjo_types::codec;
-use kanjo_types::membership::{Notice, Statement};
+use kanjo_types::membership::{Notice, NoticeSignature};
 use openraft_rt_tokio::TokioRuntime;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,101 +36,104 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
-/// How often the manager looks.
+/// Interval of the control loop.
 pub(super) const TICK: Duration = Duration::from_millis(100);
-/// How long a call to another member may take.
-pub(super) const CALL: Duration = Duration::from_secs(2);
-/// A height that is committed and not final for so long has lost votes.
-const STUCK: Duration = Duration::from_millis(300);
-/// How long a pause of block making may last.
+/// Timeout of a request to another member.
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time after which a committed height that is not final is assumed to have lost votes.
+const STALL_TIMEOUT: Duration = Duration::from_millis(300);
+/// Maximum duration of a pause in block production.
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// How long another node must have been the better leader.
+/// Time for which another node must have been the better leader before leadership is transferred.
 const PREFERRED_FOR: Duration = Duration::from_secs(10);
-/// A block made here that waits for so long to be committed, with a majority there, is lost.
-const MADE_MAX: Duration = Duration::from_secs(15);
+/// Time after which an uncommitted local block is considered lost, provided that a quorum is
+/// reachable.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What the manager is told.
+/// A message to the manager.
 pub(crate) enum ToManager {
-    /// A member asks on topic notices.
-    Asked { from: u16, body: Bytes, reply: oneshot::Sender<Result<Bytes, String>> },
-    /// A member measured something.
-    Measured { from: u16, body: Bytes },
-    /// Leave the quorum before a planned stop.
+    /// A member's request on the notices topic.
+    Request { from: u16, body: Bytes, reply: oneshot::Sender<Result<Bytes, String>> },
+    /// A member's telemetry report.
+    Telemetry { from: u16, body: Bytes },
+    /// Leave the quorum before a planned shutdown.
     Leave(oneshot::Sender<Result<(), String>>),
 }
 
-/// The manager's parts.
+/// The manager task.
 pub(crate) struct Manager {
     pub shared: Arc<Shared>,
     pub cluster: Arc<ClusterState>,
-    pub engine: Engine<TokioRuntime>,
+    pub raft: RaftNode<TokioRuntime>,
     pub finality: Sender<Event>,
     pub sequencer: Sender<ToSequencer>,
     pub signer: Sender<ToSign>,
-    pub asked: mpsc::UnboundedReceiver<ToManager>,
+    pub inbox: mpsc::UnboundedReceiver<ToManager>,
     pub notices: mpsc::UnboundedReceiver<Notice>,
     pub reachable: Arc<dyn Fn() -> BTreeSet<u16> + Send + Sync>,
     pub eject_after: Duration,
-    /// Leadership goes to whoever has more than twice the power for a while.
+    /// Whether to transfer leadership to a voter that has had more than twice this node's capacity
+    /// for a while.
     pub prefer_power: bool,
-    pub state: View,
+    pub state: ManagerState,
 }
 
-/// What the manager remembers.
-pub(crate) struct View {
-    /// Since then times are counted.
-    begin: Instant,
-    absent: Absent,
-    calling: Calling,
-    /// The newest final height and since when.
+/// The manager's mutable state.
+pub(crate) struct ManagerState {
+    /// The origin of the failure detector's timestamps.
+    started_at: Instant,
+    detector: FailureDetector,
+    probe: LeaderProbe,
+    /// The height after the newest final block, and when it last changed.
     tip: (u64, Instant),
-    pub(super) next_ask: Instant,
-    /// The node stops as planned: it does not ask for its vote again.
+    pub(super) next_attempt: Instant,
+    /// Whether a planned shutdown is in progress, so that the node must not rejoin.
     pub(super) leaving: bool,
-    /// Did this node say that its program is not allowed?
-    pub(super) told_program: bool,
-    next_foresight: Instant,
-    next_measures: Instant,
-    /// When leadership is offered to others again, while the disk is full.
-    next_full: Instant,
-    /// Another node that is to lead, and since when.
+    /// Whether the node has logged that its binary is not allowed.
+    pub(super) logged_disallowed_binary: bool,
+    next_log_scan: Instant,
+    next_telemetry: Instant,
+    /// The time of the next leadership transfer attempt while the disk is full.
+    next_disk_full_transfer: Instant,
+    /// A node that would be a better leader, and since when.
     preferred: Option<(u16, Instant)>,
-    /// How often others were asked for certificates.
+    /// Round-robin counter for certificate requests.
     turn: usize,
 }
 
-impl Default for View {
+impl Default for ManagerState {
     fn default() -> Self {
         let now = Instant::now();
         Self {
-            begin: now,
-            absent: Absent::default(),
-            calling: Calling::default(),
+            started_at: now,
+            detector: FailureDetector::default(),
+            probe: LeaderProbe::default(),
             tip: (0, now),
-            next_ask: now,
+            next_attempt: now,
             leaving: false,
-            told_program: false,
-            next_foresight: now,
-            next_measures: now,
-            next_full: now,
+            logged_disallowed_binary: false,
+            next_log_scan: now,
+            next_telemetry: now,
+            next_disk_full_transfer: now,
             preferred: None,
             turn: 0,
         }
     }
 }
 
-/// Who should lead instead of `me`, by power alone; nobody when it is not worth a hand-over.
-fn stronger(me: u16, cluster: &ClusterState) -> Option<u16> {
-    let roles = cluster.measured.roles(cluster);
+/// Returns the node that should lead instead of `me`, judging by capacity alone, or `None` if a
+/// transfer is not worthwhile.
+fn stronger_node(me: u16, cluster: &ClusterState) -> Option<u16> {
+    let roles = cluster.telemetry.roles(cluster);
     let is_first = |one: &&Assignment| one.role == NodeRole::Coordination;
     let first = roles.iter().find(is_first).map(|one| one.node).filter(|node| *node != me)?;
-    let measured = cluster.measured.fresh();
-    let power = |node: u16| measured.get(&node).map(|one| one.checks_per_s);
-    (power(first)? > power(me)?.saturating_mul(2)).then_some(first)
+    let reports = cluster.telemetry.fresh();
+    let capacity = |node: u16| reports.get(&node).map(|one| one.checks_per_s);
+    (capacity(first)? > capacity(me)?.saturating_mul(2)).then_some(first)
 }
 
 impl Manager {
-    /// Works until the node stops.
+    /// Runs until the node stops.
     pub(crate) async fn run(mut self) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -138,14 +141,14 @@ impl Manager {
             tokio::select! {
                 _ = ticks.tick() => self.tick().await,
                 () = self.cluster.membership_changed() => self.tick().await,
-                asked = self.asked.recv() => match asked {
-                    Some(ToManager::Asked { from, body, reply }) => {
-                        let answer = self.answer(from, &body).await;
+                asked = self.inbox.recv() => match asked {
+                    Some(ToManager::Request { from, body, reply }) => {
+                        let answer = self.handle_request(from, &body).await;
                         let _ = reply.send(answer);
                     }
-                    Some(ToManager::Measured { from, body }) => {
-                        if let Err(why) = self.cluster.measured.take(from, &body) {
-                            self.cluster.note_doubt(from, why);
+                    Some(ToManager::Telemetry { from, body }) => {
+                        if let Err(why) = self.cluster.telemetry.receive(from, &body) {
+                            self.cluster.record_suspicion(from, why);
                         }
                     }
                     Some(ToManager::Leave(reply)) => {
@@ -155,7 +158,7 @@ impl Manager {
                     None => return,
                 },
                 notice = self.notices.recv() => match notice {
-                    Some(notice) => self.bring(notice, Vec::new()).await,
+                    Some(notice) => self.submit_notice(notice, Vec::new()).await,
                     None => return,
                 },
             }
@@ -166,108 +169,110 @@ impl Manager {
     }
 
     async fn tick(&mut self) {
-        let engine = self.engine.now();
-        self.watch_engine(&engine);
-        self.watch_disk(&engine).await;
-        self.look_who_is_there(&engine);
-        self.state.calling.look(&self.cluster, engine.leader, &self.finality);
-        self.succeed(&engine).await;
-        self.measure(&engine).await;
-        self.unstick(&engine).await;
-        self.foresee(&engine).await;
-        self.watch_made(&engine);
-        if engine.role == Role::Leader && self.cluster.is_witness {
-            self.step_aside(&engine).await;
-        } else if engine.role == Role::Leader && self.cluster.signing_waits() {
-            // Nothing that the engine is asked now is answered soon.
-        } else if engine.role == Role::Leader && self.sentinel_is_away() {
-            self.step_down().await;
-        } else if engine.role == Role::Leader {
-            self.align_voters(&engine).await;
+        let raft = self.raft.status();
+        self.check_raft(&raft);
+        self.check_disk(&raft).await;
+        self.update_failure_detector(&raft);
+        self.state.probe.poll(&self.cluster, raft.leader, &self.finality);
+        self.fail_over(&raft).await;
+        self.report_telemetry(&raft).await;
+        self.recover_votes(&raft).await;
+        self.scan_log_for_members(&raft).await;
+        self.check_uncommitted(&raft);
+        if raft.role == Role::Leader && self.cluster.is_witness {
+            self.step_down_as_witness(&raft).await;
+        } else if raft.role == Role::Leader && self.cluster.signing_blocked() {
+            // Raft is blocked on the sentinel and would not answer any request soon.
+        } else if raft.role == Role::Leader && self.is_sentinel_unreachable() {
+            self.step_down_without_sentinel().await;
+        } else if raft.role == Role::Leader {
+            self.align_voters(&raft).await;
             self.eject().await;
         }
-        self.cluster.part_with_removed();
-        self.watch_own(&engine).await;
+        self.cluster.disconnect_removed();
+        self.check_own_status(&raft).await;
     }
 
-    /// An engine that ends before the node was told to is broken.
-    pub(super) fn watch_engine(&self, engine: &EngineState) {
-        if let Some(reason) = &engine.stopped
+    /// Fails the node if Raft has stopped unexpectedly.
+    pub(super) fn check_raft(&self, raft: &RaftStatus) {
+        if let Some(reason) = &raft.stopped
             && matches!(self.shared.health(), Health::Running | Health::StorageFull)
         {
-            self.shared.fail(format!("the engine stopped: {reason}"));
+            self.shared.fail(format!("Raft stopped: {reason}"));
         }
     }
 
-    /// A full disk is told in the status. A leader whose disk is full hands over: others have room.
-    async fn watch_disk(&mut self, engine: &EngineState) {
-        if !self.engine.is_full() && !self.cluster.kept_waits.load(Ordering::Acquire) {
-            if self.shared.storage_has_room() {
-                tracing::warn!("the disk has room again");
+    /// Reports a full disk in the node's status. A leader with a full disk transfers leadership.
+    async fn check_disk(&mut self, raft: &RaftStatus) {
+        if !self.raft.is_disk_full() && !self.cluster.certificates_blocked.load(Ordering::Acquire) {
+            if self.shared.clear_storage_full() {
+                tracing::warn!("disk space is available again");
             }
             return;
         }
-        if self.shared.storage_is_full() {
-            tracing::error!("the disk is full; this node takes nothing until there is room");
+        if self.shared.mark_storage_full() {
+            tracing::error!("the disk is full; this node accepts nothing until space is freed");
         }
-        if engine.role != Role::Leader || Instant::now() < self.state.next_full {
+        if raft.role != Role::Leader || Instant::now() < self.state.next_disk_full_transfer {
             return;
         }
-        self.state.next_full = Instant::now() + CALL;
+        self.state.next_disk_full_transfer = Instant::now() + REQUEST_TIMEOUT;
         let others = conduct::other_executors(&self.cluster.membership(), self.cluster.me);
         if !others.is_empty() && self.pause().await {
-            self.hand_over(&others).await;
+            self.transfer_leadership(&others).await;
             let _ = self.finality.send(Event::Resume);
         }
     }
 
-    fn look_who_is_there(&mut self, engine: &EngineState) {
-        let (mut reachable, now) = ((self.reachable)(), self.state.begin.elapsed());
-        if let Some(leader) = engine.leader
+    fn update_failure_detector(&mut self, raft: &RaftStatus) {
+        let (mut reachable, now) = ((self.reachable)(), self.state.started_at.elapsed());
+        if let Some(leader) = raft.leader
             && self.cluster.is_silent(leader)
             && reachable.remove(&leader)
         {
             tracing::debug!(leader, "the leader is silent");
         }
-        self.state.absent.look(&self.cluster.membership(), self.cluster.me, &reachable, now);
+        self.state.detector.observe(&self.cluster.membership(), self.cluster.me, &reachable, now);
     }
 
-    /// The leader's process has ended, or hangs: its links broke, and do not come back, or nothing
-    /// comes over them. To wait until the engine has missed it for long enough would take seconds.
-    async fn succeed(&self, engine: &EngineState) {
-        let Some(leader) = engine.leader.filter(|_| engine.role == Role::Follower) else { return };
-        let (membership, now) = (self.cluster.membership(), self.state.begin.elapsed());
-        let heir = conduct::heir(&membership, leader, &self.state.absent, now);
-        let may_lead = !self.state.leaving && !self.sentinel_is_away() && !self.engine.is_full();
-        if let Some(heir) = heir {
-            // An engine that has stopped is watched for elsewhere.
-            let _ = self.engine.succeed(leader, heir == self.cluster.me && may_lead).await;
+    /// Starts a fast failover if the leader has crashed or hangs, that is, if its connections stay
+    /// broken or silent. Waiting for Raft's election timeout would take seconds.
+    async fn fail_over(&self, raft: &RaftStatus) {
+        let Some(leader) = raft.leader.filter(|_| raft.role == Role::Follower) else { return };
+        let (membership, now) = (self.cluster.membership(), self.state.started_at.elapsed());
+        let candidate = conduct::next_candidate(&membership, leader, &self.state.detector, now);
+        let may_lead =
+            !self.state.leaving && !self.is_sentinel_unreachable() && !self.raft.is_disk_full();
+        if let Some(candidate) = candidate {
+            // `check_raft` handles a stopped Raft.
+            let _ =
+                self.raft.release_leader(leader, candidate == self.cluster.me && may_lead).await;
         }
     }
 
-    // ---- Measures ----
+    // ---- Telemetry ----
 
-    async fn measure(&mut self, engine: &EngineState) {
-        if Instant::now() < self.state.next_measures {
+    async fn report_telemetry(&mut self, raft: &RaftStatus) {
+        if Instant::now() < self.state.next_telemetry {
             return;
         }
-        self.state.next_measures = Instant::now() + measures::EVERY;
+        self.state.next_telemetry = Instant::now() + measures::INTERVAL;
         let (shared, cluster) = (self.shared.clone(), self.cluster.clone());
-        // It reads certificates, and the first time tests what the machine can do.
-        let work = move || cluster.measured.measure(&shared, &cluster);
+        // Blocking work: it reads certificates and, the first time, benchmarks the CPU.
+        let work = move || cluster.telemetry.publish_report(&shared, &cluster);
         if tokio::task::spawn_blocking(work).await.is_err() {
             return;
         }
-        if self.prefer_power && engine.role == Role::Leader {
+        if self.prefer_power && raft.role == Role::Leader {
             self.prefer_power().await;
         }
     }
 
-    /// Hands leadership to a voter that has more than twice the power, once that has held for a
+    /// Transfers leadership to a voter that has had more than twice this node's capacity for a
     /// while.
     async fn prefer_power(&mut self) {
-        let stronger = stronger(self.cluster.me, &self.cluster);
-        self.state.preferred = match (stronger, self.state.preferred) {
+        let stronger_node = stronger_node(self.cluster.me, &self.cluster);
+        self.state.preferred = match (stronger_node, self.state.preferred) {
             (Some(now), Some((before, since))) if now == before => Some((before, since)),
             (Some(now), _) => Some((now, Instant::now())),
             (None, _) => None,
@@ -277,146 +282,156 @@ impl Manager {
             return;
         }
         self.state.preferred = None;
-        tracing::info!(node, "handing leadership to the node with most power");
+        tracing::info!(node, "transferring leadership to the node with the highest capacity");
         if self.pause().await {
-            self.hand_over(&BTreeSet::from([node])).await;
-            // Where the hand-over failed this node goes on; otherwise it follows by now.
+            self.transfer_leadership(&BTreeSet::from([node])).await;
+            // Resumes production if the transfer failed; otherwise this node is a follower by now.
             let _ = self.finality.send(Event::Resume);
         }
     }
 
     fn down(&self) -> BTreeSet<u16> {
-        self.state.absent.down(self.state.begin.elapsed(), self.eject_after)
+        self.state.detector.down(self.state.started_at.elapsed(), self.eject_after)
     }
 
-    /// A block that the engine took and does not commit, although a majority is there, is lost:
-    /// what was executed on top of it can't stay.
-    fn watch_made(&self, engine: &EngineState) {
+    /// Rolls back if a proposed block stays uncommitted although a quorum is reachable or this node
+    /// no longer leads. The block is lost, and so is everything executed on top of it.
+    fn check_uncommitted(&self, raft: &RaftStatus) {
         let (membership, reachable) = (self.cluster.membership(), (self.reachable)());
-        let is_heard = conduct::majority_is_there(&membership, self.cluster.me, &reachable);
-        // An engine that waits for its sentinel commits nothing, and a new start would wait, too.
-        let is_lost = !self.cluster.signing_waits()
-            && self.cluster.made_waits().is_some_and(|waits| waits > MADE_MAX);
-        if is_lost && (is_heard || engine.role != Role::Leader) && !self.shared.stopping() {
-            self.shared.rewind("a block made here was not committed", None);
+        let has_quorum = conduct::is_quorum_reachable(&membership, self.cluster.me, &reachable);
+        // Raft commits nothing while it waits for the sentinel, and a restart would have to wait as
+        // well.
+        let is_lost = !self.cluster.signing_blocked()
+            && self.cluster.uncommitted_for().is_some_and(|waits| waits > COMMIT_TIMEOUT);
+        if is_lost && (has_quorum || raft.role != Role::Leader) && !self.shared.stopping() {
+            self.shared.request_rollback("a locally proposed block was not committed", None);
         }
     }
 
     // ---- Lost votes ----
 
-    async fn unstick(&mut self, engine: &EngineState) {
+    async fn recover_votes(&mut self, raft: &RaftStatus) {
         let tip = self.shared.log.next_height();
         if tip != self.state.tip.0 {
             self.state.tip = (tip, Instant::now());
             return;
         }
-        let is_behind = engine.committed.is_some_and(|committed| committed >= tip);
-        if !is_behind || self.state.tip.1.elapsed() < STUCK || Instant::now() < self.state.next_ask
+        let is_behind = raft.committed.is_some_and(|committed| committed >= tip);
+        if !is_behind
+            || self.state.tip.1.elapsed() < STALL_TIMEOUT
+            || Instant::now() < self.state.next_attempt
         {
             return;
         }
-        self.state.next_ask = Instant::now() + STUCK;
-        self.cluster.repeat_votes(tip);
+        self.state.next_attempt = Instant::now() + STALL_TIMEOUT;
+        self.cluster.resend_votes(tip);
         let peers = (self.reachable)();
         self.state.turn = self.state.turn.wrapping_add(1);
-        for peer in conduct::whom_to_ask(engine.leader, &peers, self.state.turn) {
-            let got = fetch::ask(&self.cluster, peer, tip, fetch::CERTIFICATES_MAX, CALL).await;
+        for peer in conduct::certificate_sources(raft.leader, &peers, self.state.turn) {
+            let got =
+                fetch::request(&self.cluster, peer, tip, fetch::CERTIFICATES_MAX, REQUEST_TIMEOUT)
+                    .await;
             if let Some(signed) = got {
-                // More may be there: ask again at once.
-                self.state.next_ask = Instant::now();
+                // More certificates may be available, so allow the next request immediately.
+                self.state.next_attempt = Instant::now();
                 let _ = self.finality.send(Event::Fetched(signed));
                 return;
             }
         }
     }
 
-    /// Where nothing becomes final, a member that this node does not know yet may be needed.
-    async fn foresee(&mut self, engine: &EngineState) {
-        let is_stuck = self.state.tip.1.elapsed() >= STUCK;
+    /// Looks for uncommitted members in the log when finality is stalled, because the quorum may
+    /// need one of them.
+    async fn scan_log_for_members(&mut self, raft: &RaftStatus) {
+        let is_stuck = self.state.tip.1.elapsed() >= STALL_TIMEOUT;
         if !is_stuck
-            || Instant::now() < self.state.next_foresight
-            || !foresight::names_strangers(engine, &self.cluster.known())
+            || Instant::now() < self.state.next_log_scan
+            || !foresight::has_unknown_members(raft, &self.cluster.effective_membership())
         {
             return;
         }
-        self.state.next_foresight = Instant::now() + CALL;
-        let (log, chain) = (self.engine.log(), self.shared.chain);
+        self.state.next_log_scan = Instant::now() + REQUEST_TIMEOUT;
+        let (log, chain) = (self.raft.log(), self.shared.chain);
         let executed = self.cluster.membership();
-        let look = move || foresight::foresee(&log, chain, &executed);
-        match tokio::task::spawn_blocking(look).await {
-            Ok(Ok(Some(foreseen))) => {
-                tracing::info!("linking with members that the log adds, and the ledger not yet");
-                self.cluster.foresee(foreseen);
+        let scan = move || foresight::read_effective_membership(&log, chain, &executed);
+        match tokio::task::spawn_blocking(scan).await {
+            Ok(Ok(Some(effective))) => {
+                tracing::info!(
+                    "connecting to members that are in the log but not yet in the ledger"
+                );
+                self.cluster.set_effective_membership(effective);
             }
             Ok(Ok(None)) | Err(_) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "the log can't be read for new members"),
+            Ok(Err(error)) => tracing::warn!(%error, "cannot read new members from the log"),
         }
     }
 
-    // ---- The engine's voters ----
+    // ---- Raft reconfiguration ----
 
-    /// Brings the engine's voters in line with the membership of the ledger.
-    async fn align_voters(&mut self, engine: &EngineState) {
+    /// Reconfigures Raft's voters and learners to match the ledger's membership.
+    async fn align_voters(&mut self, raft: &RaftStatus) {
         let membership = self.cluster.membership();
-        if conduct::is_aligned(engine, &membership) {
+        if conduct::is_aligned(raft, &membership) {
             return;
         }
-        let (wanted, learners) = conduct::engine_members(&membership);
-        tracing::info!(?wanted, ?learners, now = ?engine.voters, "changing the engine's voters");
+        let (wanted, learners) = conduct::raft_members(&membership);
+        tracing::info!(?wanted, ?learners, now = ?raft.voters, "changing the Raft voters");
         if !wanted.contains(&self.cluster.me) {
-            // This node left: another one must lead, and do this.
-            return self.hand_over(&wanted).await;
+            // This node is no longer a voter, so another one must lead the reconfiguration.
+            return self.transfer_leadership(&wanted).await;
         }
         if !self.pause().await {
             return;
         }
-        if let Err(error) = self.engine.change_voters(wanted, learners).await {
-            tracing::warn!(%error, "the engine's voters were not changed; trying again");
+        if let Err(error) = self.raft.change_voters(wanted, learners).await {
+            tracing::warn!(%error, "failed to change the Raft voters; retrying");
         }
         let _ = self.finality.send(Event::Resume);
     }
 
-    /// A witness executes nothing, so it can't make blocks: it leads only until an executor has its
-    /// whole log, and hands over.
-    async fn step_aside(&mut self, engine: &EngineState) {
+    /// Transfers a witness's leadership as soon as an executor has its whole log. A witness
+    /// executes nothing, so it cannot produce blocks.
+    async fn step_down_as_witness(&mut self, raft: &RaftStatus) {
         let executors = conduct::other_executors(&self.cluster.membership(), self.cluster.me);
-        if conduct::any_is_up_to_date(&executors, engine) {
-            self.hand_over(&executors).await;
+        if conduct::any_is_up_to_date(&executors, raft) {
+            self.transfer_leadership(&executors).await;
         }
     }
 
-    fn sentinel_is_away(&self) -> bool {
-        matches!(self.cluster.sentinel(), SentinelState::Silent(_))
+    fn is_sentinel_unreachable(&self) -> bool {
+        matches!(self.cluster.sentinel(), SentinelState::Unreachable(_))
     }
 
-    /// Without its sentinel this node can't make another block: it hands over before one is due.
-    async fn step_down(&mut self) {
-        if Instant::now() < self.state.next_ask {
+    /// Transfers leadership before the next block is needed, because this node cannot propose
+    /// without its sentinel.
+    async fn step_down_without_sentinel(&mut self) {
+        if Instant::now() < self.state.next_attempt {
             return;
         }
-        self.state.next_ask = Instant::now() + CALL;
+        self.state.next_attempt = Instant::now() + REQUEST_TIMEOUT;
         let others = conduct::other_executors(&self.cluster.membership(), self.cluster.me);
-        tracing::warn!("handing leadership over: the sentinel is away");
-        // A block may have come meanwhile, and the engine wait for its signature.
-        if tokio::time::timeout(CALL, self.hand_over(&others)).await.is_err() {
-            tracing::warn!("leadership was not handed over in time");
+        tracing::warn!("transferring leadership: the sentinel is unreachable");
+        // A block may have been proposed meanwhile, leaving Raft blocked on its signature.
+        if tokio::time::timeout(REQUEST_TIMEOUT, self.transfer_leadership(&others)).await.is_err() {
+            tracing::warn!("leadership transfer timed out");
         }
     }
 
-    pub(super) async fn hand_over(&mut self, voters: &BTreeSet<u16>) {
-        let best = conduct::successor(voters, &(self.reachable)(), &self.engine.now());
+    pub(super) async fn transfer_leadership(&mut self, voters: &BTreeSet<u16>) {
+        let best = conduct::transfer_target(voters, &(self.reachable)(), &self.raft.status());
         if let Some(best) = best
-            && let Err(error) = self.engine.transfer_leader(best).await
+            && let Err(error) = self.raft.transfer_leader(best).await
         {
-            tracing::warn!(%error, to = best, "leadership was not handed over");
+            tracing::warn!(%error, to = best, "leadership transfer failed");
         }
     }
 
-    /// No blocks are made from here on, and all that were are committed.
+    /// Pauses block production and waits until all produced blocks are committed. Returns `false`
+    /// if that fails or times out.
     pub(super) async fn pause(&self) -> bool {
         let _ = self.sequencer.send(ToSequencer::Pause);
         let (reply, drained) = oneshot::channel();
-        if self.sequencer.send(ToSequencer::Mark(reply)).is_err() {
+        if self.sequencer.send(ToSequencer::Barrier(reply)).is_err() {
             return false;
         }
         let is_drained = tokio::time::timeout(PAUSE_MAX, drained).await;
@@ -432,40 +447,47 @@ impl Manager {
     async fn eject(&mut self) {
         let membership = self.cluster.membership();
         let members = membership.ejectable(&self.down());
-        if members.is_empty() || Instant::now() < self.state.next_ask {
+        if members.is_empty() || Instant::now() < self.state.next_attempt {
             return;
         }
-        self.state.next_ask = Instant::now() + CALL;
+        self.state.next_attempt = Instant::now() + REQUEST_TIMEOUT;
         let (epoch, notice) = (membership.epoch, Notice::Eject { members: members.clone() });
         let mut statements = BTreeMap::new();
         match self.sign(epoch, &notice).await {
             Ok(own) => statements.insert(own.member, own),
-            Err(error) => return tracing::warn!(%error, "no statement for an ejection"),
+            Err(error) => return tracing::warn!(%error, "cannot sign an ejection"),
         };
-        let question = Question::Eject { epoch, members: members.clone() };
-        let body = Bytes::from(codec::to_bytes(&question));
+        let request = MembershipRequest::Eject { epoch, members: members.clone() };
+        let body = Bytes::from(codec::to_bytes(&request));
         for (number, _) in membership.voters() {
             if number == self.cluster.me || members.contains(&number) {
                 continue;
             }
-            let answer = self.cluster.bus.call(number, Topic::Notices, body.clone(), CALL).await;
-            match answer.map(|bytes| codec::from_bytes::<Statement>(&bytes)) {
+            let answer =
+                self.cluster.bus.call(number, Topic::Notices, body.clone(), REQUEST_TIMEOUT).await;
+            match answer.map(|bytes| codec::from_bytes::<NoticeSignature>(&bytes)) {
                 Ok(Ok(statement)) if statement.member == number => {
                     statements.insert(number, statement);
                 }
                 Ok(_) => {}
-                Err(error) => tracing::info!(number, %error, "does not agree to an ejection"),
+                Err(error) => {
+                    tracing::info!(number, %error, "a voter did not agree to an ejection")
+                }
             }
         }
         if statements.len() < membership.quorum() {
             return;
         }
-        tracing::warn!(?members, "ejecting members that a majority can't reach");
+        tracing::warn!(?members, "ejecting members that a majority cannot reach");
         let statements = statements.into_values().collect();
         let _ = self.sequencer.send(ToSequencer::Notice(notice, statements));
     }
 
-    pub(super) async fn sign(&self, epoch: u64, notice: &Notice) -> Result<Statement, String> {
+    pub(super) async fn sign(
+        &self,
+        epoch: u64,
+        notice: &Notice,
+    ) -> Result<NoticeSignature, String> {
         let (reply, answer) = oneshot::channel();
         let notice = Box::new(notice.clone());
         self.signer
@@ -474,22 +496,22 @@ impl Manager {
         answer.await.map_err(|_| "stopping".to_owned())?
     }
 
-    async fn answer(&mut self, from: u16, body: &[u8]) -> Result<Bytes, String> {
+    async fn handle_request(&mut self, from: u16, body: &[u8]) -> Result<Bytes, String> {
         match codec::from_bytes(body).map_err(|error| error.to_string())? {
-            Question::Take { notice, statements } => {
-                if self.engine.now().role != Role::Leader {
-                    return Err("this node does not lead".to_owned());
+            MembershipRequest::Submit { notice, statements } => {
+                if self.raft.status().role != Role::Leader {
+                    return Err("this node is not the leader".to_owned());
                 }
                 let membership = self.cluster.membership();
                 let reachable = (self.reachable)();
                 conduct::check_notice(&notice, &membership, self.cluster.me, &reachable)?;
-                tracing::info!(from, ?notice, "a member's notice");
+                tracing::info!(from, ?notice, "received a membership notice");
                 self.sequencer
                     .try_send(ToSequencer::Notice(notice, statements))
                     .map_err(|error| error.to_string())?;
                 Ok(Bytes::new())
             }
-            Question::Eject { epoch, members } => {
+            MembershipRequest::Eject { epoch, members } => {
                 let membership = self.cluster.membership();
                 conduct::check_ejection(epoch, &members, &membership, &self.down())?;
                 let statement = self.sign(epoch, &Notice::Eject { members }).await?;
@@ -498,17 +520,19 @@ impl Manager {
         }
     }
 
-    /// Brings a notice to the ledger, by way of the leader.
-    pub(super) async fn bring(&mut self, notice: Notice, statements: Vec<Statement>) {
-        let engine = self.engine.now();
-        if engine.role == Role::Leader {
+    /// Submits a notice to the ledger through the leader.
+    pub(super) async fn submit_notice(&mut self, notice: Notice, statements: Vec<NoticeSignature>) {
+        let raft = self.raft.status();
+        if raft.role == Role::Leader {
             let _ = self.sequencer.try_send(ToSequencer::Notice(notice, statements));
             return;
         }
-        let Some(leader) = engine.leader else { return };
-        let body = Bytes::from(codec::to_bytes(&Question::Take { notice, statements }));
-        if let Err(error) = self.cluster.bus.call(leader, Topic::Notices, body, CALL).await {
-            tracing::info!(%error, "the leader did not take a notice");
+        let Some(leader) = raft.leader else { return };
+        let body = Bytes::from(codec::to_bytes(&MembershipRequest::Submit { notice, statements }));
+        if let Err(error) =
+            self.cluster.bus.call(leader, Topic::Notices, body, REQUEST_TIMEOUT).await
+        {
+            tracing::info!(%error, "the leader did not accept a notice");
         }
     }
 }

@@ -1,35 +1,35 @@
-//! Starting and stopping a member.
+//! Startup and shutdown of a cluster member.
 
 use crate::clock::Clock;
 use crate::cluster::checks::{ChecksOfOthers, Patience};
 use crate::cluster::evidence::Appraiser;
 use crate::cluster::finality::{Event, FinalityThread, Proposal};
 use crate::cluster::handler::{Router, Routes};
-use crate::cluster::keeper::Keeper;
-use crate::cluster::manager::{Manager, ToManager, View};
+use crate::cluster::keeper::CertificateWriter;
+use crate::cluster::manager::{Manager, ManagerState, ToManager};
 use crate::cluster::past_roots::{KeptRoots, RootsOfOthers};
-use crate::cluster::replayer::Replayer;
-use crate::cluster::signing::{SentinelNotary, Signing, ToSign};
-use crate::cluster::state::{Own, peers, reachable};
-use crate::cluster::validity::Listener;
+use crate::cluster::replayer::BlockVerifier;
+use crate::cluster::signing::{SentinelProposalSigner, SigningThread, ToSign};
+use crate::cluster::state::{LocalInfo, peers, reachable};
+use crate::cluster::validity::CertificateFetcher;
 use crate::cluster::{ClusterState, measures, validity};
 use crate::config::Config;
 use crate::data;
-use crate::flow::Flow;
-use crate::node::{Assembly, RunningNode, StartError, StateLeft, Thread, join, spawn};
-use crate::release::{Behind, Release};
-use crate::restart::{self, OpenedAs};
-use crate::sealer::{Next, Sealing};
+use crate::flow::InFlightLimiter;
+use crate::node::{NodeBuilder, RetainedState, RunningNode, StartError, Thread, join, spawn};
+use crate::release::{Publisher, WriteBehind};
+use crate::restart::{self, WriteLogs};
+use crate::sealer::{CertifyMode, NextStage};
 use crossbeam_channel::{Sender, unbounded};
 use kanjo_api::cluster::NodeRole;
 use kanjo_consensus::boundary::{CommittedEntry, ProposalCheck, Sink};
-use kanjo_consensus::engine::{Engine, EngineConfig, Parts};
+use kanjo_consensus::engine::{RaftConfig, RaftNode, RaftParts};
 use kanjo_consensus::entry::{self, Content, EntryHead};
 use kanjo_consensus::log::LogParts;
 use kanjo_link::bus::{BoxFuture, Bus};
-use kanjo_link::keys::LinkKey;
+use kanjo_link::keys::TransportKey;
 use kanjo_link::mesh::{Limits as MeshLimits, Mesh, MeshConfig};
-use kanjo_member::finality::{Beginning, Finality};
+use kanjo_member::finality::{Finality, InitialState};
 use kanjo_proof::merkle::Frontier;
 use kanjo_sentinel::client::Signer;
 use kanjo_store::disk::Disk;
@@ -48,40 +48,40 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-/// Room for committed entries on their way to finality, in KiB: a member that catches up would else
-/// hold hundreds of megabytes of them, and as much again in transactions taken from them.
-const COMMITTED_ROOM: u32 = 48 << 10;
-/// What an entry takes of it at least: there are no more than 256 of them.
-const ENTRY_ROOM: u32 = COMMITTED_ROOM / 256;
+/// Memory budget for committed entries that await execution, in KiB. Without it, a replica in
+/// catch-up would hold hundreds of megabytes of entries, and as much again in decoded transactions.
+const COMMITTED_BUDGET_KIB: u32 = 48 << 10;
+/// Minimum cost of an entry, which limits their number to 256.
+const ENTRY_COST_MIN_KIB: u32 = COMMITTED_BUDGET_KIB / 256;
 
-/// An entry's share of the room; the largest is alone.
-fn room_of(entry: &CommittedEntry) -> u32 {
+/// Returns an entry's share of the budget. An oversized entry takes all of it.
+fn cost_kib(entry: &CommittedEntry) -> u32 {
     let bytes = match &entry.content {
         Content::Block(content) => content.len(),
         _ => 0,
     };
-    u32::try_from(bytes >> 10).unwrap_or(u32::MAX).clamp(ENTRY_ROOM, COMMITTED_ROOM)
+    u32::try_from(bytes >> 10).unwrap_or(u32::MAX).clamp(ENTRY_COST_MIN_KIB, COMMITTED_BUDGET_KIB)
 }
 
-/// What a member needs beside its [`Config`].
+/// The settings of a cluster member, in addition to its [`Config`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberOptions {
-    /// Where links of other members are taken; the port of its certificate's address on loopback
-    /// unless told otherwise.
+    /// The address on which to accept peer connections. Defaults to the address in this member's
+    /// certificate.
     pub link_listen: Option<SocketAddr>,
-    /// A voter that can't be reached for so long is ejected, if that makes the quorum smaller.
+    /// Time after which an unreachable voter is ejected, provided that this shrinks the quorum.
     pub eject_after: Duration,
-    /// Times of the engine.
-    pub engine: EngineConfig,
-    /// Roles that this node takes; all that fall to it when left out.
+    /// Raft timing parameters.
+    pub raft: RaftConfig,
+    /// The roles that this node accepts; all if `None`.
     pub roles: Option<Vec<NodeRole>>,
-    /// Leadership is handed over to a voter that has more than twice the power for a while.
+    /// Whether to transfer leadership to a voter that has had more than twice this node's capacity
+    /// for a while.
     pub prefer_power: bool,
-    /// The newest membership that is known from elsewhere: a node that is new finds itself and the
-    /// others there before it has executed the blocks that made it.
+    /// The newest membership known from another source. It lets a new node find itself and its
+    /// peers before it has executed the blocks that admitted it.
     pub membership: Option<Arc<Membership>>,
-    /// Members that are reached elsewhere than their certificates say, by name: through a tunnel or
-    /// an address translation.
+    /// Address overrides by member name, for peers reached through a tunnel or NAT.
     pub link_via: BTreeMap<String, String>,
 }
 
@@ -91,7 +91,7 @@ impl Default for MemberOptions {
         Self {
             link_listen: None,
             eject_after,
-            engine: EngineConfig::default(),
+            raft: RaftConfig::default(),
             roles: None,
             prefer_power: false,
             membership: None,
@@ -100,92 +100,91 @@ impl Default for MemberOptions {
     }
 }
 
-/// What of a member runs beside the pipeline.
+/// The parts of a member that run alongside the pipeline.
 pub(crate) struct MemberThreads {
-    engine: Engine<TokioRuntime>,
-    engine_runtime: Runtime,
-    links_runtime: Runtime,
+    raft: RaftNode<TokioRuntime>,
+    raft_runtime: Runtime,
+    transport_runtime: Runtime,
     mesh: Arc<Mesh>,
     router: Arc<Router>,
     finality: Sender<Event>,
-    flow: Arc<Flow>,
+    limiter: Arc<InFlightLimiter>,
     manager: mpsc::UnboundedSender<ToManager>,
     signer: Sender<ToSign>,
 }
 
 impl MemberThreads {
-    /// Leaves the quorum, as far as others go on without this node.
+    /// Leaves the quorum, if the other members can continue without this node.
     pub(crate) fn leave(&self) -> Result<(), String> {
-        let (reply, left) = oneshot::channel();
+        let (reply, retained) = oneshot::channel();
         if self.manager.send(ToManager::Leave(reply)).is_err() {
-            return Err("the cluster's manager is gone".to_owned());
+            return Err("the cluster manager has stopped".to_owned());
         }
-        left.blocking_recv().map_err(|_| "the cluster's manager is gone".to_owned())?
+        retained.blocking_recv().map_err(|_| "the cluster manager has stopped".to_owned())?
     }
 
-    /// Nothing that is under way here will be final here.
-    pub(crate) fn give_up(&self) {
-        self.flow.close();
+    /// Abandons the in-flight blocks: they will not become final in this run.
+    pub(crate) fn abort(&self) {
+        self.limiter.close();
         let _ = self.finality.send(Event::Stop);
     }
 
-    /// Waits for sequencer and sealer, lets finality finish what is under way, then ends the engine
-    /// and its links; the other stages end with them.
+    /// Joins the sequencer and the sealer, lets finality drain, then stops Raft and the transport.
+    /// The remaining stages end with them.
     pub(crate) fn stop(self, stages: &mut Vec<Thread>) {
-        let is_maker = |(name, _): &Thread| matches!(*name, "sequencer" | "sealer");
-        let makers: Vec<Thread> = stages.extract_if(.., |stage| is_maker(stage)).collect();
-        let made = join(makers);
+        let is_producer = |(name, _): &Thread| matches!(*name, "sequencer" | "sealer");
+        let producers: Vec<Thread> = stages.extract_if(.., |stage| is_producer(stage)).collect();
+        let joined = join(producers);
         let _ = self.finality.send(Event::Finish);
         let is_finality = |(name, _): &Thread| *name == "finality";
         let finality: Vec<Thread> = stages.extract_if(.., |stage| is_finality(stage)).collect();
-        if let Err(error) = made.and(join(finality)) {
-            tracing::error!(%error, "a stage ended badly");
+        if let Err(error) = joined.and(join(finality)) {
+            tracing::error!(%error, "a pipeline stage failed");
         }
-        self.engine_runtime.block_on(self.engine.stop());
+        self.raft_runtime.block_on(self.raft.stop());
         self.mesh.close();
         self.router.close();
         let _ = self.signer.send(ToSign::Stop);
-        self.links_runtime.shutdown_timeout(Duration::from_secs(1));
-        self.engine_runtime.shutdown_timeout(Duration::from_secs(1));
+        self.transport_runtime.shutdown_timeout(Duration::from_secs(1));
+        self.raft_runtime.shutdown_timeout(Duration::from_secs(1));
     }
 }
 
-/// Hands committed entries to finality, as fast as this node executes them.
-struct ToFinality {
+/// Delivers committed entries to the finality thread, with backpressure from execution.
+struct FinalitySink {
     events: Sender<Event>,
-    room: Arc<Semaphore>,
+    budget: Arc<Semaphore>,
 }
 
-impl Sink for ToFinality {
+impl Sink for FinalitySink {
     fn committed(&self, entry: CommittedEntry) -> BoxFuture<'static, ()> {
-        let (events, room) = (self.events.clone(), self.room.clone());
+        let (events, budget) = (self.events.clone(), self.budget.clone());
         Box::pin(async move {
-            // Closed never.
-            if let Ok(permit) = room.acquire_many_owned(room_of(&entry)).await {
+            // The semaphore is never closed.
+            if let Ok(permit) = budget.acquire_many_owned(cost_kib(&entry)).await {
                 let _ = events.send(Event::Committed(Box::new(entry), permit));
             }
         })
     }
 }
 
-/// Proposals are taken from members that may lead: executors and witnesses with a vote, now or not
-/// long ago. Which epoch a height belongs to is not known before it is executed, so that the
-/// engine's own rules decide who leads; this makes sure that a sentinel signed.
-struct SignedBySentinel {
+/// Accepts only proposals signed by a known member's sentinel. A height's epoch is unknown until it
+/// is executed, so this check does not restrict which member leads; Raft's own rules do.
+struct SentinelSignatureCheck {
     chain: ChainId,
-    /// Not held fast: it holds the engine, which holds this.
+    /// Weak to avoid a reference cycle: the cluster state owns Raft, which owns this check.
     cluster: Weak<ClusterState>,
 }
 
-impl ProposalCheck for SignedBySentinel {
+impl ProposalCheck for SentinelSignatureCheck {
     fn check(&self, _from: u16, entry: &EntryHead) -> Result<(), String> {
         if entry.index == 0 {
             return Ok(());
         }
-        let known = self.cluster.upgrade().ok_or("this node is stopping")?.known();
+        let known = self.cluster.upgrade().ok_or("this node is stopping")?.effective_membership();
         let member = known
             .member(entry.proposer)
-            .ok_or_else(|| format!("{} is no member that is known here", entry.proposer))?;
+            .ok_or_else(|| format!("proposer {} is not a known member", entry.proposer))?;
         let key = PublicKey::Ed25519(member.certificate.vote_key);
         if verify(&key, &entry.proposal(self.chain), &entry.signature) {
             return Ok(());
@@ -207,13 +206,14 @@ fn runtime(name: &'static str, threads: usize) -> Result<Runtime, StartError> {
         .map_err(StartError::Thread)
 }
 
-/// Starts the member whose data is in `config.data`. After a rewind, `void` are blocks that this
-/// node executed otherwise than the cluster's leader, and `left` is taken instead of reading the
-/// state from disk.
+/// Starts the member whose data is in `config.data`.
+///
+/// After a rollback, `void` lists the blocks whose local execution differed from the leader's, and
+/// `retained` supplies the state so that it need not be read from disk.
 ///
 /// # Errors
-/// [`StartError`]; nothing is left running.
-#[allow(clippy::too_many_lines)] // One list of parts; splitting it would hide the order.
+/// Returns [`StartError`]; nothing is left running.
+#[allow(clippy::too_many_lines)] // One wiring sequence; splitting it would hide the order.
 pub fn start_member(
     config: Config,
     options: &MemberOptions,
@@ -221,34 +221,36 @@ pub fn start_member(
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
     void: BTreeSet<(u64, Hash)>,
-    left: &mut Option<StateLeft>,
+    retained: &mut Option<RetainedState>,
 ) -> Result<RunningNode, StartError> {
     let dir = config.data.clone();
-    let kept = left.as_mut().and_then(|left| left.listener.take());
+    let kept = retained.as_mut().and_then(|retained| retained.listener.take());
     let listener = kept.map_or_else(|| crate::node::bind(config.listen), Ok)?;
-    let recent = Arc::new(RwLock::default());
+    let unpersisted = Arc::new(RwLock::default());
     let vote_key = signer.vote_key();
     let is_witness = |genesis: &Genesis| {
-        let told = options.membership.clone();
-        let told = told.unwrap_or_else(|| Arc::new(Membership::of_genesis(genesis)));
-        find(&told, &vote_key).is_some_and(|(_, me)| !me.executes())
+        let provided = options.membership.clone();
+        let provided = provided.unwrap_or_else(|| Arc::new(Membership::from_genesis(genesis)));
+        find(&provided, &vote_key).is_some_and(|(_, me)| !me.executes())
     };
-    let recent_ = Arc::clone(&recent);
-    let mut opened = restart::open_member(&config, disk.clone(), recent_, is_witness, left)?;
+    let unpersisted_ = Arc::clone(&unpersisted);
+    let mut opened =
+        restart::open_member(&config, disk.clone(), unpersisted_, is_witness, retained)?;
     let chain = opened.genesis.chain_id();
     let membership = opened.membership.clone();
-    // For links and for whose signatures are known; which votes count comes from the ledger alone.
+    // Used for connections and proposal signatures only; the ledger alone decides which votes
+    // count.
     let newest = match &options.membership {
-        Some(told) if told.epoch > membership.epoch => told.clone(),
+        Some(provided) if provided.epoch > membership.epoch => provided.clone(),
         _ => membership.clone(),
     };
     let me = find(&newest, &vote_key)
         .map(|(number, _)| number)
         .ok_or(StartError::NoMember(hex::encode(vote_key)))?;
-    let link_key = LinkKey::read(&data::link_key_path(&dir))
+    let link_key = TransportKey::read(&data::link_key_path(&dir))
         .map_err(|error| StartError::Member(error.to_string()))?;
-    let engine_runtime = runtime("kanjo-engine", 1)?;
-    let links_runtime = runtime("kanjo-links", 2)?;
+    let raft_runtime = runtime("kanjo-engine", 1)?;
+    let transport_runtime = runtime("kanjo-links", 2)?;
     let router = Arc::new(Router::default());
     let own = newest.member(me).map(|member| member.certificate.address.clone());
     let listen = match options.link_listen {
@@ -263,33 +265,35 @@ pub fn start_member(
         peers: peers(&newest, me, &[], Some(&options.link_via)),
         limits: MeshLimits::default(),
     };
-    let mesh = links_runtime
+    let mesh = transport_runtime
         .block_on(Mesh::start(mesh_config, router.clone()))
-        .map_err(|error| StartError::Member(format!("links: {error}")))?;
+        .map_err(|error| StartError::Member(format!("transport: {error}")))?;
     let bus: Arc<dyn Bus> = mesh.clone();
     let (notice_sender, notices) = mpsc::unbounded_channel();
     let past_roots = KeptRoots::within(disk.clone(), dir.clone());
-    let (recent_, bus_) = (Arc::clone(&recent), bus.clone());
-    let cluster = ClusterState::new(me, newest, recent_, bus_, notice_sender, past_roots);
+    let (unpersisted_, bus_) = (Arc::clone(&unpersisted), bus.clone());
+    let cluster = ClusterState::new(me, newest, unpersisted_, bus_, notice_sender, past_roots);
     let cluster = Arc::new(cluster);
-    cluster.set_links(mesh.clone());
-    cluster.set_own(Own {
-        program: signer.measurement(),
+    cluster.set_transport(mesh.clone());
+    cluster.set_local(LocalInfo {
+        binary_hash: signer.measurement(),
         attestor: signer.status().ok().map(|status| status.attestor.name()),
-        takes: options.roles.as_ref().map(|roles| measures::mask(roles)),
+        role_mask: options.roles.as_ref().map(|roles| measures::mask(roles)),
         link_via: options.link_via.clone(),
     });
-    if let Some(told) = &options.membership {
-        cluster.learn(told.clone());
+    if let Some(provided) = &options.membership {
+        cluster.learn(provided.clone());
     }
 
-    let Some(OpenedAs::Member { log, certificates }) = opened.kind.take() else {
-        return Err(StartError::Member("opened as a ledger of one node".to_owned()));
+    let Some(WriteLogs::Member { log, certificates }) = opened.kind.take() else {
+        return Err(StartError::Member(
+            "the data directory was opened as a single-node ledger".to_owned(),
+        ));
     };
     if !cluster.is_witness {
         keep_roots();
     }
-    let flow = Arc::new(Flow::default());
+    let limiter = Arc::new(InFlightLimiter::default());
     let genesis_voters = u16::try_from(opened.genesis.voters.len()).unwrap_or(u16::MAX);
     let last = opened.last.clone();
     let is_certified = !last.certificate.votes.is_empty();
@@ -300,64 +304,64 @@ pub fn start_member(
     });
     frontier.push(last.header.hash());
 
-    let mut assembly = Assembly::new(
+    let mut builder = NodeBuilder::new(
         config,
         clock,
         opened,
         Some(cluster.clone()),
-        Sealing::Cluster { me, flow: flow.clone() },
+        CertifyMode::Cluster { me, limiter: limiter.clone() },
     )?;
-    let shared = assembly.shared.clone();
-    assembly.prepare_segments_of(log.preparer())?;
-    assembly.archive_old_segments_of(log.preparer());
-    assembly.prepare_segments_of(certificates.preparer())?;
+    let shared = builder.shared.clone();
+    builder.prepare_segments_of(log.preparer())?;
+    builder.archive_old_segments_of(log.preparer());
+    builder.prepare_segments_of(certificates.preparer())?;
 
     let (events, finality_events) = unbounded();
-    let (to_replayer, heights) = unbounded();
+    let (to_verifier, heights) = unbounded();
     let (to_signer, to_sign) = unbounded::<ToSign>();
     let (proposals, to_propose) = mpsc::unbounded_channel();
-    let (kept_sender, kept) = unbounded();
-    let sequencer = assembly.sequencer();
-    let signing = Signing {
+    let (to_certificate_writer, kept) = unbounded();
+    let sequencer = builder.sequencer();
+    let signing = SigningThread {
         shared: shared.clone(),
         cluster: cluster.clone(),
         requests: to_sign,
         finality: events.clone(),
         signer,
     };
-    let replayer = Replayer {
+    let verifier = BlockVerifier {
         shared: shared.clone(),
         heights,
         sequencer: sequencer.clone(),
         roots: RootsOfOthers {
             cluster: cluster.clone(),
-            runtime: links_runtime.handle().clone(),
+            runtime: transport_runtime.handle().clone(),
             silent_until: Cell::default(),
         },
         others: ChecksOfOthers {
             cluster: cluster.clone(),
-            runtime: links_runtime.handle().clone(),
+            runtime: transport_runtime.handle().clone(),
             patience: Patience::default(),
         },
     };
-    let (index, copies) = assembly.behind()?;
-    cluster.kept_to.store(certificates.next_height(), Ordering::Release);
-    let keeper = Keeper {
+    let (index, checkpoints) = builder.start_write_behind()?;
+    cluster.persisted_to.store(certificates.next_height(), Ordering::Release);
+    let certificate_writer = CertificateWriter {
         shared: shared.clone(),
         log: certificates,
-        kept,
-        recent,
+        jobs: kept,
+        unpersisted,
         finality: events.clone(),
         index,
-        copies,
+        checkpoints,
     };
     let released = is_certified.then(|| last.clone());
     let next_height = released.as_ref().map_or(0, |signed| signed.header.height + 1);
     let applied = next_height.checked_sub(1);
-    let beginning = Beginning {
+    let initial_state = InitialState {
         me,
         is_witness: cluster.is_witness,
-        program: cluster.program(),
+        binary_hash: cluster.binary_hash(),
         last,
         history: frontier,
         membership,
@@ -368,107 +372,110 @@ pub fn start_member(
         cluster: cluster.clone(),
         events: finality_events,
         sequencer: sequencer.clone(),
-        replayer: to_replayer,
+        verifier: to_verifier,
         signer: to_signer.clone(),
         proposals,
-        release: Release { shared: shared.clone(), behind: Behind::Certificates(kept_sender) },
-        flow: flow.clone(),
-        rules: Finality::new(beginning),
+        publisher: Publisher {
+            shared: shared.clone(),
+            write_behind: WriteBehind::AfterCertificates(to_certificate_writer),
+        },
+        limiter: limiter.clone(),
+        machine: Finality::new(initial_state),
         newest: released,
-        begin: Instant::now(),
+        started_at: Instant::now(),
         finish_by: None,
     };
     // The sealer's output goes to finality as events.
-    assembly.seal_into(Next::Finality(events.clone()))?;
-    assembly.stages.push(spawn("signing", &shared, move || signing.run())?);
-    assembly.stages.push(spawn("replay", &shared, move || replayer.run())?);
-    assembly.stages.push(spawn("certificates", &shared, move || keeper.run())?);
-    assembly.stages.push(spawn("finality", &shared, move || finality.run())?);
+    builder.start_sealer(NextStage::Finality(events.clone()))?;
+    builder.stages.push(spawn("signing", &shared, move || signing.run())?);
+    builder.stages.push(spawn("replay", &shared, move || verifier.run())?);
+    builder.stages.push(spawn("certificates", &shared, move || certificate_writer.run())?);
+    builder.stages.push(spawn("finality", &shared, move || finality.run())?);
 
-    let engine_dir = data::engine_path(&dir);
-    kanjo_store::disk::create_dir_durably(&*disk, &engine_dir)
-        .map_err(|error| StartError::Member(format!("{}: {error}", engine_dir.display())))?;
-    let parts = Parts {
+    let raft_dir = data::raft_path(&dir);
+    kanjo_store::disk::create_dir_durably(&*disk, &raft_dir)
+        .map_err(|error| StartError::Member(format!("{}: {error}", raft_dir.display())))?;
+    let parts = RaftParts {
         id: me,
         genesis_voters,
         applied,
-        log: LogParts { log, dir: engine_dir, disk },
+        log: LogParts { log, dir: raft_dir, disk },
         bus,
-        notary: Arc::new(SentinelNotary {
+        signer: Arc::new(SentinelProposalSigner {
             requests: to_signer.clone(),
             shared: Arc::downgrade(&shared),
             cluster: Arc::downgrade(&cluster),
         }),
-        check: Arc::new(SignedBySentinel { chain, cluster: Arc::downgrade(&cluster) }),
-        sink: Arc::new(ToFinality {
+        check: Arc::new(SentinelSignatureCheck { chain, cluster: Arc::downgrade(&cluster) }),
+        sink: Arc::new(FinalitySink {
             events: events.clone(),
-            room: Arc::new(Semaphore::new(COMMITTED_ROOM as usize)),
+            budget: Arc::new(Semaphore::new(COMMITTED_BUDGET_KIB as usize)),
         }),
     };
-    let engine_config = options.engine.clone();
-    let engine_config = if cluster.is_witness { engine_config.of_witness() } else { engine_config };
-    let engine = engine_runtime
-        .block_on(Engine::<TokioRuntime>::start(engine_config, parts))
+    let raft_config = options.raft.clone();
+    let raft_config = if cluster.is_witness { raft_config.for_witness() } else { raft_config };
+    let raft = raft_runtime
+        .block_on(RaftNode::<TokioRuntime>::start(raft_config, parts))
         .map_err(|error| StartError::Member(error.to_string()))?;
-    let (to_manager, asked) = mpsc::unbounded_channel();
+    let (to_manager, inbox) = mpsc::unbounded_channel();
     router.open(Routes::new(
         &shared,
         cluster.clone(),
-        engine.clone(),
+        raft.clone(),
         events.clone(),
         to_manager.clone(),
         to_signer.clone(),
     ));
-    engine_runtime.spawn(propose(engine.clone(), cluster.clone(), to_propose, events.clone()));
-    engine_runtime.spawn(watch_role(engine.clone(), cluster.clone(), events.clone()));
-    cluster.set_engine(engine.clone());
+    raft_runtime.spawn(propose(raft.clone(), cluster.clone(), to_propose, events.clone()));
+    raft_runtime.spawn(watch_role(raft.clone(), cluster.clone(), events.clone()));
+    cluster.set_raft(raft.clone());
     cluster.set_manager(to_manager.clone());
     let links = mesh.clone();
     let reachable: Arc<dyn Fn() -> BTreeSet<u16> + Send + Sync> =
         Arc::new(move || reachable(&links));
     let appraiser = Appraiser { chain, cluster: cluster.clone(), reachable: reachable.clone() };
-    links_runtime.spawn(appraiser.run());
-    links_runtime.spawn(validity::tell(shared.clone(), cluster.clone()));
-    let (log, progress) = (shared.log.clone(), engine.clone());
-    let certificates = Listener {
+    transport_runtime.spawn(appraiser.run());
+    transport_runtime.spawn(validity::announce(shared.clone(), cluster.clone()));
+    let (log, progress) = (shared.log.clone(), raft.clone());
+    let certificates = CertificateFetcher {
         cluster: cluster.clone(),
         next_height: Arc::new(move || log.next_height()),
-        committed: Arc::new(move || progress.now().committed),
+        committed: Arc::new(move || progress.status().committed),
         finality: events.clone(),
     };
-    links_runtime.spawn(certificates.run());
+    transport_runtime.spawn(certificates.run());
     let manager = Manager {
         shared: shared.clone(),
         cluster,
-        engine: engine.clone(),
+        raft: raft.clone(),
         finality: events.clone(),
         sequencer,
         signer: to_signer.clone(),
-        asked,
+        inbox,
         notices,
         reachable,
         eject_after: options.eject_after,
         prefer_power: options.prefer_power,
-        state: View::default(),
+        state: ManagerState::default(),
     };
-    links_runtime.spawn(manager.run());
+    transport_runtime.spawn(manager.run());
     let threads = MemberThreads {
-        engine,
-        engine_runtime,
-        links_runtime,
+        raft,
+        raft_runtime,
+        transport_runtime,
         mesh,
         router,
         finality: events,
-        flow,
+        limiter,
         manager: to_manager,
         signer: to_signer,
     };
-    assembly.finish(listener, Some(threads))
+    builder.finish(listener, Some(threads))
 }
 
-/// Proposes blocks in order, in the term in which this node leads.
+/// Proposes blocks to Raft in order, in the term in which this node leads.
 async fn propose(
-    engine: Engine<TokioRuntime>,
+    raft: RaftNode<TokioRuntime>,
     cluster: Arc<ClusterState>,
     mut proposals: mpsc::UnboundedReceiver<Proposal>,
     finality: Sender<Event>,
@@ -476,29 +483,29 @@ async fn propose(
     while let Some(proposal) = proposals.recv().await {
         let Proposal { height, header, bytes } = proposal;
         let term = cluster.leading_term.load(Ordering::Acquire);
-        let proposed = engine.propose(term, height, entry::Proposal { header, bytes }).await;
+        let proposed = raft.propose(term, height, entry::Proposal { header, bytes }).await;
         if let Err(error) = proposed {
-            tracing::warn!(height, %error, "a block was not proposed");
+            tracing::warn!(height, %error, "failed to propose a block");
             let _ = finality.send(Event::Role { term: None });
         }
     }
 }
 
-/// Keeps [`ClusterState::leading_term`] and [`ClusterState::committed`], and tells finality when
-/// this node leads no more.
+/// Keeps [`ClusterState::leading_term`] and [`ClusterState::committed`] up to date, and notifies
+/// the finality thread of leadership changes.
 async fn watch_role(
-    engine: Engine<TokioRuntime>,
+    raft: RaftNode<TokioRuntime>,
     cluster: Arc<ClusterState>,
     finality: Sender<Event>,
 ) {
-    let (mut state, mut waits) = (engine.state(), cluster.watch_signing());
+    let (mut state, mut signing_blocked) = (raft.subscribe(), cluster.watch_signing());
     loop {
-        // A leader that can't have its proposals signed leads no more.
-        let waits_now = *waits.borrow_and_update();
+        // A leader that cannot get its proposals signed counts as no longer leading.
+        let is_blocked = *signing_blocked.borrow_and_update();
         let (leads, term) = {
             let state = state.borrow_and_update();
             cluster.committed.store(state.committed.unwrap_or(0), Ordering::Relaxed);
-            (state.role == kanjo_consensus::engine::Role::Leader && !waits_now, state.term)
+            (state.role == kanjo_consensus::engine::Role::Leader && !is_blocked, state.term)
         };
         let leading = if leads { term } else { 0 };
         let before = cluster.leading_term.swap(leading, Ordering::AcqRel);
@@ -513,7 +520,7 @@ async fn watch_role(
         }
         let is_over = tokio::select! {
             changed = state.changed() => changed.is_err(),
-            changed = waits.changed() => changed.is_err(),
+            changed = signing_blocked.changed() => changed.is_err(),
         };
         if is_over {
             return;

@@ -1,16 +1,14 @@
-//! A member of a cluster: the node's pipeline around the engine of `kanjo-consensus`.
+//! Cluster member: the node's pipeline, replicated with Raft (`kanjo-consensus`).
 //!
 //! ```text
-//!            leader                                         follower
-//!  intake ─▶ sequencer ─▶ sealer ─┐              ┌── engine ◀── leader's entries
-//!                                 ▼              ▼
-//!                              finality ─▶ engine   finality ─▶ replayer ─▶ sequencer ─▶ sealer ─┐
-//!                                 ▲── committed ─┘     ▲─────────────────────────────────────────┘
-//!                 signer ◀────────┤ vote, when committed and computed
-//!                 bus ◀───────────┤ votes of all members ─▶ certificate ─▶ release, keeper
+//!  leader:    admission ─▶ sequencer ─▶ sealer ─▶ finality ─▶ Raft ── committed ─▶ finality
+//!  follower:  Raft ── committed ─▶ finality ─▶ verifier ─▶ sequencer ─▶ sealer ─▶ finality
+//!
+//!  both:      finality ── committed and executed ─▶ signer ── vote ─▶ all members
+//!             finality ── quorum of votes ─▶ certificate ─▶ publisher, certificate writer
 //! ```
-//! Every thread is the same on both sides; who leads decides only where blocks come from. A witness
-//! has finality and engine alone.
+//! Leader and followers run the same threads; leadership only determines where blocks come from. A
+//! witness uses only Raft and finality.
 
 mod catching_up;
 mod checks;

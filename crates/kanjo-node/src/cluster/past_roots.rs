@@ -11,7 +11,7 @@
 
 use crate::cluster::ClusterState;
 use crate::cluster::state::ROOTS_MAX;
-use crate::spill::{SpillFile, clear_away};
+use crate::spill::{SpillFile, remove_stale};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kanjo_ledger::spill::Spill;
@@ -60,7 +60,7 @@ pub(crate) struct KeptRoots {
 impl KeptRoots {
     /// None yet; a file in the data directory `dir` when there are.
     pub(crate) fn within(disk: Arc<dyn Disk>, dir: PathBuf) -> Self {
-        clear_away(&*disk, &dir.join(FILE));
+        remove_stale(&*disk, &dir.join(FILE));
         Self { disk, dir, kept: Mutex::default() }
     }
 
@@ -69,7 +69,7 @@ impl KeptRoots {
         let bytes = roots.get(..ROOTS_MAX).unwrap_or(roots).as_flattened();
         let mut kept = self.kept.lock();
         let kept = kept.get_or_insert_with(|| Kept {
-            file: SpillFile::within(Arc::clone(&self.disk), &self.dir, FILE),
+            file: SpillFile::in_dir(Arc::clone(&self.disk), &self.dir, FILE),
             bytes: 0,
             places: BTreeMap::new(),
         });
@@ -137,7 +137,7 @@ impl RootsOfOthers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::testing::{Others, membership};
+    use crate::cluster::testing::{MockBus, membership};
     use kanjo_store::disk::RealDisk;
     use kanjo_types::signature::{keep_roots, roots_of};
 
@@ -152,7 +152,7 @@ mod tests {
     fn makers_of_blocks_are_asked_until_one_does_not_answer() {
         keep_roots();
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-        let others = Arc::new(Others::new(|to, topic, body| {
+        let others = Arc::new(MockBus::new(|to, topic, body| {
             assert_eq!(topic, Topic::PastRoots);
             let height = u64::from_le_bytes(body[..].try_into().expect("a height"));
             if to == 2 { Err(BusError::Closed) } else { Ok(Bytes::copy_from_slice(&root(height))) }
@@ -166,17 +166,17 @@ mod tests {
         let (cluster, runtime) = (Arc::new(cluster), runtime.handle().clone());
         let roots = RootsOfOthers { cluster, runtime, silent_until: Cell::default() };
         roots.learn([(70_001, 0), (70_002, 1), (70_003, 1)].into_iter());
-        assert_eq!(*others.asked.lock(), [1, 1], "its own are not asked for");
+        assert_eq!(*others.recipients.lock(), [1, 1], "its own are not asked for");
         let known = |height| roots_of([root(height)[..32].try_into().expect("half")].into_iter());
         assert!(known(70_001).is_empty());
         assert_eq!([known(70_002), known(70_003)].concat(), [root(70_002), root(70_003)]);
         let many = 80_000..80_060;
         roots.learn(many.clone().map(|height| (height, 1)));
         assert!(many.clone().all(|height| known(height) == [root(height)]), "all, however many");
-        others.asked.lock().truncate(2);
+        others.recipients.lock().truncate(2);
         roots.learn([(70_004, 2)].into_iter());
         roots.learn([(70_005, 1)].into_iter());
-        assert_eq!(*others.asked.lock(), [1, 1, 2], "nobody is asked for a while");
+        assert_eq!(*others.recipients.lock(), [1, 1, 2], "nobody is asked for a while");
     }
 
     #[test]

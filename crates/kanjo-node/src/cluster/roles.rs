@@ -1,19 +1,20 @@
-//! Who does what in the cluster (missions M19, M21): a function of the membership and of what the
-//! nodes measured, so that nobody assigns roles and nobody has to keep them.
+//! Role assignment: a pure function of the membership and the nodes' telemetry, so that roles need
+//! no coordinator and no stored state.
 //!
 //! ```text
-//!  every second, each node: own measures ── topic measures ──▶ all nodes
-//!  each node: membership + measures that are not stale ──▶ assign ──▶ roles, each with its reason
+//!  every second, each node: own report ── topic measures ──▶ all nodes
+//!  each node: membership + fresh reports ──▶ assign ──▶ roles, each with its reason
 //! ```
-//! A node that crashed sends nothing: its measures grow stale, and its roles are others' at the
-//! next look. What a node says of itself (power, disk) can only bring it work; whether it votes in
-//! time and whether it is doubted is what the others say of it, and the middle of what they say
-//! counts.
+//! A crashed node stops reporting, its report goes stale, and the next assignment gives its roles
+//! to others. Self-reported values (capacity, disk space) can only earn a node more work. Its
+//! voting reliability is the median of all nodes' reports, and it is suspected only if a majority
+//! says so.
 //!
 //! # Invariants
-//! - Same membership and measures, same roles: no clock, no randomness, no order of arrival.
-//! - Roles decide about no vote and no certificate: a wrong measure makes the cluster slower, never
-//!   wrong.
+//! - The same membership and reports give the same roles: no clock, randomness or arrival order is
+//!   involved.
+//! - Roles do not affect votes or certificates: a false report can slow the cluster down but cannot
+//!   make it incorrect.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_api::cluster::NodeRole;
@@ -21,49 +22,50 @@ use kanjo_types::Hash;
 use kanjo_types::membership::{Member, Membership};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A node this close to the newest height is up to date.
+/// Maximum lag, in heights, at which a node counts as up to date.
 pub(crate) const LAG_MAX: u64 = 64;
-/// Votes in time, in thousandths, below which a node is not relied on.
+/// Minimum share of timely votes, in thousandths, at which a node counts as reliable.
 const IN_TIME_MIN: u16 = 500;
-/// Bytes that must be free for the whole log to be kept on.
+/// Minimum free disk space, in bytes, for the persistence role.
 const DISK_MIN: u64 = 1 << 30;
-/// Most others that a node tells about.
+/// Maximum number of other members in a report.
 pub(crate) const OTHERS_MAX: usize = 1_024;
 
-/// What a node measured.
+/// One node's telemetry report.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub(crate) struct Measures {
-    /// Signature checks per second on all its cores.
+pub(crate) struct TelemetryReport {
+    /// Signature verifications per second across all cores.
     pub checks_per_s: u64,
-    /// Bytes free where its data is.
+    /// Free bytes on the data volume.
     pub disk_free: u64,
     /// Newest final height.
     pub height: u64,
-    /// Microseconds to others and back, by number.
+    /// Round-trip times in microseconds, by member number.
     pub round_trips: Vec<(u16, u64)>,
-    /// Share of recent heights that each voter voted for in time, in thousandths, by number.
+    /// The share of recent heights for which each voter voted in time, in thousandths, by member
+    /// number.
     pub in_time: Vec<(u16, u16)>,
-    /// Members it doubts.
-    pub doubted: Vec<u16>,
-    /// Roles it takes by configuration, as a mask by position in [`NodeRole::ALL`]; nothing: any.
-    pub takes: Option<u8>,
-    /// SHA-256 of its program. For people alone: votes prove it.
-    pub program: Hash,
+    /// Members that this node suspects of misbehaving.
+    pub suspected: Vec<u16>,
+    /// The configured roles, as a bit mask indexed like [`NodeRole::ALL`]; `None` accepts any role.
+    pub accepts: Option<u8>,
+    /// SHA-256 of the node's binary. For display only; votes carry the proof.
+    pub binary_hash: Hash,
 }
 
-impl Measures {
-    /// Is it of a size that an honest node sends?
+impl TelemetryReport {
+    /// Returns whether the report is within the size that an honest node sends.
     pub(crate) fn is_bounded(&self) -> bool {
         self.round_trips.len() <= OTHERS_MAX
             && self.in_time.len() <= OTHERS_MAX
-            && self.doubted.len() <= OTHERS_MAX
+            && self.suspected.len() <= OTHERS_MAX
     }
 
-    fn takes(&self, role: NodeRole) -> bool {
-        self.takes.is_none_or(|mask| mask & bit(role) != 0)
+    fn accepts(&self, role: NodeRole) -> bool {
+        self.accepts.is_none_or(|mask| mask & bit(role) != 0)
     }
 
-    /// Mean time to others and back.
+    /// Returns the mean round-trip time to the other members, in microseconds.
     fn mean_round_trip(&self) -> Option<u64> {
         let count = u64::try_from(self.round_trips.len()).ok().filter(|count| *count > 0)?;
         let sum: u64 =
@@ -72,12 +74,12 @@ impl Measures {
     }
 }
 
-/// The place of a role in a mask.
+/// Returns a role's bit in a mask.
 pub(crate) fn bit(role: NodeRole) -> u8 {
     1 << (role as u8)
 }
 
-/// A role given to a node.
+/// A role assigned to a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Assignment {
     pub role: NodeRole,
@@ -85,11 +87,11 @@ pub(crate) struct Assignment {
     pub why: String,
 }
 
-/// A node that is there and may have roles.
+/// A live node that is eligible for roles.
 struct Candidate<'a> {
     number: u16,
     member: &'a Member,
-    measures: &'a Measures,
+    telemetry: &'a TelemetryReport,
     lag: u64,
     in_time: u16,
 }
@@ -104,74 +106,75 @@ impl Candidate<'_> {
     }
 }
 
-/// The middle of what all say; the lower one of two.
-fn middle(mut values: Vec<u16>) -> Option<u16> {
+/// Returns the median; for an even count, the lower of the two middle values.
+fn median(mut values: Vec<u16>) -> Option<u16> {
     values.sort_unstable();
     values.get(values.len().saturating_sub(1) / 2).copied()
 }
 
-/// How reliable a node is by what all say; new ones are taken to be.
-fn in_time(measures: &BTreeMap<u16, Measures>, number: u16) -> u16 {
-    let said = measures.values().flat_map(|one| &one.in_time);
-    let of_it = said.filter(|(of, _)| *of == number).map(|(_, share)| *share);
-    middle(of_it.collect()).unwrap_or(1_000)
+/// Returns a node's median reported reliability. A node without data counts as fully reliable.
+fn in_time(telemetry: &BTreeMap<u16, TelemetryReport>, number: u16) -> u16 {
+    let reported = telemetry.values().flat_map(|one| &one.in_time);
+    let shares = reported.filter(|(of, _)| *of == number).map(|(_, share)| *share);
+    median(shares.collect()).unwrap_or(1_000)
 }
 
-/// Does more than half of those that are there doubt it?
-fn is_doubted(measures: &BTreeMap<u16, Measures>, number: u16) -> bool {
-    let doubting = measures.values().filter(|one| one.doubted.contains(&number)).count();
-    doubting * 2 > measures.len()
+/// Returns whether more than half of the reporting nodes suspect this one.
+fn is_suspected(telemetry: &BTreeMap<u16, TelemetryReport>, number: u16) -> bool {
+    let suspecting = telemetry.values().filter(|one| one.suspected.contains(&number)).count();
+    suspecting * 2 > telemetry.len()
 }
 
 fn candidates<'a>(
     membership: &'a Membership,
-    measures: &'a BTreeMap<u16, Measures>,
+    telemetry: &'a BTreeMap<u16, TelemetryReport>,
 ) -> Vec<Candidate<'a>> {
-    let newest = measures.values().map(|one| one.height).max().unwrap_or(0);
-    let there = membership.numbered().filter_map(|(number, member)| {
-        let measures_of = measures.get(&number)?;
-        let stands = !matches!(
+    let newest = telemetry.values().map(|one| one.height).max().unwrap_or(0);
+    let live = membership.numbered().filter_map(|(number, member)| {
+        let report = telemetry.get(&number)?;
+        let is_active = !matches!(
             member.status,
             kanjo_types::membership::MemberStatus::Removed
                 | kanjo_types::membership::MemberStatus::Doubted
         );
-        (stands && !is_doubted(measures, number)).then(|| Candidate {
+        (is_active && !is_suspected(telemetry, number)).then(|| Candidate {
             number,
             member,
-            measures: measures_of,
-            lag: newest.saturating_sub(measures_of.height),
-            in_time: in_time(measures, number),
+            telemetry: report,
+            lag: newest.saturating_sub(report.height),
+            in_time: in_time(telemetry, number),
         })
     });
-    there.collect()
+    live.collect()
 }
 
-/// The roles of all nodes, by role, then number. `measures` holds what is not stale.
+/// Assigns all roles, ordered by role and then by node. The reports must not be stale.
 pub(crate) fn assign(
     membership: &Membership,
-    measures: &BTreeMap<u16, Measures>,
+    telemetry: &BTreeMap<u16, TelemetryReport>,
 ) -> Vec<Assignment> {
-    let there = candidates(membership, measures);
+    let live = candidates(membership, telemetry);
     let mut all = Vec::new();
     for role in NodeRole::ALL {
-        let may: Vec<&Candidate<'_>> =
-            there.iter().filter(|candidate| candidate.measures.takes(role)).collect();
+        let eligible: Vec<&Candidate<'_>> =
+            live.iter().filter(|candidate| candidate.telemetry.accepts(role)).collect();
         let mut assigned = match role {
-            NodeRole::Client => each(role, &may, |one| {
+            NodeRole::Client => assign_each(role, &eligible, |one| {
                 let fits = one.executes() && one.is_current();
-                fits.then(|| format!("executes, {} behind", heights(one.lag)))
+                fits.then(|| format!("executor, {} behind", heights(one.lag)))
             }),
-            NodeRole::Worker => each(role, &may, |one| {
-                let power = one.measures.checks_per_s;
-                one.executes().then(|| format!("executes, {power} signature checks/s"))
+            NodeRole::Worker => assign_each(role, &eligible, |one| {
+                let capacity = one.telemetry.checks_per_s;
+                one.executes().then(|| format!("executor, {capacity} signature checks/s"))
             }),
-            NodeRole::Persistence => persistence(&may),
-            NodeRole::Coordination => coordination(&may).into_iter().collect(),
-            NodeRole::Messaging => messaging(&may).into_iter().collect(),
-            NodeRole::Backup => backup(&may, &all).into_iter().collect(),
+            NodeRole::Persistence => persistence(&eligible),
+            NodeRole::Coordination => coordination(&eligible).into_iter().collect(),
+            NodeRole::Messaging => messaging(&eligible).into_iter().collect(),
+            NodeRole::Backup => backup(&eligible, &all).into_iter().collect(),
         };
         for one in &mut assigned {
-            let is_set = measures.get(&one.node).is_some_and(|measures| measures.takes.is_some());
+            let is_set =
+                telemetry.get(&one.node).is_some_and(|telemetry| telemetry.accepts.is_some());
             if is_set {
                 one.why.push_str("; by configuration");
             }
@@ -185,39 +188,41 @@ fn heights(count: u64) -> String {
     if count == 1 { "1 height".to_owned() } else { format!("{count} heights") }
 }
 
-fn each(
+fn assign_each(
     role: NodeRole,
-    may: &[&Candidate<'_>],
+    eligible: &[&Candidate<'_>],
     why: impl Fn(&Candidate<'_>) -> Option<String>,
 ) -> Vec<Assignment> {
-    let given =
-        may.iter().filter_map(|one| why(one).map(|why| Assignment { role, node: one.number, why }));
-    given.collect()
+    let assignments = eligible
+        .iter()
+        .filter_map(|one| why(one).map(|why| Assignment { role, node: one.number, why }));
+    assignments.collect()
 }
 
-/// All that have room; when none has, the one with most.
-fn persistence(may: &[&Candidate<'_>]) -> Vec<Assignment> {
+/// Assigns persistence to every node with enough disk space or, failing that, to the one with the
+/// most.
+fn persistence(eligible: &[&Candidate<'_>]) -> Vec<Assignment> {
     let role = NodeRole::Persistence;
-    let gigabytes = |one: &Candidate<'_>| one.measures.disk_free >> 30;
-    let roomy = each(role, may, |one| {
-        let has_room = one.measures.disk_free >= DISK_MIN;
-        has_room.then(|| format!("keeps the whole log, {} GiB free", gigabytes(one)))
+    let gigabytes = |one: &Candidate<'_>| one.telemetry.disk_free >> 30;
+    let with_space = assign_each(role, eligible, |one| {
+        let has_space = one.telemetry.disk_free >= DISK_MIN;
+        has_space.then(|| format!("keeps the whole log, {} GiB free", gigabytes(one)))
     });
-    if !roomy.is_empty() {
-        return roomy;
+    if !with_space.is_empty() {
+        return with_space;
     }
-    let most = first(may, |one| one.measures.disk_free);
-    let why = || "no node has 1 GiB free; it has most".to_owned();
+    let most = best_by(eligible, |one| one.telemetry.disk_free);
+    let why = || "no node has 1 GiB free; this one has the most".to_owned();
     most.map(|one| Assignment { role, node: one.number, why: why() }).into_iter().collect()
 }
 
-/// The one with most of something; of several the lowest number.
-fn first<'a, 'b>(
-    may: &[&'b Candidate<'a>],
+/// Returns the candidate with the highest score; ties go to the lowest number.
+fn best_by<'a, 'b>(
+    eligible: &[&'b Candidate<'a>],
     most: impl Fn(&Candidate<'a>) -> u64,
 ) -> Option<&'b Candidate<'a>> {
     let mut best: Option<&Candidate<'a>> = None;
-    for one in may {
+    for one in eligible {
         if best.is_none_or(|best| most(one) > most(best)) {
             best = Some(one);
         }
@@ -225,9 +230,9 @@ fn first<'a, 'b>(
     best
 }
 
-/// Orders blocks best: an executor with a vote, up to date, reliable, with most power.
-fn coordination(may: &[&Candidate<'_>]) -> Option<Assignment> {
-    let fit: Vec<&Candidate<'_>> = may
+/// Picks the best leader: the up-to-date, reliable, voting executor with the highest capacity.
+fn coordination(eligible: &[&Candidate<'_>]) -> Option<Assignment> {
+    let fit: Vec<&Candidate<'_>> = eligible
         .iter()
         .copied()
         .filter(|one| one.executes() && one.member.votes() && one.is_current())
@@ -235,39 +240,42 @@ fn coordination(may: &[&Candidate<'_>]) -> Option<Assignment> {
     let reliable: Vec<&Candidate<'_>> =
         fit.iter().copied().filter(|one| one.in_time >= IN_TIME_MIN).collect();
     let (among, note) =
-        if reliable.is_empty() { (fit, ", none votes in time") } else { (reliable, "") };
-    let best = first(&among, |one| one.measures.checks_per_s)?;
-    let power = best.measures.checks_per_s;
+        if reliable.is_empty() { (fit, ", none of which votes in time") } else { (reliable, "") };
+    let best = best_by(&among, |one| one.telemetry.checks_per_s)?;
+    let capacity = best.telemetry.checks_per_s;
     let why = format!(
-        "most power ({power} signature checks/s) of {} voters that execute and are up to date{note}; \
-         votes in time {} of 1000",
+        "highest capacity ({capacity} signature checks/s) of {} voters that are up-to-date \
+            executors{note}; timely votes: {} of 1000",
         among.len(),
         best.in_time
     );
     Some(Assignment { role: NodeRole::Coordination, node: best.number, why })
 }
 
-/// Nearest to all others.
-fn messaging(may: &[&Candidate<'_>]) -> Option<Assignment> {
-    let far = |one: &Candidate<'_>| one.measures.mean_round_trip().unwrap_or(u64::MAX);
-    let best = first(may, |one| u64::MAX - far(one))?;
-    let why = match best.measures.mean_round_trip() {
-        Some(mean) => format!("nearest to all others, {mean} µs there and back on average"),
-        None => "no round trip is measured yet; lowest number".to_owned(),
+/// Picks the node with the lowest mean round-trip time.
+fn messaging(eligible: &[&Candidate<'_>]) -> Option<Assignment> {
+    let latency = |one: &Candidate<'_>| one.telemetry.mean_round_trip().unwrap_or(u64::MAX);
+    let best = best_by(eligible, |one| u64::MAX - latency(one))?;
+    let why = match best.telemetry.mean_round_trip() {
+        Some(mean) => format!("lowest mean round-trip time, {mean} µs"),
+        None => "no round-trip time measured yet; lowest member number".to_owned(),
     };
     Some(Assignment { role: NodeRole::Messaging, node: best.number, why })
 }
 
-/// Most room, beside the one that orders where there is another.
-fn backup(may: &[&Candidate<'_>], given: &[Assignment]) -> Option<Assignment> {
-    let busy: BTreeSet<u16> =
-        given.iter().filter(|one| one.role == NodeRole::Coordination).map(|one| one.node).collect();
+/// Picks the node with the most disk space, avoiding the coordinator if possible.
+fn backup(eligible: &[&Candidate<'_>], assignments: &[Assignment]) -> Option<Assignment> {
+    let busy: BTreeSet<u16> = assignments
+        .iter()
+        .filter(|one| one.role == NodeRole::Coordination)
+        .map(|one| one.node)
+        .collect();
     let others: Vec<&Candidate<'_>> =
-        may.iter().copied().filter(|one| !busy.contains(&one.number)).collect();
+        eligible.iter().copied().filter(|one| !busy.contains(&one.number)).collect();
     let (among, beside) =
-        if others.is_empty() { (may, "") } else { (&*others, " beside the coordination") };
-    let best = first(among, |one| one.measures.disk_free)?;
-    let why = format!("most room{beside}, {} GiB free", best.measures.disk_free >> 30);
+        if others.is_empty() { (eligible, "") } else { (&*others, " apart from the coordinator") };
+    let best = best_by(among, |one| one.telemetry.disk_free)?;
+    let why = format!("most disk space{beside}, {} GiB free", best.telemetry.disk_free >> 30);
     Some(Assignment { role: NodeRole::Backup, node: best.number, why })
 }
 

@@ -1,14 +1,14 @@
-//! A witness calls a leader that falls silent. When that one is gone, the witness has given it its
-//! time ([`ballots`](kanjo_consensus::ballots)) about when another is elected, and payments don't
-//! wait for one after the other.
+//! Leader liveness probe: a witness pings a leader that has gone silent. If the leader is dead, the
+//! witness's wait for its vote then runs concurrently with the election, so payments do not stall
+//! for both in sequence.
 //!
 //! ```text
-//!  last word ─ 0.1 s ─▶ calls ─────────── no answer for 0.5 s ──▶ not waited for
-//!            ─────── 0.4 s ──────▶ election ─▶ first block ─────▶ the witness votes
+//!  last message ─ 0.1 s ─▶ probes ────── no response for 0.5 s ──▶ vote no longer awaited
+//!               ─────── 0.4 s ──────▶ election ─▶ first block ───▶ the witness votes
 //! ```
 //! # Invariants
-//! - Silence alone counts for nothing: a liar can make an honest leader step down, and so fall
-//!   silent, but not keep it from answering.
+//! - Silence alone has no effect: a Byzantine member can make an honest leader step down and stop
+//!   sending heartbeats, but cannot stop it from answering probes.
 
 use crate::cluster::ClusterState;
 use crate::cluster::finality::Event;
@@ -21,55 +21,56 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// A leader says something every 50 ms; without a word for so long it is called.
-const CALLED_AFTER: Duration = Duration::from_millis(100);
-/// Between two calls when there is no link.
-const AGAIN: Duration = Duration::from_millis(20);
+/// Silence after which the leader is probed. Heartbeats come every 50 ms.
+const PROBE_AFTER: Duration = Duration::from_millis(100);
+/// Delay between probes while there is no connection.
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 const WAIT: Duration = Duration::from_millis(WITNESS_WAIT_MS);
 
-/// The call under way, if any.
+/// The probe in flight, if any.
 #[derive(Default)]
-pub(super) struct Calling(Option<JoinHandle<()>>);
+pub(super) struct LeaderProbe(Option<JoinHandle<()>>);
 
-impl Calling {
-    /// On a witness, calls a leader that is silent, unless a call is under way.
-    pub(super) fn look(
+impl LeaderProbe {
+    /// On a witness, starts probing a silent leader unless a probe is in flight.
+    pub(super) fn poll(
         &mut self,
         cluster: &Arc<ClusterState>,
         leader: Option<u16>,
         finality: &Sender<Event>,
     ) {
         let is_free = cluster.is_witness && self.0.as_ref().is_none_or(JoinHandle::is_finished);
-        let silent = |leader: &u16| is_free && cluster.is_unheard_for(*leader, CALLED_AFTER);
+        let silent = |leader: &u16| is_free && cluster.is_silent_for(*leader, PROBE_AFTER);
         let Some(leader) = leader.filter(silent) else { return };
         let (cluster, finality) = (Arc::clone(cluster), finality.clone());
         self.0 = Some(tokio::spawn(async move {
-            if !is_gone(&*cluster.bus, leader, WAIT).await {
+            if !is_unresponsive(&*cluster.bus, leader, WAIT).await {
                 return;
             }
-            // If this node itself stood still, it has yet to read what came meanwhile.
-            sleep(AGAIN).await;
-            if cluster.is_unheard_for(leader, WAIT) {
-                // Nobody takes it when this node stops.
-                let _ = finality.send(Event::Unanswered(leader));
+            // If this node itself was stalled, give it time to read the messages that arrived
+            // meanwhile.
+            sleep(RETRY_DELAY).await;
+            if cluster.is_silent_for(leader, WAIT) {
+                // The receiver is gone if this node is stopping.
+                let _ = finality.send(Event::ProbeTimedOut(leader));
             }
         }));
     }
 }
 
-/// Does nothing come from a member for the whole wait, not even a refusal?
-async fn is_gone(bus: &dyn Bus, member: u16, wait: Duration) -> bool {
+/// Returns whether `member` sends no response, not even an error, for the whole of `wait`.
+async fn is_unresponsive(bus: &dyn Bus, member: u16, wait: Duration) -> bool {
     let until = Instant::now() + wait;
     while Instant::now() < until {
         let left = until.saturating_duration_since(Instant::now());
-        // A question for no blocks at all: every member answers it at once.
+        // An empty request, which every member answers immediately.
         match bus.call(member, Topic::Checked, Bytes::new(), left).await {
             Err(BusError::Unreachable { .. } | BusError::Timeout) => {}
             Ok(_) | Err(BusError::Refused(_) | BusError::TooLarge | BusError::Closed) => {
                 return false;
             }
         }
-        sleep_until(until.min(Instant::now() + AGAIN)).await;
+        sleep_until(until.min(Instant::now() + RETRY_DELAY)).await;
     }
     true
 }
@@ -77,27 +78,29 @@ async fn is_gone(bus: &dyn Bus, member: u16, wait: Duration) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::testing::Others;
+    use crate::cluster::testing::MockBus;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    fn no_link() -> BusError {
-        BusError::Unreachable { to: 1, why: "no link".to_owned() }
+    fn disconnected() -> BusError {
+        BusError::Unreachable { to: 1, why: "not connected".to_owned() }
     }
 
     #[tokio::test]
-    async fn a_member_that_never_has_a_link_is_gone() {
-        assert!(is_gone(&Others::new(|_, _, _| Err(no_link())), 1, 3 * AGAIN).await);
+    async fn a_member_that_never_connects_is_unresponsive() {
+        assert!(
+            is_unresponsive(&MockBus::new(|_, _, _| Err(disconnected())), 1, 3 * RETRY_DELAY).await
+        );
     }
 
     #[tokio::test]
-    async fn a_broken_link_does_not_end_the_wait_and_any_answer_does() {
+    async fn probing_continues_while_disconnected_and_ends_on_any_response() {
         for answer in [Ok(Bytes::new()), Err("it is starting")] {
             let calls = AtomicUsize::new(0);
-            let bus = Others::new(|_, _, _| match calls.fetch_add(1, Ordering::Relaxed) {
-                0..3 => Err(no_link()),
+            let bus = MockBus::new(|_, _, _| match calls.fetch_add(1, Ordering::Relaxed) {
+                0..3 => Err(disconnected()),
                 _ => answer.clone().map_err(|why| BusError::Refused(why.to_owned())),
             });
-            assert!(!is_gone(&bus, 1, Duration::from_secs(600)).await);
+            assert!(!is_unresponsive(&bus, 1, Duration::from_secs(600)).await);
             assert_eq!(calls.load(Ordering::Relaxed), 4);
         }
     }

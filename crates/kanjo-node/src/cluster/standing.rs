@@ -1,42 +1,43 @@
-//! This node's own standing: it comes back when it has caught up, leaves before a planned stop,
-//! does not vote with a program that is not allowed, and ends when governors removed it.
+//! Member lifecycle: this node rejoins the voters after catch-up, leaves before a planned shutdown,
+//! stops voting if its binary is not allowed, and stops once the governors remove it.
 //!
-//! ```text
-//!  standby, left, ejected   caught up, program allowed: sign Return, send it to the leader
-//!  voting                   program not allowed, others go on without it: sign Leave
-//!  removed                  say so, end
-//! ```
+//! | status | condition | action |
+//! |---|---|---|
+//! | standby, left, ejected | caught up, binary allowed | sign `Return`, send it to the leader |
+//! | voting | binary not allowed, others continue | sign `Leave` |
+//! | removed | | report it and stop |
 
 use crate::cluster::finality::Event;
-use crate::cluster::manager::{CALL, Manager, PAUSE_MAX, TICK};
-use kanjo_consensus::engine::EngineState;
-use kanjo_member::conduct::{self, Leaving};
+use crate::cluster::manager::{Manager, PAUSE_MAX, REQUEST_TIMEOUT, TICK};
+use kanjo_consensus::engine::RaftStatus;
+use kanjo_member::conduct::{self, LeaveStep};
 use kanjo_types::membership::{MemberStatus, Membership, Notice};
 use std::time::Instant;
 
 impl Manager {
-    pub(super) async fn watch_own(&mut self, engine: &EngineState) {
+    pub(super) async fn check_own_status(&mut self, raft: &RaftStatus) {
         let membership = self.cluster.membership();
         let Some(me) = membership.member(self.cluster.me) else { return };
         if me.status == MemberStatus::Removed {
-            return self.end_removed(&membership, &me.reason);
+            return self.stop_if_removal_is_final(&membership, &me.reason);
         }
-        if !membership.allows(&self.cluster.program()) {
-            return self.without_vote(engine, &membership).await;
+        if !membership.allows(&self.cluster.binary_hash()) {
+            return self.handle_disallowed_binary(raft, &membership).await;
         }
-        if std::mem::take(&mut self.state.told_program) {
-            tracing::warn!("the cluster allows this node's program now");
+        if std::mem::take(&mut self.state.logged_disallowed_binary) {
+            tracing::warn!("the cluster now allows this node's binary");
         }
         let next = self.shared.log.next_height();
-        if !self.state.leaving && conduct::may_come_back(me.status, engine.committed, next) {
-            self.come_back(&membership).await;
+        if !self.state.leaving && conduct::may_rejoin(me.status, raft.committed, next) {
+            self.rejoin(&membership).await;
         }
     }
 
-    /// Ends the node once the block that removed it is final here, or known to be from elsewhere.
-    fn end_removed(&self, membership: &Membership, reason: &str) {
+    /// Stops the node once the block that removed it is final locally or has been proven by another
+    /// source.
+    fn stop_if_removal_is_final(&self, membership: &Membership, reason: &str) {
         let is_final = self.shared.log.next_height() > membership.height;
-        if is_final || self.cluster.was_told(membership.epoch) {
+        if is_final || self.cluster.knows_epoch(membership.epoch) {
             let Membership { epoch, height, .. } = membership;
             self.shared.fail(format!(
                 "governors removed this node from the cluster (epoch {epoch}, block {height}): {reason}"
@@ -44,96 +45,96 @@ impl Manager {
         }
     }
 
-    /// Votes of a program that is not allowed count nowhere, so none are asked for and none given.
-    /// A voter leaves the quorum as soon as others have shown that they make blocks final without
-    /// it: before that, nobody would be helped.
-    async fn without_vote(&mut self, engine: &EngineState, membership: &Membership) {
-        if !self.state.told_program {
-            self.state.told_program = true;
-            let program = self.cluster.program();
+    /// Handles running a binary that is not allowed, whose votes are neither requested nor counted.
+    /// A voter leaves the quorum once the others have shown that they can finalize blocks without
+    /// it; leaving earlier would not help.
+    async fn handle_disallowed_binary(&mut self, raft: &RaftStatus, membership: &Membership) {
+        if !self.state.logged_disallowed_binary {
+            self.state.logged_disallowed_binary = true;
+            let program = self.cluster.binary_hash();
             tracing::error!(
-                "this node has no vote: the cluster does not allow its program {program}. Have a \
-                 governor allow it (kanjo cluster allow {program}), or start the node with a program \
-                 that is allowed"
+                "this node has no vote: the cluster does not allow its binary {program}. \
+                    Have a governor allow it (kanjo cluster allow {program}), or restart the \
+                    node with an allowed binary"
             );
         }
         let is_voter = membership.member(self.cluster.me).is_some_and(|me| me.votes());
-        let others_go_on = self.shared.log.next_height() > membership.height.saturating_add(1);
-        if !is_voter || !others_go_on || Instant::now() < self.state.next_ask {
+        let others_progress = self.shared.log.next_height() > membership.height.saturating_add(1);
+        if !is_voter || !others_progress || Instant::now() < self.state.next_attempt {
             return;
         }
-        self.state.next_ask = Instant::now() + CALL;
-        if let Err(error) = self.step_back(engine, membership).await {
-            tracing::warn!(%error, "the sentinel signs no leave");
+        self.state.next_attempt = Instant::now() + REQUEST_TIMEOUT;
+        if let Err(error) = self.take_leave_step(raft, membership).await {
+            tracing::warn!(%error, "the sentinel did not sign the leave notice");
         }
     }
 
-    async fn come_back(&mut self, membership: &Membership) {
-        if self.cluster.heard_leader().is_none() || Instant::now() < self.state.next_ask {
+    async fn rejoin(&mut self, membership: &Membership) {
+        if self.cluster.live_leader().is_none() || Instant::now() < self.state.next_attempt {
             return;
         }
-        self.state.next_ask = Instant::now() + CALL;
+        self.state.next_attempt = Instant::now() + REQUEST_TIMEOUT;
         let notice = Notice::Return { member: self.cluster.me };
         match self.sign(membership.epoch, &notice).await {
-            Ok(statement) => self.bring(notice, vec![statement]).await,
-            Err(error) => tracing::warn!(%error, "the sentinel signs no return"),
+            Ok(statement) => self.submit_notice(notice, vec![statement]).await,
+            Err(error) => tracing::warn!(%error, "the sentinel did not sign the return notice"),
         }
     }
 
-    /// One step out of the quorum: a leader hands over, others sign that they leave. True when
-    /// there is none left to go.
-    async fn step_back(
+    /// Takes one step towards leaving the quorum: a leader transfers leadership, any other voter
+    /// signs a leave notice. Returns `true` when no step remains.
+    async fn take_leave_step(
         &mut self,
-        engine: &EngineState,
+        raft: &RaftStatus,
         membership: &Membership,
     ) -> Result<bool, String> {
         let me = self.cluster.me;
-        match conduct::leaving(membership, me, engine) {
-            Leaving::Done => return Ok(true),
-            Leaving::Wait => {}
-            Leaving::HandOver => {
+        match conduct::next_leave_step(membership, me, raft) {
+            LeaveStep::Done => return Ok(true),
+            LeaveStep::Wait => {}
+            LeaveStep::TransferLeadership => {
                 if self.pause().await {
-                    self.hand_over(&conduct::other_executors(membership, me)).await;
+                    self.transfer_leadership(&conduct::other_executors(membership, me)).await;
                     if !self.state.leaving {
-                        // Where the hand-over failed this node goes on.
+                        // Resumes production if the transfer failed.
                         let _ = self.finality.send(Event::Resume);
                     }
                 }
             }
-            Leaving::Sign => {
+            LeaveStep::Sign => {
                 let notice = Notice::Leave { member: me };
                 let statement = self.sign(membership.epoch, &notice).await?;
-                self.bring(notice, vec![statement]).await;
+                self.submit_notice(notice, vec![statement]).await;
             }
         }
         Ok(false)
     }
 
-    /// Leaves the quorum before a planned stop: hands leadership over, signs the notice, and waits
-    /// until the others go on without it.
+    /// Leaves the quorum before a planned shutdown: transfers leadership, signs the notice, and
+    /// waits until the others continue without this node.
     pub(super) async fn leave(&mut self) -> Result<(), String> {
         self.state.leaving = true;
-        let left = self.step_out().await;
+        let left = self.drive_leave().await;
         if self.cluster.membership().member(self.cluster.me).is_some_and(|me| me.votes()) {
-            // It keeps its vote, may lead until it is stopped, and must make blocks then.
+            // The node is still a voter and may lead until it stops, so it must be able to produce
+            // blocks.
             let _ = self.finality.send(Event::Resume);
         }
         left
     }
 
-    async fn step_out(&mut self) -> Result<(), String> {
-        let give_up_at = Instant::now() + PAUSE_MAX;
-        while Instant::now() < give_up_at {
+    async fn drive_leave(&mut self) -> Result<(), String> {
+        let deadline = Instant::now() + PAUSE_MAX;
+        while Instant::now() < deadline {
             let membership = self.cluster.membership();
-            if self.step_back(&self.engine.now(), &membership).await? {
+            if self.take_leave_step(&self.raft.status(), &membership).await? {
                 return Ok(());
             }
             for _ in 0..5 {
                 tokio::time::sleep(TICK).await;
-                self.watch_engine(&self.engine.now());
+                self.check_raft(&self.raft.status());
             }
         }
-        Err("the cluster did not take the notice of leaving in time; stopping all the same"
-            .to_owned())
+        Err("the cluster did not accept the leave notice in time; stopping anyway".to_owned())
     }
 }

@@ -1,14 +1,14 @@
-//! What the threads of a member share about the cluster.
+//! Cluster state shared between a member's threads.
 
-use crate::blocks::Recent;
+use crate::blocks::UnpersistedCertificates;
 use crate::cluster::checks::Checks;
-use crate::cluster::evidence::Findings;
+use crate::cluster::evidence::Attestations;
 use crate::cluster::manager::ToManager;
-use crate::cluster::measures::Measured;
+use crate::cluster::measures::Telemetry;
 use crate::cluster::past_roots::{KeptRoots, ROOTS_MIN};
-use crate::cluster::validity::Heard;
+use crate::cluster::validity::Announcements;
 use bytes::Bytes;
-use kanjo_consensus::engine::Engine;
+use kanjo_consensus::engine::RaftNode;
 use kanjo_consensus::vote::{SignedVote, encode_votes};
 use kanjo_link::bus::{Bus, Topic};
 use kanjo_link::mesh::{Mesh, Peer};
@@ -24,64 +24,64 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
-/// Own votes kept, to be sent again to those who missed them.
+/// Number of this node's recent votes kept for retransmission.
 const VOTES_KEPT: usize = 64;
-/// How long links to a member that is removed stay, so that it hears of it.
-const PART_AFTER: Duration = Duration::from_secs(3);
-/// A leader that says nothing for so long is gone; many times what the engine waits.
+/// Time for which connections to a removed member stay open, so that it learns of its removal.
+const DISCONNECT_GRACE: Duration = Duration::from_secs(3);
+/// Silence after which a leader is no longer reported as the leader; many times Raft's own timeout.
 const LEADER_SILENT_MAX: Duration = Duration::from_secs(2);
-/// A leader says something every 50 ms. After so long without a word it hangs, or its process is
-/// ending: the system closes the links of one with gigabytes only when it has taken them back. Its
-/// heir waits a little longer, as after broken links.
+/// Silence after which a leader counts as unreachable. Heartbeats come every 50 ms, so the leader
+/// hangs or is exiting: the kernel closes the sockets of a process only after it has reclaimed its
+/// gigabytes of memory. The next candidate waits slightly longer, as it does after a disconnect.
 const SILENT_AFTER: Duration = Duration::from_millis(300);
-/// Doubts kept for the status page.
-const DOUBTS_KEPT: usize = 64;
+/// Maximum number of suspicions kept for the status page.
+const SUSPICIONS_MAX: usize = 64;
 
 /// Most roots in a message, which is 1 MiB then.
 pub(crate) const ROOTS_MAX: usize = 1 << 14;
 
-/// How the sentinel is.
+/// The last observed state of the sentinel.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum SentinelState {
-    /// Nothing was asked yet.
+    /// No request has been made yet.
     #[default]
     Unknown,
-    /// It votes.
-    Answers,
-    /// It can't be reached; why.
-    Silent(String),
-    /// It refuses to vote; why.
-    Refuses(String),
+    /// The sentinel signs.
+    Available,
+    /// The sentinel is unreachable, with the reason.
+    Unreachable(String),
+    /// The sentinel refuses to vote, with the reason.
+    Refusing(String),
 }
 
-/// What is fixed for this run.
+/// Properties of this node that are fixed for the run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Own {
-    /// SHA-256 of this node's program, as its sentinel measured it.
-    pub program: Hash,
-    /// What vouches for the sentinel.
+pub(crate) struct LocalInfo {
+    /// SHA-256 of this node's binary, as measured by its sentinel.
+    pub binary_hash: Hash,
+    /// The name of the attestor that vouches for the sentinel.
     pub attestor: Option<&'static str>,
-    /// Roles it takes by configuration.
-    pub takes: Option<u8>,
-    /// Members that are reached elsewhere than their certificates say.
+    /// The configured roles, as a bit mask.
+    pub role_mask: Option<u8>,
+    /// Address overrides by member name.
     pub link_via: BTreeMap<String, String>,
 }
 
-/// Milliseconds since then.
+/// Returns the milliseconds elapsed since `at`.
 pub(crate) fn age_ms(at: Instant) -> u64 {
     u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Other members to link to, some of them `via` other addresses than their certificates say;
-/// `going` were removed and have not been told for long.
+/// Returns the peers to connect to, with the address overrides in `via`. Members in `departing`
+/// were removed recently and stay connected until they have learned of it.
 pub(crate) fn peers(
     membership: &Membership,
     me: u16,
-    going: &[u16],
+    departing: &[u16],
     via: Option<&BTreeMap<String, String>>,
 ) -> Vec<Peer> {
     let others = membership.numbered().filter(|(number, member)| {
-        *number != me && (!is_removed(member) || going.contains(number))
+        *number != me && (!is_removed(member) || departing.contains(number))
     });
     let peer = |(number, member): (u16, &Member)| Peer {
         number,
@@ -98,59 +98,59 @@ fn is_removed(member: &Member) -> bool {
     member.status == MemberStatus::Removed
 }
 
-/// An executor that had a vote and wants it back.
-fn is_away(member: &Member) -> bool {
+/// Returns whether `member` is an executor that left or was ejected, and is expected to rejoin.
+fn is_inactive_executor(member: &Member) -> bool {
     member.executes() && matches!(member.status, MemberStatus::Left | MemberStatus::Ejected)
 }
 
-/// Members whose links are up.
+/// Returns the members whose connections are all up.
 pub(super) fn reachable(mesh: &Mesh) -> BTreeSet<u16> {
     let up = mesh.peers().into_iter().filter(|peer| peer.connected.iter().all(|up| *up));
     up.map(|peer| peer.peer.number).collect()
 }
 
-/// See the [module](self).
+/// The cluster state shared between a member's threads.
 pub(crate) struct ClusterState {
     /// This member's number.
     pub me: u16,
     pub is_witness: bool,
-    pub recent: Recent,
+    pub unpersisted: UnpersistedCertificates,
     pub bus: Arc<dyn Bus>,
-    /// Height after the last certificate on disk.
-    pub kept_to: AtomicU64,
-    /// Certificates wait because the disk is full.
-    pub kept_waits: AtomicBool,
-    /// The lowest block made here that is not committed, and since when.
-    made: Mutex<Option<(u64, Instant)>>,
-    /// Term in which this node leads; 0 when it does not.
+    /// The height after the last certificate on disk.
+    pub persisted_to: AtomicU64,
+    /// Whether certificate writes are blocked by a full disk.
+    pub certificates_blocked: AtomicBool,
+    /// The lowest uncommitted local block, and since when it has been the lowest.
+    lowest_uncommitted: Mutex<Option<(u64, Instant)>>,
+    /// The term in which this node leads; 0 if it does not lead.
     pub leading_term: AtomicU64,
-    /// The newest committed height, as the leader says; this node may not have it yet.
+    /// The commit index reported by the leader. This node may not have that entry yet.
     pub committed: AtomicU64,
     membership: RwLock<Arc<Membership>>,
-    /// With members that stand in the log and not yet in the ledger.
-    foreseen: RwLock<Option<Arc<Membership>>>,
+    /// The membership extended by members that are in the log but not yet in the ledger.
+    effective: RwLock<Option<Arc<Membership>>>,
     changed: Notify,
-    /// The newest epoch that was proven to this node from elsewhere.
-    told: AtomicU64,
-    /// When members sent something of the engine's last.
-    engine_heard: Mutex<BTreeMap<u16, Instant>>,
-    /// When links to members that were removed end.
-    part_at: Mutex<Option<Instant>>,
+    /// The newest epoch proven to this node by another source.
+    proven_epoch: AtomicU64,
+    /// The time of the last Raft message from each member.
+    last_raft_message: Mutex<BTreeMap<u16, Instant>>,
+    /// When to disconnect removed members.
+    disconnect_at: Mutex<Option<Instant>>,
     sentinel: Mutex<SentinelState>,
-    /// The engine stands still: it waits for a sentinel that is away.
-    signing_waits: watch::Sender<bool>,
-    doubts: Mutex<BTreeMap<u16, (Instant, String)>>,
+    /// Whether Raft is blocked on an unavailable sentinel.
+    signing_blocked: watch::Sender<bool>,
+    suspicions: Mutex<BTreeMap<u16, (Instant, String)>>,
     votes: Mutex<VecDeque<SignedVote>>,
     notices: mpsc::UnboundedSender<Notice>,
-    links: OnceLock<Arc<Mesh>>,
-    engine: OnceLock<Engine<TokioRuntime>>,
+    transport: OnceLock<Arc<Mesh>>,
+    raft: OnceLock<RaftNode<TokioRuntime>>,
     manager: OnceLock<mpsc::UnboundedSender<ToManager>>,
-    own: OnceLock<Own>,
-    pub measured: Measured,
-    /// What other sentinels gave as evidence.
-    pub evidence: Findings,
-    /// What others said is final.
-    pub heard: Heard,
+    local: OnceLock<LocalInfo>,
+    pub telemetry: Telemetry,
+    /// Attestation results of the other members.
+    pub attestations: Attestations,
+    /// The final heights that other members have announced.
+    pub announcements: Announcements,
     /// For members that are away.
     pub past_roots: KeptRoots,
     pub checks: Checks,
@@ -160,7 +160,7 @@ impl ClusterState {
     pub(crate) fn new(
         me: u16,
         membership: Arc<Membership>,
-        recent: Recent,
+        unpersisted: UnpersistedCertificates,
         bus: Arc<dyn Bus>,
         notices: mpsc::UnboundedSender<Notice>,
         past_roots: KeptRoots,
@@ -169,57 +169,57 @@ impl ClusterState {
         Self {
             me,
             is_witness,
-            recent,
+            unpersisted,
             bus,
-            kept_to: AtomicU64::new(0),
-            kept_waits: AtomicBool::new(false),
-            made: Mutex::default(),
+            persisted_to: AtomicU64::new(0),
+            certificates_blocked: AtomicBool::new(false),
+            lowest_uncommitted: Mutex::default(),
             leading_term: AtomicU64::new(0),
             committed: AtomicU64::new(0),
             membership: RwLock::new(membership),
-            foreseen: RwLock::default(),
+            effective: RwLock::default(),
             changed: Notify::new(),
-            told: AtomicU64::new(0),
-            engine_heard: Mutex::default(),
-            part_at: Mutex::default(),
+            proven_epoch: AtomicU64::new(0),
+            last_raft_message: Mutex::default(),
+            disconnect_at: Mutex::default(),
             sentinel: Mutex::default(),
-            signing_waits: watch::Sender::new(false),
-            doubts: Mutex::default(),
+            signing_blocked: watch::Sender::new(false),
+            suspicions: Mutex::default(),
             votes: Mutex::default(),
             notices,
-            links: OnceLock::new(),
-            engine: OnceLock::new(),
+            transport: OnceLock::new(),
+            raft: OnceLock::new(),
             manager: OnceLock::new(),
-            own: OnceLock::new(),
-            measured: Measured::default(),
-            evidence: Findings::default(),
-            heard: Heard::default(),
+            local: OnceLock::new(),
+            telemetry: Telemetry::default(),
+            attestations: Attestations::default(),
+            announcements: Announcements::default(),
             past_roots,
             checks: Checks::default(),
         }
     }
 
-    /// The newest membership that this node has executed.
+    /// Returns the newest membership that this node has executed or has had proven to it.
     pub(crate) fn membership(&self) -> Arc<Membership> {
         self.membership.read().clone()
     }
 
-    /// Whom to link with and whose proposals to append: the members, and those that the log adds
-    /// ([`kanjo_member::foresight`]).
-    pub(crate) fn known(&self) -> Arc<Membership> {
-        self.foreseen.read().clone().unwrap_or_else(|| self.membership())
+    /// Returns the members to connect to and accept proposals from, including those that appear
+    /// only in the log so far.
+    pub(crate) fn effective_membership(&self) -> Arc<Membership> {
+        self.effective.read().clone().unwrap_or_else(|| self.membership())
     }
 
-    /// Takes members that stand in the log, until another membership is executed.
-    pub(crate) fn foresee(&self, foreseen: Arc<Membership>) {
-        if let Some(links) = self.links() {
-            links.set_peers(peers(&foreseen, self.me, &[], self.link_via()));
+    /// Adopts members found in the log, until the next membership is executed.
+    pub(crate) fn set_effective_membership(&self, effective: Arc<Membership>) {
+        if let Some(transport) = self.transport() {
+            transport.set_peers(peers(&effective, self.me, &[], self.link_via()));
         }
-        *self.foreseen.write() = Some(foreseen);
+        *self.effective.write() = Some(effective);
     }
 
-    /// An older one than is known, as when a node that was told the newest catches up, changes
-    /// nothing.
+    /// Installs a membership and updates the connections. An older epoch is ignored; that happens
+    /// during catch-up on a node that was given the newest one.
     pub(crate) fn set_membership(&self, membership: Arc<Membership>) {
         let before = {
             let mut newest = self.membership.write();
@@ -228,120 +228,122 @@ impl ClusterState {
             }
             std::mem::replace(&mut *newest, membership.clone())
         };
-        *self.foreseen.write() = None;
+        *self.effective.write() = None;
         tracing::info!(epoch = membership.epoch, "membership");
-        let stood = |number: &u16| before.member(*number).is_some_and(|member| !is_removed(member));
+        let was_present =
+            |number: &u16| before.member(*number).is_some_and(|member| !is_removed(member));
         let removed = membership.numbered().filter(|(_, member)| is_removed(member));
-        let going: Vec<u16> =
-            removed.map(|(number, _)| number).filter(|number| stood(number)).collect();
-        if let Some(links) = self.links() {
-            links.set_peers(peers(&membership, self.me, &going, self.link_via()));
+        let departing: Vec<u16> =
+            removed.map(|(number, _)| number).filter(|number| was_present(number)).collect();
+        if let Some(transport) = self.transport() {
+            transport.set_peers(peers(&membership, self.me, &departing, self.link_via()));
         }
-        if !going.is_empty() {
-            *self.part_at.lock() = Some(Instant::now() + PART_AFTER);
+        if !departing.is_empty() {
+            *self.disconnect_at.lock() = Some(Instant::now() + DISCONNECT_GRACE);
         }
         self.changed.notify_one();
     }
 
-    /// Takes a membership that was proven to this node and that it may not have executed.
+    /// Adopts a membership that was proven to this node, which may not have executed it yet.
     pub(crate) fn learn(&self, membership: Arc<Membership>) {
-        self.told.fetch_max(membership.epoch, Ordering::AcqRel);
+        self.proven_epoch.fetch_max(membership.epoch, Ordering::AcqRel);
         self.set_membership(membership);
     }
 
-    /// Was this epoch, or a later one, proven to this node from elsewhere?
-    pub(crate) fn was_told(&self, epoch: u64) -> bool {
-        self.told.load(Ordering::Acquire) >= epoch
+    /// Returns whether `epoch` or a later one was proven to this node by another source.
+    pub(crate) fn knows_epoch(&self, epoch: u64) -> bool {
+        self.proven_epoch.load(Ordering::Acquire) >= epoch
     }
 
     fn link_via(&self) -> Option<&BTreeMap<String, String>> {
-        self.own.get().map(|own| &own.link_via)
+        self.local.get().map(|local| &local.link_via)
     }
 
-    /// Ends the links to members that were removed, once they had time to hear of it.
-    pub(crate) fn part_with_removed(&self) {
-        let mut part_at = self.part_at.lock();
-        if part_at.is_some_and(|at| at <= Instant::now()) {
-            *part_at = None;
-            if let Some(links) = self.links() {
-                links.set_peers(peers(&self.membership(), self.me, &[], self.link_via()));
+    /// Disconnects removed members once their grace period is over.
+    pub(crate) fn disconnect_removed(&self) {
+        let mut disconnect_at = self.disconnect_at.lock();
+        if disconnect_at.is_some_and(|at| at <= Instant::now()) {
+            *disconnect_at = None;
+            if let Some(transport) = self.transport() {
+                transport.set_peers(peers(&self.membership(), self.me, &[], self.link_via()));
             }
         }
     }
 
-    /// Waits for the next change of the membership; for one that waits.
+    /// Waits for the next membership change. Supports a single waiter.
     pub(crate) async fn membership_changed(&self) {
         self.changed.notified().await;
     }
 
-    pub(crate) fn set_links(&self, links: Arc<Mesh>) {
-        let _ = self.links.set(links);
+    pub(crate) fn set_transport(&self, transport: Arc<Mesh>) {
+        let _ = self.transport.set(transport);
     }
 
-    pub(crate) fn set_engine(&self, engine: Engine<TokioRuntime>) {
-        let _ = self.engine.set(engine);
+    pub(crate) fn set_raft(&self, raft: RaftNode<TokioRuntime>) {
+        let _ = self.raft.set(raft);
     }
 
     pub(crate) fn set_manager(&self, manager: mpsc::UnboundedSender<ToManager>) {
         let _ = self.manager.set(manager);
     }
 
-    pub(crate) fn set_own(&self, own: Own) {
-        let _ = self.own.set(own);
+    pub(crate) fn set_local(&self, local: LocalInfo) {
+        let _ = self.local.set(local);
     }
 
-    pub(crate) fn own(&self) -> Own {
-        self.own.get().cloned().unwrap_or_default()
+    pub(crate) fn local(&self) -> LocalInfo {
+        self.local.get().cloned().unwrap_or_default()
     }
 
-    /// SHA-256 of this node's program.
-    pub(crate) fn program(&self) -> Hash {
-        self.own.get().map(|own| own.program).unwrap_or_default()
+    /// Returns the SHA-256 of this node's binary.
+    pub(crate) fn binary_hash(&self) -> Hash {
+        self.local.get().map(|local| local.binary_hash).unwrap_or_default()
     }
 
-    pub(crate) fn takes(&self) -> Option<u8> {
-        self.own.get().and_then(|own| own.takes)
+    pub(crate) fn role_mask(&self) -> Option<u8> {
+        self.local.get().and_then(|local| local.role_mask)
     }
 
-    /// Leaves the quorum, as far as others go on without this node.
+    /// Leaves the quorum, if the other members can continue without this node.
     pub(crate) async fn leave(&self) -> Result<(), String> {
-        let gone = || "the cluster's manager is gone".to_owned();
+        let gone = || "the cluster manager has stopped".to_owned();
         let (reply, left) = oneshot::channel();
         let manager = self.manager.get().ok_or_else(gone)?;
         manager.send(ToManager::Leave(reply)).map_err(|_| gone())?;
         left.await.map_err(|_| gone())?
     }
 
-    /// A member sent something of the engine's.
-    pub(crate) fn heard_from(&self, member: u16) {
-        self.engine_heard.lock().insert(member, Instant::now());
+    /// Records that a Raft message arrived from `member`.
+    pub(crate) fn record_raft_message(&self, member: u16) {
+        self.last_raft_message.lock().insert(member, Instant::now());
     }
 
-    /// Who leads, if it is this node or was heard of late. The engine names the last leader also
-    /// when that is gone, until there is another one.
-    pub(crate) fn heard_leader(&self) -> Option<u16> {
-        let leader = self.engine()?.now().leader?;
+    /// Returns the leader if it is this node or was heard from recently. Raft itself keeps naming a
+    /// dead leader until a new one is elected.
+    pub(crate) fn live_leader(&self) -> Option<u16> {
+        let leader = self.raft()?.status().leader?;
         let is_heard = |at: &Instant| at.elapsed() < LEADER_SILENT_MAX;
         let leads = leader == self.me
             && self.leading_term.load(Ordering::Acquire) != 0
-            && !self.signing_waits();
-        (leads || self.engine_heard.lock().get(&leader).is_some_and(is_heard)).then_some(leader)
+            && !self.signing_blocked();
+        (leads || self.last_raft_message.lock().get(&leader).is_some_and(is_heard))
+            .then_some(leader)
     }
 
-    /// Did another leader fall silent?
+    /// Returns whether `leader` is another node and has gone silent.
     pub(crate) fn is_silent(&self, leader: u16) -> bool {
-        self.is_unheard_for(leader, SILENT_AFTER)
+        self.is_silent_for(leader, SILENT_AFTER)
     }
 
-    /// Was the last word of another leader so long ago?
-    pub(crate) fn is_unheard_for(&self, leader: u16, time: Duration) -> bool {
-        let heard = self.engine_heard.lock().get(&leader).copied();
+    /// Returns whether `leader` is another node whose last message is at least `time` old.
+    pub(crate) fn is_silent_for(&self, leader: u16, time: Duration) -> bool {
+        let heard = self.last_raft_message.lock().get(&leader).copied();
         leader != self.me && heard.is_some_and(|at| at.elapsed() >= time)
     }
 
-    /// What the leader says is committed, as long as this member has no vote; else 0. Nothing
-    /// proves that height, so it must not make a voter put off its index or take others' words.
-    pub(crate) fn height_to_reach(&self) -> u64 {
+    /// Returns the leader's commit index while this member is not a voter, and 0 otherwise. That
+    /// height is unproven, so it must not be able to put a voter into catch-up mode.
+    pub(crate) fn catch_up_target(&self) -> u64 {
         let status = self.membership.read().member(self.me).map(|me| me.status);
         if status == Some(MemberStatus::Voting) {
             0
@@ -350,31 +352,33 @@ impl ClusterState {
         }
     }
 
-    /// Did an executor leave that wants its vote back?
+    /// Returns whether any executor has left or was ejected.
     pub(crate) fn is_somebody_away(&self) -> bool {
-        self.membership().members.iter().any(is_away)
+        self.membership().members.iter().any(is_inactive_executor)
     }
 
-    /// Is another executor on its way back? It is linked, and has no vote yet.
-    pub(crate) fn somebody_returns(&self) -> bool {
-        let linked = self.links().map(|links| reachable(links)).unwrap_or_default();
+    /// Returns whether another executor is catching up: it is connected but not yet a voter again.
+    pub(crate) fn has_recovering_peer(&self) -> bool {
+        let connected = self.transport().map(|transport| reachable(transport)).unwrap_or_default();
         let membership = self.membership();
-        linked.into_iter().any(|number| membership.member(number).is_some_and(is_away))
+        connected
+            .into_iter()
+            .any(|number| membership.member(number).is_some_and(is_inactive_executor))
     }
 
-    pub(crate) fn links(&self) -> Option<&Arc<Mesh>> {
-        self.links.get()
+    pub(crate) fn transport(&self) -> Option<&Arc<Mesh>> {
+        self.transport.get()
     }
 
-    pub(crate) fn engine(&self) -> Option<&Engine<TokioRuntime>> {
-        self.engine.get()
+    pub(crate) fn raft(&self) -> Option<&RaftNode<TokioRuntime>> {
+        self.raft.get()
     }
 
-    /// Base URL of the leader's API, as the engine and the membership know.
+    /// Returns the base URL of the leader's API, according to Raft and the membership.
     pub(crate) fn leader_api(&self) -> Option<Arc<str>> {
-        let leader = self.engine()?.now().leader?;
-        if leader == self.me && self.signing_waits() {
-            // Others may have another one by now.
+        let leader = self.raft()?.status().leader?;
+        if leader == self.me && self.signing_blocked() {
+            // The others may have elected a new leader by now.
             return None;
         }
         let membership = self.membership();
@@ -382,29 +386,29 @@ impl ClusterState {
         Some(Arc::from(api.trim_end_matches('/')))
     }
 
-    /// The lowest block made here that is not committed.
-    pub(crate) fn note_made(&self, lowest: Option<u64>) {
-        let mut made = self.made.lock();
-        if made.map(|(height, _)| height) != lowest {
-            *made = lowest.map(|height| (height, Instant::now()));
+    /// Records the lowest local block that is not committed.
+    pub(crate) fn set_lowest_uncommitted(&self, lowest: Option<u64>) {
+        let mut lowest_uncommitted = self.lowest_uncommitted.lock();
+        if lowest_uncommitted.map(|(height, _)| height) != lowest {
+            *lowest_uncommitted = lowest.map(|height| (height, Instant::now()));
         }
     }
 
-    /// For how long a block made here has waited to be committed.
-    pub(crate) fn made_waits(&self) -> Option<Duration> {
-        self.made.lock().map(|(_, since)| since.elapsed())
+    /// Returns how long the lowest uncommitted local block has been waiting.
+    pub(crate) fn uncommitted_for(&self) -> Option<Duration> {
+        self.lowest_uncommitted.lock().map(|(_, since)| since.elapsed())
     }
 
     // ---- Certificates and votes ----
 
-    /// A certificate that can be read before it is on disk.
-    pub(crate) fn keep_recent(&self, signed: &SignedHeader) {
-        self.recent.write().insert(signed.header.height, signed.clone());
+    /// Makes a certificate readable before it is on disk.
+    pub(crate) fn insert_unpersisted(&self, signed: &SignedHeader) {
+        self.unpersisted.write().insert(signed.header.height, signed.clone());
     }
 
-    /// Later votes make a certificate stronger, as long as it is not on disk.
-    pub(crate) fn strengthen(&self, height: u64, certificate: Certificate) {
-        if let Some(signed) = self.recent.write().get_mut(&height) {
+    /// Replaces a certificate that is not on disk yet by one with more votes.
+    pub(crate) fn update_certificate(&self, height: u64, certificate: Certificate) {
+        if let Some(signed) = self.unpersisted.write().get_mut(&height) {
             signed.certificate = certificate;
         }
     }
@@ -413,7 +417,7 @@ impl ClusterState {
     /// spares them a quarter of the work. Of a transaction with several it is the last.
     pub(crate) fn tell_roots(&self, rs: &[[u8; 32]]) {
         let roots = roots_of(rs.iter().copied());
-        let known = self.known();
+        let known = self.effective_membership();
         for roots in roots.chunks(ROOTS_MAX) {
             let body = Bytes::copy_from_slice(roots.as_flattened());
             let others = known.numbered().filter(|(to, other)| *to != self.me && other.executes());
@@ -434,7 +438,7 @@ impl ClusterState {
     pub(crate) fn hear_roots(&self, from: u16, body: &[u8]) {
         match body.as_chunks() {
             (roots, []) if roots.len() <= ROOTS_MAX => learn_roots(roots),
-            _ => self.note_doubt(from, format!("sent roots of {} bytes", body.len())),
+            _ => self.record_suspicion(from, format!("sent roots of {} bytes", body.len())),
         }
     }
 
@@ -443,45 +447,45 @@ impl ClusterState {
             return;
         }
         self.bus.publish(Topic::Votes, encode_votes(votes));
-        let mut kept = self.votes.lock();
-        kept.extend(votes.iter().copied());
-        let surplus = kept.len().saturating_sub(VOTES_KEPT);
-        kept.drain(..surplus);
+        let mut history = self.votes.lock();
+        history.extend(votes.iter().copied());
+        let surplus = history.len().saturating_sub(VOTES_KEPT);
+        history.drain(..surplus);
     }
 
-    /// Is this node's vote for a height, one of the newest, given?
+    /// Returns whether this node has voted for `height`. Only recent heights are remembered.
     pub(crate) fn has_voted(&self, height: u64) -> bool {
         self.votes.lock().iter().any(|vote| vote.height == height)
     }
 
-    /// Sends own votes above `height` again: a message may have been lost.
-    pub(crate) fn repeat_votes(&self, above: u64) {
+    /// Resends this node's votes from height `from_height` on, in case a message was lost.
+    pub(crate) fn resend_votes(&self, from_height: u64) {
         let votes: Vec<SignedVote> =
-            self.votes.lock().iter().filter(|vote| vote.height >= above).copied().collect();
+            self.votes.lock().iter().filter(|vote| vote.height >= from_height).copied().collect();
         if !votes.is_empty() {
             self.bus.publish(Topic::Votes, encode_votes(&votes));
         }
     }
 
-    // ---- What is wrong ----
+    // ---- Faults ----
 
-    pub(crate) fn note_doubt(&self, member: u16, why: String) {
-        let mut doubts = self.doubts.lock();
-        if doubts.len() < DOUBTS_KEPT || doubts.contains_key(&member) {
-            doubts.insert(member, (Instant::now(), why));
+    pub(crate) fn record_suspicion(&self, member: u16, why: String) {
+        let mut suspicions = self.suspicions.lock();
+        if suspicions.len() < SUSPICIONS_MAX || suspicions.contains_key(&member) {
+            suspicions.insert(member, (Instant::now(), why));
         }
     }
 
-    /// Doubts by member, with their age in milliseconds; a member may be there twice.
-    pub(crate) fn doubts(&self) -> Vec<(u16, u64, String)> {
-        let noted = self.doubts.lock().clone().into_iter();
+    /// Returns each suspicion as member, age in milliseconds and reason. A member may appear twice.
+    pub(crate) fn suspicions(&self) -> Vec<(u16, u64, String)> {
+        let noted = self.suspicions.lock().clone().into_iter();
         let noted = noted.map(|(member, (at, why))| (member, at, why));
-        let all = noted.chain(self.evidence.refused());
+        let all = noted.chain(self.attestations.refused());
         all.map(|(member, at, why)| (member, age_ms(at), why)).collect()
     }
 
-    /// A notice to be brought to the ledger.
-    pub(crate) fn offer_notice(&self, notice: Notice) {
+    /// Queues a notice for submission to the ledger.
+    pub(crate) fn queue_notice(&self, notice: Notice) {
         let _ = self.notices.send(notice);
     }
 
@@ -489,54 +493,54 @@ impl ClusterState {
         self.sentinel.lock().clone()
     }
 
-    pub(crate) fn sentinel_answers(&self) {
-        *self.sentinel.lock() = SentinelState::Answers;
+    pub(crate) fn mark_sentinel_available(&self) {
+        *self.sentinel.lock() = SentinelState::Available;
     }
 
-    /// True when it was not known before.
-    pub(crate) fn sentinel_silent(&self, why: String) -> bool {
+    /// Marks the sentinel as unreachable. Returns `true` if it was not marked before.
+    pub(crate) fn mark_sentinel_unreachable(&self, why: String) -> bool {
         let mut sentinel = self.sentinel.lock();
-        let is_news = !matches!(*sentinel, SentinelState::Silent(_));
-        *sentinel = SentinelState::Silent(why);
-        is_news
+        let changed_state = !matches!(*sentinel, SentinelState::Unreachable(_));
+        *sentinel = SentinelState::Unreachable(why);
+        changed_state
     }
 
-    pub(crate) fn set_signing_waits(&self, waits: bool) {
-        self.signing_waits.send_if_modified(|now| std::mem::replace(now, waits) != waits);
+    pub(crate) fn set_signing_blocked(&self, blocked: bool) {
+        self.signing_blocked.send_if_modified(|now| std::mem::replace(now, blocked) != blocked);
     }
 
-    pub(crate) fn signing_waits(&self) -> bool {
-        *self.signing_waits.borrow()
+    pub(crate) fn signing_blocked(&self) -> bool {
+        *self.signing_blocked.borrow()
     }
 
     pub(crate) fn watch_signing(&self) -> watch::Receiver<bool> {
-        self.signing_waits.subscribe()
+        self.signing_blocked.subscribe()
     }
 
-    pub(crate) fn sentinel_refuses(&self, why: String) {
-        *self.sentinel.lock() = SentinelState::Refuses(why);
+    pub(crate) fn mark_sentinel_refusing(&self, why: String) {
+        *self.sentinel.lock() = SentinelState::Refusing(why);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::testing::{Others, member, membership};
+    use crate::cluster::testing::{MockBus, member, membership};
     use kanjo_types::membership::MemberKind;
 
     #[test]
-    fn a_leader_cannot_talk_a_voter_into_being_far_behind() {
+    fn a_leader_cannot_put_a_voter_into_catch_up_mode() {
         use MemberStatus::{Ejected, Left, Standby, Voting};
         for (status, expected) in [(Voting, 0), (Left, 900), (Ejected, 900), (Standby, 900)] {
             let members = Arc::new(membership([member("a", MemberKind::Executor, status)]));
-            let bus = Arc::new(Others::new(|_, _, body| Ok(body)));
+            let bus = Arc::new(MockBus::new(|_, _, body| Ok(body)));
             let disk = Arc::new(kanjo_store::disk::RealDisk);
             let dir = tempfile::tempdir().expect("a directory");
             let roots = KeptRoots::within(disk, dir.path().to_owned());
             let (notices, _) = mpsc::unbounded_channel();
             let cluster = ClusterState::new(0, members, Arc::default(), bus, notices, roots);
             cluster.committed.store(900, Ordering::Relaxed);
-            assert_eq!(cluster.height_to_reach(), expected, "{status:?}");
+            assert_eq!(cluster.catch_up_target(), expected, "{status:?}");
         }
     }
 }

@@ -1,23 +1,24 @@
-//! What the status page says of the cluster: the ledger's membership, the engine's state, links,
-//! measures and roles, as this node sees them now.
+//! Cluster status: this node's current view of the membership, Raft, connections, telemetry and
+//! roles.
 
-use crate::cluster::evidence::Finding;
+use crate::cluster::evidence::AttestationOutcome;
 use crate::cluster::state::age_ms;
 use crate::cluster::{ClusterState, SentinelState};
 use crate::shared::Shared;
 use kanjo_api::cluster::{
-    ClusterStatus, DoubtView, EngineRole, EvidenceView, Heights, NodeRole, NodeView, RoleView,
-    SentinelView,
+    AttestationView, ClusterStatus, Heights, NodeRole, NodeView, RaftRole, RoleView, SentinelView,
+    SuspicionView,
 };
-use kanjo_consensus::engine::{EngineState, Role};
+use kanjo_consensus::engine::{RaftStatus, Role};
 use kanjo_link::mesh::PeerStatus;
 use kanjo_types::membership::{Member, MemberStatus, Membership};
 
-/// The cluster as this node sees it; a ledger of one node is a cluster of one.
+/// Returns the cluster status as this node sees it. A single-node ledger is reported as a cluster
+/// of one.
 pub(crate) fn status(shared: &Shared) -> ClusterStatus {
     match &shared.cluster {
-        Some(cluster) => of_member(shared, cluster),
-        None => alone(shared),
+        Some(cluster) => member_status(shared, cluster),
+        None => single_node_status(shared),
     }
 }
 
@@ -46,16 +47,16 @@ fn view(number: u16, member: &Member) -> NodeView {
     }
 }
 
-fn evidence(cluster: &ClusterState, number: u16) -> Option<EvidenceView> {
-    let found = cluster.evidence.of(number)?;
-    let (state, why, appraised) = match found.finding {
-        Finding::Appraised(appraised) => ("appraised", None, Some(appraised)),
-        Finding::Refused(why) => ("refused", Some(why), None),
-        Finding::Unanswered(why) => ("unanswered", Some(why), None),
+fn evidence(cluster: &ClusterState, number: u16) -> Option<AttestationView> {
+    let record = cluster.attestations.get(number)?;
+    let (state, why, appraised) = match record.outcome {
+        AttestationOutcome::Appraised(appraised) => ("appraised", None, Some(appraised)),
+        AttestationOutcome::Refused(why) => ("refused", Some(why), None),
+        AttestationOutcome::Unanswered(why) => ("unanswered", Some(why), None),
     };
-    Some(EvidenceView {
+    Some(AttestationView {
         state: state.to_owned(),
-        age_ms: age_ms(found.at),
+        age_ms: age_ms(record.at),
         why,
         attestor: appraised.as_ref().map(|one| one.attestor.name().to_owned()),
         pinned: appraised.as_ref().map(|one| one.is_pinned),
@@ -64,7 +65,7 @@ fn evidence(cluster: &ClusterState, number: u16) -> Option<EvidenceView> {
     })
 }
 
-fn alone(shared: &Shared) -> ClusterStatus {
+fn single_node_status(shared: &Shared) -> ClusterStatus {
     let membership = shared.ledger.read().membership().clone();
     let height = shared.tip().height;
     let name = name_of(&membership, 0);
@@ -82,7 +83,7 @@ fn alone(shared: &Shared) -> ClusterStatus {
         chain: shared.chain,
         me: 0,
         name,
-        role: EngineRole::Alone,
+        role: RaftRole::Alone,
         stopped: None,
         term: 0,
         leader: Some(0),
@@ -111,50 +112,51 @@ fn alone(shared: &Shared) -> ClusterStatus {
     }
 }
 
-fn of_member(shared: &Shared, cluster: &ClusterState) -> ClusterStatus {
+fn member_status(shared: &Shared, cluster: &ClusterState) -> ClusterStatus {
     let membership = cluster.membership();
-    let engine = cluster.engine().map(kanjo_consensus::engine::Engine::now);
+    let raft = cluster.raft().map(kanjo_consensus::engine::RaftNode::status);
     let certified = shared.tip().height;
-    let doubts = cluster.doubts().into_iter().map(|(member, age_ms, why)| DoubtView {
+    let doubts = cluster.suspicions().into_iter().map(|(member, age_ms, why)| SuspicionView {
         member,
         name: name_of(&membership, member),
         age_ms,
         why,
     });
-    let roles = cluster.measured.roles(cluster).into_iter().map(|one| RoleView {
+    let roles = cluster.telemetry.roles(cluster).into_iter().map(|one| RoleView {
         role: one.role,
         node: one.node,
         name: name_of(&membership, one.node),
         why: one.why,
     });
-    let voters = engine.iter().flat_map(|engine| &engine.voters);
-    let waits = cluster.signing_waits();
-    let stopped = engine.as_ref().and_then(|engine| engine.stopped.clone());
-    let stopped = stopped.or_else(|| waits.then(|| "the engine waits for the sentinel".to_owned()));
+    let voters = raft.iter().flat_map(|raft| &raft.voters);
+    let is_blocked = cluster.signing_blocked();
+    let stopped = raft.as_ref().and_then(|raft| raft.stopped.clone());
+    let stopped =
+        stopped.or_else(|| is_blocked.then(|| "Raft is waiting for the sentinel".to_owned()));
     ClusterStatus {
         ledger: shared.genesis.name.clone(),
         chain: shared.chain,
         me: cluster.me,
         name: name_of(&membership, cluster.me),
-        role: engine
+        role: raft
             .as_ref()
-            .filter(|_| !waits)
-            .map_or(EngineRole::Stopped, |engine| role(engine.role)),
+            .filter(|_| !is_blocked)
+            .map_or(RaftRole::Stopped, |raft| role(raft.role)),
         stopped,
-        term: engine.as_ref().map_or(0, |engine| engine.term),
-        leader: cluster.heard_leader(),
+        term: raft.as_ref().map_or(0, |raft| raft.term),
+        leader: cluster.live_leader(),
         epoch: membership.epoch,
         epoch_height: membership.height,
         quorum: membership.quorum(),
         heights: Heights {
             certified,
-            committed: engine.as_ref().and_then(|engine| engine.committed),
-            log: engine.as_ref().and_then(|engine| engine.last_log),
-            heard: cluster.heard.highest().map(|(height, _)| height),
+            committed: raft.as_ref().and_then(|raft| raft.committed),
+            log: raft.as_ref().and_then(|raft| raft.last_log),
+            heard: cluster.announcements.highest().map(|(height, _)| height),
         },
         engine_voters: voters.map(|set| set.iter().copied().collect()).collect(),
-        learners: engine.iter().flat_map(|engine| engine.learners.iter().copied()).collect(),
-        nodes: nodes(cluster, &membership, engine.as_ref(), certified),
+        learners: raft.iter().flat_map(|raft| raft.learners.iter().copied()).collect(),
+        nodes: nodes(cluster, &membership, raft.as_ref(), certified),
         sentinel: sentinel(cluster, &membership),
         measurements: membership.measurements.clone(),
         doubts: doubts.collect(),
@@ -162,13 +164,13 @@ fn of_member(shared: &Shared, cluster: &ClusterState) -> ClusterStatus {
     }
 }
 
-fn role(role: Role) -> EngineRole {
+fn role(role: Role) -> RaftRole {
     match role {
-        Role::Learner => EngineRole::Learner,
-        Role::Follower => EngineRole::Follower,
-        Role::Candidate => EngineRole::Candidate,
-        Role::Leader => EngineRole::Leader,
-        Role::Stopped => EngineRole::Stopped,
+        Role::Learner => RaftRole::Learner,
+        Role::Follower => RaftRole::Follower,
+        Role::Candidate => RaftRole::Candidate,
+        Role::Leader => RaftRole::Leader,
+        Role::Stopped => RaftRole::Stopped,
     }
 }
 
@@ -180,39 +182,40 @@ pub(crate) fn name_of(membership: &Membership, number: u16) -> String {
 fn nodes(
     cluster: &ClusterState,
     membership: &Membership,
-    engine: Option<&EngineState>,
+    raft: Option<&RaftStatus>,
     certified: u64,
 ) -> Vec<NodeView> {
-    let links: Vec<PeerStatus> = cluster.links().map(|links| links.peers()).unwrap_or_default();
-    let measured = cluster.measured.fresh();
-    let own = measured.get(&cluster.me);
-    let log = engine.and_then(|engine| engine.last_log);
+    let connections: Vec<PeerStatus> =
+        cluster.transport().map(|connections| connections.peers()).unwrap_or_default();
+    let reports = cluster.telemetry.fresh();
+    let own = reports.get(&cluster.me);
+    let log = raft.and_then(|raft| raft.last_log);
     let views = membership.numbered().map(|(number, member)| {
         let mut view = view(number, member);
         let is_me = number == cluster.me;
-        let link = links.iter().find(|link| link.peer.number == number);
+        let link = connections.iter().find(|link| link.peer.number == number);
         if !is_me && member.status != MemberStatus::Removed {
             view.connected = Some(link.is_some_and(|link| link.connected.iter().all(|up| *up)));
             view.why = link.and_then(|link| link.why.clone());
             view.round_trip_us = link.and_then(|link| link.round_trip_us);
         }
-        if let Some(measures) = measured.get(&number) {
-            view.height = Some(measures.height);
-            view.lag = Some(certified.saturating_sub(measures.height));
-            view.checks_per_s = Some(measures.checks_per_s);
-            view.disk_free = Some(measures.disk_free);
-            view.program = Some(measures.program);
+        if let Some(report) = reports.get(&number) {
+            view.height = Some(report.height);
+            view.lag = Some(certified.saturating_sub(report.height));
+            view.checks_per_s = Some(report.checks_per_s);
+            view.disk_free = Some(report.disk_free);
+            view.program = Some(report.binary_hash);
         }
-        // Told with each group of heights, and so newer than what was measured.
-        if let Some(told) = cluster.heard.of(number) {
-            view.height = view.height.max(Some(told));
+        // Announcements are more frequent than telemetry, and so more recent.
+        if let Some(announced) = cluster.announcements.height_of(number) {
+            view.height = view.height.max(Some(announced));
             view.lag = view.height.map(|height| certified.saturating_sub(height));
         }
         if is_me {
             (view.height, view.lag) = (Some(certified), Some(0));
-            view.program = Some(cluster.program());
-        } else if let Some(progress) = engine.and_then(|engine| engine.progress.get(&number)) {
-            // The leader's books are newer than what was told.
+            view.program = Some(cluster.binary_hash());
+        } else if let Some(progress) = raft.and_then(|raft| raft.progress.get(&number)) {
+            // The leader's replication progress is more recent than either.
             let at = progress.map_or(0, |height| height + 1);
             view.lag = log.map(|log| (log + 1).saturating_sub(at));
         }
@@ -226,18 +229,18 @@ fn nodes(
 }
 
 fn sentinel(cluster: &ClusterState, membership: &Membership) -> SentinelView {
-    let own = cluster.own();
+    let own = cluster.local();
     let (state, why) = match cluster.sentinel() {
         SentinelState::Unknown => ("unknown", None),
-        SentinelState::Answers => ("answers", None),
-        SentinelState::Silent(why) => ("silent", Some(why)),
-        SentinelState::Refuses(why) => ("refuses", Some(why)),
+        SentinelState::Available => ("answers", None),
+        SentinelState::Unreachable(why) => ("silent", Some(why)),
+        SentinelState::Refusing(why) => ("refuses", Some(why)),
     };
     SentinelView {
         state: state.to_owned(),
         why,
         attestor: own.attestor.map(str::to_owned),
-        allowed: Some(membership.allows(&own.program)),
-        program: Some(own.program),
+        allowed: Some(membership.allows(&own.binary_hash)),
+        program: Some(own.binary_hash),
     }
 }

@@ -1,4 +1,4 @@
-//! Members, and what they answer, for tests.
+//! Test fixtures: members and a mock bus.
 
 use bytes::Bytes;
 use kanjo_link::bus::{BoxFuture, Bus, BusError, Topic};
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A member with keys and addresses that nobody uses.
+/// Returns a member with dummy keys and addresses.
 pub(crate) fn member(name: &str, kind: MemberKind, status: MemberStatus) -> Member {
     let certificate = NodeCertificate {
         name: name.to_owned(),
@@ -22,7 +22,7 @@ pub(crate) fn member(name: &str, kind: MemberKind, status: MemberStatus) -> Memb
     Member { certificate, status, since_epoch: 0, reason: String::new() }
 }
 
-/// The first membership, of these members.
+/// Returns the epoch 0 membership of `members`.
 pub(crate) fn membership(members: impl IntoIterator<Item = Member>) -> Membership {
     Membership {
         epoch: 0,
@@ -33,23 +33,23 @@ pub(crate) fn membership(members: impl IntoIterator<Item = Member>) -> Membershi
     }
 }
 
-/// Calls that a link takes at a time, when their answers are large.
+/// Number of concurrent requests with large responses that a connection accepts.
 const CALLS_MAX: usize = 16;
 
-/// Answers every question with what `answer` makes of it, a little later, and keeps who was asked.
-pub(crate) struct Others<A> {
-    pub asked: Mutex<Vec<u16>>,
-    under_way: Arc<()>,
+/// A mock bus that answers each request asynchronously with `answer` and records the recipients.
+pub(crate) struct MockBus<A> {
+    pub recipients: Mutex<Vec<u16>>,
+    in_flight: Arc<()>,
     answer: A,
 }
 
-impl<A: Fn(u16, Topic, Bytes) -> Result<Bytes, BusError>> Others<A> {
+impl<A: Fn(u16, Topic, Bytes) -> Result<Bytes, BusError>> MockBus<A> {
     pub(crate) fn new(answer: A) -> Self {
-        Self { asked: Mutex::default(), under_way: Arc::default(), answer }
+        Self { recipients: Mutex::default(), in_flight: Arc::default(), answer }
     }
 }
 
-impl<A: Fn(u16, Topic, Bytes) -> Result<Bytes, BusError> + Send + Sync> Bus for Others<A> {
+impl<A: Fn(u16, Topic, Bytes) -> Result<Bytes, BusError> + Send + Sync> Bus for MockBus<A> {
     fn call(
         &self,
         to: u16,
@@ -57,10 +57,10 @@ impl<A: Fn(u16, Topic, Bytes) -> Result<Bytes, BusError> + Send + Sync> Bus for 
         body: Bytes,
         _: Duration,
     ) -> BoxFuture<'static, Result<Bytes, BusError>> {
-        self.asked.lock().push(to);
-        let call = Arc::clone(&self.under_way);
+        self.recipients.lock().push(to);
+        let call = Arc::clone(&self.in_flight);
         if Arc::strong_count(&call) > CALLS_MAX + 1 {
-            let refused = BusError::Refused("too many calls are under way".to_owned());
+            let refused = BusError::Refused("too many requests in flight".to_owned());
             return Box::pin(async move { Err(refused) });
         }
         let answer = (self.answer)(to, topic, body);

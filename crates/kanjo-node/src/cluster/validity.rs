@@ -1,13 +1,13 @@
-//! Validity notices (mission M19, step 6): a member that holds a certificate says so, and whose
-//! votes it was; members that miss votes fetch the certificate at once.
+//! Finality gossip: a member that holds a certificate announces its height and voters, and members
+//! that missed votes fetch the certificate at once.
 //!
 //! ```text
-//!   certified here ──▶ topic final: height, header, epoch, voters ──▶ others
-//!                                                                       │ voted for the next
-//!   certificates ◀── topic fetch ◀──────────────────────────────────────┘ height, and it stays
-//! ```                                                                     uncertified
-//! Only the newest height is told, and not often: a notice stands for all heights below. Nothing is
-//! taken from a notice but that it is worth asking.
+//!   certified ──▶ topic final: height, header, epoch, voters ──▶ other members
+//!                                                                  │ if their next height
+//!   certificates ◀── topic fetch ◀─────────────────────────────────┘ stays uncertified
+//! ```
+//! Announcements are rate-limited and carry only the newest height, which implies all lower ones.
+//! They are not trusted: they only trigger a fetch.
 
 use crate::cluster::ClusterState;
 use crate::cluster::fetch;
@@ -28,33 +28,33 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Least time between two notices of whoever coordinates.
-const PACE: Duration = Duration::from_millis(25);
-/// Least time between two notices of the others, who are heard when the coordinator is not.
-const PACE_OF_OTHERS: Duration = Duration::from_millis(250);
-/// Votes that are under way come within this time.
+/// Minimum interval between the leader's announcements.
+const LEADER_INTERVAL: Duration = Duration::from_millis(25);
+/// Minimum interval between a follower's announcements, which are a fallback for the leader's.
+const FOLLOWER_INTERVAL: Duration = Duration::from_millis(250);
+/// Time to wait for votes in flight before fetching.
 const GRACE: Duration = Duration::from_millis(25);
-/// How long an answer may take.
-const CALL: Duration = Duration::from_secs(1);
-/// Pause after one that did not help.
-const AGAIN: Duration = Duration::from_millis(250);
-/// Certificates asked for at a time.
-const COUNT: u32 = 64;
-/// Longest notice: all members voted.
+/// Timeout of a fetch.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// Delay after an unsuccessful fetch.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// Number of certificates requested per fetch.
+const FETCH_COUNT: u32 = 64;
+/// Maximum size of an announcement, reached when all members voted.
 const BYTES_MAX: usize = 64 + 2 * MEMBERS_MAX;
 
-/// A height that is final, and by whose votes.
+/// An announcement that a height is final, with the voters of its certificate.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub(crate) struct Validity {
+pub(crate) struct FinalityAnnouncement {
     pub height: u64,
     pub header: Hash,
     pub epoch: u64,
-    /// By ascending number.
+    /// Member numbers in ascending order.
     pub voters: Vec<u16>,
 }
 
-impl Validity {
-    fn of(signed: &SignedHeader) -> Self {
+impl FinalityAnnouncement {
+    fn from_signed(signed: &SignedHeader) -> Self {
         Self {
             height: signed.header.height,
             header: signed.header.hash(),
@@ -63,109 +63,111 @@ impl Validity {
         }
     }
 
-    fn read(body: &[u8]) -> Result<Self, String> {
+    fn decode(body: &[u8]) -> Result<Self, String> {
         if body.len() > BYTES_MAX {
-            return Err("a notice of a final height that is too long".to_owned());
+            return Err("its finality announcement is too long".to_owned());
         }
-        let validity: Self = codec::from_bytes(body).map_err(|error| error.to_string())?;
-        if !validity.voters.is_sorted_by(|a, b| a < b) {
-            return Err("a notice of a final height with voters out of order".to_owned());
+        let announcement: Self = codec::from_bytes(body).map_err(|error| error.to_string())?;
+        if !announcement.voters.is_sorted_by(|a, b| a < b) {
+            return Err("its finality announcement lists voters out of order".to_owned());
         }
-        Ok(validity)
+        Ok(announcement)
     }
 }
 
-/// The newest height that each member said is final.
+/// The latest final height announced by each member.
 #[derive(Default)]
-pub(crate) struct Heard {
+pub(crate) struct Announcements {
     by_member: Mutex<BTreeMap<u16, u64>>,
-    news: Notify,
+    updated: Notify,
 }
 
-impl Heard {
-    /// Takes a notice of a member.
+impl Announcements {
+    /// Decodes and records a member's announcement.
     ///
     /// # Errors
-    /// What is wrong with it.
-    pub(crate) fn take(&self, from: u16, body: &[u8]) -> Result<Validity, String> {
-        let validity = Validity::read(body)?;
-        // A member that begins anew may be lower than it was.
-        self.by_member.lock().insert(from, validity.height);
-        self.news.notify_one();
-        Ok(validity)
+    /// Returns the reason if the announcement is malformed.
+    pub(crate) fn receive(&self, from: u16, body: &[u8]) -> Result<FinalityAnnouncement, String> {
+        let announcement = FinalityAnnouncement::decode(body)?;
+        // Overwrite rather than take the maximum: a restarted member may be lower than before.
+        self.by_member.lock().insert(from, announcement.height);
+        self.updated.notify_one();
+        Ok(announcement)
     }
 
-    pub(crate) fn of(&self, member: u16) -> Option<u64> {
+    pub(crate) fn height_of(&self, member: u16) -> Option<u64> {
         self.by_member.lock().get(&member).copied()
     }
 
-    /// The highest, and who said so.
+    /// Returns the highest announced height and the member that announced it.
     pub(crate) fn highest(&self) -> Option<(u64, u16)> {
         self.by_member.lock().iter().map(|(member, height)| (*height, *member)).max()
     }
 }
 
-/// Tells the others what is final here; works until the runtime ends.
-pub(crate) async fn tell(shared: Arc<Shared>, cluster: Arc<ClusterState>) {
+/// Announces locally final heights until the runtime shuts down.
+pub(crate) async fn announce(shared: Arc<Shared>, cluster: Arc<ClusterState>) {
     let mut tips = shared.tip.subscribe();
     while tips.changed().await.is_ok() {
         let height = tips.borrow_and_update().height;
-        // As a rule not on disk yet, so that this is a look at memory.
-        if let Ok(signed) = shared.log.signed(height) {
-            let body = Bytes::from(codec::to_bytes(&Validity::of(&signed)));
+        // The certificate is normally still in memory, so this rarely touches the disk.
+        if let Ok(signed) = shared.log.signed_header(height) {
+            let body = Bytes::from(codec::to_bytes(&FinalityAnnouncement::from_signed(&signed)));
             cluster.bus.publish(Topic::Final, body);
         }
         let leads = cluster.leading_term.load(Ordering::Acquire) != 0;
-        tokio::time::sleep(if leads { PACE } else { PACE_OF_OTHERS }).await;
+        tokio::time::sleep(if leads { LEADER_INTERVAL } else { FOLLOWER_INTERVAL }).await;
     }
 }
 
-/// Fetches certificates whose votes did not come.
-pub(crate) struct Listener {
+/// The task that fetches certificates whose votes did not arrive.
+pub(crate) struct CertificateFetcher {
     pub cluster: Arc<ClusterState>,
-    /// The lowest height without a certificate.
+    /// Returns the lowest height without a certificate.
     pub next_height: Arc<dyn Fn() -> u64 + Send + Sync>,
-    /// The newest height that the engine has committed.
+    /// Returns Raft's commit index.
     pub committed: Arc<dyn Fn() -> Option<u64> + Send + Sync>,
     pub finality: Sender<Event>,
 }
 
-impl Listener {
-    /// Works until the runtime ends.
+impl CertificateFetcher {
+    /// Runs until the runtime shuts down.
     pub(crate) async fn run(self) {
         loop {
-            self.cluster.heard.news.notified().await;
+            self.cluster.announcements.updated.notified().await;
             while let Some((next, from)) = self.missing() {
                 tokio::time::sleep(GRACE).await;
                 if self.missing() != Some((next, from)) {
-                    // Votes come.
+                    // Votes are still arriving.
                     continue;
                 }
                 if !self.fetch(next, from).await {
-                    tokio::time::sleep(AGAIN).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                     break;
                 }
             }
         }
     }
 
-    /// The next height, and who holds its certificate, when only votes can be missing here: this
-    /// node has its own, or has none to give.
+    /// Returns the next height and a member that holds its certificate, if only other members'
+    /// votes are missing: this node has voted already, or cannot vote.
     fn missing(&self) -> Option<(u64, u16)> {
         let next = (self.next_height)();
-        let (heard, from) = self.cluster.heard.highest()?;
+        let (announced, from) = self.cluster.announcements.highest()?;
         let is_committed = (self.committed)().is_some_and(|committed| committed >= next);
         let membership = self.cluster.membership();
         let me = membership.member(self.cluster.me)?;
         let may_vote =
-            me.executes() && has_vote(&membership, self.cluster.me, &self.cluster.program());
-        let gave_its_own = !may_vote || self.cluster.has_voted(next);
-        (heard >= next && is_committed && gave_its_own).then_some((next, from))
+            me.executes() && has_vote(&membership, self.cluster.me, &self.cluster.binary_hash());
+        let has_no_vote_pending = !may_vote || self.cluster.has_voted(next);
+        (announced >= next && is_committed && has_no_vote_pending).then_some((next, from))
     }
 
-    /// True when certificates came.
+    /// Fetches certificates from `member`. Returns `true` if any arrived.
     async fn fetch(&self, from_height: u64, member: u16) -> bool {
-        let Some(signed) = fetch::ask(&self.cluster, member, from_height, COUNT, CALL).await else {
+        let Some(signed) =
+            fetch::request(&self.cluster, member, from_height, FETCH_COUNT, REQUEST_TIMEOUT).await
+        else {
             return false;
         };
         tracing::debug!(from_height, member, "fetched certificates whose votes are missing");
@@ -177,7 +179,7 @@ impl Listener {
 mod tests {
     use super::*;
     use crate::cluster::past_roots::KeptRoots;
-    use crate::cluster::testing::{Others, member, membership};
+    use crate::cluster::testing::{MockBus, member, membership};
     use kanjo_consensus::vote::SignedVote;
     use kanjo_types::block::{Header, Vote};
     use kanjo_types::membership::{MemberKind, MemberStatus, Membership};
@@ -206,48 +208,50 @@ mod tests {
         }
     }
 
-    fn notice(height: u64) -> Vec<u8> {
-        codec::to_bytes(&Validity::of(&signed(height)))
+    fn encoded(height: u64) -> Vec<u8> {
+        codec::to_bytes(&FinalityAnnouncement::from_signed(&signed(height)))
     }
 
     #[test]
-    fn a_notice_reads_back_and_a_wrong_one_is_refused() {
-        let read = Validity::read(&notice(7)).expect("reads");
+    fn announcements_round_trip_and_malformed_ones_are_rejected() {
+        let read = FinalityAnnouncement::decode(&encoded(7)).expect("reads");
         assert_eq!((read.height, read.epoch, read.voters.as_slice()), (7, 3, [0, 2].as_slice()));
         assert_eq!(read.header, signed(7).header.hash());
-        assert!(Validity::read(&[notice(7), vec![0]].concat()).is_err());
-        assert!(Validity::read(&[]).is_err());
+        assert!(FinalityAnnouncement::decode(&[encoded(7), vec![0]].concat()).is_err());
+        assert!(FinalityAnnouncement::decode(&[]).is_err());
         for voters in [vec![2, 0], vec![1, 1]] {
-            let wrong = Validity { voters, ..Validity::of(&signed(7)) };
-            assert!(Validity::read(&codec::to_bytes(&wrong)).is_err());
+            let wrong =
+                FinalityAnnouncement { voters, ..FinalityAnnouncement::from_signed(&signed(7)) };
+            assert!(FinalityAnnouncement::decode(&codec::to_bytes(&wrong)).is_err());
         }
         let all = (0..2_000).collect();
-        let long = Validity { voters: all, ..Validity::of(&signed(7)) };
-        assert!(Validity::read(&codec::to_bytes(&long)).is_err());
+        let long =
+            FinalityAnnouncement { voters: all, ..FinalityAnnouncement::from_signed(&signed(7)) };
+        assert!(FinalityAnnouncement::decode(&codec::to_bytes(&long)).is_err());
     }
 
     proptest::proptest! {
-        /// Bytes come from another member, who may be anything: they are a notice or an error, and
-        /// one notice has one form.
+        /// The bytes come from an untrusted peer: decoding must not panic, and the encoding must be
+        /// canonical.
         #[test]
         fn any_bytes_are_a_notice_or_an_error(
             tail in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..80),
             whole in proptest::prelude::any::<bool>(),
         ) {
-            let body = if whole { [&notice(7)[..48], &tail].concat() } else { tail };
-            if let Ok(read) = Validity::read(&body) {
+            let body = if whole { [&encoded(7)[..48], &tail].concat() } else { tail };
+            if let Ok(read) = FinalityAnnouncement::decode(&body) {
                 proptest::prop_assert_eq!(codec::to_bytes(&read), body);
             }
         }
     }
 
     #[test]
-    fn the_highest_of_what_was_heard_counts() {
-        let heard = Heard::default();
-        assert_eq!(heard.highest(), None);
-        heard.take(1, &notice(7)).expect("taken");
-        heard.take(2, &notice(9)).expect("taken");
-        assert_eq!((heard.highest(), heard.of(1)), (Some((9, 2)), Some(7)));
+    fn the_highest_announced_height_is_reported() {
+        let announced = Announcements::default();
+        assert_eq!(announced.highest(), None);
+        announced.receive(1, &encoded(7)).expect("taken");
+        announced.receive(2, &encoded(9)).expect("taken");
+        assert_eq!((announced.highest(), announced.height_of(1)), (Some((9, 2)), Some(7)));
     }
 
     fn three() -> Arc<Membership> {
@@ -256,8 +260,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_certificate_whose_votes_do_not_come_is_fetched_from_whoever_has_it() {
-        let others = Arc::new(Others::new(|_, topic, _| {
+    async fn a_certificate_with_missing_votes_is_fetched_from_its_announcer() {
+        let others = Arc::new(MockBus::new(|_, topic, _| {
             assert_eq!(topic, Topic::Fetch);
             Ok(Bytes::from(codec::to_bytes(&vec![signed(5)])))
         }));
@@ -269,7 +273,7 @@ mod tests {
         let cluster = Arc::new(ClusterState::new(0, three(), recent, bus, notices, roots));
         let (finality, events) = crossbeam_channel::unbounded();
         let next = Arc::new(std::sync::atomic::AtomicU64::new(5));
-        let listener = Listener {
+        let fetcher = CertificateFetcher {
             cluster: cluster.clone(),
             next_height: {
                 let next = next.clone();
@@ -278,23 +282,26 @@ mod tests {
             committed: Arc::new(|| Some(5)),
             finality,
         };
-        cluster.heard.take(2, &notice(5)).expect("taken");
-        assert_eq!(listener.missing(), None, "its own vote is not given yet");
+        cluster.announcements.receive(2, &encoded(5)).expect("taken");
+        assert_eq!(fetcher.missing(), None, "it has not voted yet");
         let vote = Vote { voter: 0, answer: Hash::ZERO, signature: [0; 64] };
         cluster.publish_votes(&[SignedVote { epoch: 0, height: 5, header: Hash::ZERO, vote }]);
-        assert_eq!(listener.missing(), Some((5, 2)));
-        let running = tokio::spawn(listener.run());
+        assert_eq!(fetcher.missing(), Some((5, 2)));
+        let running = tokio::spawn(fetcher.run());
         let fetched = tokio::task::spawn_blocking(move || {
             let event = events.recv_timeout(Duration::from_secs(20)).expect("an event");
-            // As finality does with it.
+            // Advance the height, as the finality thread would.
             next.store(6, Ordering::Release);
             event
         });
         let Event::Fetched(certificates) = fetched.await.expect("ends") else {
-            panic!("another event")
+            panic!("unexpected event")
         };
         assert_eq!(certificates, [signed(5)]);
-        assert!(others.asked.lock().iter().all(|asked| *asked == 2), "of whoever told");
+        assert!(
+            others.recipients.lock().iter().all(|asked| *asked == 2),
+            "only the announcer is asked"
+        );
         running.abort();
     }
 }

@@ -1,70 +1,79 @@
-//! How a witness keeps what it takes from blocks (`kanjo_member::witness`), and gets it back.
+//! Checkpointing and recovery on a witness, whose state is only the membership and a transaction
+//! count.
 
-use crate::background::{Copied, PartitionCopy, UnderWay};
-use crate::blocks::Blocks;
+use crate::background::{CheckpointContent, InFlightToken, PartitionCheckpoint};
+use crate::blocks::BlockReader;
 use crate::restart::OpenLedgerError;
 use borsh::{BorshDeserialize, BorshSerialize};
-use kanjo_member::witness::made_in;
+use kanjo_member::witness::membership_created_by;
 use kanjo_proof::trust::SignedHeader;
 use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_types::membership::Membership;
 use kanjo_types::{Genesis, codec};
 use std::sync::Arc;
 
-/// What it knows is kept where executors keep their first partition.
+/// A witness stores its checkpoint as partition 0.
 const PARTITION: u16 = 0;
 
-/// What the checkpoint of a witness holds.
+/// The payload of a witness's checkpoint.
 #[derive(BorshSerialize, BorshDeserialize)]
-pub(crate) struct Memory {
-    /// Transactions in all blocks up to its height.
+pub(crate) struct WitnessCheckpoint {
+    /// Transactions in all blocks up to the checkpoint's height.
     pub transactions: u64,
-    /// Whose votes count above its height.
+    /// The membership whose votes count above the checkpoint's height.
     pub membership: Membership,
 }
 
-/// What is to be kept when `height` is final.
-pub(crate) fn copy(height: u64, transactions: u64, membership: Arc<Membership>) -> PartitionCopy {
-    let content = Copied::Members(membership);
-    let under_way = UnderWay::default();
-    let (partition, floors) = (PARTITION, Vec::new());
-    PartitionCopy { partition, height, transactions, content, floors, under_way }
+/// Returns the checkpoint to write once `height` is final.
+pub(crate) fn new_checkpoint(
+    height: u64,
+    transactions: u64,
+    membership: Arc<Membership>,
+) -> PartitionCheckpoint {
+    let content = CheckpointContent::Witness(membership);
+    let in_flight = InFlightToken::default();
+    let (partition, base_levels) = (PARTITION, Vec::new());
+    PartitionCheckpoint { partition, height, transactions, content, base_levels, in_flight }
 }
 
-/// What a witness knows at the end of its log.
-pub(crate) struct Known {
+/// A witness's state at its last certified height.
+pub(crate) struct WitnessState {
     pub membership: Arc<Membership>,
     pub transactions: u64,
     pub last: SignedHeader,
 }
 
-/// From the newest checkpoint, then the log above it; nothing when not even the genesis is
-/// certified.
+/// Restores the state from the newest checkpoint and the blocks above it. Returns `None` if not
+/// even the genesis is certified.
 pub(crate) fn restore(
     genesis: &Genesis,
-    blocks: &Blocks,
+    blocks: &BlockReader,
     checkpoints: &CheckpointStore,
-) -> Result<Option<Known>, OpenLedgerError> {
+) -> Result<Option<WitnessState>, OpenLedgerError> {
     let Some(tip) = blocks.next_height().checked_sub(1) else { return Ok(None) };
     let loaded = checkpoints.load_at_most(PARTITION, tip)?;
-    let kept = loaded.checkpoint.and_then(|checkpoint| {
-        let memory = codec::from_bytes::<Memory>(&checkpoint.payload);
-        let memory = memory.inspect_err(|error| tracing::warn!(%error, "bad checkpoint"));
-        Some((checkpoint.height, memory.ok()?))
+    let decoded = loaded.checkpoint.and_then(|checkpoint| {
+        let saved = codec::from_bytes::<WitnessCheckpoint>(&checkpoint.payload);
+        let saved = saved.inspect_err(|error| tracing::warn!(%error, "bad checkpoint"));
+        Some((checkpoint.height, saved.ok()?))
     });
-    let (from, mut known) = match kept {
-        Some((height, memory)) => (height + 1, memory),
-        None => (1, Memory { transactions: 0, membership: Membership::of_genesis(genesis) }),
+    let (from, mut state) = match decoded {
+        Some((height, saved)) => (height + 1, saved),
+        None => (
+            1,
+            WitnessCheckpoint { transactions: 0, membership: Membership::from_genesis(genesis) },
+        ),
     };
-    let mut newest = Arc::new(known.membership);
+    let mut newest = Arc::new(state.membership);
     for height in from..=tip {
         let block = blocks.read(height)?;
-        known.transactions += u64::from(block.header.transactions);
-        let made = made_in(&block).map_err(|error| OpenLedgerError::History(error.to_string()))?;
-        if let Some(made) = made {
-            newest = made;
+        state.transactions += u64::from(block.header.transactions);
+        let created = membership_created_by(&block)
+            .map_err(|error| OpenLedgerError::History(error.to_string()))?;
+        if let Some(created) = created {
+            newest = created;
         }
     }
-    let last = blocks.signed(tip)?;
-    Ok(Some(Known { membership: newest, transactions: known.transactions, last }))
+    let last = blocks.signed_header(tip)?;
+    Ok(Some(WitnessState { membership: newest, transactions: state.transactions, last }))
 }

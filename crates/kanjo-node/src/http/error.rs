@@ -1,4 +1,4 @@
-//! Errors of the API: HTTP status, stable code, a sentence, the field.
+//! API errors: an HTTP status, a stable code, a message and the offending field.
 
 use crate::history::HistoryError;
 use axum::Json;
@@ -7,9 +7,9 @@ use axum::response::{IntoResponse, Response};
 use kanjo_api::ErrorBody;
 use kanjo_store::log::ReadError;
 use kanjo_types::outcome::Refusal;
-use kanjo_types::transaction::Refused;
+use kanjo_types::transaction::RefusalError;
 
-/// An error answer.
+/// An error response.
 #[derive(Debug)]
 pub(crate) struct ApiError {
     status: StatusCode,
@@ -35,22 +35,22 @@ impl ApiError {
         Self::new(StatusCode::NOT_FOUND, code, message).field(field)
     }
 
-    /// The node stopped while the answer was under way.
+    /// Returns the error for a request that was in flight when the node stopped.
     pub(crate) fn stopped() -> Self {
-        let sentence = "The node stopped before the answer was final. Transactions that were under way may \
-                        or may not be recorded: look them up by id, or send the same bytes again.";
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, "outcome_unknown", sentence)
+        let message = "The node stopped before the outcome was final. In-flight transactions may or may \
+            not be recorded: look them up by id, or send the same bytes again.";
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "outcome_unknown", message)
     }
 
-    /// The node lost the leadership while the answer was under way.
-    pub(crate) fn leads_no_more() -> Self {
-        let sentence = "The node leads no more. Transactions that were under way may or may not be recorded: \
-                        look them up by id, or send the same bytes again.";
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, "outcome_unknown", sentence)
+    /// Returns the error for a request that was in flight when the node lost leadership.
+    pub(crate) fn leadership_lost() -> Self {
+        let message = "The node is no longer the leader. In-flight transactions may or may not be \
+            recorded: look them up by id, or send the same bytes again.";
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "outcome_unknown", message)
     }
 }
 
-/// HTTP status of a refusal.
+/// Returns the HTTP status of a refusal.
 pub(crate) fn status_of(refusal: Refusal) -> StatusCode {
     match refusal {
         Refusal::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
@@ -63,8 +63,8 @@ pub(crate) fn status_of(refusal: Refusal) -> StatusCode {
     }
 }
 
-impl From<Refused> for ApiError {
-    fn from(refused: Refused) -> Self {
+impl From<RefusalError> for ApiError {
+    fn from(refused: RefusalError) -> Self {
         let refusal = refused.refusal;
         Self::new(status_of(refusal), refusal.code(), refusal.sentence()).field(refused.field)
     }
@@ -73,7 +73,7 @@ impl From<Refused> for ApiError {
 impl From<HistoryError> for ApiError {
     fn from(error: HistoryError) -> Self {
         match &error {
-            HistoryError::Read(ReadError::Away { .. }) => {
+            HistoryError::Read(ReadError::ArchiveUnavailable { .. }) => {
                 return Self::new(
                     StatusCode::SERVICE_UNAVAILABLE,
                     "archive_away",
@@ -85,7 +85,7 @@ impl From<HistoryError> for ApiError {
             }
             _ => {}
         }
-        tracing::error!(%error, "history can't be read");
+        tracing::error!(%error, "cannot read history from the log");
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "damaged_data", error.to_string())
     }
 }

@@ -1,14 +1,14 @@
-//! Parameters of paths and queries; what is wrong with them is said as every other error is.
+//! Path and query extractors that report failures in the API's error format.
 
 use super::error::ApiError;
 use axum::extract::{FromRequestParts, Path as AnyPath, Query as AnyQuery};
 use axum::http::request::Parts;
 use serde::de::DeserializeOwned;
 
-/// The parameters in the path.
+/// The path parameters.
 pub(super) struct Path<T>(pub T);
 
-/// The parameters behind the question mark.
+/// The query string parameters.
 pub(super) struct Query<T>(pub T);
 
 impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T> {

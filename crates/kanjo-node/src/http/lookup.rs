@@ -1,11 +1,11 @@
-//! Look-ups. Every answer speaks of final blocks: a handler reads the tables, then waits until the
-//! newest version it saw is final.
+//! Lookup endpoints. Responses contain only final data: a handler reads the tables, then waits
+//! until the newest version it saw is final.
 
 use super::error::ApiError;
 use super::extract::{Path, Query};
-use super::view::Seen;
-use super::{Answer, Api};
-use crate::history::{self, HistoryError, Walking};
+use super::view::TrackedReader;
+use super::{Api, ApiResult};
+use crate::history::{self, HistoryError, VersionScan};
 use crate::rows;
 use crate::shared::{Health, Shared};
 use axum::Json;
@@ -20,7 +20,7 @@ use kanjo_store::index::IndexError;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::Location;
-use kanjo_types::transaction::Refused;
+use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Genesis, Header, Table, TokenId, UserId, WalletId};
 use serde::Deserialize;
 use std::fmt::Display;
@@ -29,21 +29,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Versions and blocks in a page when the request does not say.
+/// Default number of versions or blocks in a page.
 const PAGE_DEFAULT: usize = 50;
-/// Blocks read for one page of a history.
+/// Maximum number of blocks read for one page of history.
 pub(super) const PAGE_BLOCKS_MAX: usize = 256;
-/// Blocks read to find one version.
+/// Maximum number of blocks read to find one version.
 const VERSION_BLOCKS_MAX: usize = 512;
-/// How many items a page has.
-pub(super) fn page_limit(asked: Option<usize>) -> usize {
-    asked.unwrap_or(PAGE_DEFAULT).clamp(1, PAGE_MAX)
+/// Returns the page size for a requested limit.
+pub(super) fn page_limit(requested: Option<usize>) -> usize {
+    requested.unwrap_or(PAGE_DEFAULT).clamp(1, PAGE_MAX)
 }
 
-/// How long a look-up by id waits for the index to catch up.
+/// Time that a lookup by id waits for the index to catch up.
 const INDEX_WAIT: Duration = Duration::from_secs(2);
 
-/// Reads a path or query parameter.
+/// Parses a path or query parameter.
 pub(super) fn parse<T: FromStr>(text: &str, field: &str) -> Result<T, ApiError>
 where
     T::Err: Display,
@@ -58,49 +58,47 @@ pub(super) async fn wait_final(shared: &Shared, height: u64) -> Result<(), ApiEr
     }
     let mut tip = shared.tip.subscribe();
     let mut health = shared.health.subscribe();
-    let no_end = |health: &Health| {
-        matches!(health, Health::Stopped(_) | Health::StorageFull | Health::Rewinding { .. })
+    let is_stalled = |health: &Health| {
+        matches!(health, Health::Stopped(_) | Health::StorageFull | Health::RollingBack { .. })
     };
     tokio::select! {
         _ = tip.wait_for(|tip| tip.height >= height) => Ok(()),
-        // What was read may not become final for long, or ever.
-        health = health.wait_for(no_end) => match health.as_deref() {
-            Ok(Health::StorageFull) => Err(Refused::new(Refusal::StorageFull, "node").into()),
+        // In these states, the data that was read may take long to become final, or never will.
+        health = health.wait_for(is_stalled) => match health.as_deref() {
+            Ok(Health::StorageFull) => Err(RefusalError::new(Refusal::StorageFull, "node").into()),
             _ => Err(ApiError::stopped()),
         },
     }
 }
 
-/// How long a request waits for the height that it names.
+/// Time that a request waits for the minimum height it specifies.
 const AT_LEAST_WAIT: Duration = Duration::from_secs(1);
 
-/// Waits a little until the block that a request names (`kanjo-at-least`) is final here.
+/// Waits briefly until the height in the `kanjo-at-least` header is final on this node.
 pub(super) async fn wait_at_least(shared: &Shared, headers: &HeaderMap) -> Result<(), ApiError> {
-    let Some(named) = headers.get(AT_LEAST_HEADER) else { return Ok(()) };
-    let height = named.to_str().ok().and_then(|text| text.parse().ok());
+    let Some(header_value) = headers.get(AT_LEAST_HEADER) else { return Ok(()) };
+    let height = header_value.to_str().ok().and_then(|text| text.parse().ok());
     let height: u64 = height
         .ok_or_else(|| ApiError::bad_request("The height must be a number.", AT_LEAST_HEADER))?;
     match tokio::time::timeout(AT_LEAST_WAIT, wait_final(shared, height)).await {
         Ok(reached) => reached,
         Err(_) => {
-            let sentence =
-                "This node is behind the height that the request names; ask another one.";
+            let message = "This node is behind the requested height; try another node.";
             let status = axum::http::StatusCode::SERVICE_UNAVAILABLE;
-            Err(ApiError::new(status, "behind", sentence).field(AT_LEAST_HEADER))
+            Err(ApiError::new(status, "behind", message).field(AT_LEAST_HEADER))
         }
     }
 }
 
-/// Reads from disk that run at once; more wait, so that readers can't take the processor from
-/// payments.
+/// Limits concurrent disk reads, so that readers cannot take the CPU from payments.
 static READERS: Semaphore = Semaphore::const_new(4);
 
-/// Runs reading from disk away from the threads that serve requests.
+/// Runs a disk read on a blocking thread, off the HTTP worker threads.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
-    // Closed never: a static.
-    let _turn = READERS.acquire().await;
+    // The static semaphore is never closed.
+    let _permit = READERS.acquire().await;
     tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err(ApiError::stopped()))
 }
 
@@ -109,13 +107,13 @@ pub(super) fn unknown_wallet() -> ApiError {
 }
 
 pub(super) fn unknown_state() -> ApiError {
-    let sentence = "This wallet never held this token, or the version is not there.";
-    ApiError::not_found("unknown_state", sentence, "token")
+    let message = "This wallet never held this token, or the version does not exist.";
+    ApiError::not_found("unknown_state", message, "token")
 }
 
-/// The node and its ledger.
+/// Returns the status of the node and its ledger.
 #[utoipa::path(get, path = "/v1/status", tag = "ledger", responses((status = 200, body = Status)))]
-pub(super) async fn status(State(api): State<Arc<Api>>) -> Answer<Status> {
+pub(super) async fn status(State(api): State<Arc<Api>>) -> ApiResult<Status> {
     let shared = &api.shared;
     let rows = {
         let ledger = shared.ledger.read();
@@ -124,9 +122,9 @@ pub(super) async fn status(State(api): State<Arc<Api>>) -> Answer<Status> {
             wallets: ledger.wallets().len() as u64,
             tokens: ledger.tokens().len() as u64,
             wallet_states: ledger.states().len() as u64,
-            standing: Table::STANDING
+            standing: Table::AUXILIARY
                 .into_iter()
-                .map(|table| (rows::table_name(table), ledger.standing(table).len() as u64))
+                .map(|table| (rows::table_name(table), ledger.auxiliary(table).len() as u64))
                 .collect(),
         }
     };
@@ -145,26 +143,26 @@ pub(super) async fn status(State(api): State<Arc<Api>>) -> Answer<Status> {
     }))
 }
 
-/// The genesis: all that is needed to check proofs.
+/// Returns the genesis, which is all that is needed to verify proofs.
 #[utoipa::path(get, path = "/v1/genesis", tag = "ledger",
     responses((status = 200, body = serde_json::Value)))]
-pub(super) async fn genesis(State(api): State<Arc<Api>>) -> Answer<Genesis> {
+pub(super) async fn genesis(State(api): State<Arc<Api>>) -> ApiResult<Genesis> {
     Ok(Json(api.shared.genesis.clone()))
 }
 
-/// Not a 404: it may well be there.
+/// Returns a 503 rather than a 404, because the item may well exist.
 fn index_behind() -> ApiError {
     let status = axum::http::StatusCode::SERVICE_UNAVAILABLE;
-    let sentence = "Not known yet: the index is behind the newest blocks; try again shortly.";
-    ApiError::new(status, "index_behind", sentence).field("id")
+    let message = "Not known yet: the index is behind the newest blocks; try again shortly.";
+    ApiError::new(status, "index_behind", message).field("id")
 }
 
-/// Waits a little until the index covers every block that is final now.
+/// Waits briefly until the index covers every block that is final now.
 pub(super) async fn wait_indexed(shared: &Shared) -> Result<(), ApiError> {
     let wanted = shared.tip().height;
-    let give_up_at = tokio::time::Instant::now() + INDEX_WAIT;
+    let deadline = tokio::time::Instant::now() + INDEX_WAIT;
     while shared.index.next_height().is_none_or(|next| next <= wanted) {
-        if tokio::time::Instant::now() >= give_up_at {
+        if tokio::time::Instant::now() >= deadline {
             return Err(index_behind());
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -177,34 +175,35 @@ pub(super) fn index_error(error: &IndexError) -> ApiError {
     ApiError::new(status, "index_error", error.to_string())
 }
 
-/// A wallet and what it holds.
+/// Returns a wallet and its balances.
 #[utoipa::path(get, path = "/v1/wallets/{id}", tag = "wallets", params(("id" = String, Path)),
     responses((status = 200, body = WalletView), (status = 404, body = ErrorBody)))]
 pub(super) async fn wallet(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
-) -> Answer<WalletView> {
+) -> ApiResult<WalletView> {
     let id: WalletId = parse(&id, "wallet")?;
     let (view, newest) = {
         let ledger = api.shared.ledger.read();
         let tip = api.shared.tip();
         let row = ledger.wallets().get(&id).ok_or_else(unknown_wallet)?;
-        let mut seen = Seen::new(&ledger, api.shared.time_ms());
-        seen.note(row.made_at());
+        let mut reader = TrackedReader::new(&ledger, api.shared.time_ms());
+        reader.track(row.location());
         let mut balances = Vec::new();
         let partition = RowKey::wallet(id).partition();
         let mut slot = Some(ledger.states().floor(partition, &(id, TokenId(0))));
-        while let Some(next) = slot.and_then(|slot| ledger.states().following(slot))
+        while let Some(next) = slot.and_then(|slot| ledger.states().successor(slot))
             && let Some(state) = ledger.states().at(next)
             && state.wallet == id
             && balances.len() < PAGE_MAX
         {
-            balances.push(seen.balance(state, row.owner));
+            balances.push(reader.balance(state, row.owner));
             slot = Some(next);
         }
-        // Not that of the newest state: its block may be half done, and more of it to come.
+        // Report the tip, not the height of the newest state, whose block may be only partly
+        // executed.
         let height = tip.height;
-        (WalletView { id, owner: row.owner, record: row.hash, balances, height }, seen.newest)
+        (WalletView { id, owner: row.owner, record: row.hash, balances, height }, reader.newest)
     };
     wait_final(&api.shared, newest).await?;
     Ok(Json(view))
@@ -218,7 +217,7 @@ pub(super) struct HistoryQuery {
     pub limit: Option<usize>,
 }
 
-/// Reads a cursor of the form `height.position`.
+/// Parses a cursor of the form `height.position`.
 fn parse_cursor(text: &str) -> Result<Location, ApiError> {
     let parts = text.split_once('.');
     let at = parts.and_then(|(height, position)| {
@@ -228,10 +227,10 @@ fn parse_cursor(text: &str) -> Result<Location, ApiError> {
 }
 
 pub(super) fn unknown_cursor() -> ApiError {
-    ApiError::bad_request("A cursor is what an earlier page of the same list gave.", "cursor")
+    ApiError::bad_request("The cursor must come from an earlier page of the same list.", "cursor")
 }
 
-/// Newest place of a wallet's state, once it is final.
+/// Returns the location of the newest version of a wallet's state, once it is final.
 pub(super) async fn newest_state(
     api: &Api,
     wallet: WalletId,
@@ -240,15 +239,15 @@ pub(super) async fn newest_state(
     let at = {
         let ledger = api.shared.ledger.read();
         ledger.wallets().get(&wallet).ok_or_else(unknown_wallet)?;
-        ledger.states().get(&(wallet, token)).ok_or_else(unknown_state)?.made_at()
+        ledger.states().get(&(wallet, token)).ok_or_else(unknown_state)?.location()
     };
     wait_final(&api.shared, at.height).await?;
     Ok(at)
 }
 
-/// Versions of a wallet's state in one token (by default token 1), newest first. A page may be
-/// short, even empty, when many blocks lie between versions; go on with its `next_cursor`, which
-/// costs the same however deep.
+/// Lists the versions of a wallet's state in one token (by default token 1), newest first. A page
+/// may be short, or even empty, when many blocks lie between versions; continue with its
+/// `next_cursor`, whose cost does not grow with depth.
 #[utoipa::path(get, path = "/v1/wallets/{id}/history", tag = "wallets",
     params(("id" = String, Path), ("token" = Option<u32>, Query), ("before" = Option<u64>, Query),
         ("cursor" = Option<String>, Query), ("limit" = Option<usize>, Query)),
@@ -257,7 +256,7 @@ pub(super) async fn wallet_history(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
     Query(query): Query<HistoryQuery>,
-) -> Answer<HistoryPage> {
+) -> ApiResult<HistoryPage> {
     let id: WalletId = parse(&id, "wallet")?;
     let token = TokenId(query.token.unwrap_or(1));
     let newest = newest_state(&api, id, token).await?;
@@ -265,7 +264,7 @@ pub(super) async fn wallet_history(
     Ok(Json(history_page(api, Table::WalletStates, key, newest, query).await?))
 }
 
-/// A page of the versions of a row whose newest was made at `newest`.
+/// Returns a page of the versions of a row whose newest version was written at `newest`.
 pub(super) async fn history_page(
     api: Arc<Api>,
     table: Table,
@@ -281,9 +280,9 @@ pub(super) async fn history_page(
     if at > newest {
         return Err(unknown_cursor());
     }
-    let walking = Walking { at, before: query.before, limit, blocks_max: PAGE_BLOCKS_MAX };
+    let scan = VersionScan { at, before: query.before, limit, blocks_max: PAGE_BLOCKS_MAX };
     blocking(move || {
-        let found = history::versions(&api.shared, table, key, walking);
+        let found = history::versions(&api.shared, table, key, scan);
         let (versions, next) = match found {
             Err(HistoryError::NoSuchVersion { .. }) if query.cursor.is_some() => {
                 return Err(unknown_cursor());
@@ -305,7 +304,7 @@ pub(super) struct VersionQuery {
     pub version: Option<u64>,
 }
 
-/// A wallet's state in one token: the newest, or a version.
+/// Returns a wallet's state in one token: the newest version, or the given `version`.
 #[utoipa::path(get, path = "/v1/wallets/{id}/states/{token}", tag = "wallets",
     params(("id" = String, Path), ("token" = u32, Path), ("version" = Option<u64>, Query)),
     responses((status = 200, body = RecordView), (status = 404, body = ErrorBody)))]
@@ -313,14 +312,15 @@ pub(super) async fn wallet_state(
     State(api): State<Arc<Api>>,
     Path((id, token)): Path<(String, String)>,
     Query(query): Query<VersionQuery>,
-) -> Answer<RecordView> {
+) -> ApiResult<RecordView> {
     let id: WalletId = parse(&id, "wallet")?;
     let token = TokenId(parse(&token, "token")?);
     let at = newest_state(&api, id, token).await?;
     Ok(Json(find_version(api, id, token, at, query.version).await?))
 }
 
-/// The state of a wallet with this version, or the newest, made at `at`.
+/// Finds `version` of a wallet's state, or the newest if `None`. `at` is the location of the
+/// newest.
 pub(super) async fn find_version(
     api: Arc<Api>,
     wallet: WalletId,
@@ -331,17 +331,17 @@ pub(super) async fn find_version(
     let key = RowKey::wallet_state(wallet, token);
     blocking(move || {
         let before = version.map(|version| version.saturating_add(1));
-        let walking = Walking { at, before, limit: 1, blocks_max: VERSION_BLOCKS_MAX };
-        let (found, next) = history::versions(&api.shared, Table::WalletStates, key, walking)?;
+        let scan = VersionScan { at, before, limit: 1, blocks_max: VERSION_BLOCKS_MAX };
+        let (found, next) = history::versions(&api.shared, Table::WalletStates, key, scan)?;
         let wanted = |view: &RecordView| {
             version.is_none_or(|version| view.record.version() == version)
         };
         match found.into_iter().next() {
             Some(view) if wanted(&view) => Ok(view),
             None if next.is_some() => {
-                let sentence = "That version lies too many blocks back to be found from the newest one; \
-                                page through the wallet's history and ask for its transaction.";
-                Err(ApiError::bad_request(sentence, "version"))
+                let message = "That version is too many blocks back to be found from the newest one; \
+                    page through the wallet's history and look up its transaction.";
+                Err(ApiError::bad_request(message, "version"))
             }
             _ => Err(unknown_state()),
         }
@@ -349,20 +349,24 @@ pub(super) async fn find_version(
     .await
 }
 
-/// A user, its keys and its wallets.
+/// Returns a user with their keys and wallets.
 #[utoipa::path(get, path = "/v1/users/{id}", tag = "users", params(("id" = String, Path)),
     responses((status = 200, body = UserView), (status = 404, body = ErrorBody)))]
-pub(super) async fn user(State(api): State<Arc<Api>>, Path(id): Path<String>) -> Answer<UserView> {
+pub(super) async fn user(
+    State(api): State<Arc<Api>>,
+    Path(id): Path<String>,
+) -> ApiResult<UserView> {
     let id: UserId = parse(&id, "user")?;
     let unknown =
         || ApiError::not_found("unknown_user", "There is no such user in the ledger.", "user");
-    let at = api.shared.ledger.read().users().get(&id).map(|row| row.made_at());
+    let at = api.shared.ledger.read().users().get(&id).map(|row| row.location());
     let at = at.ok_or_else(unknown)?;
     wait_final(&api.shared, at.height).await?;
     wait_indexed(&api.shared).await?;
     let view = blocking(move || {
-        let mut walk = history::Walk::new(&api.shared);
-        let (current, _) = history::version_at(&mut walk, Table::Users, RowKey::user(id), at)?;
+        let mut block_cursor = history::BlockCursor::new(&api.shared);
+        let (current, _) =
+            history::version_at(&mut block_cursor, Table::Users, RowKey::user(id), at)?;
         let wallets = api.shared.index.wallets_of(&id.0, PAGE_MAX, None);
         let wallets = wallets.map_err(|error| index_error(&error))?;
         Ok(UserView { id, current, wallets: wallets.into_iter().map(WalletId).collect() })
@@ -370,33 +374,33 @@ pub(super) async fn user(State(api): State<Arc<Api>>, Path(id): Path<String>) ->
     Ok(Json(view.await?))
 }
 
-/// All tokens, by number; at most 1,000.
+/// Lists the tokens by number, at most 1,000.
 #[utoipa::path(get, path = "/v1/tokens", tag = "tokens",
     responses((status = 200, body = Vec<TokenView>)))]
-pub(super) async fn tokens(State(api): State<Arc<Api>>) -> Answer<Vec<TokenView>> {
+pub(super) async fn tokens(State(api): State<Arc<Api>>) -> ApiResult<Vec<TokenView>> {
     let (tokens, newest) = {
         let ledger = api.shared.ledger.read();
         let rows = (1u32..).take(PAGE_MAX).map_while(|id| ledger.tokens().get(&TokenId(id)));
-        let mut seen = Seen::new(&ledger, api.shared.time_ms());
-        let tokens = rows.map(|row| seen.token(row)).collect();
-        (tokens, seen.newest)
+        let mut reader = TrackedReader::new(&ledger, api.shared.time_ms());
+        let tokens = rows.map(|row| reader.token(row)).collect();
+        (tokens, reader.newest)
     };
     wait_final(&api.shared, newest).await?;
     Ok(Json(tokens))
 }
 
-/// A token and its supply.
+/// Returns a token and its supply.
 #[utoipa::path(get, path = "/v1/tokens/{id}", tag = "tokens", params(("id" = u32, Path)),
     responses((status = 200, body = TokenView), (status = 404, body = ErrorBody)))]
 pub(super) async fn token(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
-) -> Answer<TokenView> {
+) -> ApiResult<TokenView> {
     let id = TokenId(parse(&id, "token")?);
     let found = {
         let ledger = api.shared.ledger.read();
-        let mut seen = Seen::new(&ledger, api.shared.time_ms());
-        ledger.tokens().get(&id).map(|row| (seen.token(row), seen.newest))
+        let mut reader = TrackedReader::new(&ledger, api.shared.time_ms());
+        ledger.tokens().get(&id).map(|row| (reader.token(row), reader.newest))
     };
     let (view, height) = found.ok_or_else(|| {
         ApiError::not_found("unknown_token", "There is no such token in the ledger.", "token")
@@ -423,14 +427,14 @@ pub(super) fn summary(shared: &Shared, header: &Header) -> BlockSummary {
     }
 }
 
-/// Blocks, newest first: height, time, producer, transactions, fees.
+/// Lists blocks, newest first, with height, time, producer, transaction count and fees.
 #[utoipa::path(get, path = "/v1/blocks", tag = "blocks",
     params(("before" = Option<u64>, Query), ("limit" = Option<usize>, Query)),
     responses((status = 200, body = BlockPage)))]
 pub(super) async fn blocks(
     State(api): State<Arc<Api>>,
     Query(query): Query<PageQuery>,
-) -> Answer<BlockPage> {
+) -> ApiResult<BlockPage> {
     let limit = page_limit(query.limit);
     let page = blocking(move || {
         let end = (api.shared.tip().height + 1).min(query.before.unwrap_or(u64::MAX));
@@ -446,17 +450,17 @@ pub(super) async fn blocks(
 }
 
 pub(super) fn unknown_block(height: u64, tip: u64) -> ApiError {
-    let sentence = format!("There is no final block {height}; the newest is {tip}.");
-    ApiError::not_found("unknown_block", sentence, "height")
+    let message = format!("There is no final block {height}; the newest is {tip}.");
+    ApiError::not_found("unknown_block", message, "height")
 }
 
-/// One block: header, certificate, transaction ids.
+/// Returns a block's header, certificate and transaction ids.
 #[utoipa::path(get, path = "/v1/blocks/{height}", tag = "blocks", params(("height" = u64, Path)),
     responses((status = 200, body = BlockView), (status = 404, body = ErrorBody)))]
 pub(super) async fn block(
     State(api): State<Arc<Api>>,
     Path(height): Path<String>,
-) -> Answer<BlockView> {
+) -> ApiResult<BlockView> {
     let height: u64 = parse(&height, "height")?;
     let tip = api.shared.tip().height;
     if height > tip {

@@ -1,4 +1,4 @@
-//! The HTTP API under `/v1`, health, metrics, and the OpenAPI document.
+//! The HTTP server: the API under `/v1`, health checks, metrics and the OpenAPI document.
 
 mod cluster;
 mod error;
@@ -15,8 +15,8 @@ mod submit;
 mod transaction;
 mod view;
 
-use crate::intake::Intake;
-use crate::metrics::Readings;
+use crate::intake::Admission;
+use crate::metrics::Gauges;
 use crate::shared::{Health, Shared, ToSequencer};
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, header};
@@ -26,7 +26,9 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use crossbeam_channel::Sender;
 use error::ApiError;
-use kanjo_gateway::{CONNECTIONS_MAX, Forwarder, Places, Watcher, serve_connections};
+use kanjo_gateway::{
+    CONNECTIONS_MAX, ConnectionLimits, ConnectionObserver, Forwarder, serve_connections,
+};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,60 +36,60 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 
-/// Path of submissions.
+/// The path of the submit endpoint.
 const SUBMIT: &str = "/transactions";
-/// Longest time for other requests with a body.
-const OTHERS_TIME_MAX: Duration = Duration::from_secs(60);
-/// How long an answer that is there may take to leave a node that rewinds.
-const ANSWERED_WITHIN: Duration = Duration::from_millis(100);
-/// Threads that serve HTTP.
+/// Timeout of POST requests other than submissions.
+const POST_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time allowed for completed responses to be sent before a rollback closes the connections.
+const FLUSH_GRACE: Duration = Duration::from_millis(100);
+/// Number of HTTP worker threads.
 const HTTP_THREADS: usize = 2;
 
-/// What handlers work with.
+/// The state shared by all handlers.
 pub(crate) struct Api {
     pub shared: Arc<Shared>,
-    pub intake: Arc<Intake>,
+    pub admission: Arc<Admission>,
     pub sequencer: Sender<ToSequencer>,
-    /// Room for bodies of submit requests, in KiB.
-    pub body_room: Arc<Semaphore>,
-    /// Passes submissions on to the leader; only on members of a cluster.
+    /// Memory budget for the bodies of submit requests, in KiB.
+    pub body_budget: Arc<Semaphore>,
+    /// Forwards submissions to the leader; `None` on a single-node ledger.
     pub forwarder: Option<Forwarder>,
 }
 
 /// The running server.
 pub(crate) struct Server {
     stop: watch::Sender<bool>,
-    cut: watch::Sender<bool>,
+    abort: watch::Sender<bool>,
     thread: JoinHandle<()>,
 }
 
 impl Server {
-    /// Stops taking requests and waits a little for those under way.
+    /// Stops accepting requests and waits briefly for those in flight.
     pub(crate) fn stop(self) {
         self.stop.send_replace(true);
         let _ = self.thread.join();
     }
 
-    /// As [`Server::stop`], for a node that is back soon: waits for what is answered already. Who
-    /// gets no answer asks again, with the same bytes.
-    pub(crate) fn stop_soon(self) {
+    /// Stops faster than [`Server::stop`], for a node that is about to restart: only completed
+    /// responses are sent. Other clients retry with the same bytes.
+    pub(crate) fn stop_for_restart(self) {
         self.stop.send_replace(true);
-        std::thread::sleep(ANSWERED_WITHIN);
-        self.cut.send_replace(true);
+        std::thread::sleep(FLUSH_GRACE);
+        self.abort.send_replace(true);
         let _ = self.thread.join();
     }
 }
 
-/// Serves on `listener` on threads of its own.
+/// Starts serving on `listener`, on dedicated threads.
 pub(crate) fn serve(
     listener: std::net::TcpListener,
     shared: Arc<Shared>,
-    intake: Arc<Intake>,
+    admission: Arc<Admission>,
     sequencer: Sender<ToSequencer>,
 ) -> io::Result<Server> {
     listener.set_nonblocking(true)?;
     let (stop, stopped) = watch::channel(false);
-    let (cut, mut is_cut) = watch::channel(false);
+    let (abort, mut aborted) = watch::channel(false);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(HTTP_THREADS)
         .thread_name("kanjo-http")
@@ -96,29 +98,29 @@ pub(crate) fn serve(
     let router = router(Arc::new(Api {
         forwarder: forward::forwarder(&shared),
         shared,
-        intake,
+        admission,
         sequencer,
-        body_room: Arc::new(Semaphore::new(submit::BODY_ROOM_KILOBYTES)),
+        body_budget: Arc::new(Semaphore::new(submit::BODY_BUDGET_KIB)),
     }));
     let work = move || {
         runtime.block_on(async move {
             let listener = match tokio::net::TcpListener::from_std(listener) {
                 Ok(listener) => listener,
-                Err(error) => return tracing::error!(%error, "the HTTP API can't listen"),
+                Err(error) => return tracing::error!(%error, "the HTTP API cannot listen"),
             };
-            let ignored: Watcher = Arc::new(|_| {});
-            // Gateways and other members bring many clients from one address.
-            let places = Places { all: CONNECTIONS_MAX, from_one: CONNECTIONS_MAX };
-            let serving = serve_connections(listener, router, places, stopped, ignored);
+            let ignored: ConnectionObserver = Arc::new(|_| {});
+            // No lower limit per address: gateways and other members proxy many clients from one.
+            let limits = ConnectionLimits { total: CONNECTIONS_MAX, per_address: CONNECTIONS_MAX };
+            let serving = serve_connections(listener, router, limits, stopped, ignored);
             tokio::select! {
                 () = serving => {}
-                _ = is_cut.wait_for(|is_cut| *is_cut) => {}
+                _ = aborted.wait_for(|aborted| *aborted) => {}
             }
         });
         runtime.shutdown_background();
     };
     let thread = std::thread::Builder::new().name("kanjo-http".to_owned()).spawn(work)?;
-    Ok(Server { stop, cut, thread })
+    Ok(Server { stop, abort, thread })
 }
 
 fn router(api: Arc<Api>) -> Router {
@@ -158,7 +160,7 @@ fn router(api: Arc<Api>) -> Router {
         .route("/stream/blocks", get(stream::blocks))
         .route("/stream/wallets/{id}", get(stream::wallet))
         .route("/openapi.json", get(openapi::document))
-        .layer(middleware::from_fn_with_state(api.clone(), cluster::refuse_of_witness));
+        .layer(middleware::from_fn_with_state(api.clone(), cluster::restrict_witness));
     Router::new()
         .nest("/v1", v1)
         .route("/health/live", get(live))
@@ -166,24 +168,24 @@ fn router(api: Arc<Api>) -> Router {
         .route("/metrics", get(metrics))
         .fallback(not_found)
         .method_not_allowed_fallback(method_not_allowed)
-        .layer(middleware::from_fn_with_state(api.clone(), count))
+        .layer(middleware::from_fn_with_state(api.clone(), count_and_limit))
         .with_state(api)
 }
 
-async fn count(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+async fn count_and_limit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     api.shared.metrics.requests.fetch_add(1, Ordering::Relaxed);
     if let Err(behind) = lookup::wait_at_least(&api.shared, request.headers()).await {
         return behind.into_response();
     }
-    // Submissions have bounds of their own, and may wait long for their answer.
+    // Submissions have their own limits and may wait long for their outcome.
     let is_other = request.method() == Method::POST && !request.uri().path().ends_with(SUBMIT);
     if !is_other {
         return next.run(request).await;
     }
-    let answer = tokio::time::timeout(OTHERS_TIME_MAX, next.run(request)).await;
+    let answer = tokio::time::timeout(POST_TIMEOUT, next.run(request)).await;
     answer.unwrap_or_else(|_| {
-        let sentence = "The request took more than 60 seconds, or did not arrive whole.";
-        ApiError::new(StatusCode::REQUEST_TIMEOUT, "too_slow", sentence).into_response()
+        let message = "The request took more than 60 seconds, or did not arrive completely.";
+        ApiError::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message).into_response()
     })
 }
 
@@ -193,17 +195,17 @@ async fn not_found() -> ApiError {
 }
 
 async fn method_not_allowed() -> ApiError {
-    let sentence = "This path does not take this method; see /v1/openapi.json.";
-    ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", sentence).field("method")
+    let message = "This path does not support this method; see /v1/openapi.json.";
+    ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", message).field("method")
 }
 
-/// The process answers.
+/// Liveness probe: succeeds while the process is running.
 #[utoipa::path(get, path = "/health/live", tag = "operation", responses((status = 200)))]
 async fn live() -> &'static str {
     "live\n"
 }
 
-/// The node takes transactions (200), or says why it does not (503).
+/// Readiness probe: 200 if the node accepts transactions, otherwise 503 with the reason.
 #[utoipa::path(get, path = "/health/ready", tag = "operation",
     responses((status = 200), (status = 503)))]
 async fn ready(State(api): State<Arc<Api>>) -> Response {
@@ -216,20 +218,20 @@ async fn ready(State(api): State<Arc<Api>>) -> Response {
     }
 }
 
-/// Metrics in the text format of Prometheus.
+/// Returns metrics in the Prometheus text format.
 #[utoipa::path(get, path = "/metrics", tag = "operation", responses((status = 200)))]
 async fn metrics(State(api): State<Arc<Api>>) -> Response {
     let shared = &api.shared;
     let height = shared.tip().height;
-    let readings = Readings {
+    let gauges = Gauges {
         height,
         in_flight: shared.in_flight.load(Ordering::Relaxed) as u64,
         index_lag: (height + 1).saturating_sub(shared.index.next_height().unwrap_or(0)),
         running: shared.health() == Health::Running,
     };
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    ([(header::CONTENT_TYPE, kind)], shared.metrics.render(&readings)).into_response()
+    ([(header::CONTENT_TYPE, kind)], shared.metrics.render(&gauges)).into_response()
 }
 
-/// An answer or an error.
-type Answer<T> = Result<Json<T>, ApiError>;
+/// A JSON response or an API error.
+type ApiResult<T> = Result<Json<T>, ApiError>;

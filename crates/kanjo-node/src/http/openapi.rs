@@ -1,4 +1,4 @@
-//! The OpenAPI document, made from the handlers' own descriptions.
+//! The OpenAPI document, generated from the handlers' annotations.
 
 use super::{cluster, lookup, proof, ranges, record, sql, stream, submit, transaction};
 use axum::Json;
@@ -8,8 +8,9 @@ use utoipa::OpenApi;
 #[openapi(
     info(
         title = "Kanjo",
-        description = "A relational ledger for digital money. Every answer speaks of final blocks: certified \
-                       and on disk. Amounts are strings of digits in the token's smallest unit."
+        description = "A relational ledger for digital money. Every response reflects only final blocks, \
+            which are certified and on disk. Amounts are strings of digits in the token's \
+            smallest unit."
     ),
     paths(
         lookup::status,
@@ -55,7 +56,7 @@ use utoipa::OpenApi;
 )]
 struct Document;
 
-/// This document.
+/// Returns this OpenAPI document.
 #[utoipa::path(get, path = "/v1/openapi.json", tag = "operation",
     responses((status = 200, body = serde_json::Value)))]
 pub(super) async fn document() -> Json<utoipa::openapi::OpenApi> {

@@ -1,4 +1,4 @@
-//! Proofs over HTTP, as proof files.
+//! Proof endpoints. Each returns a proof file.
 
 use super::error::ApiError;
 use super::extract::{Path, Query};
@@ -7,10 +7,10 @@ use super::lookup::{
 };
 use super::record::{parse_key, parse_table};
 use super::transaction::locate;
-use super::{Answer, Api};
-use crate::history::{self, Walk, read_block, read_header, rows_at};
+use super::{Api, ApiResult};
+use crate::history::{self, BlockCursor, read_block, read_header, rows_at};
 use crate::memberships;
-use crate::proofs::{ProofAnswer, ProofQuery, ProvenAt, STATES_MAX, Wanted};
+use crate::proofs::{LeafWithPath, ProofAnswer, ProofQuery, ProofTarget, STATES_MAX};
 use crate::shared::{Shared, ToSequencer};
 use axum::Json;
 use axum::extract::State;
@@ -28,36 +28,37 @@ use kanjo_proof::trust::SignedHeader;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Block, Location, decode_signed, genesis_receipt};
-use kanjo_types::transaction::Refused;
+use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Hash, Table, TokenId, TransactionId, UserId, WalletId};
 use serde::Deserialize;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// A proof with the memberships that lead from the genesis to the voters who signed it.
+/// Wraps a proof in a file, with the chain of memberships from the genesis to the voters that
+/// signed it.
 fn file(shared: &Shared, proof: Proof) -> Result<Json<ProofFile>, ApiError> {
     let memberships = memberships::proofs(shared, proof.epoch())?;
     Ok(Json(ProofFile::new(shared.chain, proof).with_memberships(memberships)))
 }
 
-/// The same, where blocks are to be read for the proof.
+/// Builds a proof file on a blocking thread, for proofs that read blocks.
 pub(super) async fn blocking_file(
     api: Arc<Api>,
     make: impl FnOnce(&Shared) -> Result<Proof, ApiError> + Send + 'static,
-) -> Answer<ProofFile> {
+) -> ApiResult<ProofFile> {
     blocking(move || file(&api.shared, make(&api.shared)?)).await
 }
 
-pub(super) async fn ask(api: &Api, wanted: Wanted) -> Result<ProofAnswer, ApiError> {
-    if wanted.key() == RowKey::MIN || wanted.key() == RowKey::MAX {
-        // The bounds have these keys; what lies beyond them can't be proven.
-        let sentence = "No row has an id of all zeros, or a key of all ones.";
-        return Err(ApiError::bad_request(sentence, "id"));
+pub(super) async fn query_state(api: &Api, target: ProofTarget) -> Result<ProofAnswer, ApiError> {
+    if target.key() == RowKey::MIN || target.key() == RowKey::MAX {
+        // These keys are the tables' bounds; nothing beyond them can be proven.
+        let message = "No row has an id of all zeros, or a key of all ones.";
+        return Err(ApiError::bad_request(message, "id"));
     }
     let (reply, answer) = oneshot::channel();
-    match api.sequencer.try_send(ToSequencer::Proof(ProofQuery { wanted, reply })) {
+    match api.sequencer.try_send(ToSequencer::Proof(ProofQuery { target, reply })) {
         Ok(()) => answer.await.map_err(|_| ApiError::stopped()),
-        Err(TrySendError::Full(_)) => Err(Refused::new(Refusal::Overloaded, "node").into()),
+        Err(TrySendError::Full(_)) => Err(RefusalError::new(Refusal::Overloaded, "node").into()),
         Err(TrySendError::Disconnected(_)) => Err(ApiError::stopped()),
     }
 }
@@ -66,100 +67,103 @@ fn damaged(height: u64) -> ApiError {
     history::HistoryError::NoSuchVersion { height }.into()
 }
 
-/// The row of a leaf: its record is read from the block that made it.
+/// Returns the proven row of a leaf, reading its record from the block that wrote it.
 pub(super) fn row(
-    walk: &mut Walk<'_>,
+    cursor: &mut BlockCursor<'_>,
     table: Table,
-    proven: ProvenAt,
+    proven: LeafWithPath,
 ) -> Result<ProvenRow, ApiError> {
-    let at = proven.made_at.ok_or_else(|| damaged(0))?;
-    let (view, _) = history::version_at(walk, table, proven.leaf.key, at)?;
+    let at = proven.location.ok_or_else(|| damaged(0))?;
+    let (view, _) = history::version_at(cursor, table, proven.leaf.key, at)?;
     if view.hash != proven.leaf.row {
         return Err(damaged(at.height));
     }
     Ok(ProvenRow { record: view.record, next: proven.leaf.next, path: proven.path })
 }
 
-pub(super) fn leaf(proven: ProvenAt) -> ProvenLeaf {
+pub(super) fn leaf(proven: LeafWithPath) -> ProvenLeaf {
     ProvenLeaf { leaf: proven.leaf, path: proven.path }
 }
 
-/// Existence of the row asked for, or its absence.
+/// Returns a proof that the requested row exists, or that it is absent.
 fn state_proof(shared: &Shared, answer: ProofAnswer) -> Result<Proof, ApiError> {
     if answer.floor.leaf.key != answer.key {
         let ProofAnswer { at, table, key, floor, .. } = answer;
         return Ok(Proof::Absence(AbsenceProof { at, table, key, low: leaf(floor) }));
     }
-    let mut walk = Walk::new(shared);
-    let row = row(&mut walk, answer.table, answer.floor)?;
+    let mut cursor = BlockCursor::new(shared);
+    let row = row(&mut cursor, answer.table, answer.floor)?;
     Ok(Proof::State(StateProof { at: answer.at, row }))
 }
 
-async fn row_proof(api: Arc<Api>, wanted: Wanted) -> Answer<ProofFile> {
-    let answer = ask(&api, wanted).await?;
+async fn row_proof(api: Arc<Api>, target: ProofTarget) -> ApiResult<ProofFile> {
+    let answer = query_state(&api, target).await?;
     blocking(move || file(&api.shared, state_proof(&api.shared, answer)?)).await
 }
 
-/// Proof of a user's present record, or of its absence.
+/// Returns a proof of a user's current record, or of its absence.
 #[utoipa::path(get, path = "/v1/proofs/users/{id}", tag = "proofs", params(("id" = String, Path)),
     responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody)))]
-pub(super) async fn user(State(api): State<Arc<Api>>, Path(id): Path<String>) -> Answer<ProofFile> {
+pub(super) async fn user(
+    State(api): State<Arc<Api>>,
+    Path(id): Path<String>,
+) -> ApiResult<ProofFile> {
     let id: UserId = parse(&id, "user")?;
-    row_proof(api, Wanted::User(id)).await
+    row_proof(api, ProofTarget::User(id)).await
 }
 
-/// Proof of the newest version of a row of any table, or of its absence. The key is as in
-/// `/v1/records`.
+/// Returns a proof of the newest version of a row in any table, or of its absence. The key has the
+/// same form as in `/v1/records`.
 #[utoipa::path(get, path = "/v1/proofs/records/{table}/{key}", tag = "proofs",
     params(("table" = String, Path), ("key" = String, Path)),
     responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody)))]
 pub(super) async fn record(
     State(api): State<Arc<Api>>,
     Path((table, key)): Path<(String, String)>,
-) -> Answer<ProofFile> {
+) -> ApiResult<ProofFile> {
     let table = parse_table(&table)?;
     let key = parse_key(table, &key)?;
-    row_proof(api, Wanted::Row(table, key)).await
+    row_proof(api, ProofTarget::Row(table, key)).await
 }
 
-/// Proof of a token's present record, or of its absence.
+/// Returns a proof of a token's current record, or of its absence.
 #[utoipa::path(get, path = "/v1/proofs/tokens/{id}", tag = "proofs", params(("id" = u32, Path)),
     responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody)))]
 pub(super) async fn token(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
-) -> Answer<ProofFile> {
+) -> ApiResult<ProofFile> {
     let id = TokenId(parse(&id, "token")?);
     if id == TokenId(0) || id == TokenId(u32::MAX) {
         return Err(ApiError::bad_request("Token numbers are 1 to 4,294,967,294.", "token"));
     }
-    row_proof(api, Wanted::Token(id)).await
+    row_proof(api, ProofTarget::Token(id)).await
 }
 
-/// Proof of a wallet and everything it holds, or of its absence.
+/// Returns a proof of a wallet and all its balances, or of its absence.
 #[utoipa::path(get, path = "/v1/proofs/wallets/{id}", tag = "proofs", params(("id" = String, Path)),
     responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody)))]
 pub(super) async fn wallet(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
-) -> Answer<ProofFile> {
+) -> ApiResult<ProofFile> {
     let id: WalletId = parse(&id, "wallet")?;
-    let answer = ask(&api, Wanted::Wallet(id)).await?;
+    let answer = query_state(&api, ProofTarget::Wallet(id)).await?;
     blocking(move || {
         let shared = &api.shared;
         if answer.floor.leaf.key != answer.key {
             return file(shared, state_proof(shared, answer)?);
         }
         if answer.states.len() >= STATES_MAX {
-            let sentence =
+            let message =
                 "The wallet holds too many tokens for one proof; prove its states one by one.";
-            return Err(ApiError::bad_request(sentence, "wallet"));
+            return Err(ApiError::bad_request(message, "wallet"));
         }
-        let mut walk = Walk::new(shared);
-        let wallet = row(&mut walk, Table::Wallets, answer.floor)?;
+        let mut cursor = BlockCursor::new(shared);
+        let wallet = row(&mut cursor, Table::Wallets, answer.floor)?;
         let states = answer.states.into_iter();
         let states = states
-            .map(|state| row(&mut walk, Table::WalletStates, state))
+            .map(|state| row(&mut cursor, Table::WalletStates, state))
             .collect::<Result<Vec<_>, _>>()?;
         let low = leaf(answer.low.ok_or_else(|| damaged(0))?);
         file(shared, Proof::Wallet(WalletProof { at: answer.at, wallet, low, states }))
@@ -167,8 +171,8 @@ pub(super) async fn wallet(
     .await
 }
 
-/// Proof of a wallet's present state in one token, of its absence, or with `version` of a past
-/// version.
+/// Returns a proof of a wallet's current state in one token, or of its absence. With `version`, it
+/// proves that past version instead.
 #[utoipa::path(get, path = "/v1/proofs/wallets/{id}/states/{token}", tag = "proofs",
     params(("id" = String, Path), ("token" = u32, Path), ("version" = Option<u64>, Query)),
     responses((status = 200, body = serde_json::Value), (status = 404, body = ErrorBody)))]
@@ -176,14 +180,14 @@ pub(super) async fn state(
     State(api): State<Arc<Api>>,
     Path((id, token)): Path<(String, String)>,
     Query(query): Query<VersionQuery>,
-) -> Answer<ProofFile> {
+) -> ApiResult<ProofFile> {
     let id: WalletId = parse(&id, "wallet")?;
     let token = TokenId(parse(&token, "token")?);
     if token == TokenId(0) || token == TokenId(u32::MAX) {
         return Err(ApiError::bad_request("Token numbers are 1 to 4,294,967,294.", "token"));
     }
     if query.version.is_none() {
-        return row_proof(api, Wanted::State(id, token)).await;
+        return row_proof(api, ProofTarget::State(id, token)).await;
     }
     let newest = newest_state(&api, id, token).await?;
     let view = find_version(api.clone(), id, token, newest, query.version).await?;
@@ -204,7 +208,7 @@ fn signed_header(block: &Block) -> SignedHeader {
 
 fn version_proof(block: &Block, table: Table, key: RowKey, at: Location) -> Option<VersionProof> {
     let rows = rows_at(block, at.position);
-    let index = rows.iter().position(|row| row.record.place() == Some((table, key)))?;
+    let index = rows.iter().position(|row| row.record.table_and_key() == Some((table, key)))?;
     let hashes: Vec<Hash> = rows.iter().map(|row| row.hash).collect();
     Some(VersionProof {
         at: signed_header(block),
@@ -236,13 +240,13 @@ fn proven_transaction(block: &Block, position: u32) -> Option<ProvenTransaction>
     Some(ProvenTransaction { signed, record: entry.record.clone(), path })
 }
 
-/// Proof of a transaction and what came of it.
+/// Returns a proof of a transaction and its outcome.
 #[utoipa::path(get, path = "/v1/proofs/transactions/{id}", tag = "proofs", params(("id" = String, Path)),
     responses((status = 200, body = serde_json::Value), (status = 404, body = ErrorBody)))]
 pub(super) async fn transaction(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
-) -> Answer<ProofFile> {
+) -> ApiResult<ProofFile> {
     let id: TransactionId = parse(&id, "id")?;
     let at = locate(&api, id).await?;
     blocking(move || {
@@ -254,14 +258,14 @@ pub(super) async fn transaction(
 
 fn transaction_proof(shared: &Shared, at: Location) -> Result<TransactionProof, ApiError> {
     let block = read_block(shared, at.height)?;
-    let made = || {
+    let build = || {
         Some(TransactionProof {
             at: signed_header(&block),
             transaction: proven_transaction(&block, at.position)?,
             receipt: proven_receipt(&block, at.position)?,
         })
     };
-    made().ok_or_else(|| damaged(at.height))
+    build().ok_or_else(|| damaged(at.height))
 }
 
 #[derive(Debug, Deserialize)]
@@ -269,9 +273,9 @@ pub(super) struct TokenQuery {
     token: Option<u32>,
 }
 
-/// Proof that a transaction was reversed in a token (by default token 1), or that money was
-/// followed through it: the transaction, what was done with it, and the act that ordered it.
-/// Otherwise proof that it was not.
+/// Returns a proof that a transaction was reversed in a token (by default token 1), or that funds
+/// were traced through it. The proof holds the transaction, the reversal and the administrative
+/// action that ordered it. If there was no reversal, it proves that instead.
 #[utoipa::path(get, path = "/v1/proofs/reversals/{id}", tag = "proofs",
     params(("id" = String, Path), ("token" = Option<u32>, Query)),
     responses((status = 200, body = serde_json::Value), (status = 404, body = ErrorBody)))]
@@ -279,27 +283,28 @@ pub(super) async fn reversal(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
     Query(query): Query<TokenQuery>,
-) -> Answer<ProofFile> {
+) -> ApiResult<ProofFile> {
     let id: TransactionId = parse(&id, "id")?;
     let at = locate(&api, id).await?;
-    let answer = ask(&api, Wanted::Reversal(id, TokenId(query.token.unwrap_or(1)))).await?;
+    let answer =
+        query_state(&api, ProofTarget::Reversal(id, TokenId(query.token.unwrap_or(1)))).await?;
     blocking(move || {
         let shared = &api.shared;
-        let ProofAnswer { at: header, table, floor, act: Some(act), .. } = answer else {
+        let ProofAnswer { at: header, table, floor, action: Some(act), .. } = answer else {
             return file(shared, state_proof(shared, answer)?);
         };
-        let mut walk = Walk::new(shared);
+        let mut cursor = BlockCursor::new(shared);
         let proof = ReversalProof {
             original: transaction_proof(shared, at)?,
-            reversal: StateProof { at: header.clone(), row: row(&mut walk, table, floor)? },
-            act: StateProof { at: header, row: row(&mut walk, Table::Acts, act)? },
+            reversal: StateProof { at: header.clone(), row: row(&mut cursor, table, floor)? },
+            act: StateProof { at: header, row: row(&mut cursor, Table::Acts, act)? },
         };
         file(shared, Proof::Reversal(Box::new(proof)))
     })
     .await
 }
 
-/// The final header at `height`.
+/// Returns the final header at `height`.
 fn header_at(shared: &Shared, height: u64) -> Result<SignedHeader, ApiError> {
     let tip = shared.tip().height;
     if height > tip {
@@ -308,20 +313,20 @@ fn header_at(shared: &Shared, height: u64) -> Result<SignedHeader, ApiError> {
     Ok(read_header(shared, height)?)
 }
 
-/// `later`, with the place of block `height` in its history.
+/// Returns `later` with the inclusion path of block `height` in its history tree.
 fn later(shared: &Shared, height: u64, later: SignedHeader) -> Result<LaterHeader, ApiError> {
     let size = later.header.height;
     let path = shared.history.read().inclusion(height, size);
     Ok(LaterHeader { at: later, path: path.ok_or_else(|| damaged(height))? })
 }
 
-/// Proof that a block is final and part of the newest block's history.
+/// Returns a proof that a block is final and part of the newest block's history.
 #[utoipa::path(get, path = "/v1/proofs/blocks/{height}", tag = "proofs", params(("height" = u64, Path)),
     responses((status = 200, body = serde_json::Value), (status = 404, body = ErrorBody)))]
 pub(super) async fn block(
     State(api): State<Arc<Api>>,
     Path(height): Path<String>,
-) -> Answer<ProofFile> {
+) -> ApiResult<ProofFile> {
     let height: u64 = parse(&height, "height")?;
     blocking(move || {
         let shared = &api.shared;
@@ -340,21 +345,21 @@ pub(super) struct ExtendsQuery {
     to: Option<u64>,
 }
 
-/// Proof that the ledger at height `to` (by default the newest) extends the ledger at height
-/// `from`.
+/// Returns a consistency proof: the ledger at height `to` (by default the newest) extends the
+/// ledger at height `from`.
 #[utoipa::path(get, path = "/v1/proofs/extends", tag = "proofs",
     params(("from" = u64, Query), ("to" = Option<u64>, Query)),
     responses((status = 200, body = serde_json::Value), (status = 404, body = ErrorBody)))]
 pub(super) async fn extends(
     State(api): State<Arc<Api>>,
     Query(query): Query<ExtendsQuery>,
-) -> Answer<ProofFile> {
+) -> ApiResult<ProofFile> {
     blocking(move || {
         let shared = &api.shared;
         let (from, to) = (query.from, query.to.unwrap_or_else(|| shared.tip().height));
         if from >= to {
-            let sentence = format!("from ({from}) must be below to ({to}).");
-            return Err(ApiError::bad_request(sentence, "from"));
+            let message = format!("from ({from}) must be below to ({to}).");
+            return Err(ApiError::bad_request(message, "from"));
         }
         let earlier = header_at(shared, from)?;
         let later = later(shared, from, header_at(shared, to)?)?;

@@ -1,12 +1,12 @@
-//! Proofs that lists of rows are complete: what a statement over tables rests on.
+//! Range proofs: show that a list of rows is complete. Verified SQL queries rely on them.
 
 use super::error::ApiError;
 use super::extract::Query;
-use super::proof::{ask, blocking_file, leaf, row};
+use super::proof::{blocking_file, leaf, query_state, row};
 use super::record::parse_table;
-use super::{Answer, Api};
-use crate::history::Walk;
-use crate::proofs::{KeyRange, ProvenAt, ProvenList, STATES_MAX, Wanted, below};
+use super::{Api, ApiResult};
+use crate::history::BlockCursor;
+use crate::proofs::{KeyRange, LeafWithPath, ProofTarget, RangeLeaves, STATES_MAX, previous_key};
 use crate::shared::Shared;
 use axum::extract::State;
 use kanjo_api::ErrorBody;
@@ -18,9 +18,9 @@ use kanjo_types::{Hash, Table, codec};
 use serde::Deserialize;
 use std::sync::Arc;
 
-/// Most lists in one proof: each partition of a table is one.
+/// Maximum number of ranges in one proof, counting each partition of a table separately.
 const LISTS_MAX: usize = 4 * PARTITIONS;
-/// Most bytes of records in one proof.
+/// Maximum total size of the records in one proof.
 const RECORDS_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, Deserialize)]
@@ -28,19 +28,20 @@ pub(super) struct RangesQuery {
     of: String,
 }
 
-/// Proof of all rows between keys, none left out: `of` has lists with commas between them, each a
-/// table, its first and its last key (64 hexadecimal digits each) with points between them.
+/// Returns a proof of all rows in the given key ranges, with none omitted. `of` is a
+/// comma-separated list of `TABLE.FROM.TO`, where the first and last key have 64 hexadecimal digits
+/// each.
 #[utoipa::path(get, path = "/v1/proofs/ranges", tag = "proofs", params(("of" = String, Query)),
     responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody)))]
 pub(super) async fn ranges(
     State(api): State<Arc<Api>>,
     Query(query): Query<RangesQuery>,
-) -> Answer<ProofFile> {
-    let answer = ask(&api, Wanted::Ranges(parse(&query.of)?)).await?;
+) -> ApiResult<ProofFile> {
+    let answer = query_state(&api, ProofTarget::Ranges(parse(&query.of)?)).await?;
     blocking_file(api, move |shared| {
         let rows: usize = answer.lists.iter().map(|list| list.rows.len()).sum();
         if rows > STATES_MAX {
-            return Err(too_much(&format!("more than {STATES_MAX} rows")));
+            return Err(too_large_error(&format!("more than {STATES_MAX} rows")));
         }
         let ranges = proven(shared, answer.lists)?;
         Ok(Proof::Ranges(RangesProof { at: answer.at, ranges }))
@@ -48,17 +49,17 @@ pub(super) async fn ranges(
     .await
 }
 
-fn too_much(what: &str) -> ApiError {
-    let sentence = format!("These ranges have {what}: ask for fewer at a time.");
-    ApiError::bad_request(sentence, "of")
+fn too_large_error(what: &str) -> ApiError {
+    let message = format!("These ranges have {what}: request fewer at a time.");
+    ApiError::bad_request(message, "of")
 }
 
-/// Lists as the trees have them: each in one partition.
+/// Parses ranges and splits them at partition boundaries, because each partition has its own tree.
 fn parse(text: &str) -> Result<Vec<KeyRange>, ApiError> {
     let wrong = || {
-        let sentence = "Write TABLE.FROM.TO with keys of 64 hexadecimal digits, first and last in \
+        let message = "Write TABLE.FROM.TO with keys of 64 hexadecimal digits, first and last in \
                         ascending order, and commas between several.";
-        ApiError::bad_request(sentence, "of")
+        ApiError::bad_request(message, "of")
     };
     let mut lists = Vec::new();
     for part in text.split(',') {
@@ -76,14 +77,16 @@ fn parse(text: &str) -> Result<Vec<KeyRange>, ApiError> {
         }
         lists.extend(by_partition(table, from, to));
         if lists.len() > LISTS_MAX {
-            return Err(too_much(&format!("more than {LISTS_MAX} lists, one for each partition")));
+            return Err(too_large_error(&format!(
+                "more than {LISTS_MAX} lists, one for each partition"
+            )));
         }
     }
     Ok(lists)
 }
 
-/// A range cut where partitions end. No row has a key of all zeros, and none of all ones: the
-/// bounds have them.
+/// Splits a range at partition boundaries. The all-zero and all-one keys are excluded, because they
+/// are the tables' bounds.
 fn by_partition(table: Table, from: RowKey, to: RowKey) -> impl Iterator<Item = KeyRange> {
     let edge = |partition: u16, fill: u8| {
         let mut key = [fill; 32];
@@ -92,7 +95,7 @@ fn by_partition(table: Table, from: RowKey, to: RowKey) -> impl Iterator<Item = 
         }
         RowKey(Hash(key))
     };
-    let (lowest, highest) = (after(RowKey::MIN), below(RowKey::MAX));
+    let (lowest, highest) = (next_key(RowKey::MIN), previous_key(RowKey::MAX));
     (from.partition()..=to.partition()).map(move |partition| {
         let from = from.max(edge(partition, 0)).max(lowest);
         let to = to.min(edge(partition, 0xff)).min(highest);
@@ -100,8 +103,8 @@ fn by_partition(table: Table, from: RowKey, to: RowKey) -> impl Iterator<Item = 
     })
 }
 
-/// The key above a key.
-fn after(key: RowKey) -> RowKey {
+/// Returns the next higher key.
+fn next_key(key: RowKey) -> RowKey {
     let mut bytes = key.0.0;
     for byte in bytes.iter_mut().rev() {
         let (more, carried) = byte.overflowing_add(1);
@@ -113,31 +116,30 @@ fn after(key: RowKey) -> RowKey {
     RowKey(Hash(bytes))
 }
 
-/// The lists with their records. These are read in the order in which they were made, so that
-/// each block is read once.
-fn proven(shared: &Shared, lists: Vec<ProvenList>) -> Result<Vec<ProvenRange>, ApiError> {
+/// Reads the records of the proven ranges, in log order so that each block is read once.
+fn proven(shared: &Shared, lists: Vec<RangeLeaves>) -> Result<Vec<ProvenRange>, ApiError> {
     let mut ranges = Vec::with_capacity(lists.len());
-    let mut due: Vec<(usize, usize, Table, ProvenAt)> = Vec::new();
+    let mut to_read: Vec<(usize, usize, Table, LeafWithPath)> = Vec::new();
     for (number, list) in lists.into_iter().enumerate() {
-        let KeyRange { table, from, to } = list.of;
+        let KeyRange { table, from, to } = list.range;
         let rows = list.rows.into_iter().enumerate();
-        due.extend(rows.map(|(place, proven)| (number, place, table, proven)));
+        to_read.extend(rows.map(|(row_index, proven)| (number, row_index, table, proven)));
         let (asked, low, rows) = (None, leaf(list.low), Vec::new());
         ranges.push(ProvenRange { table, from, to, asked, low, rows });
     }
-    due.sort_by_key(|(.., proven)| proven.made_at);
+    to_read.sort_by_key(|(.., proven)| proven.location);
     let mut bytes = 0;
-    let mut walk = Walk::new(shared);
-    let mut read: Vec<(usize, usize, ProvenRow)> = Vec::with_capacity(due.len());
-    for (number, place, table, proven) in due {
-        let row = row(&mut walk, table, proven)?;
+    let mut cursor = BlockCursor::new(shared);
+    let mut read: Vec<(usize, usize, ProvenRow)> = Vec::with_capacity(to_read.len());
+    for (number, row_index, table, proven) in to_read {
+        let row = row(&mut cursor, table, proven)?;
         bytes += codec::to_bytes(&row.record).len();
         if bytes > RECORDS_BYTES_MAX {
-            return Err(too_much(&format!("more than {RECORDS_BYTES_MAX} bytes")));
+            return Err(too_large_error(&format!("more than {RECORDS_BYTES_MAX} bytes")));
         }
-        read.push((number, place, row));
+        read.push((number, row_index, row));
     }
-    read.sort_by_key(|(number, place, _)| (*number, *place));
+    read.sort_by_key(|(number, row_index, _)| (*number, *row_index));
     for (number, _, row) in read {
         if let Some(range) = ranges.get_mut(number) {
             range.rows.push(row);
@@ -151,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_are_cut_where_partitions_end() {
+    fn ranges_are_split_at_partition_boundaries() {
         let all: Vec<KeyRange> = by_partition(Table::Users, RowKey::MIN, RowKey::MAX).collect();
         assert_eq!(all.len(), PARTITIONS);
         for (partition, range) in (0u16..).zip(&all) {
@@ -160,7 +162,7 @@ mod tests {
             assert!(RowKey::MIN < range.from && range.to < RowKey::MAX);
             // No key lies between two partitions.
             let before = partition.checked_sub(1).and_then(|before| all.get(usize::from(before)));
-            assert!(before.is_none_or(|before| after(before.to) == range.from));
+            assert!(before.is_none_or(|before| next_key(before.to) == range.from));
         }
         let key = RowKey(Hash([9; 32]));
         let one: Vec<KeyRange> = by_partition(Table::Rows, key, key).collect();
@@ -168,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_list_of_ranges_is_refused() {
+    fn malformed_ranges_are_rejected() {
         let key = "09".repeat(32);
         assert!(parse(&format!("users.{key}.{key},rows.{key}.{key}")).is_ok());
         for wrong in

@@ -1,4 +1,5 @@
-//! Rows of any table: the newest version, all versions, and those that concern somebody.
+//! Record endpoints for any table: a row's newest version, its history, and the rows that involve a
+//! user, wallet or token.
 
 use super::error::ApiError;
 use super::extract::{Path, Query};
@@ -6,14 +7,14 @@ use super::lookup::{
     HistoryQuery, PAGE_BLOCKS_MAX, blocking, history_page, index_error, page_limit, parse,
     unknown_cursor, unknown_state, unknown_wallet, wait_final, wait_indexed,
 };
-use super::{Answer, Api};
+use super::{Api, ApiResult};
 use crate::{evidence, history, rows, subjects};
 use axum::Json;
 use axum::extract::State;
 use kanjo_api::{ErrorBody, HistoryPage, RecordPage, RecordView};
 use kanjo_ledger::table::Row as _;
-use kanjo_store::index::{RowPlace, Subject};
-use kanjo_types::money::Evidence;
+use kanjo_store::index::{RowLocation, Subject};
+use kanjo_types::money::ReversalEvidence;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
@@ -24,7 +25,7 @@ use kanjo_types::{
 use serde::Deserialize;
 use std::sync::Arc;
 
-/// Reads the name of a table.
+/// Parses a table name.
 pub(super) fn parse_table(name: &str) -> Result<Table, ApiError> {
     rows::table_named(name).ok_or_else(|| {
         let names = Table::ALL.map(rows::table_name).join(", ");
@@ -32,8 +33,7 @@ pub(super) fn parse_table(name: &str) -> Result<Table, ApiError> {
     })
 }
 
-/// Reads the key of a row: the text form of its id where it has one, or the 64 hexadecimal digits
-/// of its key.
+/// Parses a row key: the text form of the row's id where it has one, or 64 hexadecimal digits.
 pub(super) fn parse_key(table: Table, text: &str) -> Result<RowKey, ApiError> {
     if let Some(key) = rows::key_of_hex(text) {
         return Ok(key);
@@ -87,25 +87,26 @@ fn unknown_row(table: Table) -> ApiError {
         | Table::Memberships
         | Table::Rows
         | Table::NettingLimits => {
-            let sentence = "There is no row with this key in the table.";
-            ApiError::not_found("unknown_record", sentence, "key")
+            let message = "There is no row with this key in the table.";
+            ApiError::not_found("unknown_record", message, "key")
         }
     }
 }
 
-/// A row by the names in the path, and where its newest version was made, once that is final.
+/// Resolves the path parameters to a row and the location of its newest version, once that is
+/// final.
 async fn find(api: &Api, table: &str, key: &str) -> Result<(Table, RowKey, Location), ApiError> {
     let table = parse_table(table)?;
     let key = parse_key(table, key)?;
-    let at = rows::made_at(&api.shared.ledger.read(), table, key);
+    let at = rows::newest_location(&api.shared.ledger.read(), table, key);
     let at = at.ok_or_else(|| unknown_row(table))?;
     wait_final(&api.shared, at.height).await?;
     Ok((table, key, at))
 }
 
-/// The newest version of a row of any table. The key is the row's id in text where it has one
-/// (user, wallet, token, pending, bundle, schedule, act, claim, netting, epoch), otherwise the 64
-/// hexadecimal digits of its key.
+/// Returns the newest version of a row in any table. The key is the text form of the row's id where
+/// it has one (user, wallet, token, pending payment, bundle, schedule, administrative action,
+/// claim, netting, epoch), and otherwise the 64 hexadecimal digits of its key.
 #[utoipa::path(get, path = "/v1/records/{table}/{key}", tag = "records",
     params(("table" = String, Path), ("key" = String, Path)),
     responses((status = 200, body = RecordView), (status = 400, body = ErrorBody),
@@ -113,17 +114,17 @@ async fn find(api: &Api, table: &str, key: &str) -> Result<(Table, RowKey, Locat
 pub(super) async fn record(
     State(api): State<Arc<Api>>,
     Path((table, key)): Path<(String, String)>,
-) -> Answer<RecordView> {
+) -> ApiResult<RecordView> {
     let (table, key, at) = find(&api, &table, &key).await?;
     let view = blocking(move || {
-        let mut walk = history::Walk::new(&api.shared);
-        Ok(history::version_at(&mut walk, table, key, at)?.0)
+        let mut block_cursor = history::BlockCursor::new(&api.shared);
+        Ok(history::version_at(&mut block_cursor, table, key, at)?.0)
     });
     Ok(Json(view.await?))
 }
 
-/// Versions of a row of any table, newest first. A page may be short, even empty, when many blocks
-/// lie between versions; go on with its `next_cursor`.
+/// Lists the versions of a row in any table, newest first. A page may be short, or even empty, when
+/// many blocks lie between versions; continue with its `next_cursor`.
 #[utoipa::path(get, path = "/v1/records/{table}/{key}/history", tag = "records",
     params(("table" = String, Path), ("key" = String, Path), ("before" = Option<u64>, Query),
         ("cursor" = Option<String>, Query), ("limit" = Option<usize>, Query)),
@@ -133,7 +134,7 @@ pub(super) async fn record_history(
     State(api): State<Arc<Api>>,
     Path((table, key)): Path<(String, String)>,
     Query(query): Query<HistoryQuery>,
-) -> Answer<HistoryPage> {
+) -> ApiResult<HistoryPage> {
     let (table, key, at) = find(&api, &table, &key).await?;
     Ok(Json(history_page(api, table, key, at, query).await?))
 }
@@ -145,7 +146,7 @@ pub(super) struct ListQuery {
     limit: Option<usize>,
 }
 
-/// Reads whom or what a list concerns.
+/// Parses the user, wallet or token to list rows for.
 fn parse_subject(text: &str) -> Result<Subject, ApiError> {
     if let Ok(number) = text.parse() {
         return Ok(subjects::token(TokenId(number)));
@@ -156,15 +157,15 @@ fn parse_subject(text: &str) -> Result<Subject, ApiError> {
     if text.starts_with("kjw1") {
         return Ok(subjects::wallet(parse::<WalletId>(text, "of")?));
     }
-    let sentence = "A list is of a user (kju1…), of a wallet (kjw1…) or of a token (its number).";
-    Err(ApiError::bad_request(sentence, "of"))
+    let message = "Specify a user (kju1…), a wallet (kjw1…) or a token (its number).";
+    Err(ApiError::bad_request(message, "of"))
 }
 
-/// Reads a cursor of the form `height.position.row`.
-fn parse_place(text: &str) -> Result<RowPlace, ApiError> {
+/// Parses a cursor of the form `height.position.row`.
+fn parse_row_cursor(text: &str) -> Result<RowLocation, ApiError> {
     let mut parts = text.splitn(3, '.');
     let mut place = || {
-        Some(RowPlace {
+        Some(RowLocation {
             height: parts.next()?.parse().ok()?,
             position: parts.next()?.parse().ok()?,
             row: parts.next()?.parse().ok()?,
@@ -173,10 +174,10 @@ fn parse_place(text: &str) -> Result<RowPlace, ApiError> {
     place().ok_or_else(unknown_cursor)
 }
 
-/// Rows that concern a user, a wallet or a token, the newest row first, each in its newest version:
-/// of the tables `pendings`, `bundles`, `schedules`, `authorities`, `acts`, `terms`, `freezes`,
+/// Lists the rows that involve a user, wallet or token, newest first, each in its newest version.
+/// Supported tables: `pendings`, `bundles`, `schedules`, `authorities`, `acts`, `terms`, `freezes`,
 /// `reversals`, `claims`, `attributes`, `nettings`, `netting_accounts`, `netting_limits`. A page
-/// may be short; go on with its `next_cursor`.
+/// may be short; continue with its `next_cursor`.
 #[utoipa::path(get, path = "/v1/records/{table}", tag = "records",
     params(("table" = String, Path), ("of" = String, Query), ("cursor" = Option<String>, Query),
         ("limit" = Option<usize>, Query)),
@@ -185,16 +186,16 @@ pub(super) async fn records(
     State(api): State<Arc<Api>>,
     Path(table): Path<String>,
     Query(query): Query<ListQuery>,
-) -> Answer<RecordPage> {
+) -> ApiResult<RecordPage> {
     let table = parse_table(&table)?;
-    if !Table::STANDING.contains(&table) {
-        let names = Table::STANDING.map(rows::table_name).join(", ");
-        let sentence = format!("Lists are of the tables {names}.");
-        return Err(ApiError::bad_request(sentence, "table"));
+    if !Table::AUXILIARY.contains(&table) {
+        let names = Table::AUXILIARY.map(rows::table_name).join(", ");
+        let message = format!("Only these tables can be listed: {names}.");
+        return Err(ApiError::bad_request(message, "table"));
     }
     let subject = parse_subject(&query.of)?;
-    let after = query.cursor.as_deref().map(parse_place).transpose()?;
-    // Every row costs a block at most.
+    let after = query.cursor.as_deref().map(parse_row_cursor).transpose()?;
+    // Each row costs at most one block read.
     let limit = page_limit(query.limit).min(PAGE_BLOCKS_MAX);
     wait_indexed(&api.shared).await?;
     let (api_, number) = (api.clone(), table as u8);
@@ -218,23 +219,23 @@ async fn newest_versions(
     table: Table,
     keys: Vec<RowKey>,
 ) -> Result<Vec<RecordView>, ApiError> {
-    let places: Vec<(RowKey, Location)> = {
+    let locations: Vec<(RowKey, Location)> = {
         let ledger = api.shared.ledger.read();
-        let rows = ledger.standing(table);
-        keys.into_iter().filter_map(|key| Some((key, rows.get(&key)?.made_at()))).collect()
+        let rows = ledger.auxiliary(table);
+        keys.into_iter().filter_map(|key| Some((key, rows.get(&key)?.location()))).collect()
     };
-    let newest = places.iter().map(|(_, at)| at.height).max().unwrap_or(0);
+    let newest = locations.iter().map(|(_, at)| at.height).max().unwrap_or(0);
     wait_final(&api.shared, newest).await?;
     blocking(move || {
-        let mut walk = history::Walk::new(&api.shared);
-        let view = |(key, at)| Ok(history::version_at(&mut walk, table, key, at)?.0);
-        places.into_iter().map(view).collect()
+        let mut block_cursor = history::BlockCursor::new(&api.shared);
+        let view = |(key, at)| Ok(history::version_at(&mut block_cursor, table, key, at)?.0);
+        locations.into_iter().map(view).collect()
     })
     .await
 }
 
-/// What a transaction did, provable by the hash of its block's header: what an order to reverse it
-/// brings.
+/// Returns the effects of a transaction, provable against the hash of its block header. An action
+/// that reverses the transaction must include this proof.
 #[utoipa::path(get, path = "/v1/transactions/{id}/evidence", tag = "transactions",
     params(("id" = String, Path)),
     responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody),
@@ -242,18 +243,18 @@ async fn newest_versions(
 pub(super) async fn evidence_of(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
-) -> Answer<Evidence> {
+) -> ApiResult<ReversalEvidence> {
     let id: TransactionId = parse(&id, "id")?;
     let at = super::transaction::locate(&api, id).await?;
-    let made = blocking(move || {
-        evidence::evidence(&api.shared, at).map_err(|error| match error {
-            evidence::NoEvidence::History(error) => error.into(),
-            evidence::NoEvidence::TooMuch => {
-                let sentence = "The transaction changed wallets last changed in more than 512 blocks; \
-                                there is no evidence of that size.";
-                ApiError::bad_request(sentence, "id")
+    let built = blocking(move || {
+        evidence::reversal_proof(&api.shared, at).map_err(|error| match error {
+            evidence::ReversalProofError::History(error) => error.into(),
+            evidence::ReversalProofError::TooManyBlocks => {
+                let message = "The wallets that this transaction changed were last changed in more than \
+                    8,192 different blocks; a reversal proof cannot be that large.";
+                ApiError::bad_request(message, "id")
             }
         })
     });
-    Ok(Json(made.await?))
+    Ok(Json(built.await?))
 }

@@ -1,7 +1,7 @@
-//! SQL for those who sign themselves.
+//! The SQL planning endpoint, for clients that hold their own keys.
 
 use super::error::ApiError;
-use super::{Answer, Api};
+use super::{Api, ApiResult};
 use axum::Json;
 use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
@@ -10,8 +10,8 @@ use kanjo_api::ErrorBody;
 use kanjo_api::sql::{SqlPlan, SqlPlanRequest};
 use std::sync::Arc;
 
-/// Plans SQL statements into one unsigned transaction: look at it, sign its digest, and submit it
-/// as any other. Errors have the SQLSTATE as their code.
+/// Plans SQL statements into one unsigned transaction. Review it, sign its digest and submit it
+/// like any other. The code of an error is its SQLSTATE.
 #[utoipa::path(post, path = "/v1/sql/plan", tag = "transactions", request_body = SqlPlanRequest,
     responses((status = 200, body = SqlPlan), (status = 400, body = ErrorBody),
         (status = 404, body = ErrorBody), (status = 422, body = ErrorBody),
@@ -19,13 +19,13 @@ use std::sync::Arc;
 pub(super) async fn plan(
     State(api): State<Arc<Api>>,
     request: Result<Json<SqlPlanRequest>, JsonRejection>,
-) -> Answer<SqlPlan> {
+) -> ApiResult<SqlPlan> {
     let Json(request) =
         request.map_err(|rejection| ApiError::bad_request(rejection.body_text(), "body"))?;
     let planner = api.shared.planner.read().clone();
     let Some(planner) = planner else {
-        let sentence = "This node serves no SQL: start it with --sql.";
-        return Err(ApiError::not_found("no_sql", sentence, "path"));
+        let message = "This node does not serve SQL: start it with --sql.";
+        return Err(ApiError::not_found("no_sql", message, "path"));
     };
     planner.plan(request).await.map(Json).map_err(|error| {
         let status = match error.is_busy {

@@ -17,11 +17,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{broadcast, mpsc};
 
-/// Events that a slow reader may lag behind before the stream waits for it.
-const EVENTS_WAITING_MAX: usize = 256;
+/// Number of events buffered for a slow client before the stream blocks.
+const EVENT_BUFFER: usize = 256;
 
-/// A reader that takes nothing for so long is given up.
-const READER_TIME_MAX: Duration = Duration::from_secs(30);
+/// Time after which a client that reads nothing is disconnected.
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Events = mpsc::Sender<Result<Event, Infallible>>;
 
@@ -41,27 +41,27 @@ fn sse(
     Sse::new(stream).keep_alive(KeepAlive::default())
 }
 
-/// Sends an event; nothing when the reader is gone, or takes so long that it is given up.
+/// Sends an event. Returns `None` if the client has disconnected or timed out.
 async fn deliver(events: &Events, event: Result<Event, Infallible>) -> Option<()> {
-    events.send_timeout(event, READER_TIME_MAX).await.ok()
+    events.send_timeout(event, SEND_TIMEOUT).await.ok()
 }
 
-/// The next final block; `Closed` when the node stops.
+/// Waits for the next final block. Returns `Closed` when the node stops.
 async fn next_block(
     shared: &Shared,
     live: &mut broadcast::Receiver<Arc<FinalBlock>>,
 ) -> Result<Arc<FinalBlock>, broadcast::error::RecvError> {
     let mut health = shared.health.subscribe();
-    let over = |health: &Health| {
-        matches!(health, Health::Stopping | Health::Stopped(_) | Health::Rewinding { .. })
+    let is_stopping = |health: &Health| {
+        matches!(health, Health::Stopping | Health::Stopped(_) | Health::RollingBack { .. })
     };
     tokio::select! {
         block = live.recv() => block,
-        _ = health.wait_for(over) => Err(broadcast::error::RecvError::Closed),
+        _ = health.wait_for(is_stopping) => Err(broadcast::error::RecvError::Closed),
     }
 }
 
-/// Sends past blocks from `next` on until the newest, returns the height after the last one sent.
+/// Sends the past blocks from `next` up to the tip. Returns the height after the last one sent.
 async fn catch_up(shared: &Arc<Shared>, events: &Events, mut next: u64) -> Option<u64> {
     while next <= shared.tip().height {
         let (shared_, height) = (shared.clone(), next);
@@ -76,15 +76,15 @@ async fn catch_up(shared: &Arc<Shared>, events: &Events, mut next: u64) -> Optio
     Some(next)
 }
 
-/// Final blocks as they come (`event: block`, a `BlockSummary` each), from height `from` on if
-/// given. A reader that falls far behind is served from the log; none is left out.
+/// Streams final blocks (`event: block`, each a `BlockSummary`), starting at height `from` if
+/// given. A client that falls far behind is served from the log, so no block is skipped.
 #[utoipa::path(get, path = "/v1/stream/blocks", tag = "streams", params(("from" = Option<u64>, Query)),
     responses((status = 200, content_type = "text/event-stream")))]
 pub(super) async fn blocks(
     State(api): State<Arc<Api>>,
     Query(query): Query<FromQuery>,
 ) -> Sse<impl Stream<Item = Result<Event, Infallible>>> {
-    let (sender, events) = mpsc::channel(EVENTS_WAITING_MAX);
+    let (sender, events) = mpsc::channel(EVENT_BUFFER);
     let shared = api.shared.clone();
     tokio::spawn(async move {
         let mut live = shared.blocks.subscribe();
@@ -117,8 +117,9 @@ pub(super) async fn blocks(
 
 async fn changes(shared: &Shared, block: Arc<FinalBlock>, wallet: WalletId) -> Vec<RecordView> {
     let chain = shared.chain;
-    // It was sealed before this stream began. Decoding it here would hold up other requests.
-    if block.content.at_hand().is_none() {
+    // The block was sealed before this stream started. Decoding it on this thread would delay other
+    // requests.
+    if block.content.decoded().is_none() {
         let block = Arc::clone(&block);
         let _ = tokio::task::spawn_blocking(move || block.content.entries(chain).len()).await;
     }
@@ -140,9 +141,9 @@ async fn changes(shared: &Shared, block: Arc<FinalBlock>, wallet: WalletId) -> V
     found
 }
 
-/// New versions of a wallet's states as they become final (`event: change`, a `WalletEvent` each).
-/// A reader that falls more than 64 blocks behind gets `event: lagged` and should read the wallet's
-/// history.
+/// Streams new versions of a wallet's states as they become final (`event: change`, each a
+/// `WalletEvent`). A client that falls more than 64 blocks behind receives `event: lagged` and
+/// should read the wallet's history.
 #[utoipa::path(get, path = "/v1/stream/wallets/{id}", tag = "streams", params(("id" = String, Path)),
     responses((status = 200, content_type = "text/event-stream"), (status = 404, body = ErrorBody)))]
 pub(super) async fn wallet(
@@ -155,7 +156,7 @@ pub(super) async fn wallet(
     }
     let shared = api.shared.clone();
     let mut live = shared.blocks.subscribe();
-    let (sender, events) = mpsc::channel(EVENTS_WAITING_MAX);
+    let (sender, events) = mpsc::channel(EVENT_BUFFER);
     tokio::spawn(async move {
         loop {
             let batch = match next_block(&shared, &mut live).await {

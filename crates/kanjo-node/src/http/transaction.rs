@@ -1,22 +1,22 @@
-//! Look-ups of transactions by id: what each did, and what came of many at once.
+//! Transaction lookups by id: the details of one, or the outcomes of many.
 
 use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::lookup::{blocking, index_error, parse, wait_indexed};
-use super::{Answer, Api};
-use crate::history::{self, Walk};
+use super::{Api, ApiResult};
+use crate::history::{self, BlockCursor};
 use crate::shared::recorded;
 use axum::Json;
 use axum::extract::State;
-use kanjo_api::{ErrorBody, OUTCOMES_MAX, SubmitAnswer, TransactionView};
+use kanjo_api::{BatchSubmitResponse, ErrorBody, OUTCOMES_MAX, TransactionView};
 use kanjo_types::stored::{Block, Location, decode_signed};
 use kanjo_types::{Record, TransactionId};
 use serde::Deserialize;
 use std::sync::Arc;
 
-/// Where transactions stand, from the index, each if a final block holds it; waits a little when
-/// the index is behind.
-async fn places(api: &Api, ids: Vec<TransactionId>) -> Result<Vec<Option<Location>>, ApiError> {
+/// Returns the location of each transaction that is in a final block. Waits briefly if the index is
+/// behind.
+async fn locations(api: &Api, ids: Vec<TransactionId>) -> Result<Vec<Option<Location>>, ApiError> {
     let ids: Arc<[TransactionId]> = ids.into();
     let find = || {
         let (index, ids) = (api.shared.index.clone(), ids.clone());
@@ -40,22 +40,22 @@ async fn places(api: &Api, ids: Vec<TransactionId>) -> Result<Vec<Option<Locatio
     Ok(found)
 }
 
-/// Where a transaction stands; see [`places`].
+/// Returns the location of one transaction; see [`locations`].
 pub(super) async fn locate(api: &Api, id: TransactionId) -> Result<Location, ApiError> {
-    let found = places(api, vec![id]).await?.pop().flatten();
+    let found = locations(api, vec![id]).await?.pop().flatten();
     found.ok_or_else(|| {
-        let sentence = "No final block holds a transaction with this id.";
-        ApiError::not_found("unknown_transaction", sentence, "id")
+        let message = "No final block holds a transaction with this id.";
+        ApiError::not_found("unknown_transaction", message, "id")
     })
 }
 
-/// A transaction with what came of it.
+/// Returns a transaction and its outcome.
 #[utoipa::path(get, path = "/v1/transactions/{id}", tag = "transactions", params(("id" = String, Path)),
     responses((status = 200, body = TransactionView), (status = 404, body = ErrorBody)))]
 pub(super) async fn transaction(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
-) -> Answer<TransactionView> {
+) -> ApiResult<TransactionView> {
     let id: TransactionId = parse(&id, "id")?;
     let at = locate(&api, id).await?;
     let view = blocking(move || {
@@ -89,32 +89,32 @@ pub(super) struct OutcomesQuery {
     ids: String,
 }
 
-/// What came of up to 100 transactions, by ids with commas between them, in the order of the
-/// ledger. Those that no final block holds are left out. For who sent many and got no answer: far
-/// cheaper than one by one, since transactions of a request share blocks.
+/// Returns the outcomes of up to 100 transactions, given as comma-separated ids, in ledger order.
+/// Transactions that are not in a final block are omitted. Use it after a large request has timed
+/// out: it is much cheaper than single lookups, because transactions of one request share blocks.
 #[utoipa::path(get, path = "/v1/transactions", tag = "transactions", params(("ids" = String, Query)),
-    responses((status = 200, body = SubmitAnswer), (status = 400, body = ErrorBody)))]
+    responses((status = 200, body = BatchSubmitResponse), (status = 400, body = ErrorBody)))]
 pub(super) async fn outcomes(
     State(api): State<Arc<Api>>,
     Query(query): Query<OutcomesQuery>,
-) -> Answer<SubmitAnswer> {
+) -> ApiResult<BatchSubmitResponse> {
     let ids = query.ids.split(',').take(OUTCOMES_MAX + 1).map(|id| parse(id, "ids"));
     let ids: Vec<TransactionId> = ids.collect::<Result<_, _>>()?;
     if ids.len() > OUTCOMES_MAX {
-        let sentence = format!("At most {OUTCOMES_MAX} transactions can be asked for at once.");
-        return Err(ApiError::bad_request(sentence, "ids"));
+        let message = format!("At most {OUTCOMES_MAX} transactions can be looked up at once.");
+        return Err(ApiError::bad_request(message, "ids"));
     }
-    let mut places: Vec<Location> = places(&api, ids).await?.into_iter().flatten().collect();
-    places.sort_unstable();
-    places.dedup();
+    let mut locations: Vec<Location> = locations(&api, ids).await?.into_iter().flatten().collect();
+    locations.sort_unstable();
+    locations.dedup();
     let outcomes = blocking(move || {
-        let mut walk = Walk::new(&api.shared);
-        let mut outcomes = Vec::with_capacity(places.len());
-        for at in places {
-            let entry = walk.block(at.height)?.entries.get(at.position as usize);
+        let mut cursor = BlockCursor::new(&api.shared);
+        let mut outcomes = Vec::with_capacity(locations.len());
+        for at in locations {
+            let entry = cursor.block(at.height)?.entries.get(at.position as usize);
             outcomes.extend(entry.map(recorded));
         }
         Ok(outcomes)
     });
-    Ok(Json(SubmitAnswer { outcomes: outcomes.await? }))
+    Ok(Json(BatchSubmitResponse { outcomes: outcomes.await? }))
 }

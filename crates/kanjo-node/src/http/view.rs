@@ -1,4 +1,4 @@
-//! Wallets and tokens as the API shows them, with the rules that hold now.
+//! API representations of wallets and tokens, under the rules currently in force.
 
 use kanjo_api::{AuthorityView, BalanceView, TermsView, TokenView};
 use kanjo_ledger::Ledger;
@@ -11,15 +11,15 @@ use kanjo_types::standing::Freeze;
 use kanjo_types::stored::Location;
 use kanjo_types::{Amount, Record, TokenId, UserId};
 
-/// A look at the tables, and the newest block that anything seen came from.
-pub(super) struct Seen<'a> {
+/// A table reader that tracks the newest block from which it has read anything.
+pub(super) struct TrackedReader<'a> {
     ledger: &'a Ledger,
     time_ms: u64,
     pub newest: u64,
 }
 
-/// The direction that stops what either stops.
-fn joined(a: Option<Direction>, b: Option<Direction>) -> Option<Direction> {
+/// Returns the freeze direction that blocks everything that `a` or `b` blocks.
+fn combine_directions(a: Option<Direction>, b: Option<Direction>) -> Option<Direction> {
     match (a, b) {
         (Some(a), Some(b)) if a == b => Some(a),
         (Some(_), Some(_)) => Some(Direction::Both),
@@ -27,23 +27,23 @@ fn joined(a: Option<Direction>, b: Option<Direction>) -> Option<Direction> {
     }
 }
 
-impl<'a> Seen<'a> {
+impl<'a> TrackedReader<'a> {
     pub(super) fn new(ledger: &'a Ledger, time_ms: u64) -> Self {
         Self { ledger, time_ms, newest: 0 }
     }
 
-    pub(super) fn note(&mut self, at: Location) {
+    pub(super) fn track(&mut self, at: Location) {
         self.newest = self.newest.max(at.height);
     }
 
-    fn standing(&mut self, table: Table, key: RowKey) -> Option<&'a Record> {
-        let row = self.ledger.standing(table).get(&key)?;
-        self.note(row.made_at());
+    fn auxiliary_record(&mut self, table: Table, key: RowKey) -> Option<&'a Record> {
+        let row = self.ledger.auxiliary(table).get(&key)?;
+        self.track(row.location());
         Some(&row.record)
     }
 
     fn freeze(&mut self, token: TokenId, target: FreezeTarget) -> Option<Freeze> {
-        match self.standing(Table::Freezes, RowKey::freeze(token, target)) {
+        match self.auxiliary_record(Table::Freezes, RowKey::freeze(token, target)) {
             Some(Record::Freeze(record)) => record.at(self.time_ms),
             _ => None,
         }
@@ -54,7 +54,7 @@ impl<'a> Seen<'a> {
     }
 
     fn terms(&mut self, state: &StateRow) -> Option<TermsView> {
-        match self.standing(Table::Terms, RowKey::wallet_state(state.wallet, state.token)) {
+        match self.auxiliary_record(Table::Terms, RowKey::wallet_state(state.wallet, state.token)) {
             Some(Record::Terms(terms)) => Some(TermsView {
                 approved: terms.approved,
                 class: terms.class,
@@ -65,7 +65,7 @@ impl<'a> Seen<'a> {
         }
     }
 
-    /// Which payments of a wallet are stopped now.
+    /// Returns the direction in which a wallet's payments are currently frozen.
     fn frozen(&mut self, state: &StateRow, owner: UserId) -> Option<Direction> {
         let token = state.token;
         if self.freeze(token, FreezeTarget::Token).is_some() {
@@ -73,14 +73,17 @@ impl<'a> Seen<'a> {
         }
         let wallet = self.freeze(token, FreezeTarget::Wallet(state.wallet));
         let user = self.freeze(token, FreezeTarget::User(owner));
-        joined(wallet.map(|freeze| freeze.direction), user.map(|freeze| freeze.direction))
+        combine_directions(
+            wallet.map(|freeze| freeze.direction),
+            user.map(|freeze| freeze.direction),
+        )
     }
 
-    /// A wallet's state in one token.
+    /// Returns a wallet's balance in one token.
     pub(super) fn balance(&mut self, state: &StateRow, owner: UserId) -> BalanceView {
-        self.note(state.made_at());
+        self.track(state.location());
         let token = self.ledger.tokens().get(&state.token);
-        // Without rules there is nothing else to look up.
+        // A token without rules needs no further lookups.
         let policy = token.and_then(|token| self.policy(token));
         let terms = policy.and_then(|_| self.terms(state));
         let freezable = policy.is_some_and(|policy| policy.freezable);
@@ -103,12 +106,12 @@ impl<'a> Seen<'a> {
         }
     }
 
-    /// A token, its policy and who holds its roles.
+    /// Returns a token with its policy and role holders.
     pub(super) fn token(&mut self, row: &'a TokenRow) -> TokenView {
-        self.note(row.made_at());
+        self.track(row.location());
         let record = &row.record;
         let rules = record.rules.as_deref();
-        let coming = rules.and_then(|rules| rules.coming.clone());
+        let scheduled = rules.and_then(|rules| rules.coming.clone());
         let policy = self.policy(row).cloned().unwrap_or_default();
         let frozen =
             if policy.freezable { self.freeze(record.id, FreezeTarget::Token) } else { None };
@@ -123,15 +126,15 @@ impl<'a> Seen<'a> {
             supply: record.issued.checked_sub(record.redeemed).unwrap_or_default(),
             policy,
             charter: rules.map(|rules| rules.charter.clone()).unwrap_or_default(),
-            coming: coming.filter(|coming| coming.from_ms > self.time_ms),
-            authorities: Role::OF_TOKENS.map(|role| self.authority(row, role)).into(),
+            coming: scheduled.filter(|scheduled| scheduled.from_ms > self.time_ms),
+            authorities: Role::TOKEN_ROLES.map(|role| self.authority(row, role)).into(),
             frozen,
         }
     }
 
     fn authority(&mut self, row: &TokenRow, role: Role) -> AuthorityView {
         let key = RowKey::authority(Scope::Token(row.record.id), role);
-        match self.standing(Table::Authorities, key) {
+        match self.auxiliary_record(Table::Authorities, key) {
             Some(Record::Authority(record)) => {
                 let (holders, threshold) = (record.holders.clone(), record.threshold);
                 AuthorityView { role, holders, threshold }
@@ -141,8 +144,8 @@ impl<'a> Seen<'a> {
     }
 }
 
-/// What a wallet could pay, freezes and limits aside. Credit and floor hold as far as the policy in
-/// force permits them.
+/// Returns the amount that a wallet could pay, ignoring freezes and limits. Credit and floor apply
+/// only if the current policy permits them.
 fn available(state: &StateRow, policy: Option<&Policy>, terms: Option<&TermsView>) -> Amount {
     let extra = state.extra();
     if extra.claims > Amount::ZERO {

@@ -1,10 +1,10 @@
-//! Clusters of members in one process.
+//! A harness for in-process clusters.
 
 use super::*;
 use kanjo_api::cluster::NodeView;
-use kanjo_link::keys::LinkKey;
+use kanjo_link::keys::TransportKey;
 use kanjo_node::clock::SystemClock;
-use kanjo_node::{Ended, MemberOptions, StateLeft, start_member};
+use kanjo_node::{MemberOptions, RetainedState, StopReason, start_member};
 use kanjo_sentinel::client::{LocalParts, LocalSigner, Signer, SignerError};
 use kanjo_sentinel::rules::{ProposalRequest, VoteRequest};
 use kanjo_sentinel::signing::Status;
@@ -12,8 +12,8 @@ use kanjo_store::disk::{DiskFile, DiskLock};
 use kanjo_store::slots::SlotFile;
 use kanjo_types::Hash;
 use kanjo_types::block::Vote;
-use kanjo_types::genesis::Link;
-use kanjo_types::membership::{Attestor, MemberKind, MemberStatus, Notice, Statement};
+use kanjo_types::genesis::VoterEndpoint;
+use kanjo_types::membership::{Attestor, MemberKind, MemberStatus, Notice, NoticeSignature};
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,16 +21,16 @@ use std::time::Instant;
 
 const ATTESTOR_SEED: [u8; 32] = [9; 32];
 
-/// What vouches for the sentinels of the test.
+/// Returns the software attestor of the test sentinels.
 fn attestor() -> Attestor {
     let key = SecretKey::from_seed(KeyKind::Ed25519, ATTESTOR_SEED).expect("a key").public();
     let PublicKey::Ed25519(key) = key else { unreachable!("an Ed25519 key") };
     Attestor::Software { key }
 }
 
-/// The real disk, until it is full: space set aside earlier can still be written.
+/// The real disk with a switch that makes it full. Preallocated space can still be written.
 struct SmallDisk {
-    segment_takes: Duration,
+    segment_delay: Duration,
     is_full: Arc<AtomicBool>,
 }
 
@@ -40,7 +40,7 @@ impl Disk for SmallDisk {
             return Err(std::io::Error::from(std::io::ErrorKind::StorageFull));
         }
         if path.parent().is_some_and(|dir| dir.ends_with("log")) {
-            std::thread::sleep(self.segment_takes);
+            std::thread::sleep(self.segment_delay);
         }
         RealDisk.create(path)
     }
@@ -76,42 +76,45 @@ impl Disk for SmallDisk {
 
 /// A member under test.
 pub struct Member {
-    /// Its disk takes no new file.
+    /// Whether its disk refuses to create files.
     pub is_full: Arc<AtomicBool>,
-    /// From its next start on, its disk takes so much longer for each new segment of the log.
-    pub segment_takes: Duration,
+    /// Extra time to create each log segment, from its next start on.
+    pub segment_delay: Duration,
     pub dir: PathBuf,
     pub vote_seed: [u8; 32],
-    pub link: LinkKey,
+    pub link: TransportKey,
     pub api: SocketAddr,
     pub node: Option<RunningNode>,
     pub void: BTreeSet<(u64, Hash)>,
-    /// Its sentinel does not answer.
-    pub is_away: Arc<AtomicBool>,
+    /// Whether its sentinel is unreachable.
+    pub is_sentinel_offline: Arc<AtomicBool>,
 }
 
-/// A sentinel that can be away.
-struct MayBeAway {
+/// A sentinel that can be made unreachable.
+struct FlakySigner {
     signer: LocalSigner,
-    is_away: Arc<AtomicBool>,
+    is_sentinel_offline: Arc<AtomicBool>,
 }
 
-impl MayBeAway {
-    fn here(&mut self) -> Result<&mut LocalSigner, SignerError> {
-        if self.is_away.load(Ordering::Acquire) {
-            return Err(SignerError::Unreachable { tries: 1, last: "it is away".to_owned() });
+impl FlakySigner {
+    fn available(&mut self) -> Result<&mut LocalSigner, SignerError> {
+        if self.is_sentinel_offline.load(Ordering::Acquire) {
+            return Err(SignerError::Unreachable {
+                tries: 1,
+                last: "the sentinel is offline".to_owned(),
+            });
         }
         Ok(&mut self.signer)
     }
 }
 
-impl Signer for MayBeAway {
+impl Signer for FlakySigner {
     fn proposals(&mut self, requests: &[ProposalRequest]) -> Result<Vec<[u8; 64]>, SignerError> {
-        self.here()?.proposals(requests)
+        self.available()?.proposals(requests)
     }
 
     fn votes(&mut self, member: u16, requests: &[VoteRequest]) -> Result<Vec<Vote>, SignerError> {
-        self.here()?.votes(member, requests)
+        self.available()?.votes(member, requests)
     }
 
     fn notice(
@@ -119,16 +122,16 @@ impl Signer for MayBeAway {
         member: u16,
         epoch: u64,
         notice: &Notice,
-    ) -> Result<Statement, SignerError> {
-        self.here()?.notice(member, epoch, notice)
+    ) -> Result<NoticeSignature, SignerError> {
+        self.available()?.notice(member, epoch, notice)
     }
 
     fn evidence(&mut self, nonce: &[u8]) -> Result<Vec<u8>, SignerError> {
-        self.here()?.evidence(nonce)
+        self.available()?.evidence(nonce)
     }
 
     fn status(&mut self) -> Result<Status, SignerError> {
-        self.here()?.status()
+        self.available()?.status()
     }
 
     fn measurement(&self) -> Hash {
@@ -142,7 +145,7 @@ impl Signer for MayBeAway {
 
 /// A cluster under test.
 pub struct Cluster {
-    pub world: tempfile::TempDir,
+    pub temp_dir: tempfile::TempDir,
     pub genesis: Genesis,
     pub members: Vec<Member>,
     pub users: Vec<UserId>,
@@ -155,7 +158,7 @@ impl Cluster {
         Self::with(executors, witnesses, accounts, |_| {})
     }
 
-    /// A cluster whose genesis was changed before anything is made of it.
+    /// Creates a cluster whose genesis is first modified by `change`.
     pub fn with(
         executors: usize,
         witnesses: usize,
@@ -166,7 +169,7 @@ impl Cluster {
             .with_env_filter(std::env::var("KANJO_LOG").unwrap_or_else(|_| "warn".to_owned()))
             .with_test_writer()
             .try_init();
-        let world = tempfile::tempdir().expect("a directory");
+        let temp_dir = tempfile::tempdir().expect("a directory");
         let mut genesis = genesis("Test cluster", accounts, VOTE_SECRET);
         genesis.voters.clear();
         let mut members = Vec::new();
@@ -174,32 +177,32 @@ impl Cluster {
             let vote_seed = [n as u8 + 1; 32];
             let vote = SecretKey::from_seed(KeyKind::Ed25519, vote_seed).expect("a key").public();
             let PublicKey::Ed25519(key) = vote else { unreachable!("an Ed25519 key") };
-            let link = LinkKey::generate().expect("a key");
+            let link = TransportKey::generate().expect("a key");
             let api = SocketAddr::from(([127, 0, 0, 1], kanjo_testing::free_port()));
             genesis.voters.push(Voter {
                 name: format!("node-{}", n + 1),
                 key,
                 kind: if n < executors { MemberKind::Executor } else { MemberKind::Witness },
-                link: Some(Link {
+                link: Some(VoterEndpoint {
                     key: link.public(),
                     address: format!("127.0.0.1:{}", kanjo_testing::free_port()),
                     api: format!("http://{api}"),
                     attestor: Some(attestor()),
                 }),
             });
-            let dir = world.path().join(format!("node-{}", n + 1));
-            let (node, void, is_away) = (None, BTreeSet::new(), Arc::default());
+            let dir = temp_dir.path().join(format!("node-{}", n + 1));
+            let (node, void, is_sentinel_offline) = (None, BTreeSet::new(), Arc::default());
             let is_full = Arc::default();
             members.push(Member {
                 is_full,
-                segment_takes: Duration::ZERO,
+                segment_delay: Duration::ZERO,
                 dir,
                 vote_seed,
                 link,
                 api,
                 node,
                 void,
-                is_away,
+                is_sentinel_offline,
             });
         }
         genesis.cluster.governors = vec!["u0".to_owned()];
@@ -212,7 +215,7 @@ impl Cluster {
         Self {
             users: (0..accounts).filter_map(|n| genesis.user_id(&name(n))).collect(),
             wallets: (0..accounts).filter_map(|n| genesis.wallet_id(&name(n), 0)).collect(),
-            world,
+            temp_dir,
             genesis,
             members,
             options: MemberOptions { eject_after: Duration::from_secs(2), ..Default::default() },
@@ -233,7 +236,7 @@ impl Cluster {
             attestor_seed: ATTESTOR_SEED,
             guard: slot("guard"),
             counter: slot("counter"),
-            soon: None,
+            unsynced: None,
             epoch_heights: NonZeroU64::new(64).expect("not zero"),
         };
         let certificate = self.genesis.voters[n].certificate();
@@ -245,11 +248,11 @@ impl Cluster {
         self.start_with(n, None);
     }
 
-    /// With what it left in memory, after a rewind.
-    fn start_with(&mut self, n: usize, mut left: Option<StateLeft>) {
+    /// Starts member `n`, with its retained state after a rollback.
+    fn start_with(&mut self, n: usize, mut retained: Option<RetainedState>) {
         let member = &self.members[n];
-        let (signer, is_away) = (self.signer(n), member.is_away.clone());
-        let signer = Box::new(MayBeAway { signer, is_away });
+        let (signer, is_sentinel_offline) = (self.signer(n), member.is_sentinel_offline.clone());
+        let signer = Box::new(FlakySigner { signer, is_sentinel_offline });
         let mut config = Config::new(&member.dir);
         config.listen = member.api;
         config.block_interval_ms = 2;
@@ -261,14 +264,14 @@ impl Cluster {
             &self.options,
             signer,
             Arc::new(SmallDisk {
-                segment_takes: member.segment_takes,
+                segment_delay: member.segment_delay,
                 is_full: member.is_full.clone(),
             }),
             Arc::new(SystemClock),
             member.void.clone(),
-            &mut left,
+            &mut retained,
         );
-        assert!(left.is_none(), "it is taken");
+        assert!(retained.is_none(), "the retained state is consumed");
         self.members[n].node = Some(node.expect("the member starts"));
     }
 
@@ -276,22 +279,26 @@ impl Cluster {
         (0..self.members.len()).for_each(|n| self.start(n));
     }
 
-    /// Restarts members that ask for it.
-    pub fn tend(&mut self) {
+    /// Restarts the members that need a rollback, and panics if one has failed.
+    pub fn supervise(&mut self) {
         for n in 0..self.members.len() {
-            let ended = self.members[n].node.as_ref().and_then(RunningNode::ended);
-            match ended {
+            let reason_to_stop = self.members[n].node.as_ref().and_then(RunningNode::stop_reason);
+            match reason_to_stop {
                 None => {}
-                Some(Ended::Rewind { void, reason }) => {
-                    eprintln!("node-{} rewinds: {reason}", n + 1);
+                Some(StopReason::Rollback { void, reason }) => {
+                    eprintln!("node-{} rolls back: {reason}", n + 1);
                     self.members[n].void.extend(void);
-                    let left = self.members[n].node.take().expect("running").stop_to_rewind();
-                    let left = left.ok().flatten();
+                    let retained =
+                        self.members[n].node.take().expect("running").stop_for_rollback();
+                    let retained = retained.ok().flatten();
                     let waits = std::net::TcpStream::connect(self.members[n].api).is_ok();
-                    assert!(waits || left.is_none(), "who connects during a rewind is not refused");
-                    self.start_with(n, left);
+                    assert!(
+                        waits || retained.is_none(),
+                        "connections are not refused during a rollback"
+                    );
+                    self.start_with(n, retained);
                 }
-                Some(Ended::Failed(reason)) => panic!("node-{} failed: {reason}", n + 1),
+                Some(StopReason::Failed(reason)) => panic!("node-{} failed: {reason}", n + 1),
             }
         }
     }
@@ -300,13 +307,13 @@ impl Cluster {
         Client::new(&format!("http://{}", self.members[n].api)).expect("a client")
     }
 
-    /// A member that takes payments.
+    /// Waits for a leader that accepts payments, and returns it.
     pub fn wait_leader(&mut self) -> usize {
-        let give_up_at = Instant::now() + Duration::from_secs(20);
-        while Instant::now() < give_up_at {
-            self.tend();
+        let deadline = Instant::now() + Duration::from_secs(20);
+        while Instant::now() < deadline {
+            self.supervise();
             for n in 0..self.members.len() {
-                // Others pass payments on, so that it must lead as well.
+                // Followers forward payments, so also check that it leads.
                 if self.members[n].node.is_some()
                     && self.leads(n)
                     && self.try_pay(n, 0, 1, 1) == Some(ResultCode::Ok)
@@ -319,13 +326,13 @@ impl Cluster {
         panic!("no leader in 20 seconds");
     }
 
-    /// Does it lead, as it says itself?
+    /// Returns whether member `n` reports itself as the leader.
     pub fn leads(&self, n: usize) -> bool {
         self.client(n).cluster().is_ok_and(|status| status.leader == Some(status.me))
     }
 
     pub fn transaction(&self, from: usize, to: usize, amount: u128) -> SignedTransaction {
-        let draft = Draft::new(self.genesis.chain_id(), self.users[from]);
+        let draft = TransactionBuilder::new(self.genesis.chain_id(), self.users[from]);
         let operation = transfer(self.wallets[from], self.wallets[to], amount);
         draft.operations(vec![operation]).sign(&key(from as u64)).expect("a transaction")
     }
@@ -345,7 +352,7 @@ impl Cluster {
         self.try_pay(at, from, to, amount).expect("the payment is recorded")
     }
 
-    /// Payments in a circle, each recorded as done.
+    /// Sends payments round-robin and asserts that each succeeds.
     pub fn pay_rounds(&mut self, at: usize, rounds: usize) {
         for round in 0..rounds {
             assert_eq!(self.pay(at, round % 4, (round + 1) % 4, 5), ResultCode::Ok);
@@ -357,31 +364,36 @@ impl Cluster {
         self.wallets.iter().map(|wallet| balance(&client, *wallet, VSM)).collect()
     }
 
-    /// A planned stop.
+    /// Performs a planned shutdown of member `n`.
     pub fn leave_and_stop(&mut self, n: usize) {
-        self.members[n].node.as_ref().expect("running").leave().expect("the others take it");
+        self.members[n]
+            .node
+            .as_ref()
+            .expect("running")
+            .leave()
+            .expect("the leave notice is accepted");
         self.stop(n);
     }
 
-    /// Waits until every running member knows a membership with so many voters, and its engine
-    /// counts the same ones: before that, a death can cost the old quorum.
+    /// Waits until every running member has `voters` voters in both its ledger and Raft. Until
+    /// then, a failure could break the old quorum.
     pub fn wait_voters(&mut self, voters: usize) {
-        let give_up_at = Instant::now() + Duration::from_secs(40);
+        let deadline = Instant::now() + Duration::from_secs(40);
         loop {
-            self.tend();
+            self.supervise();
             let views: Vec<_> = self.running().iter().map(|n| self.voters(*n)).collect();
-            let is_settled = |(ledger, engine): &(Vec<u16>, Vec<Vec<u16>>)| {
-                ledger.len() == voters && engine.as_slice() == [ledger.clone()]
+            let is_settled = |(ledger, raft_voters): &(Vec<u16>, Vec<Vec<u16>>)| {
+                ledger.len() == voters && raft_voters.as_slice() == [ledger.clone()]
             };
             if views.iter().all(is_settled) {
                 return;
             }
-            assert!(Instant::now() < give_up_at, "voters: {views:?}, not {voters}");
+            assert!(Instant::now() < deadline, "voters: {views:?}, not {voters}");
             std::thread::sleep(Duration::from_millis(100));
         }
     }
 
-    /// Voters as a member's ledger and its engine count them.
+    /// Returns the voters according to a member's ledger and its Raft configuration.
     fn voters(&self, n: usize) -> (Vec<u16>, Vec<Vec<u16>>) {
         let Ok(status) = self.client(n).cluster() else { return Default::default() };
         let is_voter = |node: &&NodeView| node.status == MemberStatus::Voting;
@@ -393,16 +405,16 @@ impl Cluster {
         (0..self.members.len()).filter(|n| self.members[*n].node.is_some()).collect()
     }
 
-    /// All running members come to the same height and header.
+    /// Asserts that all running members converge on the same height and header.
     pub fn assert_agree(&mut self, within: Duration) {
-        let give_up_at = Instant::now() + within;
+        let deadline = Instant::now() + within;
         loop {
-            self.tend();
+            self.supervise();
             let tips: Vec<_> = self.running().iter().map(|n| self.tip(*n)).collect();
             if tips.windows(2).all(|pair| pair[0] == pair[1]) {
                 return;
             }
-            assert!(Instant::now() < give_up_at, "the members differ: {tips:?}");
+            assert!(Instant::now() < deadline, "the members differ: {tips:?}");
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -416,7 +428,7 @@ impl Cluster {
         self.members[n].node.take().expect("running").stop().expect("stops cleanly");
     }
 
-    /// The audit of each stopped executor finds nothing wrong, and the same last header.
+    /// Asserts that every stopped member passes the audit, with the same last header.
     pub fn assert_audits_clean(&self) {
         let audited = |member: &Member| {
             let report = audit::verify(&member.dir, &mut |_| {}).expect("audited");
@@ -428,8 +440,8 @@ impl Cluster {
         assert!(hashes.windows(2).all(|pair| pair[0] == pair[1]), "{hashes:?}");
     }
 
-    /// The leader last: others would elect another one at once, whose first block is missing where
-    /// members have stopped.
+    /// Stops all members, the leader last. Otherwise a new leader would be elected at once, and its
+    /// first entry would be missing on the members already stopped.
     pub fn stop_all(&mut self) {
         let mut running = self.running();
         running.sort_by_cached_key(|n| self.leads(*n));

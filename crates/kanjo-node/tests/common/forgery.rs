@@ -1,6 +1,7 @@
-//! Forged logs: every frame has a right checksum, and the worst forgers hold the vote key.
+//! A harness for forging logs. Every frame gets a valid checksum, and the strongest forger holds
+//! the vote key.
 
-use super::{VOTE_SECRET, World};
+use super::{TestLedger, VOTE_SECRET};
 use kanjo_ledger::block::roots_of;
 use kanjo_node::audit::{self, Finding, Report};
 use kanjo_proof::merkle::AppendTree;
@@ -15,41 +16,41 @@ use kanjo_types::stored::{Block, decode_block, encode_block};
 use std::sync::Arc;
 
 /// Height of the block that is forged; there are blocks before and after it.
-pub const AT: usize = 3;
+pub const FORGED_HEIGHT: usize = 3;
 
 /// A stopped ledger and its blocks, to be forged.
 pub struct Forgery {
-    pub world: World,
+    pub ledger: TestLedger,
     pub disk: FaultyDisk,
     pub blocks: Vec<Block>,
 }
 
-/// Who forges.
+/// The capabilities of a forger.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Forger {
     /// Changes the content and leaves the header as it is.
     Content,
-    /// Recomputes roots, links and hashes from there on, without the vote key.
+    /// Also recomputes the roots, links and hashes from that block on, but lacks the vote key.
     Header,
-    /// As before, and signs with the node's own vote key.
+    /// Also signs with the node's vote key.
     Voter,
 }
 
 impl Forgery {
-    /// Of the blocks of a stopped node.
-    pub fn of(world: World, disk: FaultyDisk) -> Self {
-        let blocks = read(&world, &disk);
-        Self { world, disk, blocks }
+    /// Reads the blocks of a stopped node.
+    pub fn of(ledger: TestLedger, disk: FaultyDisk) -> Self {
+        let blocks = read(&ledger, &disk);
+        Self { ledger, disk, blocks }
     }
 
-    /// Makes headers fit the contents again, from block `AT` on, as `forger` can, and writes the
-    /// log.
+    /// Makes the headers from block `FORGED_HEIGHT` on consistent with their contents again, as far
+    /// as `forger` can.
     pub fn seal(&mut self, forger: Forger) {
         if forger != Forger::Content {
             let mut history = AppendTree::new();
             let mut parent = Hash::ZERO;
             for (height, block) in self.blocks.iter_mut().enumerate() {
-                if height >= AT {
+                if height >= FORGED_HEIGHT {
                     let roots = roots_of(block);
                     block.header.transactions = block.entries.len() as u32;
                     block.header.transactions_root = roots.transactions;
@@ -59,7 +60,7 @@ impl Forgery {
                 }
                 parent = block.header.hash();
                 history.push(parent);
-                if height >= AT && forger == Forger::Voter {
+                if height >= FORGED_HEIGHT && forger == Forger::Voter {
                     sign(block);
                 }
             }
@@ -78,17 +79,17 @@ impl Forgery {
     pub fn audit(&self) -> Report {
         self.write();
         let disk = Arc::new(self.disk.clone());
-        audit::verify_on(&self.world.data(), disk, &mut |_| {}).expect("audited")
+        audit::verify_on(&self.ledger.data(), disk, &mut |_| {}).expect("audited")
     }
 
-    /// A new log of the forged blocks, every frame with a right checksum.
+    /// Replaces the log with the forged blocks, with valid frame checksums.
     pub fn write(&self) {
-        let Self { world, disk, blocks } = self;
-        let dir = world.log_dir();
+        let Self { ledger, disk, blocks } = self;
+        let dir = ledger.log_dir();
         let old = disk.files().into_iter().filter(|path| path.starts_with(&dir));
         old.for_each(|path| disk.remove(&path).expect("removed"));
         let options = LogOptions { segment_bytes: 64 << 10, first_height: 0 };
-        let (mut log, _) = BlockLog::open(Arc::new(disk.clone()), &dir, world.chain.0.0, options)
+        let (mut log, _) = BlockLog::open(Arc::new(disk.clone()), &dir, ledger.chain.0.0, options)
             .expect("a new log");
         for (height, block) in (0..).zip(blocks) {
             let bytes = encode_block(block);
@@ -98,12 +99,13 @@ impl Forgery {
     }
 }
 
-pub fn read(world: &World, disk: &FaultyDisk) -> Vec<Block> {
+pub fn read(ledger: &TestLedger, disk: &FaultyDisk) -> Vec<Block> {
     let options = LogOptions { segment_bytes: 64 << 10, first_height: 0 };
     let (log, _) =
-        BlockLog::open(Arc::new(disk.clone()), &world.log_dir(), world.chain.0.0, options)
+        BlockLog::open(Arc::new(disk.clone()), &ledger.log_dir(), ledger.chain.0.0, options)
             .expect("the log");
-    let decode = |block: kanjo_store::Block| decode_block(&block.bytes, world.chain).expect("fine");
+    let decode =
+        |block: kanjo_store::Block| decode_block(&block.bytes, ledger.chain).expect("fine");
     log.iter_from(0).map(|block| decode(block.expect("read"))).collect()
 }
 
@@ -114,12 +116,12 @@ pub fn sign(block: &mut Block) {
     block.certificate.votes = vec![Vote { voter: 0, answer, signature: vote.sign(&digest) }];
 }
 
-/// The audit's first error, which must be in block `height`.
+/// Returns the audit's first error, which must be in block `height`.
 pub fn finding(report: &Report, height: usize) -> Finding {
     assert!(!report.ok);
     let finding = report.first_error.clone().expect("a finding");
     assert_eq!(finding.height, Some(height as u64), "{finding:?}");
-    assert_eq!(report.blocks, height as u64, "everything before was right");
+    assert_eq!(report.blocks, height as u64, "all earlier blocks are valid");
     assert!(finding.problem.len() > 8, "{finding:?}");
     finding
 }

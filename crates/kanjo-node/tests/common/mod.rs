@@ -1,15 +1,15 @@
-//! What the tests of a node share: a small ledger, its node on real or faulty disks, a model of
-//! what was acknowledged, and raw HTTP over loopback.
+//! Shared test harness: a small ledger, its node on a real or faulty disk, a model of what was
+//! acknowledged, and a raw HTTP client.
 #![allow(missing_docs, dead_code)] // Each test uses a part.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
-use kanjo_api::{SubmitAnswer, SubmitOutcome, frames};
-use kanjo_client::{Client, ClientError, Draft, Limits};
+use kanjo_api::{BatchSubmitResponse, SubmitOutcome, frames};
+use kanjo_client::{Client, ClientError, Limits, TransactionBuilder};
 use kanjo_node::clock::{Clock, SystemClock};
 use kanjo_node::{Config, RunningNode, StartError, audit};
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_types::genesis::{
-    Cluster, FirstToken, FirstUser, FirstWallet, GENESIS_VERSION, Rules, Voter,
+    Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{
@@ -30,17 +30,17 @@ pub mod money;
 
 pub const VSM: TokenId = TokenId(1);
 pub const JPY: TokenId = TokenId(2);
-/// What each first wallet holds of both tokens.
-pub const FIRST_BALANCE: u128 = 1_000_000;
+/// The genesis balance of each wallet in each of the two tokens.
+pub const GENESIS_BALANCE: u128 = 1_000_000;
 pub const VOTE_SECRET: [u8; 32] = [77; 32];
 
-/// A time for tests with a clock of their own.
+/// The start time of tests that use a manual clock.
 pub const NOON: u64 = 1_800_000_000_000;
 
-/// A clock that goes as told.
-pub struct HandClock(AtomicU64);
+/// A clock that is set by the test.
+pub struct ManualClock(AtomicU64);
 
-impl HandClock {
+impl ManualClock {
     pub fn at(now_ms: u64) -> Arc<Self> {
         Arc::new(Self(AtomicU64::new(now_ms)))
     }
@@ -50,13 +50,13 @@ impl HandClock {
     }
 }
 
-impl Clock for HandClock {
+impl Clock for ManualClock {
     fn now_ms(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// The Ed25519 key with this seed.
+/// Returns the Ed25519 key with this seed.
 pub fn key(seed: u64) -> SecretKey {
     let mut bytes = [5u8; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
@@ -67,8 +67,8 @@ pub fn access(seed: u64) -> Access {
     Access::Single(key(seed).public())
 }
 
-/// A ledger of a few users with a wallet each, in a directory that goes away with it.
-pub struct World {
+/// A ledger in a temporary directory, with a few users that have one wallet each.
+pub struct TestLedger {
     pub dir: tempfile::TempDir,
     pub genesis: Genesis,
     pub chain: ChainId,
@@ -79,14 +79,14 @@ pub struct World {
 pub fn genesis(name: &str, accounts: u64, vote_secret: [u8; 32]) -> Genesis {
     let vote = SecretKey::from_seed(KeyKind::Ed25519, vote_secret).expect("a key").public();
     let PublicKey::Ed25519(vote) = vote else { unreachable!("an Ed25519 key") };
-    let token = |symbol: &str, decimals| FirstToken {
+    let token = |symbol: &str, decimals| GenesisToken {
         symbol: symbol.to_owned(),
         name: symbol.to_owned(),
         decimals,
         issuer: "u0".to_owned(),
         policy: Policy::default(),
     };
-    let both = ["JPY", "VSM"].map(|symbol| (symbol.to_owned(), Amount(FIRST_BALANCE)));
+    let both = ["JPY", "VSM"].map(|symbol| (symbol.to_owned(), Amount(GENESIS_BALANCE)));
     Genesis {
         version: GENESIS_VERSION,
         name: name.to_owned(),
@@ -97,14 +97,14 @@ pub fn genesis(name: &str, accounts: u64, vote_secret: [u8; 32]) -> Genesis {
             open_tokens: false,
             operators: vec!["u0".to_owned()],
         },
-        voters: vec![Voter::alone("node-1", vote)],
+        voters: vec![Voter::standalone("node-1", vote)],
         cluster: Cluster::default(),
         users: (0..accounts)
-            .map(|n| FirstUser { name: format!("u{n}"), access: access(n) })
+            .map(|n| GenesisUser { name: format!("u{n}"), access: access(n) })
             .collect(),
         tokens: vec![token("VSM", 6), token("JPY", 0)],
         wallets: (0..accounts)
-            .map(|n| FirstWallet {
+            .map(|n| GenesisWallet {
                 owner: format!("u{n}"),
                 number: 0,
                 balances: both.iter().cloned().collect(),
@@ -113,7 +113,7 @@ pub fn genesis(name: &str, accounts: u64, vote_secret: [u8; 32]) -> Genesis {
     }
 }
 
-impl World {
+impl TestLedger {
     pub fn new(accounts: u64) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let genesis = genesis("Test ledger", accounts, VOTE_SECRET);
@@ -137,7 +137,8 @@ impl World {
         self.data().join("log")
     }
 
-    /// Small segments and frequent checkpoints, so that short tests meet both.
+    /// Returns a configuration with small segments and frequent checkpoints, so that short tests
+    /// exercise both.
     pub fn config(&self) -> Config {
         let mut config = Config::new(self.data());
         config.listen = SocketAddr::from(([127, 0, 0, 1], 0));
@@ -167,15 +168,15 @@ impl World {
         kanjo_node::start_with(self.config(), Arc::new(RealDisk), clock).expect("the node starts")
     }
 
-    /// The audit of the stopped node finds nothing wrong.
+    /// Asserts that the stopped node passes the audit.
     pub fn assert_audit_clean(&self, disk: Arc<dyn Disk>) -> audit::Report {
         let report = audit::verify_on(&self.data(), disk, &mut |_| {}).expect("audited");
         assert!(report.ok, "the audit found {:?}", report.first_error);
         report
     }
 
-    pub fn draft(&self, author: usize) -> Draft {
-        Draft::new(self.chain, self.users[author])
+    pub fn draft(&self, author: usize) -> TransactionBuilder {
+        TransactionBuilder::new(self.chain, self.users[author])
     }
 
     pub fn transfer(&self, from: usize, to: usize, amount: u128) -> Operation {
@@ -191,7 +192,7 @@ impl World {
         draft.sign(&key(author as u64)).expect("a transaction")
     }
 
-    /// Balances in VSM of the first wallets.
+    /// Returns the VSM balances of the genesis wallets.
     pub fn balances(&self, client: &Client) -> Vec<u128> {
         self.wallets.iter().map(|wallet| balance(client, *wallet, VSM)).collect()
     }
@@ -212,7 +213,7 @@ pub fn balance(client: &Client, wallet: WalletId, token: TokenId) -> u128 {
     view.balances.iter().find(|held| held.token == token).map_or(0, |held| held.balance.0)
 }
 
-/// A client that sends once and says what came.
+/// Returns a client that does not retry.
 pub fn client(node: &RunningNode) -> Client {
     client_at(node.address())
 }
@@ -231,13 +232,14 @@ pub fn framed(transactions: &[SignedTransaction]) -> Vec<u8> {
 }
 
 pub fn submit_all(client: &Client, transactions: &[SignedTransaction]) -> Vec<SubmitOutcome> {
-    let SubmitAnswer { outcomes } =
+    let BatchSubmitResponse { outcomes } =
         client.submit_frames(&framed(transactions)).expect("an answer to frames");
     assert_eq!(outcomes.len(), transactions.len(), "one outcome for each");
     outcomes
 }
 
-/// Everything that was sent, what was acknowledged of it, and what follows for the balances.
+/// A reference model: the transactions that were acknowledged, those with an unknown outcome, and
+/// the balances that follow.
 #[derive(Default)]
 pub struct Model {
     pub acknowledged: Vec<(SignedTransaction, SubmitOutcome)>,
@@ -248,11 +250,11 @@ pub fn is_recorded(outcome: &SubmitOutcome) -> bool {
     matches!(outcome, SubmitOutcome::Recorded { .. })
 }
 
-pub fn is_done(outcome: &SubmitOutcome) -> bool {
+pub fn succeeded(outcome: &SubmitOutcome) -> bool {
     matches!(outcome, SubmitOutcome::Recorded { result: ResultCode::Ok, .. })
 }
 
-/// What a ledger says about a transaction, as an outcome; `None` when it is not there.
+/// Looks up a transaction's outcome; `None` if the ledger does not have it.
 pub fn look_up(client: &Client, id: TransactionId) -> Option<SubmitOutcome> {
     match client.transaction(id) {
         Ok(view) => {
@@ -265,7 +267,7 @@ pub fn look_up(client: &Client, id: TransactionId) -> Option<SubmitOutcome> {
 }
 
 impl Model {
-    /// Sends and notes what came.
+    /// Submits a transaction and records the result.
     pub fn submit(
         &mut self,
         client: &Client,
@@ -285,10 +287,9 @@ impl Model {
         self.unknown.extend(other.unknown);
     }
 
-    /// Asks the ledger for everything: what was acknowledged is there as it was acknowledged, the
-    /// rest is there whole or not at all, the same bytes are never taken twice, and every balance
-    /// follows from it.
-    pub fn check(&mut self, world: &World, client: &Client) {
+    /// Checks the ledger against the model: acknowledged transactions are recorded as acknowledged,
+    /// the others fully or not at all, resubmission is idempotent, and the balances match.
+    pub fn check(&mut self, ledger: &TestLedger, client: &Client) {
         for (transaction, outcome) in &self.acknowledged {
             let id = transaction.body.id();
             let found = look_up(client, id);
@@ -304,21 +305,26 @@ impl Model {
                     self.acknowledged.push((transaction, before));
                 }
                 (None, again) => {
-                    let again = again.expect("what was never taken is taken now");
+                    let again =
+                        again.expect("a transaction that was never recorded is accepted now");
                     self.acknowledged.push((transaction, again));
                 }
             }
         }
-        assert_eq!(world.balances(client), self.balances(world), "balances follow from the model");
+        assert_eq!(
+            ledger.balances(client),
+            self.balances(ledger),
+            "balances follow from the model"
+        );
         let supply = client.token(VSM).expect("a token").supply.0;
-        assert_eq!(supply, FIRST_BALANCE * world.wallets.len() as u128, "supply adds up");
+        assert_eq!(supply, GENESIS_BALANCE * ledger.wallets.len() as u128, "supply adds up");
     }
 
-    pub fn balances(&self, world: &World) -> Vec<u128> {
+    pub fn balances(&self, ledger: &TestLedger) -> Vec<u128> {
         let mut held: BTreeMap<WalletId, u128> =
-            world.wallets.iter().map(|wallet| (*wallet, FIRST_BALANCE)).collect();
-        // Order does not matter for the sums: wrap on the way, be exact at the end.
-        for (transaction, outcome) in self.acknowledged.iter().filter(|(_, o)| is_done(o)) {
+            ledger.wallets.iter().map(|wallet| (*wallet, GENESIS_BALANCE)).collect();
+        // Order does not affect the sums: intermediate values may wrap, but the result is exact.
+        for (transaction, outcome) in self.acknowledged.iter().filter(|(_, o)| succeeded(o)) {
             for operation in &transaction.body.operations {
                 let Operation::Transfer { from, to, amount, token: VSM, .. } = operation else {
                     panic!("the model knows transfers of VSM only: {outcome:?}")
@@ -329,50 +335,50 @@ impl Model {
                 *payee = payee.wrapping_add(amount.0);
             }
         }
-        world.wallets.iter().map(|wallet| held[wallet]).collect()
+        ledger.wallets.iter().map(|wallet| held[wallet]).collect()
     }
 }
 
-/// Payments from a few threads until each has sent `count` or the node refuses; every third is a
-/// batch.
-pub fn load(world: &World, node: &RunningNode, threads: usize, count: usize) -> Model {
-    load_until(world, node, threads, count, &AtomicBool::new(false))
+/// Sends payments from several threads until each has sent `count` or the node keeps refusing.
+/// Every third transaction has five transfers.
+pub fn load(ledger: &TestLedger, node: &RunningNode, threads: usize, count: usize) -> Model {
+    load_until(ledger, node, threads, count, &AtomicBool::new(false))
 }
 
-/// As [`load`], until `enough` is set.
+/// Runs [`load`] until `stop_flag` is set.
 pub fn load_until(
-    world: &World,
+    ledger: &TestLedger,
     node: &RunningNode,
     threads: usize,
     count: usize,
-    enough: &AtomicBool,
+    stop_flag: &AtomicBool,
 ) -> Model {
-    load_at(world, node.address(), threads, count, enough)
+    load_at(ledger, node.address(), threads, count, stop_flag)
 }
 
 pub fn load_at(
-    world: &World,
+    ledger: &TestLedger,
     address: SocketAddr,
     threads: usize,
     count: usize,
-    enough: &AtomicBool,
+    stop_flag: &AtomicBool,
 ) -> Model {
     let mut model = Model::default();
     std::thread::scope(|scope| {
         let work = |thread: usize| {
             let client = client_at(address);
             let mut model = Model::default();
-            let (accounts, mut refused) = (world.wallets.len(), 0);
+            let (accounts, mut refused) = (ledger.wallets.len(), 0);
             for n in 0..count {
                 let payer = (thread + n) % accounts;
                 let legs = if n % 3 == 2 { 5 } else { 1 };
                 let legs = (1..=legs).map(|leg| {
                     let payee = (payer + 1 + leg % (accounts - 1)) % accounts;
-                    world.transfer(payer, payee, (n % 7 + leg) as u128)
+                    ledger.transfer(payer, payee, (n % 7 + leg) as u128)
                 });
-                let payment = world.sign(payer, legs.collect());
+                let payment = ledger.sign(payer, legs.collect());
                 refused += usize::from(model.submit(&client, payment).is_err());
-                if refused > 3 || enough.load(Ordering::Relaxed) {
+                if refused > 3 || stop_flag.load(Ordering::Relaxed) {
                     break;
                 }
             }
@@ -385,7 +391,7 @@ pub fn load_at(
     model
 }
 
-/// Waits, a bounded number of times, until `what` holds.
+/// Polls until `holds` returns `true`; panics after about 20 seconds.
 pub fn wait_until(what: &str, holds: impl Fn() -> bool) {
     for _ in 0..2_000 {
         if holds() {
@@ -393,24 +399,24 @@ pub fn wait_until(what: &str, holds: impl Fn() -> bool) {
         }
         std::thread::sleep(Duration::from_millis(10));
     }
-    panic!("waited in vain until {what}");
+    panic!("timed out waiting until {what}");
 }
 
-/// Runs `work` on a thread of its own; fails when it hangs.
-pub fn must_end<T: Send + 'static>(what: &str, work: impl FnOnce() -> T + Send + 'static) -> T {
+/// Runs `work` on its own thread and panics if it hangs.
+pub fn with_timeout<T: Send + 'static>(what: &str, work: impl FnOnce() -> T + Send + 'static) -> T {
     let (done, ended) = std::sync::mpsc::channel();
     std::thread::spawn(move || done.send(work()));
     ended.recv_timeout(Duration::from_secs(60)).unwrap_or_else(|_| panic!("{what} hangs"))
 }
 
-/// An answer to a raw request.
+/// A raw HTTP response.
 #[derive(Debug)]
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     pub body: Vec<u8>,
 }
 
-impl Answer {
+impl HttpResponse {
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
@@ -420,7 +426,7 @@ impl Answer {
             .unwrap_or_else(|error| panic!("{error}: HTTP {} {}", self.status, self.text()))
     }
 
-    /// An error answer has a code, a sentence and, nearly always, the field.
+    /// Returns the code of an error response, after checking that it also has a message.
     pub fn code(&self) -> String {
         let json = self.json();
         let message = json["message"].as_str().expect("a message");
@@ -435,14 +441,14 @@ impl Answer {
     }
 }
 
-/// One request on a connection of its own.
+/// Sends one request on a new connection.
 pub fn request(
     address: SocketAddr,
     method: &str,
     path: &str,
     headers: &[(&str, &str)],
     body: &[u8],
-) -> Answer {
+) -> HttpResponse {
     let mut head = format!("{method} {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n");
     for (name, value) in headers {
         head.push_str(&format!("{name}: {value}\r\n"));
@@ -455,18 +461,18 @@ pub fn request(
     let _ = stream.write_all(body);
     let mut answer = Vec::new();
     let _ = stream.read_to_end(&mut answer);
-    parse_answer(&answer)
+    parse_response(&answer)
 }
 
-fn parse_answer(bytes: &[u8]) -> Answer {
+fn parse_response(bytes: &[u8]) -> HttpResponse {
     let split = bytes.windows(4).position(|window| window == b"\r\n\r\n");
-    let split = split.unwrap_or_else(|| panic!("no HTTP answer in {} bytes", bytes.len()));
+    let split = split.unwrap_or_else(|| panic!("no HTTP response in {} bytes", bytes.len()));
     let head = String::from_utf8_lossy(&bytes[..split]).to_lowercase();
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status");
     let rest = &bytes[split + 4..];
     let body =
         if head.contains("transfer-encoding: chunked") { unchunk(rest) } else { rest.to_vec() };
-    Answer { status, body }
+    HttpResponse { status, body }
 }
 
 fn unchunk(mut rest: &[u8]) -> Vec<u8> {
@@ -483,20 +489,20 @@ fn unchunk(mut rest: &[u8]) -> Vec<u8> {
     body
 }
 
-pub fn get(address: SocketAddr, path: &str) -> Answer {
+pub fn get(address: SocketAddr, path: &str) -> HttpResponse {
     request(address, "GET", path, &[], b"")
 }
 
-pub fn post_json(address: SocketAddr, body: &[u8]) -> Answer {
+pub fn post_json(address: SocketAddr, body: &[u8]) -> HttpResponse {
     request(address, "POST", "/v1/transactions", &[("content-type", "application/json")], body)
 }
 
-pub fn post_binary(address: SocketAddr, body: &[u8]) -> Answer {
+pub fn post_binary(address: SocketAddr, body: &[u8]) -> HttpResponse {
     let headers = [("content-type", "application/octet-stream"), ("accept", "application/json")];
     request(address, "POST", "/v1/transactions", &headers, body)
 }
 
-/// Files of a directory on the real disk with an ending.
+/// Returns the files in a real directory whose names end with `ending`.
 pub fn files_in(dir: &Path, ending: &str) -> Vec<PathBuf> {
     let mut found: Vec<PathBuf> = std::fs::read_dir(dir)
         .expect("a directory")

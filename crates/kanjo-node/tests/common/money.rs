@@ -1,13 +1,16 @@
-//! What tests of the rules of money share: a token with rules, several signers, typed answers.
+//! Helpers for tests of the money rules: a token with a policy, multi-party signing and typed
+//! responses.
 
-use super::{Answer, HandClock, NOON, World, get, key, must_end};
+use super::{HttpResponse, ManualClock, NOON, TestLedger, get, key, with_timeout};
 use kanjo_api::{RecordPage, RecordView, SubmitOutcome};
 use kanjo_client::Client;
 use kanjo_node::RunningNode;
 use kanjo_proof::{Fact, ProofFile};
 use kanjo_store::disk::RealDisk;
-use kanjo_types::money::{Act, Evidence, Grant, Order, Reason, WhenShort};
-use kanjo_types::policy::{Fee, MovedOn, Policy, ReversalRule};
+use kanjo_types::money::{
+    ActionRequest, AdminAction, Grant, OnInsufficientFunds, Reason, ReversalEvidence,
+};
+use kanjo_types::policy::{ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::record::RowKey;
 use kanjo_types::{
     Amount, KeySignature, Operation, Record, ResultCode, SignedTransaction, TokenId, TransactionId,
@@ -17,38 +20,39 @@ use serde::de::DeserializeOwned;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The token with rules: the third of the ledger.
+/// The token with a policy; the ledger's third.
 pub const EUR: TokenId = TokenId(3);
-/// What each wallet but the first gets of it.
+/// The amount of it issued to every wallet except the first.
 pub const FUNDS: u128 = 10_000;
-/// Some time later than every test.
+/// A time after the end of every test.
 pub const LATER: u64 = NOON + 10_000_000;
 
-/// Everything is permitted; payments cost one unit and one in a hundred, for the first wallet.
-pub fn policy(world: &World) -> Policy {
+/// Returns a policy that enables every feature. Payments cost one unit plus 1%, paid to the first
+/// wallet.
+pub fn policy(ledger: &TestLedger) -> Policy {
     Policy {
         freezable: true,
-        reversal: Some(ReversalRule { window_ms: 86_400_000, moved_on: MovedOn::Claim }),
-        fee: Some(Fee { flat: Amount(1), basis_points: 100, receiver: world.wallets[0] }),
+        reversal: Some(ReversalRule { window_ms: 86_400_000, moved_on: ClawbackPolicy::Claim }),
+        fee: Some(Fee { flat: Amount(1), basis_points: 100, receiver: ledger.wallets[0] }),
         credit: true,
         floors: true,
         ..Policy::default()
     }
 }
 
-/// Signed by the author and by parties beside it.
+/// Returns a transaction signed by the author and by `parties`.
 pub fn sign_with(
-    world: &World,
+    ledger: &TestLedger,
     author: usize,
     parties: &[usize],
     operations: Vec<Operation>,
 ) -> SignedTransaction {
     let mut signers: Vec<(UserId, usize)> =
-        parties.iter().map(|party| (world.users[*party], *party)).collect();
+        parties.iter().map(|party| (ledger.users[*party], *party)).collect();
     signers.sort_unstable();
     let users: Vec<UserId> = signers.iter().map(|(user, _)| *user).collect();
     let first = (!users.is_empty()).then_some(Operation::Parties { users });
-    let draft = world.draft(author).at(NOON).operations(first).operations(operations);
+    let draft = ledger.draft(author).at(NOON).operations(first).operations(operations);
     let body = draft.valid_for(std::time::Duration::from_secs(86_000)).body().expect("a body");
     let id = body.id().0;
     let seeds = std::iter::once(author).chain(signers.iter().map(|(_, seed)| *seed));
@@ -60,11 +64,11 @@ pub fn sign_with(
     SignedTransaction { body, signatures }
 }
 
-pub fn signed(world: &World, author: usize, operations: Vec<Operation>) -> SignedTransaction {
-    sign_with(world, author, &[], operations)
+pub fn signed(ledger: &TestLedger, author: usize, operations: Vec<Operation>) -> SignedTransaction {
+    sign_with(ledger, author, &[], operations)
 }
 
-/// Sends; what came of it, and the transaction's id.
+/// Submits a transaction and returns its result and id.
 pub fn send(client: &Client, transaction: &SignedTransaction) -> (ResultCode, TransactionId) {
     match client.submit(transaction).expect("recorded") {
         SubmitOutcome::Recorded { result, id, .. } => (result, id),
@@ -72,40 +76,40 @@ pub fn send(client: &Client, transaction: &SignedTransaction) -> (ResultCode, Tr
     }
 }
 
-/// Sends what must pass.
-pub fn done(client: &Client, transaction: &SignedTransaction) -> TransactionId {
+/// Submits a transaction that must succeed.
+pub fn submit_ok(client: &Client, transaction: &SignedTransaction) -> TransactionId {
     let (result, id) = send(client, transaction);
     assert_eq!(result, ResultCode::Ok, "{transaction:?}");
     id
 }
 
-/// Makes the token with rules and fills all wallets but the first.
-pub fn make_token(world: &World, client: &Client, policy: Policy, grants: Vec<Grant>) {
+/// Creates the token with a policy and funds all wallets except the first.
+pub fn create_token(ledger: &TestLedger, client: &Client, policy: Policy, grants: Vec<Grant>) {
     let create = Operation::CreateToken {
         symbol: "EUR".to_owned(),
         name: "Euro".to_owned(),
         decimals: 2,
-        issuer: world.users[0],
+        issuer: ledger.users[0],
         policy: Box::new(policy),
         grants,
     };
     let issue = |to: &WalletId| Operation::Issue { token: EUR, to: *to, amount: Amount(FUNDS) };
-    let issues = world.wallets.iter().skip(1).map(issue);
-    done(client, &signed(world, 0, std::iter::once(create).chain(issues).collect()));
+    let issues = ledger.wallets.iter().skip(1).map(issue);
+    submit_ok(client, &signed(ledger, 0, std::iter::once(create).chain(issues).collect()));
 }
 
-pub fn pay(world: &World, token: TokenId, from: usize, to: usize, amount: u128) -> Operation {
+pub fn pay(ledger: &TestLedger, token: TokenId, from: usize, to: usize, amount: u128) -> Operation {
     Operation::Transfer {
         token,
-        from: world.wallets[from],
-        to: world.wallets[to],
+        from: ledger.wallets[from],
+        to: ledger.wallets[to],
         amount: Amount(amount),
         reference: "test".to_owned(),
     }
 }
 
 pub fn reserve(
-    world: &World,
+    ledger: &TestLedger,
     token: TokenId,
     from: usize,
     to: usize,
@@ -114,8 +118,8 @@ pub fn reserve(
 ) -> Operation {
     Operation::Reserve {
         token,
-        from: world.wallets[from],
-        to: world.wallets[to],
+        from: ledger.wallets[from],
+        to: ledger.wallets[to],
         amount: Amount(amount),
         expires_ms,
         agent: None,
@@ -125,7 +129,7 @@ pub fn reserve(
 }
 
 pub fn schedule(
-    world: &World,
+    ledger: &TestLedger,
     token: TokenId,
     from: usize,
     to: usize,
@@ -134,23 +138,23 @@ pub fn schedule(
 ) -> Operation {
     Operation::Schedule {
         token,
-        from: world.wallets[from],
-        to: world.wallets[to],
+        from: ledger.wallets[from],
+        to: ledger.wallets[to],
         amount: Amount(10),
         first_ms,
-        every: Some(kanjo_types::money::Every::Milliseconds(60_000)),
+        every: Some(kanjo_types::money::Recurrence::Milliseconds(60_000)),
         times: Some(times),
-        when_short: WhenShort::Skip,
+        when_short: OnInsufficientFunds::Skip,
         reference: String::new(),
     }
 }
 
-pub fn act(act: Act, evidence: Vec<Evidence>) -> Operation {
+pub fn act(act: AdminAction, evidence: Vec<ReversalEvidence>) -> Operation {
     let reason = Reason { code: "COURT_ORDER".to_owned(), reference: "file 7".to_owned() };
-    Operation::Act { order: Box::new(Order { act, reason, expires_ms: LATER }), evidence }
+    Operation::Act { order: Box::new(ActionRequest { act, reason, expires_ms: LATER }), evidence }
 }
 
-/// The typed answer to a GET that succeeds.
+/// Sends a GET that must succeed and deserializes the response.
 pub fn read<T: DeserializeOwned>(address: SocketAddr, path: &str) -> T {
     let answer = get(address, path);
     assert_eq!(answer.status, 200, "{path}: {}", answer.text());
@@ -161,7 +165,7 @@ pub fn record(address: SocketAddr, table: &str, key: impl std::fmt::Display) -> 
     read(address, &format!("/v1/records/{table}/{key}"))
 }
 
-/// All rows of a table that concern somebody, page by page.
+/// Lists all rows of a table that involve `of`, following the pagination.
 pub fn list(
     address: SocketAddr,
     table: &str,
@@ -186,35 +190,35 @@ pub fn hex(key: RowKey) -> String {
     key.0.to_string()
 }
 
-pub fn assert_code(answer: &Answer, status: u16, code: &str) {
+pub fn assert_code(answer: &HttpResponse, status: u16, code: &str) {
     assert_eq!((answer.status, answer.code().as_str()), (status, code), "{}", answer.text());
 }
 
-pub fn start(accounts: u64) -> (World, Arc<HandClock>, RunningNode) {
-    let (world, clock) = (World::new(accounts), HandClock::at(NOON));
-    let node = world.start_with_clock(clock.clone());
-    (world, clock, node)
+pub fn start(accounts: u64) -> (TestLedger, Arc<ManualClock>, RunningNode) {
+    let (ledger, clock) = (TestLedger::new(accounts), ManualClock::at(NOON));
+    let node = ledger.start_with_clock(clock.clone());
+    (ledger, clock, node)
 }
 
-pub fn stop_and_audit(world: &World, node: RunningNode) {
-    must_end("stop", move || node.stop()).expect("a clean stop");
-    world.assert_audit_clean(Arc::new(RealDisk));
+pub fn stop_and_audit(ledger: &TestLedger, node: RunningNode) {
+    with_timeout("stop", move || node.stop()).expect("a clean stop");
+    ledger.assert_audit_clean(Arc::new(RealDisk));
 }
 
-pub fn evidence(address: SocketAddr, id: TransactionId) -> Evidence {
+pub fn evidence(address: SocketAddr, id: TransactionId) -> ReversalEvidence {
     read(address, &format!("/v1/transactions/{id}/evidence"))
 }
 
-pub fn proven(world: &World, address: SocketAddr, path: &str) -> Fact {
+pub fn proven(ledger: &TestLedger, address: SocketAddr, path: &str) -> Fact {
     let answer = get(address, path);
     assert_eq!(answer.status, 200, "{path}: {}", answer.text());
     let file = ProofFile::from_json(&answer.text()).expect("a proof file");
-    file.check(&world.genesis).unwrap_or_else(|error| panic!("{path}: {error}")).fact
+    file.check(&ledger.genesis).unwrap_or_else(|error| panic!("{path}: {error}")).fact
 }
 
-/// Users by ascending id.
-pub fn sorted(world: &World, users: &[usize]) -> Vec<UserId> {
-    let mut users: Vec<UserId> = users.iter().map(|user| world.users[*user]).collect();
+/// Returns the users' ids in ascending order.
+pub fn sorted(ledger: &TestLedger, users: &[usize]) -> Vec<UserId> {
+    let mut users: Vec<UserId> = users.iter().map(|user| ledger.users[*user]).collect();
     users.sort_unstable();
     users
 }

@@ -1,5 +1,5 @@
-//! The published vectors of Certificate Transparency, and a recursion that follows RFC 6962 word by
-//! word.
+//! Tests against the published Certificate Transparency vectors and a naive recursive
+//! implementation of RFC 6962.
 
 use super::*;
 use proptest::prelude::*;
@@ -104,7 +104,7 @@ fn paths_are_the_published_ones() {
     }
 }
 
-/// MTH of RFC 6962 §2.1 with the split point found by counting up.
+/// Computes MTH of RFC 6962 §2.1, finding the split point by repeated doubling.
 fn naive_root(hashes: &[Hash]) -> Hash {
     match hashes.len() {
         0 => Hash(Sha256::digest(b"").into()),
@@ -124,7 +124,7 @@ fn leaves(count: usize) -> Vec<Hash> {
 }
 
 #[test]
-fn every_inclusion_and_consistency_of_small_trees_checks() {
+fn all_inclusion_and_consistency_paths_of_small_trees_verify() {
     let all = leaves(40);
     let tree: AppendTree = all.iter().copied().collect();
     for to in 0..=all.len() {
@@ -156,7 +156,7 @@ fn every_inclusion_and_consistency_of_small_trees_checks() {
 }
 
 #[test]
-fn outside_answers_nothing() {
+fn out_of_range_queries_return_none() {
     let tree: AppendTree = leaves(5).into_iter().collect();
     assert_eq!(
         (tree.inclusion(5, 5), tree.inclusion(0, 6), tree.inclusion(0, 0)),
@@ -174,7 +174,7 @@ fn hostile_size() -> impl Strategy<Value = u64> {
 
 proptest! {
     #[test]
-    fn large_trees_agree(size in 1usize..1_200, a: usize, b: usize) {
+    fn large_trees_match_the_reference(size in 1usize..1_200, a: usize, b: usize) {
         let all = leaves(size);
         let tree: AppendTree = all.iter().copied().collect();
         let expected = naive_root(&all);
@@ -192,7 +192,7 @@ proptest! {
     }
 
     #[test]
-    fn many_trees_have_the_roots_they_have_alone(
+    fn batched_roots_match_individual_roots(
         sizes in prop::collection::vec(prop_oneof![4 => 0usize..4, 1 => 0usize..100], 0..40),
     ) {
         let all = leaves(sizes.iter().sum());

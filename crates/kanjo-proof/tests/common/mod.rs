@@ -1,17 +1,17 @@
-//! A ledger small enough to read: rows in ordered maps, blocks built by hand, votes by known keys.
+//! A minimal test ledger: rows in ordered maps, hand-built blocks, and votes from fixed keys.
 #![allow(dead_code, missing_docs)]
 
 use kanjo_proof::proof::*;
 use kanjo_proof::ranges::{ProvenRange, RangesProof};
-use kanjo_proof::state::{beside, leaves_together};
+use kanjo_proof::state::{leaf_group, leaf_group_size};
 use kanjo_proof::{AppendTree, Leaf, LeafUpdate, SignedHeader, StatePath, StateTree, merkle};
 use kanjo_types::block::vote_digest;
-use kanjo_types::genesis::{Cluster, FirstUser, GENESIS_VERSION, Link, Rules, Voter};
-use kanjo_types::money::{Act, Reason};
+use kanjo_types::genesis::{Cluster, GENESIS_VERSION, GenesisUser, Rules, Voter, VoterEndpoint};
+use kanjo_types::money::{AdminAction, Reason};
 use kanjo_types::record::{RowKey, TransactionRecord, UserRecord, WalletRecord, WalletStateRecord};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::standing::{
-    ActRecord, ActStatus, Links, ReversalKind, ReversalMove, ReversalRecord,
+    ActionRecord, ActionStatus, Links, ReversalKind, ReversalMove, ReversalRecord,
 };
 use kanjo_types::stored::genesis_receipt;
 use kanjo_types::transaction::BODY_VERSION;
@@ -30,9 +30,13 @@ pub fn genesis(voters: u8) -> Genesis {
     let voter = |number: u8| {
         let PublicKey::Ed25519(key) = key(100 + number).public() else { panic!("Ed25519") };
         let address = format!("host-{number}:1");
-        let link =
-            Link { key: [number + 1; 32], address: address.clone(), api: address, attestor: None };
-        Voter { link: Some(link), ..Voter::alone(&format!("voter-{number}"), key) }
+        let link = VoterEndpoint {
+            key: [number + 1; 32],
+            address: address.clone(),
+            api: address,
+            attestor: None,
+        };
+        Voter { link: Some(link), ..Voter::standalone(&format!("voter-{number}"), key) }
     };
     Genesis {
         version: GENESIS_VERSION,
@@ -46,23 +50,23 @@ pub fn genesis(voters: u8) -> Genesis {
         },
         voters: (0..voters).map(voter).collect(),
         cluster: Cluster::default(),
-        users: vec![FirstUser { name: "ann".into(), access: Access::Single(key(1).public()) }],
+        users: vec![GenesisUser { name: "ann".into(), access: Access::Single(key(1).public()) }],
         tokens: vec![],
         wallets: vec![],
     }
 }
 
-/// All leaves of partitions.
+/// All leaves, by table and partition.
 pub type Leaves = BTreeMap<(Table, u16), Vec<Leaf>>;
 
-/// What the trees are given when leaves changed: those and the ones that come together with them,
-/// in no good order.
+/// Returns the tree updates for the changed leaves, including the rest of their leaf groups,
+/// deliberately not in ascending order.
 pub fn updates(changed: &BTreeSet<((Table, u16), u32)>, all: &Leaves) -> Vec<LeafUpdate> {
     let mut given = BTreeMap::new();
     for ((table, partition), slot) in changed {
-        let first = slot - slot % leaves_together(*table);
-        let together = beside(*table, *slot, &all[&(*table, *partition)]);
-        for (slot, leaf) in (first..).zip(together) {
+        let first = slot - slot % leaf_group_size(*table);
+        let group = leaf_group(*table, *slot, &all[&(*table, *partition)]);
+        for (slot, leaf) in (first..).zip(group) {
             given.insert((*table, *partition, slot), *leaf);
         }
     }
@@ -113,12 +117,12 @@ pub fn balance(number: u64, token: u32, balance: u128, transaction: Hash) -> Rec
     })
 }
 
-/// The act that orders reversals in the sample.
+/// Returns the id of the action that orders the reversals in the sample ledger.
 pub fn act_id() -> ActId {
     ActId(spread(70))
 }
 
-/// A reversal of `original` in token 1.
+/// Returns a reversal record for `original` in token 1.
 pub fn reversal(
     original: &TransactionRecord,
     kind: ReversalKind,
@@ -143,10 +147,10 @@ pub fn reversal(
     }))
 }
 
-/// An act of the sample, done unless `status` says otherwise.
-pub fn act(id: ActId, act: Act, status: ActStatus, transaction: Hash) -> Record {
+/// Returns an action record with the given status.
+pub fn act(id: ActId, act: AdminAction, status: ActionStatus, transaction: Hash) -> Record {
     let maker = UserId(spread(1));
-    Record::Act(Box::new(ActRecord {
+    Record::Act(Box::new(ActionRecord {
         id,
         links: Links { version: 1, previous: Hash::ZERO, transaction },
         act,
@@ -161,9 +165,9 @@ pub fn act(id: ActId, act: Act, status: ActStatus, transaction: Hash) -> Record 
     }))
 }
 
-pub fn reverse(token: u32, originals: &[TransactionId], trail: &[TransactionId]) -> Act {
+pub fn reverse(token: u32, originals: &[TransactionId], trail: &[TransactionId]) -> AdminAction {
     let (originals, trail) = (originals.to_vec(), trail.to_vec());
-    Act::Reverse { token: TokenId(token), originals, trail }
+    AdminAction::Reverse { token: TokenId(token), originals, trail }
 }
 
 pub struct TestBlock {
@@ -184,7 +188,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// A ledger whose genesis block has `rows`.
+    /// Creates a ledger whose genesis block contains `rows`.
     pub fn new(voters: u8, rows: Vec<Record>) -> Self {
         let genesis = genesis(voters);
         let chain = genesis.chain_id();
@@ -203,7 +207,8 @@ impl Ledger {
         ledger
     }
 
-    /// One block: each item makes a transaction whose rows `make` gives for the transaction's hash.
+    /// Appends a block with one transaction per closure. Each closure maps the transaction's hash
+    /// to its rows.
     pub fn block(&mut self, make: &[&dyn Fn(Hash) -> Vec<Record>]) {
         let (mut transactions, mut receipts, mut rows) = (vec![], vec![], vec![]);
         for (position, make) in make.iter().enumerate() {
@@ -219,18 +224,18 @@ impl Ledger {
                 spent: vec![].into(),
             };
             let hash = Record::Transaction(record.clone().into()).hash();
-            let made = make(hash);
-            let hashes: Vec<Hash> = made.iter().map(Record::hash).collect();
+            let created = make(hash);
+            let hashes: Vec<Hash> = created.iter().map(Record::hash).collect();
             receipts.push(Receipt {
                 id: record.id,
                 transaction: hash,
                 result: ResultCode::Ok,
                 failed_operation: None,
                 rows_root: merkle::root(&hashes),
-                rows: made.len() as u32,
+                rows: created.len() as u32,
             });
             transactions.push((signed, record));
-            rows.push(made);
+            rows.push(created);
         }
         self.seal(transactions, receipts, rows);
     }
@@ -287,11 +292,11 @@ impl Ledger {
         self.blocks.push(TestBlock { signed, transactions, receipts, rows });
     }
 
-    /// Books rows into the leaves and the tree, as a ledger does for one block.
+    /// Applies rows to the leaves and the tree, as the ledger does for one block.
     pub fn put(&mut self, records: Vec<Record>) {
         let mut dirty = BTreeSet::new();
         for record in records {
-            let (table, key) = record.place().expect("a row");
+            let (table, key) = record.table_and_key().expect("a row");
             let place = (table, key.partition());
             let leaves = self.leaves.entry(place).or_insert_with(|| vec![Leaf::bound(RowKey::MAX)]);
             let row = record.hash();
@@ -317,7 +322,7 @@ impl Ledger {
     pub fn path(&self, table: Table, partition: u16, slot: u32) -> StatePath {
         let bound = vec![Leaf::bound(RowKey::MAX)];
         let leaves = self.leaves.get(&(table, partition)).unwrap_or(&bound);
-        self.tree.path(table, partition, slot, beside(table, slot, leaves)).expect("a slot")
+        self.tree.path(table, partition, slot, leaf_group(table, slot, leaves)).expect("a slot")
     }
 
     pub fn at(&self) -> SignedHeader {
@@ -331,7 +336,7 @@ impl Ledger {
         ProvenRow { record: record.clone(), next, path }
     }
 
-    /// The leaf with the largest key below `key`.
+    /// Returns the leaf with the largest key below `key`.
     pub fn low(&self, table: Table, key: RowKey) -> ProvenLeaf {
         let bound = vec![Leaf::bound(RowKey::MAX)];
         let leaves = self.leaves.get(&(table, key.partition())).unwrap_or(&bound);
@@ -411,7 +416,13 @@ impl Ledger {
         })
     }
 
-    pub fn version(&self, height: usize, position: usize, index: usize, whole: bool) -> Proof {
+    pub fn version(
+        &self,
+        height: usize,
+        position: usize,
+        index: usize,
+        with_transaction: bool,
+    ) -> Proof {
         let rows = &self.blocks[height].rows[position];
         let hashes: Vec<Hash> = rows.iter().map(Record::hash).collect();
         Proof::Version(VersionProof {
@@ -420,7 +431,7 @@ impl Ledger {
             index: index as u32,
             path: merkle::inclusion(&hashes, index).expect("within"),
             receipt: self.receipt(height, position),
-            transaction: whole.then(|| self.proven(height, position)),
+            transaction: with_transaction.then(|| self.proven(height, position)),
         })
     }
 
@@ -434,7 +445,7 @@ impl Ledger {
         Proof::Block(BlockProof { at: self.blocks[height].signed.clone(), within })
     }
 
-    /// That the transaction at a place was reversed, by the act with this id.
+    /// Returns a proof that the action `act` reversed the transaction at this height and position.
     pub fn reversal_proof(&self, height: usize, position: usize, act: ActId) -> ReversalProof {
         let Proof::Transaction(original) = self.transaction_proof(height, position) else {
             panic!("a transaction")
@@ -466,7 +477,7 @@ fn record_hash((_, record): &(SignedTransaction, TransactionRecord)) -> Hash {
     Record::Transaction(record.clone().into()).hash()
 }
 
-/// Signs a header by the first `voters` voters.
+/// Signs a header with the keys of the first `voters` voters.
 pub fn sign(header: Header, voters: u16) -> SignedHeader {
     let answer = Hash([7; 32]);
     let digest = vote_digest(0, header.height, &header.hash(), &answer);
@@ -475,7 +486,7 @@ pub fn sign(header: Header, voters: u16) -> SignedHeader {
     SignedHeader { header, certificate: Certificate { epoch: 0, votes } }
 }
 
-/// A ledger of five blocks with something for every kind of proof.
+/// Returns a ledger of five blocks that supports every kind of proof.
 pub fn sample(voters: u8) -> Ledger {
     let chain = genesis(voters).chain_id().0;
     let mut rows: Vec<Record> = (1..12).map(|number| wallet(number, chain)).collect();
@@ -490,18 +501,18 @@ pub fn sample(voters: u8) -> Ledger {
     ledger.block(&[&pay(7, 8), &pay(8, 7), &|hash| vec![balance(1, 9, 5, hash)]]);
     let record = |position: usize| ledger.blocks[1].transactions[position].1.clone();
     let (first, second) = (record(0), record(1));
-    let made = move |hash: Hash| {
+    let created = move |hash: Hash| {
         vec![
-            act(act_id(), reverse(1, &[first.id], &[second.id]), ActStatus::Done, hash),
+            act(act_id(), reverse(1, &[first.id], &[second.id]), ActionStatus::Done, hash),
             reversal(&first, ReversalKind::Reversed, 1, hash),
             reversal(&second, ReversalKind::Followed, 3, hash),
         ]
     };
-    ledger.block(&[&made]);
+    ledger.block(&[&created]);
     ledger
 }
 
-/// One proof of each kind, and of each shape a kind can have.
+/// Returns one proof of each kind and of each variation of a kind.
 pub fn proofs(ledger: &Ledger) -> Vec<(&'static str, Proof)> {
     let id = WalletId(spread(1));
     let state = |token| RowKey::wallet_state(id, TokenId(token));

@@ -1,13 +1,15 @@
-//! What stands behind a sentinel: something that counts, and that vouches for the vote key.
+//! Attestors: a sentinel's root of trust, which provides a monotonic counter and attests to the
+//! vote key.
 //!
-//! | kind | counts in | vouches with | against |
+//! | Kind | Counter | Attestation | Protects against |
 //! |---|---|---|---|
-//! | [`software`] | a file of its own | a key file of its own | a backup put back |
-//! | [`tpm2`] | an NV counter of the TPM | a quote over PCRs | who changes disks, not chips |
+//! | [`software`] | a file | a signature by a key file | restoring a backup |
+//! | [`tpm2`] | a TPM NV counter | a quote over PCRs | attackers with disk access only |
 //!
 //! # Invariants
-//! - A count never goes down, and `advance` answers only when the new one is durable.
-//! - What `advance_soon` counted is lost in a power cut at most, not with the process.
+//! - The counter never decreases, and `advance` returns only once the new value is durable.
+//! - An increment by `advance_unsynced` survives a process crash, but may be lost in a power
+//!   failure.
 
 pub mod software;
 pub mod tpm2;
@@ -17,18 +19,18 @@ use kanjo_types::Hash;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-/// Kinds of attestors.
+/// The kind of an attestor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AttestorKind {
-    /// Files. Proves nothing against somebody who owns the machine.
+    /// File-based. Offers no protection against an attacker who controls the machine.
     Software,
     /// A TPM 2.0.
     Tpm2,
 }
 
 impl AttestorKind {
-    /// As in options and evidence.
+    /// Returns the name used in command-line options and in evidence.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -37,8 +39,9 @@ impl AttestorKind {
         }
     }
 
-    /// The signed heights after which the count is durable at the latest. A TPM's counter takes
-    /// some ten milliseconds and wears out; a file counts each batch, and is synced as often.
+    /// Returns the default maximum number of signed heights between durable increments. A TPM
+    /// increment takes on the order of 10 ms and wears the chip. The software attestor increments
+    /// for every batch, but syncs only at this interval.
     #[must_use]
     pub fn default_epoch_heights(self) -> u64 {
         match self {
@@ -48,77 +51,78 @@ impl AttestorKind {
     }
 }
 
-/// What an attestor says about a vote key.
+/// An attestor's statement about a vote key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Attestation {
-    /// A signature of the attestor's own key over the qualifying data.
+    /// A signature by the software attestor's key over the qualifying data.
     Software {
         /// Ed25519 key of the attestor.
         key: [u8; 32],
-        /// Over [`software::statement`].
+        /// The signature over [`software::statement`].
         signature: [u8; 64],
     },
-    /// A quote of a TPM.
+    /// A TPM quote.
     Tpm2(crate::tpm::Quote),
 }
 
-/// An attestor that failed.
+/// An attestor failure.
 #[derive(Debug, thiserror::Error)]
 pub enum AttestorError {
-    /// Its files.
-    #[error("the attestor's files: {0}")]
+    /// The software attestor's files are unreadable, unwritable or invalid.
+    #[error("attestor file error: {0}")]
     Files(String),
-    /// The TPM.
-    #[error("the TPM: {0}")]
+    /// A TPM operation failed.
+    #[error("TPM error: {0}")]
     Tpm(#[from] crate::tpm::TpmError),
 }
 
-/// Counts, and vouches for the vote key.
+/// A monotonic counter that can also attest to the vote key.
 pub trait Attestor: Send {
-    /// Which kind.
+    /// Returns the kind of this attestor.
     fn kind(&self) -> AttestorKind;
 
-    /// The count now.
+    /// Returns the current counter value.
     ///
     /// # Errors
-    /// [`AttestorError`].
+    /// Fails if the counter cannot be read.
     fn count(&mut self) -> Result<u64, AttestorError>;
 
-    /// Counts one up, durably, and says the new count.
+    /// Durably increments the counter and returns the new value.
     ///
     /// # Errors
-    /// [`AttestorError`]; whether it has counted is then unknown.
+    /// After an error it is unknown whether the counter was incremented.
     fn advance(&mut self) -> Result<u64, AttestorError>;
 
-    /// How many counts in a row may be made by [`Attestor::advance_soon`]; 0 when there is no such
-    /// thing, as with a TPM.
-    fn soon_max(&self) -> u64 {
+    /// Returns the maximum number of consecutive [`Attestor::advance_unsynced`] calls, or 0 if they
+    /// are not supported, as with a TPM.
+    fn unsynced_max(&self) -> u64 {
         0
     }
 
-    /// Counts one up for as long as the machine has power; the next [`Attestor::advance`] makes it
-    /// durable.
+    /// Increments the counter without syncing and returns the new value. The increment may be lost
+    /// in a power failure until the next [`Attestor::advance`].
     ///
     /// # Errors
-    /// [`AttestorError`]; whether it has counted is then unknown.
-    fn advance_soon(&mut self) -> Result<u64, AttestorError> {
+    /// After an error it is unknown whether the counter was incremented.
+    fn advance_unsynced(&mut self) -> Result<u64, AttestorError> {
         self.advance()
     }
 
-    /// Vouches for `qualifying`, which binds the vote key and the asker's nonce ([`qualifying`]).
+    /// Attests to `qualifying`, which binds the vote key to the verifier's nonce (see
+    /// [`qualifying`]).
     ///
     /// # Errors
-    /// [`AttestorError`].
+    /// Fails if the attestor cannot sign.
     fn attest(&mut self, qualifying: &Hash) -> Result<Attestation, AttestorError>;
 }
 
-/// The hash of a vote key, as quotes and evidence name it.
+/// Returns the hash that identifies a vote key in quotes and evidence.
 #[must_use]
 pub fn session_hash(vote_key: &[u8; 32]) -> Hash {
     Hash(Sha256::digest(vote_key).into())
 }
 
-/// What an attestor vouches for: SHA-256(session key hash ‖ nonce).
+/// Returns the qualifying data that an attestor signs: SHA-256(session key hash ‖ nonce).
 #[must_use]
 pub fn qualifying(session: &Hash, nonce: &[u8]) -> Hash {
     Hash(Sha256::new().chain_update(session.0).chain_update(nonce).finalize().into())

@@ -1,15 +1,15 @@
-//! An attestor made of files: a key and a counter, in a directory of its own.
+//! The software attestor: a key and a monotonic counter, stored as files in their own directory.
 //!
-//! It proves nothing against somebody who owns the machine: whoever can write the files can set
-//! the counter back, and whoever can read the key can sign. What it does: a guard's directory
-//! restored from a backup without this one, or the other way round, is noticed.
+//! It offers no protection against an attacker who controls the machine: write access allows
+//! rolling the counter back, and read access allows signing. It does detect when the guard's
+//! directory is restored from a backup without this one, or vice versa.
 //!
 //! ```text
-//!   counter        a slot file, synced                the count at the last sync
-//!   counter.soon   count u64, checksum; not synced    the count now, unless the power went
+//!   counter        slot file, synced                  the value at the last sync
+//!   counter.soon   value u64, checksum; not synced    the current value, unless power was lost
 //! ```
-//! A sync for each batch would double what signing costs. The page cache outlives the process, so
-//! whoever kills the sentinel and puts an old record back meets the newest count all the same.
+//! An fsync per batch would double the cost of signing. The page cache outlives the process, so
+//! killing the sentinel and restoring an old record is still detected.
 
 use super::{Attestation, Attestor, AttestorError, AttestorKind};
 use crate::guard::RecordStore;
@@ -21,27 +21,27 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Most counts between two that are synced: what a power cut may take back.
-pub const SOON_MAX: u64 = 256;
+/// Maximum unsynced increments between two syncs, and so the most that a power failure can lose.
+pub const UNSYNCED_MAX: u64 = 256;
 
-/// A count that is written and never synced.
-pub struct SoonFile {
+/// A counter file that is written but never synced.
+pub struct UnsyncedCounter {
     file: Arc<dyn DiskFile>,
     count: Option<u64>,
 }
 
-fn soon_bytes(count: u64) -> [u8; 16] {
+fn encode_unsynced(count: u64) -> [u8; 16] {
     let number = count.to_le_bytes();
     let sum = Sha256::new().chain_update(b"kanjo counter.soon").chain_update(number).finalize();
     let mut bytes = number.iter().chain(&sum);
     std::array::from_fn(|_| bytes.next().copied().unwrap_or_default())
 }
 
-impl SoonFile {
-    /// Opens or makes it. What is no whole count counts for nothing.
+impl UnsyncedCounter {
+    /// Opens or creates the file. A truncated or corrupt value is ignored.
     ///
     /// # Errors
-    /// The disk's.
+    /// Fails on an I/O error.
     pub fn open(disk: &dyn Disk, path: &Path) -> io::Result<Self> {
         let file = match disk.open(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(path)?,
@@ -51,55 +51,56 @@ impl SoonFile {
         let is_read = file.byte_len()? == 16 && file.read_exact_at(&mut bytes, 0).is_ok();
         let (number, _) = bytes.split_at(8);
         let count = number.try_into().map(u64::from_le_bytes).ok();
-        let count = count.filter(|count| is_read && soon_bytes(*count) == bytes);
+        let count = count.filter(|count| is_read && encode_unsynced(*count) == bytes);
         Ok(Self { file, count })
     }
 
     fn write(&self, count: u64) -> io::Result<()> {
-        self.file.write_all_at(&soon_bytes(count), 0)
+        self.file.write_all_at(&encode_unsynced(count), 0)
     }
 }
 
-/// See the module.
+/// A file-based attestor; see the module documentation.
 pub struct SoftwareAttestor {
     key: SigningKey,
     counter: Box<dyn RecordStore>,
-    soon: Option<SoonFile>,
+    unsynced: Option<UnsyncedCounter>,
     count: u64,
 }
 
-/// What the attestor signs: a text of its own, then the qualifying data.
+/// Returns the message that the attestor signs: a domain tag followed by the qualifying data.
 #[must_use]
 pub fn statement(qualifying: &Hash) -> Vec<u8> {
     [b"kanjo software attestor, proves nothing about hardware: ".as_slice(), &qualifying.0].concat()
 }
 
 impl SoftwareAttestor {
-    /// An attestor with this key, and a counter that stands in `counter`, whose newest record is
-    /// `record`. Without a record it begins at zero. With `soon` it counts without a sync, too.
+    /// Opens an attestor whose durable counter is stored in `counter`. `record` is that store's
+    /// latest record; without one the counter starts at zero. Passing `unsynced` enables unsynced
+    /// increments.
     ///
     /// # Errors
-    /// [`AttestorError::Files`] when the record is no count.
+    /// Returns [`AttestorError::Files`] if the record is not a counter value.
     pub fn open(
         key_seed: [u8; 32],
         counter: Box<dyn RecordStore>,
         record: Option<&[u8]>,
-        soon: Option<SoonFile>,
+        unsynced: Option<UnsyncedCounter>,
     ) -> Result<Self, AttestorError> {
         let count = match record {
             None => 0,
             Some(record) => {
                 let bytes = <[u8; 8]>::try_from(record).map_err(|_| {
-                    AttestorError::Files(format!("a counter of {} bytes", record.len()))
+                    AttestorError::Files(format!("invalid counter of {} bytes", record.len()))
                 })?;
                 u64::from_le_bytes(bytes)
             }
         };
-        let count = count.max(soon.as_ref().and_then(|soon| soon.count).unwrap_or(0));
-        Ok(Self { key: SigningKey::from(key_seed), counter, soon, count })
+        let count = count.max(unsynced.as_ref().and_then(|unsynced| unsynced.count).unwrap_or(0));
+        Ok(Self { key: SigningKey::from(key_seed), counter, unsynced, count })
     }
 
-    /// The public half of its key.
+    /// Returns the attestor's public key.
     #[must_use]
     pub fn public(&self) -> [u8; 32] {
         VerificationKeyBytes::from(&self.key).into()
@@ -118,20 +119,21 @@ impl Attestor for SoftwareAttestor {
     fn advance(&mut self) -> Result<u64, AttestorError> {
         let next = self.count + 1;
         let written = self.counter.write(&next.to_le_bytes());
-        written.map_err(|error| AttestorError::Files(format!("the counter: {error}")))?;
+        written.map_err(|error| AttestorError::Files(format!("cannot write counter: {error}")))?;
         self.count = next;
         Ok(next)
     }
 
-    fn soon_max(&self) -> u64 {
-        if self.soon.is_some() { SOON_MAX } else { 0 }
+    fn unsynced_max(&self) -> u64 {
+        if self.unsynced.is_some() { UNSYNCED_MAX } else { 0 }
     }
 
-    fn advance_soon(&mut self) -> Result<u64, AttestorError> {
-        let Some(soon) = &self.soon else { return self.advance() };
+    fn advance_unsynced(&mut self) -> Result<u64, AttestorError> {
+        let Some(unsynced) = &self.unsynced else { return self.advance() };
         let next = self.count + 1;
-        let written = soon.write(next);
-        written.map_err(|error| AttestorError::Files(format!("counter.soon: {error}")))?;
+        let written = unsynced.write(next);
+        written
+            .map_err(|error| AttestorError::Files(format!("cannot write counter.soon: {error}")))?;
         self.count = next;
         Ok(next)
     }

@@ -1,21 +1,21 @@
-//! An attestor that is a TPM 2.0: counts in an NV counter, vouches with quotes.
+//! The TPM 2.0 attestor: uses an NV counter as the monotonic counter, and quotes for attestation.
 //!
-//! What a quote proves: a TPM with this attestation key has seen the machine start software that
-//! gives these register values, and somebody there asked it to quote this vote key's hash with this
-//! nonce. It does not prove that only the sentinel could ask; that follows from what the registers
-//! say was started.
+//! A quote proves that the TPM with this attestation key measured a boot that resulted in these PCR
+//! values, and that some process on that machine requested a quote over this vote key's hash and
+//! this nonce. It does not prove that only the sentinel could make the request; that must follow
+//! from the software that the PCRs identify.
 
 use super::{Attestation, Attestor, AttestorError, AttestorKind};
 use crate::tpm::quote::Pcrs;
 use crate::tpm::{Address, AttestationKey, Tpm};
 use kanjo_types::Hash;
 
-/// The counter's NV index when none is given: in the range that the owner uses freely.
+/// Default NV index of the counter, in the range reserved for the TPM's owner.
 pub const COUNTER_INDEX: u32 = 0x0180_4b4a;
-/// Registers quoted when none are given: firmware, its drivers, boot loader, secure boot state.
+/// Default PCRs to quote: firmware, option ROMs, boot loader and Secure Boot state.
 pub const REGISTERS: u32 = 1 | 1 << 2 | 1 << 4 | 1 << 7;
 
-/// See the module.
+/// A TPM-backed attestor; see the module documentation.
 pub struct Tpm2Attestor {
     tpm: Tpm,
     index: u32,
@@ -24,10 +24,10 @@ pub struct Tpm2Attestor {
 }
 
 impl Tpm2Attestor {
-    /// Connects to the TPM; makes its attestation key and counter when they are not there.
+    /// Connects to the TPM and creates the attestation key and counter if they do not exist.
     ///
     /// # Errors
-    /// When the TPM can't be reached or refuses.
+    /// Fails if the TPM is unreachable or rejects a command.
     pub fn open(address: &Address, index: u32, registers: u32) -> Result<Self, AttestorError> {
         let mut tpm = Tpm::open(address)?;
         let (handle, key) = tpm.attestation_key()?;
@@ -36,16 +36,16 @@ impl Tpm2Attestor {
         Ok(Self { tpm, index, registers, key })
     }
 
-    /// The attestation key, to be pinned by whoever checks evidence.
+    /// Returns the attestation key, which verifiers pin.
     #[must_use]
     pub fn attestation_key(&self) -> AttestationKey {
         self.key
     }
 
-    /// The values of the quoted registers now.
+    /// Returns the current values of the quoted PCRs.
     ///
     /// # Errors
-    /// When the TPM refuses.
+    /// Fails if the TPM rejects the command.
     pub fn pcrs(&mut self) -> Result<Pcrs, AttestorError> {
         Ok(self.tpm.pcrs(self.registers)?)
     }
@@ -64,7 +64,7 @@ impl Attestor for Tpm2Attestor {
         Ok(self.tpm.increment(self.index)?)
     }
 
-    /// The key is loaded for each quote and unloaded again: a TPM has room for three.
+    /// Loads the key for each quote and flushes it afterwards, because a TPM has only three slots.
     fn attest(&mut self, qualifying: &Hash) -> Result<Attestation, AttestorError> {
         let (handle, _) = self.tpm.attestation_key()?;
         let quote = self.tpm.quote(handle, qualifying, self.registers);

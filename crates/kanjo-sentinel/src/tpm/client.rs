@@ -1,4 +1,4 @@
-//! A TPM in use: started, with an attestation key and a counter.
+//! The TPM client: startup, attestation key, PCRs, quotes and the NV counter.
 
 use super::command;
 use super::quote::{AttestationKey, PCR_COUNT, Pcrs, Quote};
@@ -11,36 +11,38 @@ use std::time::Duration;
 
 const RC_INITIALIZED: u32 = 0x100;
 const RC_FAILURE: u32 = 0x101;
-/// TPM_RC_HANDLE for the first handle: there is no such NV index.
+/// TPM_RC_HANDLE for the first handle: the NV index does not exist.
 const RC_NO_INDEX: u32 = 0x18b;
-/// TPM_RC_NV_UNINITIALIZED: the counter has never counted.
-const RC_NEVER_COUNTED: u32 = 0x14a;
-/// Yielded, testing, retry; and TPM_RC_NV_RATE: the chip protects its memory from wear.
-const RC_LATER: [u32; 4] = [0x908, 0x90a, 0x922, 0x920];
+/// TPM_RC_NV_UNINITIALIZED: the counter has never been incremented.
+const RC_NV_UNINITIALIZED: u32 = 0x14a;
+/// Retryable codes: TPM_RC_YIELDED, TPM_RC_TESTING, TPM_RC_RETRY and TPM_RC_NV_RATE (wear
+/// protection).
+const RC_RETRYABLE: [u32; 4] = [0x908, 0x90a, 0x922, 0x920];
 
 const TRIES_MAX: u32 = 50;
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// See the module.
+/// A connection to a started TPM.
 pub struct Tpm {
     transport: Box<dyn Transport>,
-    /// A response may still be under way: the next one read could be that of another command.
+    /// Set after an I/O error. A response may still be in flight and could be mistaken for that of
+    /// a later command.
     broken: bool,
 }
 
 impl Tpm {
-    /// Connects to a TPM and starts it if need be.
+    /// Connects to a TPM and starts it if necessary.
     ///
     /// # Errors
-    /// When it can't be reached or doesn't start.
+    /// Fails if the TPM is unreachable or does not start.
     pub fn open(address: &Address) -> Result<Self, TpmError> {
         Self::start(address.connect()?)
     }
 
-    /// Starts the TPM behind `transport` if need be.
+    /// Starts the TPM behind `transport` if necessary.
     ///
     /// # Errors
-    /// When it doesn't start.
+    /// Fails if the TPM does not start.
     pub fn start(transport: Box<dyn Transport>) -> Result<Self, TpmError> {
         let mut tpm = Self { transport, broken: false };
         let mut code = tpm.startup()?;
@@ -70,7 +72,8 @@ impl Tpm {
         answer
     }
 
-    /// Sends a command; answers with the handle made, if any, and the parameters.
+    /// Sends a command, retrying while the TPM is busy. Returns the created handle, if any, and the
+    /// response parameters.
     fn send(
         &mut self,
         name: &'static str,
@@ -83,10 +86,10 @@ impl Tpm {
             if code == 0 {
                 return Ok((handle, parameters.to_vec()));
             }
-            if !RC_LATER.contains(&code) {
+            if !RC_RETRYABLE.contains(&code) {
                 return Err(TpmError::Refused { command: name, code });
             }
-            sleep(PAUSE);
+            sleep(RETRY_DELAY);
         }
         Err(TpmError::Busy(name))
     }
@@ -95,10 +98,10 @@ impl Tpm {
         Ok(self.send(name, command, false)?.1)
     }
 
-    /// Makes the attestation key and loads it.
+    /// Creates and loads the attestation key. Returns its handle and public key.
     ///
     /// # Errors
-    /// When the TPM refuses, or makes another key than asked for.
+    /// Fails if the TPM rejects the command or creates a different kind of key.
     pub fn attestation_key(&mut self) -> Result<(u32, AttestationKey), TpmError> {
         let (handle, parameters) =
             self.send("CreatePrimary", &command::create_attestation_key(), true)?;
@@ -107,10 +110,10 @@ impl Tpm {
         Ok((handle, key))
     }
 
-    /// The public half of a loaded key.
+    /// Returns the public part of a loaded key.
     ///
     /// # Errors
-    /// When the TPM refuses, or it is no attestation key.
+    /// Fails if the TPM rejects the command or the key is not an attestation key.
     pub fn read_public(&mut self, handle: u32) -> Result<AttestationKey, TpmError> {
         let parameters = self.call("ReadPublic", &command::read_public(handle))?;
         command::read_attestation_key(&mut Reader::new(&parameters))
@@ -119,41 +122,41 @@ impl Tpm {
     /// Unloads a key.
     ///
     /// # Errors
-    /// When the TPM refuses.
+    /// Fails if the TPM rejects the command.
     pub fn flush(&mut self, handle: u32) -> Result<(), TpmError> {
         self.call("FlushContext", &command::flush(handle)).map(|_| ())
     }
 
-    /// Values of registers; bit n of `registers` is register n.
+    /// Reads PCR values. Bit n of `registers` selects PCR n.
     ///
     /// # Errors
-    /// When the TPM refuses or leaves some out.
+    /// Fails if the TPM rejects the command or does not return the requested PCRs.
     pub fn pcrs(&mut self, registers: u32) -> Result<Pcrs, TpmError> {
         let mut values = Pcrs::new();
         let mut missing = registers & ((1 << PCR_COUNT) - 1);
         while missing != 0 {
             let parameters = self.call("PCR_Read", &command::pcr_read(missing))?;
-            let came = command::read_pcrs(&parameters, &mut values)?;
-            if came & missing == 0 || came & !missing != 0 {
-                return Err(TpmError::Malformed("other registers than asked for"));
+            let returned = command::read_pcrs(&parameters, &mut values)?;
+            if returned & missing == 0 || returned & !missing != 0 {
+                return Err(TpmError::Malformed("PCRs other than those requested"));
             }
-            missing &= !came;
+            missing &= !returned;
         }
         Ok(values)
     }
 
-    /// Extends a register.
+    /// Extends a PCR with `digest`.
     ///
     /// # Errors
-    /// When the TPM refuses.
+    /// Fails if the TPM rejects the command.
     pub fn extend(&mut self, register: u8, digest: &Hash) -> Result<(), TpmError> {
         self.call("PCR_Extend", &command::pcr_extend(register, digest)).map(|_| ())
     }
 
-    /// Quotes registers with a loaded key.
+    /// Quotes PCRs with a loaded key.
     ///
     /// # Errors
-    /// When the TPM refuses.
+    /// Fails if the TPM rejects the command.
     pub fn quote(
         &mut self,
         key: u32,
@@ -164,11 +167,11 @@ impl Tpm {
         command::read_quote(&parameters)
     }
 
-    /// Makes the counter if it is not there, counts it the first time, and says its count. A
-    /// counter that was taken out and is made again begins above all that there ever were.
+    /// Defines and initialises the counter if necessary, and returns its value. A counter that was
+    /// deleted and redefined starts above every value it ever had.
     ///
     /// # Errors
-    /// When the index is used for something else, or the TPM refuses.
+    /// Fails if the NV index is used for something else or the TPM rejects a command.
     pub fn open_counter(&mut self, index: u32) -> Result<u64, TpmError> {
         match self.call("NV_ReadPublic", &command::nv_read_public(index)) {
             Ok(parameters) => {
@@ -184,7 +187,7 @@ impl Tpm {
             Err(error) => return Err(error),
         }
         match self.read_counter(index) {
-            Err(TpmError::Refused { code: RC_NEVER_COUNTED, .. }) => self.increment(index),
+            Err(TpmError::Refused { code: RC_NV_UNINITIALIZED, .. }) => self.increment(index),
             other => other,
         }
     }
@@ -192,15 +195,15 @@ impl Tpm {
     /// Reads the counter.
     ///
     /// # Errors
-    /// When the TPM refuses.
+    /// Fails if the TPM rejects the command.
     pub fn read_counter(&mut self, index: u32) -> Result<u64, TpmError> {
         command::read_counter(&self.call("NV_Read", &command::nv_read_counter(index))?)
     }
 
-    /// Counts one up, and reads.
+    /// Increments the counter and returns its new value.
     ///
     /// # Errors
-    /// When the TPM refuses; whether it has counted is then unknown.
+    /// After an error it is unknown whether the counter was incremented.
     pub fn increment(&mut self, index: u32) -> Result<u64, TpmError> {
         self.call("NV_Increment", &command::nv_increment(index))?;
         self.read_counter(index)

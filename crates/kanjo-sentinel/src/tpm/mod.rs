@@ -1,5 +1,5 @@
-//! A small client of TPM 2.0 ("Trusted Platform Module Library", parts 2 and 3): the commands that
-//! an attestor needs, over a TPM simulator's socket or a device file.
+//! A minimal TPM 2.0 client ("Trusted Platform Module Library", parts 2 and 3). Implements only the
+//! commands that an attestor needs, over a simulator's socket or a device file.
 //!
 //! ```text
 //! command    tag u16 │ size u32 │ code u32 │ handles │ [size u32 │ password session] │ parameters
@@ -8,10 +8,10 @@
 //! All integers are big-endian.
 //!
 //! # Invariants
-//! - Every length is checked against what is there before it is used; a response is at most
-//!   [`wire::RESPONSE_MAX`] bytes.
-//! - Authorisation is by the empty password: whoever reaches the TPM may count it up. Nobody can
-//!   count it down.
+//! - Every length is bounds-checked before use, and a response has at most [`wire::RESPONSE_MAX`]
+//!   bytes.
+//! - Authorisation uses the empty password: anyone with access to the TPM can increment the
+//!   counter, but nobody can decrement it.
 
 pub mod client;
 pub mod command;
@@ -23,46 +23,47 @@ pub use client::Tpm;
 pub use quote::{AttestationKey, Pcrs, Quote, QuoteError, verify_quote};
 pub use transport::{Address, Transport};
 
-/// A TPM that didn't do what it was asked.
+/// A failed TPM operation.
 #[derive(Debug, thiserror::Error)]
 pub enum TpmError {
-    /// It can't be reached.
+    /// The TPM is unreachable.
     #[error("{address}: {source}")]
     Unreachable {
-        /// Where it should be.
+        /// The TPM's address.
         address: String,
-        /// What the system says.
+        /// The underlying error.
         source: std::io::Error,
     },
     /// The connection broke.
     #[error("the connection broke: {0}")]
     Io(#[from] std::io::Error),
-    /// It said no.
-    #[error("{command} answered {code:#x}")]
+    /// The TPM returned an error code.
+    #[error("{command} failed with code {code:#x}")]
     Refused {
-        /// Which command.
+        /// The command's name.
         command: &'static str,
-        /// TPM_RC.
+        /// The response code (TPM_RC).
         code: u32,
     },
-    /// Its answer is not one.
-    #[error("the answer can't be read: {0}")]
+    /// The response is malformed.
+    #[error("malformed response: {0}")]
     Malformed(&'static str),
-    /// It stayed busy.
-    #[error("{0} was put off too often")]
+    /// The TPM was still busy after all retries.
+    #[error("{0} failed: the TPM stayed busy")]
     Busy(&'static str),
     /// The NV index is used for something else.
-    #[error(
-        "NV index {index:#x} is there, and is not a counter of 8 bytes that this program may use"
-    )]
+    #[error("NV index {index:#x} exists but is not an 8-byte counter that the sentinel can use")]
     NotACounter {
-        /// The index.
+        /// The NV index.
         index: u32,
     },
-    /// The address is none.
-    #[error("'{0}' is no TPM: give swtpm:HOST:PORT, swtpm:HOST:PORT:CONTROL_PORT or device:PATH")]
+    /// The TPM address is invalid.
+    #[error(
+        "invalid TPM address '{0}': use swtpm:HOST:PORT, swtpm:HOST:PORT:CONTROL_PORT or \
+        device:PATH"
+    )]
     Address(String),
-    /// Not a list of registers.
-    #[error("'{0}' is no list of registers: give numbers from 0 to 23, like 0,2,4,7")]
+    /// The PCR list is invalid.
+    #[error("invalid PCR list '{0}': use numbers from 0 to 23, such as 0,2,4,7")]
     Registers(String),
 }

@@ -1,7 +1,7 @@
-//! How bytes get to a TPM: over the socket of a simulator (swtpm), or through a device file.
+//! TPM transports: a simulator's TCP socket (swtpm) or a device file.
 
 use super::TpmError;
-use super::wire::{HEADER_LEN, RESPONSE_MAX, announced};
+use super::wire::{HEADER_LEN, RESPONSE_MAX, declared_size};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -9,31 +9,31 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// Longest wait for a TPM. Making a key takes a real one seconds.
+/// Timeout for a command. Key generation takes seconds on a hardware TPM.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Longest wait for a connection.
+/// Timeout for connecting.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// swtpm's control command that powers the TPM on.
 const CONTROL_INIT: u32 = 2;
 
-/// Sends a command, brings its response.
+/// A request/response channel to a TPM.
 pub trait Transport: Send {
-    /// One command, one response.
+    /// Sends a command and returns its response.
     ///
     /// # Errors
-    /// When the connection breaks or the response announces a wrong size.
+    /// Fails on an I/O error or if the response declares an invalid size.
     fn transact(&mut self, command: &[u8]) -> Result<Vec<u8>, TpmError>;
 
-    /// Powers the TPM on, where that is possible. True when it was done.
+    /// Powers the TPM on. Returns `false` if the transport does not support that.
     ///
     /// # Errors
-    /// When that fails.
+    /// Fails if the control connection or command fails.
     fn power_on(&mut self) -> Result<bool, TpmError> {
         Ok(false)
     }
 }
 
-/// Where a TPM is.
+/// The address of a TPM.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Address {
     /// swtpm in socket mode.
@@ -43,15 +43,15 @@ pub enum Address {
         /// Host and port of the control connection, to power the TPM on.
         control: Option<String>,
     },
-    /// A device file. Take the resource manager's, `/dev/tpmrm0`, so that others can use the TPM,
-    /// too. Not tested on a chip.
+    /// A device file. Prefer the kernel's resource manager, `/dev/tpmrm0`, so that the TPM can be
+    /// shared. Not tested on a hardware TPM.
     Device(PathBuf),
 }
 
 impl FromStr for Address {
     type Err = TpmError;
 
-    /// `swtpm:HOST:PORT`, `swtpm:HOST:PORT:CONTROL_PORT`, `device:PATH`.
+    /// Parses `swtpm:HOST:PORT`, `swtpm:HOST:PORT:CONTROL_PORT` or `device:PATH`.
     fn from_str(text: &str) -> Result<Self, TpmError> {
         let refused = || TpmError::Address(text.chars().take(200).collect());
         match text.split_once(':') {
@@ -89,10 +89,10 @@ impl std::fmt::Display for Address {
 }
 
 impl Address {
-    /// Connects.
+    /// Connects to the TPM.
     ///
     /// # Errors
-    /// [`TpmError::Unreachable`].
+    /// Returns [`TpmError::Unreachable`] if the socket or device cannot be opened.
     pub fn connect(&self) -> Result<Box<dyn Transport>, TpmError> {
         let unreachable = |source| TpmError::Unreachable { address: self.to_string(), source };
         match self {
@@ -135,7 +135,7 @@ impl Transport for Swtpm {
         let mut header = [0; HEADER_LEN];
         self.data.read_exact(&mut header)?;
         let mut response = header.to_vec();
-        response.resize(announced(&header)?, 0);
+        response.resize(declared_size(&header)?, 0);
         self.data.read_exact(response.get_mut(HEADER_LEN..).unwrap_or_default())?;
         Ok(response)
     }
@@ -155,7 +155,7 @@ impl Transport for Swtpm {
     }
 }
 
-/// A device takes a command with one write and gives its response with one read.
+/// A TPM device file: one write per command and one read per response.
 struct Device {
     file: File,
 }

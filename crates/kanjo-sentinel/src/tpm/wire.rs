@@ -1,15 +1,15 @@
-//! Bytes of commands and responses: writing without surprises, reading within bounds.
+//! TPM marshalling: big-endian writing and bounds-checked reading of commands and responses.
 
 use super::TpmError;
 
-/// Most bytes of a response, and of a command.
+/// Maximum size of a response or a command, in bytes.
 pub const RESPONSE_MAX: usize = 4_096;
-/// Bytes before the handles.
+/// Size of the header that precedes the handles.
 pub const HEADER_LEN: usize = 10;
 
 const TAG_NO_SESSIONS: u16 = 0x8001;
 const TAG_SESSIONS: u16 = 0x8002;
-/// TPM_RS_PW: the session in which the password itself is sent.
+/// TPM_RS_PW: the session that sends the password in the clear.
 const PASSWORD_SESSION: u32 = 0x4000_0009;
 
 /// Writes a command's fields.
@@ -17,55 +17,55 @@ const PASSWORD_SESSION: u32 = 0x4000_0009;
 pub struct Writer(Vec<u8>);
 
 impl Writer {
-    /// Nothing yet.
+    /// Creates an empty writer.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// One byte.
+    /// Appends a `u8`.
     #[must_use]
     pub fn u8(mut self, value: u8) -> Self {
         self.0.push(value);
         self
     }
 
-    /// Two bytes.
+    /// Appends a big-endian `u16`.
     #[must_use]
     pub fn u16(mut self, value: u16) -> Self {
         self.0.extend_from_slice(&value.to_be_bytes());
         self
     }
 
-    /// Four bytes.
+    /// Appends a big-endian `u32`.
     #[must_use]
     pub fn u32(mut self, value: u32) -> Self {
         self.0.extend_from_slice(&value.to_be_bytes());
         self
     }
 
-    /// Bytes as they are.
+    /// Appends bytes without a length prefix.
     #[must_use]
     pub fn raw(mut self, bytes: &[u8]) -> Self {
         self.0.extend_from_slice(bytes);
         self
     }
 
-    /// A TPM2B: length, then bytes. Longer ones than 65,535 bytes are not written by this program.
+    /// Appends a TPM2B: a `u16` length followed by the bytes, which must fit in a command.
     #[must_use]
     pub fn sized(self, bytes: &[u8]) -> Self {
         assert!(bytes.len() <= RESPONSE_MAX, "sized fields of a command are short");
         self.u16(bytes.len() as u16).raw(bytes)
     }
 
-    /// The bytes.
+    /// Returns the written bytes.
     #[must_use]
     pub fn into_bytes(self) -> Vec<u8> {
         self.0
     }
 }
 
-/// A command: its code, handles, whether the first of them is authorised, parameters.
+/// Encodes a command. With `authorised`, adds an empty-password session for the first handle.
 #[must_use]
 pub fn command(code: u32, handles: &[u32], authorised: bool, parameters: &[u8]) -> Vec<u8> {
     let mut body = Writer::new();
@@ -79,45 +79,45 @@ pub fn command(code: u32, handles: &[u32], authorised: bool, parameters: &[u8]) 
     let body = body.raw(parameters).into_bytes();
     let tag = if authorised { TAG_SESSIONS } else { TAG_NO_SESSIONS };
     let size = HEADER_LEN + body.len();
-    assert!(size <= RESPONSE_MAX, "commands of this program are short");
+    assert!(size <= RESPONSE_MAX, "the command exceeds the size limit");
     Writer::new().u16(tag).u32(size as u32).u32(code).raw(&body).into_bytes()
 }
 
-/// The size that a response's first ten bytes announce.
+/// Returns the total size declared in a response header.
 ///
 /// # Errors
-/// When it is below the header or above [`RESPONSE_MAX`].
-pub fn announced(header: &[u8; HEADER_LEN]) -> Result<usize, TpmError> {
+/// Fails if the size is smaller than the header or exceeds [`RESPONSE_MAX`].
+pub fn declared_size(header: &[u8; HEADER_LEN]) -> Result<usize, TpmError> {
     let mut reader = Reader::new(header);
     reader.u16()?;
     let size = usize::try_from(reader.u32()?).unwrap_or(usize::MAX);
     if (HEADER_LEN..=RESPONSE_MAX).contains(&size) {
         Ok(size)
     } else {
-        Err(TpmError::Malformed("its size is out of bounds"))
+        Err(TpmError::Malformed("size out of bounds"))
     }
 }
 
-/// A response, taken apart.
+/// A parsed response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Response<'a> {
     /// TPM_RC; 0 is success.
     pub code: u32,
-    /// The handle, when the command makes one.
+    /// The handle that the command created, if any.
     pub handle: Option<u32>,
-    /// Parameters.
+    /// The response parameters.
     pub parameters: &'a [u8],
 }
 
-/// Takes a response apart. `makes_handle`: the command answers with a handle.
+/// Parses a response. Set `makes_handle` if the command returns a handle.
 ///
 /// # Errors
-/// [`TpmError::Malformed`].
+/// Returns [`TpmError::Malformed`] for an invalid response.
 pub fn response(bytes: &[u8], makes_handle: bool) -> Result<Response<'_>, TpmError> {
     let mut reader = Reader::new(bytes);
     let tag = reader.u16()?;
     if usize::try_from(reader.u32()?).ok() != Some(bytes.len()) {
-        return Err(TpmError::Malformed("its size is not what it says"));
+        return Err(TpmError::Malformed("the declared size is wrong"));
     }
     let code = reader.u32()?;
     if code != 0 {
@@ -130,89 +130,89 @@ pub fn response(bytes: &[u8], makes_handle: bool) -> Result<Response<'_>, TpmErr
             let size = usize::try_from(reader.u32()?).unwrap_or(usize::MAX);
             reader.take(size)?
         }
-        _ => return Err(TpmError::Malformed("an unknown tag")),
+        _ => return Err(TpmError::Malformed("unknown tag")),
     };
     Ok(Response { code, handle, parameters })
 }
 
-/// Reads fields within bounds.
+/// A bounds-checked reader of big-endian fields.
 #[derive(Debug, Clone)]
 pub struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    /// Reads from these bytes.
+    /// Creates a reader over `bytes`.
     #[must_use]
     pub fn new(bytes: &'a [u8]) -> Self {
         Self(bytes)
     }
 
-    /// The next `count` bytes.
+    /// Reads the next `count` bytes.
     ///
     /// # Errors
-    /// When there are fewer; so for all that follow.
+    /// Fails if the input is truncated.
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], TpmError> {
         let (taken, rest) =
-            self.0.split_at_checked(count).ok_or(TpmError::Malformed("it is cut short"))?;
+            self.0.split_at_checked(count).ok_or(TpmError::Malformed("truncated"))?;
         self.0 = rest;
         Ok(taken)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], TpmError> {
         let bytes = self.take(N)?;
-        bytes.try_into().map_err(|_| TpmError::Malformed("it is cut short"))
+        bytes.try_into().map_err(|_| TpmError::Malformed("truncated"))
     }
 
-    /// One byte.
+    /// Reads a `u8`.
     ///
     /// # Errors
-    /// When it is cut short.
+    /// Fails if the input is truncated.
     pub fn u8(&mut self) -> Result<u8, TpmError> {
         self.array().map(u8::from_be_bytes)
     }
 
-    /// Two bytes.
+    /// Reads a `u16`.
     ///
     /// # Errors
-    /// When it is cut short.
+    /// Fails if the input is truncated.
     pub fn u16(&mut self) -> Result<u16, TpmError> {
         self.array().map(u16::from_be_bytes)
     }
 
-    /// Four bytes.
+    /// Reads a `u32`.
     ///
     /// # Errors
-    /// When it is cut short.
+    /// Fails if the input is truncated.
     pub fn u32(&mut self) -> Result<u32, TpmError> {
         self.array().map(u32::from_be_bytes)
     }
 
-    /// Eight bytes.
+    /// Reads a `u64`.
     ///
     /// # Errors
-    /// When it is cut short.
+    /// Fails if the input is truncated.
     pub fn u64(&mut self) -> Result<u64, TpmError> {
         self.array().map(u64::from_be_bytes)
     }
 
-    /// A TPM2B.
+    /// Reads a TPM2B and returns its content.
     ///
     /// # Errors
-    /// When it is cut short.
+    /// Fails if the input is truncated.
     pub fn sized(&mut self) -> Result<&'a [u8], TpmError> {
         let length = self.u16()?;
         self.take(usize::from(length))
     }
 
-    /// All that is left.
+    /// Consumes and returns the remaining bytes.
     pub fn rest(&mut self) -> &'a [u8] {
         std::mem::take(&mut self.0)
     }
 
-    /// Nothing may be left.
+    /// Checks that all input has been consumed.
     ///
     /// # Errors
-    /// When something is.
+    /// Fails if there are trailing bytes.
     pub fn end(&self) -> Result<(), TpmError> {
-        if self.0.is_empty() { Ok(()) } else { Err(TpmError::Malformed("something follows it")) }
+        if self.0.is_empty() { Ok(()) } else { Err(TpmError::Malformed("trailing bytes")) }
     }
 }

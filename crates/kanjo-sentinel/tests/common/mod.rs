@@ -1,4 +1,4 @@
-//! What the tests share: certificates, requests.
+//! Shared test fixtures: certificates and requests.
 #![allow(dead_code, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use kanjo_sentinel::rules::{ProposalRequest, VoteRequest};

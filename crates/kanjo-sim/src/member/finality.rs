@@ -1,20 +1,20 @@
-//! The task that makes blocks final, by the rules that a node's thread has, too
-//! (`kanjo_member::finality`); builds that are broken on purpose bend what goes in.
+//! The finality task. It drives the same state machine as a real node (`kanjo_member::finality`);
+//! injected bugs tamper with its inputs.
 
-use super::maker::{Reply, ToMaker};
-use super::open::is_broken;
-use super::replayer::ToReplay;
+use super::maker::{Reply, SequencerMessage};
+use super::open::has_bug;
+use super::replayer::VerifierMessage;
 use super::sealer::SealedBatch;
-use super::signer::ToSign;
-use super::{End, Member};
-use crate::scene::Broken;
-use crate::time::{ms, since_start, sleep, within};
+use super::signer::SignRequest;
+use super::{ExitReason, Member};
+use crate::scene::InjectedBug;
+use crate::time::{ms, since_start, sleep, timeout};
 use bytes::Bytes;
 use kanjo_consensus::boundary::CommittedEntry;
 use kanjo_consensus::entry::Content;
 use kanjo_consensus::vote::SignedVote;
 use kanjo_member::finality::{
-    Action, Batch, ExecutedBlock, Failure, Finality, Input, Surroundings, VOTES_AHEAD,
+    Action, Batch, ExecutedBlock, Failure, Finality, Input, StepContext, VOTES_AHEAD,
 };
 use kanjo_proof::trust::SignedHeader;
 use kanjo_types::{Certificate, Hash};
@@ -27,34 +27,34 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 const _: () = assert!((VOTES_AHEAD as usize) < kanjo_sentinel::rules::VOTES_REMEMBERED);
 
-/// How often a witness looks whether executors had their time.
+/// Interval at which a witness checks whether its wait for the executors' votes has expired.
 const WITNESS_TICK: Duration = ms(50);
 
-/// What finality is told.
+/// An input to the finality task.
 pub(crate) enum Event {
-    /// From the sealer, in order of heights.
+    /// A batch from the sealer, in height order.
     Sealed(Box<SealedBatch>),
-    /// From the engine, in order of heights, with its share of the room for entries under way.
+    /// A committed Raft entry, in height order, with its backpressure permit.
     Committed(Box<CommittedEntry>, OwnedSemaphorePermit),
-    /// Own votes.
+    /// This member's own votes.
     Signed(Vec<SignedVote>),
-    /// Votes of a member.
-    Ballots(Vec<SignedVote>),
-    /// Certificates got from a peer.
+    /// Votes from another member.
+    PeerVotes(Vec<SignedVote>),
+    /// Certificates fetched from a peer.
     Fetched(Vec<SignedHeader>),
-    /// The term in which this node leads; nothing when it leads no more.
+    /// The term in which this node leads, or `None` if it lost leadership.
     Role { term: Option<u64> },
-    /// Certificates were written: the sentinel may go on.
-    Kept,
-    /// Nothing came for a while.
+    /// Certificates were persisted, so the sentinel may sign further heights.
+    CertificatesPersisted,
+    /// A timer tick while idle.
     Tick,
-    /// The engine's voters are changed: behind the entries that did it, blocks are made again.
+    /// The Raft voters changed. Block production resumes after the entries of that change.
     Resume,
-    /// Ends the task.
+    /// Stops the task.
     Stop,
 }
 
-/// A block on its way to the engine.
+/// A block to be proposed to Raft.
 pub(crate) struct Proposal {
     pub height: u64,
     pub header: Hash,
@@ -62,7 +62,7 @@ pub(crate) struct Proposal {
 }
 
 impl Batch for SealedBatch {
-    type Mark = oneshot::Sender<()>;
+    type Barrier = oneshot::Sender<()>;
 
     fn block(&self) -> Option<ExecutedBlock> {
         let block = self.block.as_ref()?;
@@ -70,33 +70,33 @@ impl Batch for SealedBatch {
             height: block.header.height,
             hash: block.hash,
             bytes: block.bytes.clone(),
-            is_made: block.is_made,
+            is_local: block.is_local,
             membership: block.membership.clone(),
             difference: block.difference.clone(),
         })
     }
 
-    fn take_marks(&mut self) -> Vec<Self::Mark> {
-        std::mem::take(&mut self.marks)
+    fn take_barriers(&mut self) -> Vec<Self::Barrier> {
+        std::mem::take(&mut self.barriers)
     }
 }
 
-/// What the observer is shown of a height when it is final.
+/// The data that the invariant checker receives when a height becomes final.
 #[derive(Default)]
-struct Shown {
-    /// The encoding of its block, if there is one that counts.
+struct CheckerData {
+    /// The encoded block, unless the height is empty or void.
     block: Option<Bytes>,
     /// The state root of this node's own trees.
     computed: Option<Hash>,
 }
 
-/// The task's parts.
+/// State of the finality task.
 pub(crate) struct FinalityTask {
     member: Arc<Member>,
     proposals: UnboundedSender<Proposal>,
     rules: Finality<SealedBatch, OwnedSemaphorePermit>,
-    /// Heights that are not final.
-    shown: BTreeMap<u64, Shown>,
+    /// Checker data for the heights that are not final yet.
+    checker_data: BTreeMap<u64, CheckerData>,
 }
 
 impl FinalityTask {
@@ -105,7 +105,7 @@ impl FinalityTask {
         proposals: UnboundedSender<Proposal>,
         rules: Finality<SealedBatch, OwnedSemaphorePermit>,
     ) -> Self {
-        Self { member, proposals, rules, shown: BTreeMap::new() }
+        Self { member, proposals, rules, checker_data: BTreeMap::new() }
     }
 
     pub(crate) async fn run(mut self, mut events: UnboundedReceiver<Event>) {
@@ -117,50 +117,50 @@ impl FinalityTask {
                 Event::Sealed(sealed) => self.sealed(sealed),
                 Event::Committed(entry, permit) => self.committed(entry, permit),
                 Event::Signed(votes) => self.signed(votes),
-                Event::Ballots(votes) => Input::Votes(votes),
+                Event::PeerVotes(votes) => Input::Votes(votes),
                 Event::Fetched(signed) => Input::Fetched(signed),
                 Event::Role { term } => Input::Role { term },
-                Event::Kept => Input::Kept,
+                Event::CertificatesPersisted => Input::CertificatesPersisted,
                 Event::Resume => Input::Resume,
                 Event::Tick => Input::Tick,
                 Event::Stop => return,
             };
-            self.rules.step(input, self.surroundings());
+            self.rules.step(input, self.step_context());
             while let Some(action) = self.rules.next_action() {
-                self.carry_out(action);
+                self.execute(action);
             }
-            if self.member.dice.hits(200_000) {
-                sleep(self.member.dice.micros(1, 300)).await;
+            if self.member.rng.chance_ppm(200_000) {
+                sleep(self.member.rng.micros(1, 300)).await;
             }
         }
     }
 
-    /// The next event; a witness looks at the clock in between.
+    /// Returns the next event. A witness also gets periodic ticks.
     async fn next_event(&self, events: &mut UnboundedReceiver<Event>) -> Option<Event> {
         if !self.member.is_witness {
             return events.recv().await;
         }
-        within(WITNESS_TICK, events.recv()).await.unwrap_or(Some(Event::Tick))
+        timeout(WITNESS_TICK, events.recv()).await.unwrap_or(Some(Event::Tick))
     }
 
-    fn surroundings(&self) -> Surroundings {
-        Surroundings {
+    fn step_context(&self) -> StepContext {
+        StepContext {
             now_ms: u64::try_from(since_start().as_millis()).unwrap_or(u64::MAX),
-            kept_to: self.member.kept_to.load(Ordering::Acquire),
+            persisted_to: self.member.persisted_to.load(Ordering::Acquire),
             leading_term: self.member.leading_term.load(Ordering::Acquire),
         }
     }
 
-    // ---- What goes in ----
+    // ---- Inputs ----
 
     fn sealed(&mut self, mut sealed: Box<SealedBatch>) -> Input<SealedBatch, OwnedSemaphorePermit> {
         if let Some(block) = &mut sealed.block {
-            if is_broken(&self.member, Broken::NoRewind) {
+            if has_bug(&self.member, InjectedBug::NoRollback) {
                 block.difference = None;
             }
-            let shown = self.shown.entry(block.header.height).or_default();
-            shown.computed = shown.computed.or(Some(block.computed));
-            if block.is_made && is_broken(&self.member, Broken::AcknowledgeEarly) {
+            let checker_data = self.checker_data.entry(block.header.height).or_default();
+            checker_data.computed = checker_data.computed.or(Some(block.computed));
+            if block.is_local && has_bug(&self.member, InjectedBug::AcknowledgeEarly) {
                 sealed.replies.drain(..).for_each(Reply::send);
             }
         }
@@ -172,75 +172,76 @@ impl FinalityTask {
         entry: Box<CommittedEntry>,
         permit: OwnedSemaphorePermit,
     ) -> Input<SealedBatch, OwnedSemaphorePermit> {
-        if is_broken(&self.member, Broken::NoRewind) {
-            self.rules.forget_made_if_lost(&entry);
+        if has_bug(&self.member, InjectedBug::NoRollback) {
+            self.rules.discard_superseded_blocks(&entry);
         }
         Input::Committed(entry, permit)
     }
 
     fn signed(&mut self, votes: Vec<SignedVote>) -> Input<SealedBatch, OwnedSemaphorePermit> {
-        if !is_broken(&self.member, Broken::QuorumOfOne) {
+        if !has_bug(&self.member, InjectedBug::QuorumOfOne) {
             return Input::Votes(votes);
         }
         for vote in votes {
             let certificate = Certificate { epoch: vote.epoch, votes: vec![vote.vote] };
-            self.rules.believe(vote.height, vote.header, certificate);
+            self.rules.insert_unverified(vote.height, vote.header, certificate);
         }
         Input::Tick
     }
 
-    // ---- What comes out ----
+    // ---- Actions ----
 
-    fn replay(&self, message: ToReplay) {
-        let _ = self.member.inboxes.replayer.send(message);
+    fn replay(&self, message: VerifierMessage) {
+        let _ = self.member.inboxes.verifier.send(message);
     }
 
-    fn carry_out(&mut self, action: Action<SealedBatch, OwnedSemaphorePermit>) {
+    fn execute(&mut self, action: Action<SealedBatch, OwnedSemaphorePermit>) {
         match action {
             Action::Propose { height, header, bytes } => {
                 let _ = self.proposals.send(Proposal { height, header, bytes });
             }
-            Action::Placed { entry, hash, void } => self.placed(*entry, hash, void),
-            Action::Replay { placed, block, leads_after } => {
-                self.replay(ToReplay::Height { placed, block, leads_after });
+            Action::HeaderAssigned { entry, hash, void } => self.on_committed(*entry, hash, void),
+            Action::Execute { assigned: placed, block, leads_after } => {
+                self.replay(VerifierMessage::Height { placed, block, leads_after });
             }
-            Action::Free(permit) => drop(permit),
-            Action::Lead => self.replay(ToReplay::PassOn(ToMaker::Lead)),
-            Action::Resume => self.replay(ToReplay::PassOn(ToMaker::Resume)),
+            Action::ReleasePermit(permit) => drop(permit),
+            Action::Lead => self.replay(VerifierMessage::Forward(SequencerMessage::Lead)),
+            Action::Resume => self.replay(VerifierMessage::Forward(SequencerMessage::Resume)),
             Action::Follow => {
-                let _ = self.member.inboxes.maker.send(ToMaker::Follow);
+                let _ = self.member.inboxes.sequencer.send(SequencerMessage::Follow);
             }
-            Action::Made { lowest } => self.member.note_made(lowest),
-            Action::Drained(marks) => marks.into_iter().for_each(|mark| {
-                let _ = mark.send(());
+            Action::LowestUncommitted { lowest } => self.member.set_oldest_proposal(lowest),
+            Action::Drained(barriers) => barriers.into_iter().for_each(|barrier| {
+                let _ = barrier.send(());
             }),
-            Action::AskVote { epoch, height, header, challenge } => {
-                let vote = ToSign::Vote { epoch, height, header, challenge };
+            Action::SignVote { epoch, height, header, challenge } => {
+                let vote = SignRequest::Vote { epoch, height, header, challenge };
                 let _ = self.member.inboxes.signer.send(vote);
             }
             Action::SetMembership(membership) => self.member.set_membership(membership),
-            Action::OtherRows(error) => self.member.note(error.to_string()),
+            Action::MembershipRejected(error) => self.member.log(error.to_string()),
             Action::BadVote { voter, height, why } => {
-                self.member.note(format!("a vote of n{voter} at {height} does not count: {why}"));
-                self.member.scene.crimes.count_bad_vote();
+                self.member.log(format!("invalid vote from n{voter} at {height}: {why}"));
+                self.member.sim.adversary.count_bad_vote();
             }
-            Action::Differs { notice } => {
-                self.member.note("a member voted for another header");
-                self.member.offer_notice(notice);
+            Action::ConflictingVote { notice } => {
+                self.member.log("a member voted for a different header");
+                self.member.queue_notice(notice);
             }
-            Action::Final { signed } => self.final_height(signed),
-            Action::Release { batch, .. } => self.let_out(*batch),
-            // This member writes the certificate of every height, and a witness nothing else.
-            Action::HeightOnly { .. } => {}
-            Action::Strengthen { height, certificate } => {
+            Action::Final { signed } => self.on_final(signed),
+            Action::Release { batch, .. } => self.release_replies(*batch),
+            // Nothing to do: the simulated member persists the certificate of every height, and a
+            // witness persists nothing else.
+            Action::AdvanceTip { .. } => {}
+            Action::UpdateCertificate { height, certificate } => {
                 self.member.strengthen(height, certificate);
             }
-            Action::Rewind { reason, void } => self.member.rewind(&reason, void),
+            Action::Rollback { reason, void } => self.member.roll_back(&reason, void),
             Action::Fail(failure) => self.fail(&failure),
         }
     }
 
-    fn placed(&mut self, entry: CommittedEntry, hash: Hash, void: Option<&'static str>) {
+    fn on_committed(&mut self, entry: CommittedEntry, hash: Hash, void: Option<&'static str>) {
         let CommittedEntry { index: height, term, proposer, content, .. } = entry;
         let kind = match (&content, void) {
             (_, Some(why)) => format!("void block ({why})"),
@@ -248,25 +249,24 @@ impl FinalityTask {
             (Content::Blank, _) => "blank".to_owned(),
             (Content::Voters(_), _) => "voters".to_owned(),
         };
-        self.member
-            .note(format!("committed {height} of n{proposer} in term {term}: {kind} {hash}"));
+        self.member.log(format!("committed {height} of n{proposer} in term {term}: {kind} {hash}"));
         if let (Content::Block(bytes), None) = (content, void) {
-            self.shown.entry(height).or_default().block = Some(bytes);
+            self.checker_data.entry(height).or_default().block = Some(bytes);
         }
     }
 
-    fn final_height(&mut self, signed: SignedHeader) {
+    fn on_final(&mut self, signed: SignedHeader) {
         let height = signed.header.height;
         self.member.recent.lock().insert(height, signed.clone());
         self.member.next_release.store(height + 1, Ordering::Release);
-        let Shown { block, computed } = self.shown.remove(&height).unwrap_or_default();
-        self.member.scene.observer.released(&self.member, &signed, block.as_ref(), computed);
-        let _ = self.member.inboxes.keeper.send(Some(signed));
+        let CheckerData { block, computed } = self.checker_data.remove(&height).unwrap_or_default();
+        self.member.sim.checker.check_final_height(&self.member, &signed, block.as_ref(), computed);
+        let _ = self.member.inboxes.certificate_writer.send(Some(signed));
     }
 
-    fn let_out(&self, sealed: SealedBatch) {
-        if sealed.block.as_ref().is_some_and(|block| block.is_made) {
-            self.member.flow.add_permits(1);
+    fn release_replies(&self, sealed: SealedBatch) {
+        if sealed.block.as_ref().is_some_and(|block| block.is_local) {
+            self.member.in_flight.add_permits(1);
         }
         sealed.replies.into_iter().for_each(Reply::send);
     }
@@ -275,7 +275,7 @@ impl FinalityTask {
         let reason = match failure {
             Failure::Equivocation { height, first, second } => {
                 let text = format!("two certificates at {height}: {} {}", first.0, second.0);
-                self.member.scene.observer.finding_of(&self.member, text.clone());
+                self.member.sim.checker.report_violation_by(&self.member, text.clone());
                 text
             }
             Failure::Contradicted { height, certified, ours } => {
@@ -283,6 +283,6 @@ impl FinalityTask {
             }
             Failure::OutOfOrder { .. } | Failure::NotInLog { .. } => failure.to_string(),
         };
-        self.member.end(End::Failed(reason));
+        self.member.end(ExitReason::Fatal(reason));
     }
 }

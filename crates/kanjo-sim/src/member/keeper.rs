@@ -1,6 +1,6 @@
-//! Writes certificates behind finality: the node's `cluster/keeper.rs`.
+//! Write-behind persistence of certificates. Models the node's certificate writer.
 
-use super::{End, Event, Member};
+use super::{Event, ExitReason, Member};
 use crate::time::{ms, sleep};
 use kanjo_proof::trust::SignedHeader;
 use kanjo_store::BlockRef;
@@ -10,26 +10,26 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// The task's parts.
-pub(crate) struct Keeper {
+/// State of the certificate writer task.
+pub(crate) struct CertificateWriter {
     pub member: Arc<Member>,
     pub log: BlockLog,
 }
 
-impl Keeper {
-    pub(crate) async fn run(mut self, mut kept: UnboundedReceiver<Option<SignedHeader>>) {
-        while let Some(Some(first)) = kept.recv().await {
-            let wait = ms(25) + self.member.scene.disk_time(self.member.me);
+impl CertificateWriter {
+    pub(crate) async fn run(mut self, mut inbox: UnboundedReceiver<Option<SignedHeader>>) {
+        while let Some(Some(first)) = inbox.recv().await {
+            let wait = ms(25) + self.member.sim.disk_latency(self.member.me);
             sleep(wait).await;
             let mut group = vec![first];
-            while let Ok(Some(next)) = kept.try_recv() {
+            while let Ok(Some(next)) = inbox.try_recv() {
                 group.push(next);
             }
             if !self.member.is_alive() || !self.append(&group).await {
                 return;
             }
-            self.member.kept_to.store(self.log.next_height(), Ordering::Release);
-            let _ = self.member.inboxes.finality.send(Event::Kept);
+            self.member.persisted_to.store(self.log.next_height(), Ordering::Release);
+            let _ = self.member.inboxes.finality.send(Event::CertificatesPersisted);
             let mut recent = self.member.recent.lock();
             for signed in &group {
                 recent.remove(&signed.header.height);
@@ -54,7 +54,7 @@ impl Keeper {
                     }
                 }
                 Err(error) => {
-                    self.member.end(End::Broken(format!("certificates: {error}")));
+                    self.member.end(ExitReason::Crashed(format!("certificates: {error}")));
                     return false;
                 }
             }

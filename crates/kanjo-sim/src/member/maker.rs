@@ -1,18 +1,19 @@
-//! Executes: the node's `sequencer.rs`, message by message.
+//! The sequencer task, which executes transactions and forms blocks. Models the node's
+//! `sequencer.rs`, message by message.
 
-use super::open::is_broken;
+use super::open::has_bug;
 use super::{Member, Replica};
-use crate::scene::Broken;
+use crate::scene::InjectedBug;
 use crate::time::{Rt, ms, sleep};
 use bytes::Bytes;
-use kanjo_ledger::chain::Placed;
-use kanjo_ledger::recompute::{ReadyBlock, recompute};
-use kanjo_ledger::{BlockContext, BlockEffects, Verified, prepare, verify_one};
-use kanjo_member::making::{Making, Mode};
-use kanjo_types::membership::{Membership, Notice, Statement};
+use kanjo_ledger::chain::CommittedHeader;
+use kanjo_ledger::recompute::{CheckedBlock, reexecute};
+use kanjo_ledger::{BlockContext, BlockEffects, VerifiedTransaction, prepare, verify_one};
+use kanjo_member::making::{Mode, ProductionState};
+use kanjo_types::membership::{Membership, Notice, NoticeSignature};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::Entry;
-use kanjo_types::transaction::Refused;
+use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Hash, ResultCode, TransactionId};
 use openraft::AsyncRuntime;
 use openraft::Instant as _;
@@ -22,21 +23,21 @@ use std::sync::Arc;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
 
-/// How long a block stays open after its first transaction, in milliseconds.
+/// Time a block stays open after its first transaction, in milliseconds.
 const INTERVAL_MS: u64 = 4;
-/// Most transactions of a block: few, so that blocks follow each other closely.
+/// Maximum transactions per block: small, so that blocks follow each other closely.
 const TRANSACTIONS_MAX: usize = 16;
 
-/// What came of a transaction, as a client is told.
+/// The outcome of a transaction, as reported to its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// It is in a final block.
+    /// The transaction is in a final block.
     Recorded { id: TransactionId, height: u64, position: u32, result: ResultCode },
-    /// It is not taken.
+    /// The transaction was refused.
     Refused(Refusal),
 }
 
-/// An answer that waits for a block to be final.
+/// A response that is held back until its block is final.
 pub(crate) struct Reply {
     reply: oneshot::Sender<Outcome>,
     outcome: Outcome,
@@ -49,38 +50,38 @@ impl Reply {
     }
 }
 
-/// A committed height on its way to be executed.
+/// A committed height waiting to be executed.
 pub(crate) struct Replay {
-    pub placed: Placed,
-    /// Its transactions and its encoding; nothing for an empty height.
-    pub block: Option<(ReadyBlock, Bytes)>,
-    /// Afterwards this node leads.
+    pub placed: CommittedHeader,
+    /// The block's transactions and its encoding, or `None` for an empty height.
+    pub block: Option<(CheckedBlock, Bytes)>,
+    /// Whether this node starts producing blocks afterwards.
     pub leads_after: bool,
 }
 
-/// A message to the maker.
-pub(crate) enum ToMaker {
+/// A message to the sequencer.
+pub(crate) enum SequencerMessage {
     Submit {
         raw: Bytes,
         reply: oneshot::Sender<Outcome>,
     },
-    Notice(Notice, Vec<Statement>),
+    Notice(Notice, Vec<NoticeSignature>),
     Committed(Box<Replay>),
-    /// Tell when nothing made before this is on its way any more.
-    Mark(oneshot::Sender<()>),
+    /// A barrier, signalled once nothing produced before it is in flight.
+    Barrier(oneshot::Sender<()>),
     Pause,
     Resume,
-    /// What this node executed is what the cluster has committed: make blocks.
+    /// Start producing blocks: this node's executed state matches the committed log.
     Lead,
     Follow,
     Stop,
 }
 
-/// Where a block comes from.
+/// The origin of a block.
 pub(crate) enum Origin {
-    Made,
-    Replayed(Box<Placed>, Bytes),
-    Empty(Box<Placed>),
+    Proposed,
+    Replayed(Box<CommittedHeader>, Bytes),
+    Empty(Box<CommittedHeader>),
 }
 
 /// The content of a block.
@@ -92,44 +93,44 @@ pub(crate) struct BatchBlock {
     pub membership: Arc<Membership>,
 }
 
-/// What the sealer gets.
+/// A unit of work for the sealer.
 #[derive(Default)]
 pub(crate) struct Batch {
     pub block: Option<BatchBlock>,
     pub replies: Vec<Reply>,
-    pub marks: Vec<oneshot::Sender<()>>,
+    pub barriers: Vec<oneshot::Sender<()>>,
 }
 
 #[derive(Default)]
-struct Open {
+struct OpenBlock {
     context: Option<BlockContext>,
     entries: Vec<Entry>,
     replies: Vec<Reply>,
-    marks: Vec<oneshot::Sender<()>>,
+    barriers: Vec<oneshot::Sender<()>>,
 }
 
-impl Open {
+impl OpenBlock {
     fn is_empty(&self) -> bool {
-        self.entries.is_empty() && self.replies.is_empty() && self.marks.is_empty()
+        self.entries.is_empty() && self.replies.is_empty() && self.barriers.is_empty()
     }
 }
 
-type Checked = (Bytes, oneshot::Sender<Outcome>);
+type Submission = (Bytes, oneshot::Sender<Outcome>);
 
-/// The task's parts.
-pub(crate) struct Maker {
+/// State of the sequencer task.
+pub(crate) struct Sequencer {
     member: Arc<Member>,
     sealer: UnboundedSender<Batch>,
     next_height: u64,
     last_time_ms: u64,
     due_ms: Option<u64>,
-    open: Open,
-    making: Making,
-    stash: VecDeque<Checked>,
-    broken: bool,
+    open: OpenBlock,
+    production: ProductionState,
+    paused_submissions: VecDeque<Submission>,
+    halted: bool,
 }
 
-impl Maker {
+impl Sequencer {
     pub(crate) fn new(
         member: Arc<Member>,
         sealer: UnboundedSender<Batch>,
@@ -143,131 +144,140 @@ impl Maker {
             next_height,
             last_time_ms,
             due_ms,
-            open: Open::default(),
-            making: Making::default(),
-            stash: VecDeque::new(),
-            broken: false,
+            open: OpenBlock::default(),
+            production: ProductionState::default(),
+            paused_submissions: VecDeque::new(),
+            halted: false,
         }
     }
 
-    pub(crate) async fn run(mut self, mut messages: UnboundedReceiver<ToMaker>) {
+    pub(crate) async fn run(mut self, mut messages: UnboundedReceiver<SequencerMessage>) {
         while let Some(message) = messages.recv().await {
-            if !self.take(message) {
+            if !self.handle(message) {
                 return;
             }
-            let mut cut_at = SimInstant::now() + ms(INTERVAL_MS);
+            let mut close_at = SimInstant::now() + ms(INTERVAL_MS);
             let batch = loop {
                 if self.is_full() || self.open.is_empty() {
-                    break self.cut();
+                    break self.close_block();
                 }
-                match Rt::timeout_at(cut_at, messages.recv()).await {
+                match Rt::timeout_at(close_at, messages.recv()).await {
                     Ok(Some(message)) => {
-                        if !self.take(message) {
+                        if !self.handle(message) {
                             return;
                         }
                     }
-                    // While there is no room, a larger block is better than a queue of small ones.
-                    Err(_) if self.must_wait() && self.member.is_alive() => {
-                        cut_at = SimInstant::now() + ms(1);
+                    // Under backpressure, let the block grow instead of queueing small ones.
+                    Err(_) if self.is_backpressured() && self.member.is_alive() => {
+                        close_at = SimInstant::now() + ms(1);
                     }
-                    _ => break self.cut(),
+                    _ => break self.close_block(),
                 }
             };
             if let Some(batch) = batch {
                 self.send(batch);
             }
-            if self.broken || !self.member.is_alive() {
+            if self.halted || !self.member.is_alive() {
                 return;
             }
-            // Executing takes time.
-            sleep(self.member.dice.micros(20, 400)).await;
+            // Simulate execution time.
+            sleep(self.member.rng.micros(20, 400)).await;
         }
     }
 
-    fn must_wait(&self) -> bool {
-        self.making.mode() == Mode::Leading && self.member.flow.available_permits() == 0
+    fn is_backpressured(&self) -> bool {
+        self.production.mode() == Mode::Leading && self.member.in_flight.available_permits() == 0
     }
 
     fn send(&mut self, batch: Batch) {
-        self.broken |= self.sealer.send(batch).is_err();
+        self.halted |= self.sealer.send(batch).is_err();
     }
 
     fn is_full(&self) -> bool {
-        self.broken || self.open.entries.len() >= TRANSACTIONS_MAX
+        self.halted || self.open.entries.len() >= TRANSACTIONS_MAX
     }
 
-    /// False when it is time to end.
-    fn take(&mut self, message: ToMaker) -> bool {
+    /// Handles one message. Returns `false` if the task must stop.
+    fn handle(&mut self, message: SequencerMessage) -> bool {
         match message {
-            ToMaker::Submit { raw, reply } => match self.making.mode() {
+            SequencerMessage::Submit { raw, reply } => match self.production.mode() {
                 Mode::Leading => self.execute((raw, reply)),
-                Mode::Paused => self.stash.push_back((raw, reply)),
+                Mode::Paused => self.paused_submissions.push_back((raw, reply)),
                 Mode::Following => refuse(reply),
             },
-            ToMaker::Notice(notice, statements) => self.take_notice(notice, statements),
-            ToMaker::Committed(replay) => self.replay(*replay),
-            ToMaker::Mark(mark) => self.open.marks.push(mark),
-            ToMaker::Pause => self.turn_to(Making { on_hold: true, ..self.making }),
-            ToMaker::Resume => self.turn_to(Making { on_hold: false, ..self.making }),
-            ToMaker::Lead => self.turn_to(Making { leads: true, ..self.making }),
-            ToMaker::Follow => self.turn_to(Making { leads: false, ..self.making }),
-            ToMaker::Stop => return false,
+            SequencerMessage::Notice(notice, statements) => self.record_notice(notice, statements),
+            SequencerMessage::Committed(replay) => self.replay(*replay),
+            SequencerMessage::Barrier(barrier) => self.open.barriers.push(barrier),
+            SequencerMessage::Pause => {
+                self.transition_to(ProductionState { paused: true, ..self.production })
+            }
+            SequencerMessage::Resume => {
+                self.transition_to(ProductionState { paused: false, ..self.production })
+            }
+            SequencerMessage::Lead => {
+                self.transition_to(ProductionState { leads: true, ..self.production })
+            }
+            SequencerMessage::Follow => {
+                self.transition_to(ProductionState { leads: false, ..self.production })
+            }
+            SequencerMessage::Stop => return false,
         }
-        !self.broken && self.member.is_alive()
+        !self.halted && self.member.is_alive()
     }
 
     fn flush(&mut self) {
-        if let Some(batch) = self.cut() {
+        if let Some(batch) = self.close_block() {
             self.send(batch);
         }
     }
 
-    fn turn_to(&mut self, making: Making) {
-        let (from, to) = (self.making.mode(), making.mode());
+    fn transition_to(&mut self, production: ProductionState) {
+        let (from, to) = (self.production.mode(), production.mode());
         if from == to {
-            self.making = making;
+            self.production = production;
             return;
         }
         self.flush();
-        self.making = making;
-        self.member.note(format!("{from:?} → {to:?} at {}", self.next_height));
-        while let Some(checked) = self.stash.pop_front() {
+        self.production = production;
+        self.member.log(format!("{from:?} → {to:?} at {}", self.next_height));
+        while let Some(submission) = self.paused_submissions.pop_front() {
             if to == Mode::Leading {
-                self.execute(checked);
+                self.execute(submission);
             } else {
-                refuse(checked.1);
+                refuse(submission.1);
             }
         }
     }
 
-    fn take_notice(&mut self, notice: Notice, statements: Vec<Statement>) {
-        if self.making.mode() != Mode::Leading {
+    fn record_notice(&mut self, notice: Notice, statements: Vec<NoticeSignature>) {
+        if self.production.mode() != Mode::Leading {
             return;
         }
         let member = self.member.clone();
         let mut replica = member.replica.lock();
         let Some(context) = self.context(&mut replica) else { return };
         let position = u32::try_from(self.open.entries.len()).unwrap_or(u32::MAX);
-        match replica.ledger.take_notice(context, position, notice, statements) {
+        match replica.ledger.apply_notice(context, position, notice, statements) {
             Ok(entry) => self.open.entries.push(entry),
-            Err(error) => member.note(format!("a notice was not taken: {error}")),
+            Err(error) => member.log(format!("a notice was rejected: {error}")),
         }
     }
 
-    /// Executes what the cluster has committed.
+    /// Executes a committed height.
     fn replay(&mut self, replay: Replay) {
         let Replay { placed, block, leads_after } = replay;
         let height = placed.header.height;
-        let rewinds = !is_broken(&self.member, Broken::NoRewind);
-        if self.making.mode() == Mode::Leading && self.open.entries.is_empty() {
-            self.making.leads = false;
+        let rolls_back = !has_bug(&self.member, InjectedBug::NoRollback);
+        if self.production.mode() == Mode::Leading && self.open.entries.is_empty() {
+            self.production.leads = false;
         }
-        if rewinds && (self.making.mode() == Mode::Leading || height != self.next_height) {
-            self.broken = true;
-            return self.member.rewind("another leader's block was committed", None);
+        if rolls_back && (self.production.mode() == Mode::Leading || height != self.next_height) {
+            self.halted = true;
+            return self.member.roll_back("another leader's block was committed", None);
         }
         self.flush();
-        let context = BlockContext { height, time_ms: placed.header.time_ms.max(self.floor()) };
+        let context =
+            BlockContext { height, time_ms: placed.header.time_ms.max(self.min_time_ms()) };
         let (mut entries, mut effects) = (Vec::new(), BlockEffects::default());
         let member = self.member.clone();
         let mut replica = member.replica.lock();
@@ -276,12 +286,12 @@ impl Maker {
         let origin = match block {
             None => Origin::Empty(placed),
             Some((transactions, content)) => {
-                match recompute(&mut replica.ledger, context, transactions, &mut no_headers) {
+                match reexecute(&mut replica.ledger, context, transactions, &mut no_headers) {
                     Ok(computed) => entries = computed,
-                    Err(_) if !rewinds => {}
+                    Err(_) if !rolls_back => {}
                     Err(difference) => {
-                        self.broken = true;
-                        return member.rewind(&difference.to_string(), void);
+                        self.halted = true;
+                        return member.roll_back(&difference.to_string(), void);
                     }
                 }
                 effects = replica.ledger.end_block();
@@ -297,14 +307,15 @@ impl Maker {
         let block = Some(BatchBlock { context, entries, effects, origin, membership });
         self.send(Batch { block, ..Batch::default() });
         if leads_after {
-            self.making.leads = true;
-            self.member.note(format!("makes blocks from {}", self.next_height));
+            self.production.leads = true;
+            self.member.log(format!("produces blocks from height {}", self.next_height));
         }
     }
 
-    /// A build that doesn't rewind must not run into the ledger's own assertion.
-    fn floor(&self) -> u64 {
-        if is_broken(&self.member, Broken::NoRewind) { self.last_time_ms } else { 0 }
+    /// Returns the lower bound for block times. It keeps the `no-rewind` bug from tripping the
+    /// ledger's own assertion.
+    fn min_time_ms(&self) -> u64 {
+        if has_bug(&self.member, InjectedBug::NoRollback) { self.last_time_ms } else { 0 }
     }
 
     fn context(&mut self, replica: &mut Replica) -> Option<BlockContext> {
@@ -316,11 +327,11 @@ impl Maker {
         self.open.context = Some(context);
         replica.is_open = true;
         if self.due_ms.is_some_and(|due_ms| due_ms <= context.time_ms) {
-            match replica.ledger.run_due(context) {
+            match replica.ledger.run_timers(context) {
                 Ok(entries) => self.open.entries = entries,
                 Err(error) => {
-                    let text = format!("what is due can't be recorded: {error}");
-                    self.member.scene.observer.finding_of(&self.member, text);
+                    let text = format!("system transactions cannot be recorded: {error}");
+                    self.member.sim.checker.report_violation_by(&self.member, text);
                     return None;
                 }
             }
@@ -328,7 +339,7 @@ impl Maker {
         Some(context)
     }
 
-    fn execute(&mut self, (raw, reply): Checked) {
+    fn execute(&mut self, (raw, reply): Submission) {
         let member = self.member.clone();
         let mut replica = member.replica.lock();
         let Some(context) = self.context(&mut replica) else { return };
@@ -342,11 +353,11 @@ impl Maker {
             }
             Err(refused) => Outcome::Refused(refused.refusal),
         };
-        // A refusal too is answered only when all that came before it is final.
+        // Refusals are also held back until everything before them is final.
         self.open.replies.push(Reply { reply, outcome });
     }
 
-    fn cut(&mut self) -> Option<Batch> {
+    fn close_block(&mut self) -> Option<Batch> {
         if self.open.is_empty() {
             return None;
         }
@@ -362,12 +373,12 @@ impl Maker {
                 let membership = replica.ledger.membership().clone();
                 self.next_height += 1;
                 self.last_time_ms = context.time_ms;
-                let (entries, origin) = (open.entries, Origin::Made);
+                let (entries, origin) = (open.entries, Origin::Proposed);
                 Some(BatchBlock { context, entries, effects, origin, membership })
             }
             _ => None,
         };
-        Some(Batch { block, replies: open.replies, marks: open.marks })
+        Some(Batch { block, replies: open.replies, barriers: open.barriers })
     }
 }
 
@@ -375,7 +386,7 @@ fn refuse(reply: oneshot::Sender<Outcome>) {
     let _ = reply.send(Outcome::Refused(Refusal::NoLeader));
 }
 
-fn no_headers(_: &Verified) -> Vec<(u64, Hash)> {
+fn no_headers(_: &VerifiedTransaction) -> Vec<(u64, Hash)> {
     Vec::new()
 }
 
@@ -385,8 +396,8 @@ fn run_one(
     context: BlockContext,
     position: u32,
     raw: Bytes,
-) -> Result<Entry, Refused> {
-    let prepared = prepare(raw, member.scene.chain)?;
+) -> Result<Entry, RefusalError> {
+    let prepared = prepare(raw, member.sim.chain)?;
     let keys = replica.ledger.author_keys(prepared.transaction());
     let verified = verify_one(prepared, keys)?;
     replica.ledger.execute(context, position, &verified)

@@ -1,17 +1,18 @@
-//! Keeps the cluster in order: the node's `cluster/manager.rs`, tick by tick.
+//! The cluster manager task: failover, vote recovery and membership changes. Models the node's
+//! `cluster/manager.rs`, tick by tick.
 
-use super::maker::ToMaker;
-use super::signer::ToSign;
+use super::maker::SequencerMessage;
+use super::signer::SignRequest;
 use super::{Event, Member};
-use crate::time::{Rt, ms, since_start, sleep, within};
+use crate::time::{Rt, ms, since_start, sleep, timeout};
 use bytes::Bytes;
-use kanjo_consensus::engine::{Engine, EngineState, Role};
+use kanjo_consensus::engine::{RaftNode, RaftStatus, Role};
 use kanjo_link::bus::Topic;
-use kanjo_member::conduct::{self, Absent, Leaving, Question};
+use kanjo_member::conduct::{self, FailureDetector, LeaveStep, MembershipRequest};
 use kanjo_member::foresight;
 use kanjo_proof::trust::SignedHeader;
 use kanjo_types::codec;
-use kanjo_types::membership::{Notice, Statement};
+use kanjo_types::membership::{Notice, NoticeSignature};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,86 +21,90 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
 
 const TICK: Duration = ms(50);
-const CALL: Duration = ms(500);
-const STUCK: Duration = ms(300);
+const CALL_TIMEOUT: Duration = ms(500);
+const STALL_TIMEOUT: Duration = ms(300);
 const PAUSE_MAX: Duration = ms(3_000);
-/// Without a leader for so long, others are asked.
-const BEARINGS_AFTER: Duration = ms(1_000);
+/// Time without a leader after which peers are queried for the membership.
+const DISCOVERY_AFTER: Duration = ms(1_000);
 const EJECT_AFTER: Duration = ms(1_500);
-/// A block made here that waits for so long to be committed, with a majority there, is lost.
-const MADE_MAX: Duration = ms(4_000);
+/// A locally proposed block that stays uncommitted this long, although a majority is reachable, is
+/// considered lost.
+const COMMIT_TIMEOUT: Duration = ms(4_000);
 
-/// What the manager is told.
-pub(crate) enum ToManager {
-    Asked {
+/// A message to the manager.
+pub(crate) enum ManagerMessage {
+    Request {
         from: u16,
         body: Bytes,
         reply: oneshot::Sender<Result<Bytes, String>>,
     },
-    Bring(Notice),
-    /// The membership is another one.
-    Changed,
-    /// Hand leadership to another member, as where it has more power.
-    HandOver(u16),
+    SubmitNotice(Notice),
+    /// The membership changed.
+    MembershipChanged,
+    /// Transfer leadership to another member, as is done when that member has more capacity.
+    TransferLeadership(u16),
     /// Leave the quorum before a planned stop.
     Leave(oneshot::Sender<Result<(), String>>),
     Stop,
 }
 
-/// The task's parts.
+/// State of the manager task.
 pub(crate) struct Manager {
     member: Arc<Member>,
-    engine: Engine<Rt>,
-    absent: Absent,
-    /// The newest final height and since when.
+    raft: RaftNode<Rt>,
+    failure_detector: FailureDetector,
+    /// The next height to become final, and when it last advanced.
     tip: (u64, Duration),
-    next_ask: Duration,
-    next_foresight: Duration,
-    /// When a leader was heard last, or others were asked.
-    bearings_at: Duration,
+    next_request_at: Duration,
+    next_membership_load: Duration,
+    /// When the leader was last heard from, or peers were last queried.
+    discovery_at: Duration,
     leaving: bool,
-    /// How often others were asked for certificates.
+    /// Number of certificate requests so far, used to rotate through the peers.
     turn: usize,
 }
 
 impl Manager {
-    pub(crate) fn new(member: Arc<Member>, engine: Engine<Rt>) -> Self {
+    pub(crate) fn new(member: Arc<Member>, raft: RaftNode<Rt>) -> Self {
         let now = since_start();
-        let (absent, tip) = (Absent::default(), (0, now));
+        let (failure_detector, tip) = (FailureDetector::default(), (0, now));
         Self {
             member,
-            engine,
-            absent,
+            raft,
+            failure_detector,
             tip,
-            next_ask: now,
-            next_foresight: now,
-            bearings_at: now,
+            next_request_at: now,
+            next_membership_load: now,
+            discovery_at: now,
             leaving: false,
             turn: 0,
         }
     }
 
-    pub(crate) async fn run(mut self, mut asked: UnboundedReceiver<ToManager>) {
+    pub(crate) async fn run(mut self, mut asked: UnboundedReceiver<ManagerMessage>) {
         loop {
-            match within(TICK, asked.recv()).await {
-                None | Some(Some(ToManager::Changed)) => self.tick().await,
-                Some(Some(ToManager::Asked { from, body, reply })) => {
+            match timeout(TICK, asked.recv()).await {
+                None | Some(Some(ManagerMessage::MembershipChanged)) => self.tick().await,
+                Some(Some(ManagerMessage::Request { from, body, reply })) => {
                     let answer = self.answer(from, &body).await;
                     let _ = reply.send(answer);
                 }
-                Some(Some(ToManager::Bring(notice))) => self.bring(notice, Vec::new()).await,
-                Some(Some(ToManager::HandOver(to))) => {
-                    if self.engine.now().role == Role::Leader && self.pause().await {
-                        self.hand_over(&BTreeSet::from([to])).await;
-                        // Where the hand-over failed this node goes on; otherwise it follows.
+                Some(Some(ManagerMessage::SubmitNotice(notice))) => {
+                    self.submit_notice(notice, Vec::new()).await
+                }
+                Some(Some(ManagerMessage::TransferLeadership(to))) => {
+                    if self.raft.status().role == Role::Leader && self.pause().await {
+                        self.transfer_leadership(&BTreeSet::from([to])).await;
+                        // If the transfer failed, this node resumes producing blocks. Otherwise it
+                        // follows.
                         let _ = self.member.inboxes.finality.send(Event::Resume);
                     }
                 }
-                Some(Some(ToManager::Leave(reply))) => {
+                Some(Some(ManagerMessage::Leave(reply))) => {
                     let left = self.leave().await;
                     let _ = reply.send(left);
                 }
-                Some(Some(ToManager::Stop) | None) => return,
+                Some(Some(ManagerMessage::Stop) | None) => return,
             }
             if !self.member.is_alive() {
                 return;
@@ -108,198 +113,213 @@ impl Manager {
     }
 
     async fn tick(&mut self) {
-        let engine = self.engine.now();
-        self.look_who_is_there();
-        self.succeed(&engine).await;
-        self.unstick(&engine).await;
-        self.foresee(&engine);
-        self.find_bearings(&engine).await;
-        self.watch_made(&engine);
-        if engine.role == Role::Leader && self.member.is_witness {
-            self.step_aside(&engine).await;
-        } else if engine.role == Role::Leader && self.signing_waits() {
-            // Nothing that the engine is asked now is answered soon.
-        } else if engine.role == Role::Leader
-            && self.member.sentinel_is_away.load(Ordering::Acquire)
+        let raft = self.raft.status();
+        self.update_failure_detector();
+        self.fail_over(&raft).await;
+        self.recover_votes(&raft).await;
+        self.load_effective_membership(&raft);
+        self.discover_membership(&raft).await;
+        self.detect_lost_proposal(&raft);
+        if raft.role == Role::Leader && self.member.is_witness {
+            self.step_down_as_witness(&raft).await;
+        } else if raft.role == Role::Leader && self.is_signing_blocked() {
+            // Raft is blocked on the sentinel, so no request to it would complete soon.
+        } else if raft.role == Role::Leader
+            && self.member.is_sentinel_unavailable.load(Ordering::Acquire)
         {
             self.step_down().await;
-        } else if engine.role == Role::Leader {
-            self.align_voters(&engine).await;
+        } else if raft.role == Role::Leader {
+            self.align_voters(&raft).await;
             self.eject().await;
         }
-        self.come_back(&engine).await;
+        self.rejoin(&raft).await;
     }
 
-    fn look_who_is_there(&mut self) {
+    fn update_failure_detector(&mut self) {
         let (membership, reachable) = (self.member.membership(), self.member.reachable());
-        self.absent.look(&membership, self.member.me, &reachable, since_start());
+        self.failure_detector.observe(&membership, self.member.me, &reachable, since_start());
     }
 
-    async fn succeed(&self, engine: &EngineState) {
-        let Some(leader) = engine.leader.filter(|_| engine.role == Role::Follower) else { return };
-        let heir = conduct::heir(&self.member.membership(), leader, &self.absent, since_start());
-        let is_away = self.member.sentinel_is_away.load(Ordering::Acquire);
-        if let Some(heir) = heir {
-            let asks = heir == self.member.me && !self.leaving && !is_away;
-            let _ = self.engine.succeed(leader, asks).await;
+    async fn fail_over(&self, raft: &RaftStatus) {
+        let Some(leader) = raft.leader.filter(|_| raft.role == Role::Follower) else { return };
+        let candidate = conduct::next_candidate(
+            &self.member.membership(),
+            leader,
+            &self.failure_detector,
+            since_start(),
+        );
+        let is_away = self.member.is_sentinel_unavailable.load(Ordering::Acquire);
+        if let Some(candidate) = candidate {
+            let campaigns = candidate == self.member.me && !self.leaving && !is_away;
+            let _ = self.raft.release_leader(leader, campaigns).await;
         }
     }
 
     fn down(&self) -> BTreeSet<u16> {
-        self.absent.down(since_start(), EJECT_AFTER)
+        self.failure_detector.down(since_start(), EJECT_AFTER)
     }
 
-    /// A block that the engine took and does not commit, although a majority is there, is lost:
-    /// what was executed on top of it can't stay.
-    fn watch_made(&self, engine: &EngineState) {
+    /// Rolls back if Raft accepted a local block but does not commit it although a majority is
+    /// reachable. The block is lost, so everything executed on top of it must go.
+    fn detect_lost_proposal(&self, raft: &RaftStatus) {
         let (membership, reachable) = (self.member.membership(), self.member.reachable());
-        let is_heard = conduct::majority_is_there(&membership, self.member.me, &reachable);
-        // An engine that waits for its sentinel commits nothing, and a new start would wait, too.
-        let is_lost =
-            !self.signing_waits() && self.member.made_waits().is_some_and(|waits| waits > MADE_MAX);
-        if is_lost && (is_heard || engine.role != Role::Leader) {
-            self.member.rewind("a block made here was not committed", None);
+        let has_majority = conduct::is_quorum_reachable(&membership, self.member.me, &reachable);
+        // Raft commits nothing while it waits for the sentinel, and a restart would wait as well.
+        let is_lost = !self.is_signing_blocked()
+            && self.member.proposal_age().is_some_and(|waits| waits > COMMIT_TIMEOUT);
+        if is_lost && (has_majority || raft.role != Role::Leader) {
+            self.member.roll_back("a locally proposed block was not committed", None);
         }
     }
 
-    fn signing_waits(&self) -> bool {
-        self.member.signing_waits.load(Ordering::Acquire)
+    fn is_signing_blocked(&self) -> bool {
+        self.member.is_signing_blocked.load(Ordering::Acquire)
     }
 
-    /// Without its sentinel this node can't make another block: it hands over before one is due.
+    /// Transfers leadership before the next block is due, since this node cannot propose without
+    /// its sentinel.
     async fn step_down(&mut self) {
-        if since_start() < self.next_ask {
+        if since_start() < self.next_request_at {
             return;
         }
-        self.next_ask = since_start() + CALL;
+        self.next_request_at = since_start() + CALL_TIMEOUT;
         let others = conduct::other_executors(&self.member.membership(), self.member.me);
-        // A block may have come meanwhile, and the engine wait for its signature.
-        let _ = within(CALL, self.hand_over(&others)).await;
+        // Bounded, because a block may have arrived in the meantime and Raft may be waiting for its
+        // signature.
+        let _ = timeout(CALL_TIMEOUT, self.transfer_leadership(&others)).await;
     }
 
     // ---- Lost votes ----
 
-    async fn unstick(&mut self, engine: &EngineState) {
+    async fn recover_votes(&mut self, raft: &RaftStatus) {
         let (tip, now) = (self.member.next_final(), since_start());
         if tip != self.tip.0 {
             self.tip = (tip, now);
             return;
         }
-        let is_behind = engine.committed.is_some_and(|committed| committed >= tip);
-        if !is_behind || now.saturating_sub(self.tip.1) < STUCK || now < self.next_ask {
+        let is_behind = raft.committed.is_some_and(|committed| committed >= tip);
+        if !is_behind
+            || now.saturating_sub(self.tip.1) < STALL_TIMEOUT
+            || now < self.next_request_at
+        {
             return;
         }
-        self.next_ask = now + STUCK;
-        self.member.repeat_votes(tip);
+        self.next_request_at = now + STALL_TIMEOUT;
+        self.member.resend_votes(tip);
         let peers = self.member.reachable();
         let body = Bytes::from(codec::to_bytes(&tip));
         self.turn = self.turn.wrapping_add(1);
-        for peer in conduct::whom_to_ask(engine.leader, &peers, self.turn) {
-            let answer = self.member.ask(peer, Topic::Fetch, body.clone(), CALL).await;
+        for peer in conduct::certificate_sources(raft.leader, &peers, self.turn) {
+            let answer = self.member.request(peer, Topic::Fetch, body.clone(), CALL_TIMEOUT).await;
             let Ok(answer) = answer else { continue };
             if let Ok(signed) = codec::from_bytes::<Vec<SignedHeader>>(&answer)
                 && !signed.is_empty()
             {
-                self.next_ask = since_start();
+                self.next_request_at = since_start();
                 let _ = self.member.inboxes.finality.send(Event::Fetched(signed));
                 return;
             }
         }
     }
 
-    /// Where nothing becomes final, a member that this node does not know yet may be needed.
-    fn foresee(&mut self, engine: &EngineState) {
+    /// Loads the effective (uncommitted) membership when finality stalls, since a member that this
+    /// node does not know yet may be needed.
+    fn load_effective_membership(&mut self, raft: &RaftStatus) {
         let now = since_start();
-        if now.saturating_sub(self.tip.1) < STUCK
-            || now < self.next_foresight
-            || !foresight::names_strangers(engine, &self.member.known())
+        if now.saturating_sub(self.tip.1) < STALL_TIMEOUT
+            || now < self.next_membership_load
+            || !foresight::has_unknown_members(raft, &self.member.known_members())
         {
             return;
         }
-        self.next_foresight = now + CALL;
+        self.next_membership_load = now + CALL_TIMEOUT;
         let executed = self.member.membership();
-        match foresight::foresee(&self.engine.log(), self.member.scene.chain, &executed) {
-            Ok(Some(foreseen)) => self.member.foresee(foreseen),
+        match foresight::read_effective_membership(
+            &self.raft.log(),
+            self.member.sim.chain,
+            &executed,
+        ) {
+            Ok(Some(effective)) => self.member.set_effective_membership(effective),
             Ok(None) => {}
-            Err(error) => self.member.note(format!("the log can't be read: {error}")),
+            Err(error) => self.member.log(format!("cannot read the log: {error}")),
         }
     }
 
-    /// A node that hears no leader asks the APIs of those it knows for the membership: a member
-    /// that came meanwhile may lead. What `kanjo/src/bearings.rs` does, without the proofs.
-    async fn find_bearings(&mut self, engine: &EngineState) {
+    /// Membership discovery: a node that hears no leader queries the APIs of known members, since a
+    /// newly admitted member may be leading. Models the real node's discovery, without the proofs.
+    async fn discover_membership(&mut self, raft: &RaftStatus) {
         let now = since_start();
-        if engine.leader.is_some_and(|leader| self.member.heard_of_late(leader)) {
-            self.bearings_at = now;
+        if raft.leader.is_some_and(|leader| self.member.heard_recently(leader)) {
+            self.discovery_at = now;
         }
-        if now.saturating_sub(self.bearings_at) < BEARINGS_AFTER {
+        if now.saturating_sub(self.discovery_at) < DISCOVERY_AFTER {
             return;
         }
-        self.bearings_at = now;
+        self.discovery_at = now;
         let membership = self.member.membership();
         for (number, _) in membership.numbered() {
-            let net = &self.member.scene.net;
+            let net = &self.member.sim.net;
             let Some(other) = net.member(number).filter(|_| number != self.member.me) else {
                 continue;
             };
-            let is_answered = net.client_way().await && net.client_way().await;
+            let is_answered = net.client_hop().await && net.client_hop().await;
             if !is_answered || !other.is_alive() {
                 continue;
             }
             let newest = other.membership();
             if newest.epoch > membership.epoch {
-                self.member.note(format!("is told of epoch {} by n{number}", newest.epoch));
+                self.member.log(format!("learns of epoch {} from n{number}", newest.epoch));
                 return self.member.set_membership(newest);
             }
         }
     }
 
-    // ---- The engine's voters ----
+    // ---- Raft voters ----
 
-    async fn align_voters(&mut self, engine: &EngineState) {
+    async fn align_voters(&mut self, raft: &RaftStatus) {
         let membership = self.member.membership();
-        if conduct::is_aligned(engine, &membership) {
+        if conduct::is_aligned(raft, &membership) {
             return;
         }
-        let (wanted, learners) = conduct::engine_members(&membership);
+        let (wanted, learners) = conduct::raft_members(&membership);
         if !wanted.contains(&self.member.me) {
-            return self.hand_over(&wanted).await;
+            return self.transfer_leadership(&wanted).await;
         }
-        self.member.note(format!("aligns voters to {wanted:?}, learners {learners:?}"));
+        self.member.log(format!("aligns voters to {wanted:?}, learners {learners:?}"));
         if !self.pause().await {
             return;
         }
-        if let Err(error) = self.engine.change_voters(wanted, learners).await {
-            self.member.note(format!("voters were not changed: {error}"));
+        if let Err(error) = self.raft.change_voters(wanted, learners).await {
+            self.member.log(format!("changing the voters failed: {error}"));
         }
         let _ = self.member.inboxes.finality.send(Event::Resume);
     }
 
-    /// A witness executes nothing, so it can't make blocks: it leads only until an executor has its
-    /// whole log, and hands over.
-    async fn step_aside(&mut self, engine: &EngineState) {
+    /// Transfers leadership away from a witness, which cannot produce blocks. It leads only until
+    /// an executor has its whole log.
+    async fn step_down_as_witness(&mut self, raft: &RaftStatus) {
         let executors = conduct::other_executors(&self.member.membership(), self.member.me);
-        if conduct::any_is_up_to_date(&executors, engine) {
-            self.hand_over(&executors).await;
+        if conduct::any_is_up_to_date(&executors, raft) {
+            self.transfer_leadership(&executors).await;
         }
     }
 
-    async fn hand_over(&mut self, voters: &BTreeSet<u16>) {
-        let best = conduct::successor(voters, &self.member.reachable(), &self.engine.now());
+    async fn transfer_leadership(&mut self, voters: &BTreeSet<u16>) {
+        let best = conduct::transfer_target(voters, &self.member.reachable(), &self.raft.status());
         if let Some(best) = best {
-            self.member.note(format!("hands over to n{best}"));
-            let _ = self.engine.transfer_leader(best).await;
+            self.member.log(format!("transfers leadership to n{best}"));
+            let _ = self.raft.transfer_leader(best).await;
         }
     }
 
     async fn pause(&self) -> bool {
-        let maker = &self.member.inboxes.maker;
-        let _ = maker.send(ToMaker::Pause);
+        let maker = &self.member.inboxes.sequencer;
+        let _ = maker.send(SequencerMessage::Pause);
         let (reply, drained) = oneshot::channel();
-        if maker.send(ToMaker::Mark(reply)).is_err() {
+        if maker.send(SequencerMessage::Barrier(reply)).is_err() {
             return false;
         }
-        if !matches!(within(PAUSE_MAX, drained).await, Some(Ok(()))) {
+        if !matches!(timeout(PAUSE_MAX, drained).await, Some(Ok(()))) {
             let _ = self.member.inboxes.finality.send(Event::Resume);
             return false;
         }
@@ -311,24 +331,26 @@ impl Manager {
     async fn eject(&mut self) {
         let membership = self.member.membership();
         let members = membership.ejectable(&self.down());
-        if members.is_empty() || since_start() < self.next_ask {
+        if members.is_empty() || since_start() < self.next_request_at {
             return;
         }
-        self.next_ask = since_start() + CALL;
+        self.next_request_at = since_start() + CALL_TIMEOUT;
         let (epoch, notice) = (membership.epoch, Notice::Eject { members: members.clone() });
         let mut statements = BTreeMap::new();
         match self.sign(epoch, &notice).await {
             Ok(own) => statements.insert(own.member, own),
             Err(_) => return,
         };
-        let question = Question::Eject { epoch, members: members.clone() };
-        let body = Bytes::from(codec::to_bytes(&question));
+        let request = MembershipRequest::Eject { epoch, members: members.clone() };
+        let body = Bytes::from(codec::to_bytes(&request));
         for (number, _) in membership.voters() {
             if number == self.member.me || members.contains(&number) {
                 continue;
             }
-            let answer = self.member.ask(number, Topic::Notices, body.clone(), CALL).await;
-            if let Ok(Ok(statement)) = answer.map(|bytes| codec::from_bytes::<Statement>(&bytes))
+            let answer =
+                self.member.request(number, Topic::Notices, body.clone(), CALL_TIMEOUT).await;
+            if let Ok(Ok(statement)) =
+                answer.map(|bytes| codec::from_bytes::<NoticeSignature>(&bytes))
                 && statement.member == number
             {
                 statements.insert(number, statement);
@@ -337,14 +359,14 @@ impl Manager {
         if statements.len() < membership.quorum() {
             return;
         }
-        self.member.note(format!("ejects {members:?}"));
+        self.member.log(format!("ejects {members:?}"));
         let statements = statements.into_values().collect();
-        let _ = self.member.inboxes.maker.send(ToMaker::Notice(notice, statements));
+        let _ = self.member.inboxes.sequencer.send(SequencerMessage::Notice(notice, statements));
     }
 
-    async fn sign(&self, epoch: u64, notice: &Notice) -> Result<Statement, String> {
+    async fn sign(&self, epoch: u64, notice: &Notice) -> Result<NoticeSignature, String> {
         let (reply, answer) = oneshot::channel();
-        let asked = ToSign::Notice { epoch, notice: Box::new(notice.clone()), reply };
+        let asked = SignRequest::Notice { epoch, notice: Box::new(notice.clone()), reply };
         let stopping = || "stopping".to_owned();
         self.member.inboxes.signer.send(asked).map_err(|_| stopping())?;
         answer.await.map_err(|_| stopping())?
@@ -352,17 +374,21 @@ impl Manager {
 
     async fn answer(&mut self, from: u16, body: &[u8]) -> Result<Bytes, String> {
         match codec::from_bytes(body).map_err(|error| error.to_string())? {
-            Question::Take { notice, statements } => {
-                if self.engine.now().role != Role::Leader {
-                    return Err("this node does not lead".to_owned());
+            MembershipRequest::Submit { notice, statements } => {
+                if self.raft.status().role != Role::Leader {
+                    return Err("this node is not the leader".to_owned());
                 }
                 let (membership, reachable) = (self.member.membership(), self.member.reachable());
                 conduct::check_notice(&notice, &membership, self.member.me, &reachable)?;
-                self.member.note(format!("notice of n{from}"));
-                let _ = self.member.inboxes.maker.send(ToMaker::Notice(notice, statements));
+                self.member.log(format!("notice from n{from}"));
+                let _ = self
+                    .member
+                    .inboxes
+                    .sequencer
+                    .send(SequencerMessage::Notice(notice, statements));
                 Ok(Bytes::new())
             }
-            Question::Eject { epoch, members } => {
+            MembershipRequest::Eject { epoch, members } => {
                 let membership = self.member.membership();
                 conduct::check_ejection(epoch, &members, &membership, &self.down())?;
                 let statement = self.sign(epoch, &Notice::Eject { members }).await?;
@@ -371,74 +397,75 @@ impl Manager {
         }
     }
 
-    // ---- Coming back and leaving ----
+    // ---- Rejoining and leaving ----
 
-    async fn bring(&mut self, notice: Notice, statements: Vec<Statement>) {
-        let engine = self.engine.now();
-        if engine.role == Role::Leader {
-            let _ = self.member.inboxes.maker.send(ToMaker::Notice(notice, statements));
+    async fn submit_notice(&mut self, notice: Notice, statements: Vec<NoticeSignature>) {
+        let raft = self.raft.status();
+        if raft.role == Role::Leader {
+            let _ =
+                self.member.inboxes.sequencer.send(SequencerMessage::Notice(notice, statements));
             return;
         }
-        let Some(leader) = engine.leader else { return };
-        let body = Bytes::from(codec::to_bytes(&Question::Take { notice, statements }));
-        if let Err(error) = self.member.ask(leader, Topic::Notices, body, CALL).await {
-            self.member.note(format!("the leader did not take a notice: {error}"));
+        let Some(leader) = raft.leader else { return };
+        let body = Bytes::from(codec::to_bytes(&MembershipRequest::Submit { notice, statements }));
+        if let Err(error) = self.member.request(leader, Topic::Notices, body, CALL_TIMEOUT).await {
+            self.member.log(format!("the leader rejected a notice: {error}"));
         }
     }
 
-    async fn come_back(&mut self, engine: &EngineState) {
+    async fn rejoin(&mut self, raft: &RaftStatus) {
         let membership = self.member.membership();
         let Some(me) = membership.member(self.member.me) else { return };
         let next = self.member.next_final();
         if self.leaving
-            || !conduct::may_come_back(me.status, engine.committed, next)
-            || engine.leader.is_none()
+            || !conduct::may_rejoin(me.status, raft.committed, next)
+            || raft.leader.is_none()
         {
             return;
         }
-        if since_start() < self.next_ask {
+        if since_start() < self.next_request_at {
             return;
         }
-        self.next_ask = since_start() + CALL;
+        self.next_request_at = since_start() + CALL_TIMEOUT;
         let notice = Notice::Return { member: self.member.me };
         if let Ok(statement) = self.sign(membership.epoch, &notice).await {
-            self.member.note("asks for its vote again");
-            self.bring(notice, vec![statement]).await;
+            self.member.log("requests to rejoin as a voter");
+            self.submit_notice(notice, vec![statement]).await;
         }
     }
 
     async fn leave(&mut self) -> Result<(), String> {
         self.leaving = true;
-        let left = self.step_out().await;
+        let left = self.leave_quorum().await;
         if self.member.membership().member(self.member.me).is_some_and(|me| me.votes()) {
             let _ = self.member.inboxes.finality.send(Event::Resume);
         }
         left
     }
 
-    async fn step_out(&mut self) -> Result<(), String> {
-        let give_up_at = since_start() + PAUSE_MAX * 2;
-        while since_start() < give_up_at && self.member.is_alive() {
+    async fn leave_quorum(&mut self) -> Result<(), String> {
+        let deadline = since_start() + PAUSE_MAX * 2;
+        while since_start() < deadline && self.member.is_alive() {
             let membership = self.member.membership();
-            let (me, engine) = (self.member.me, self.engine.now());
-            match conduct::leaving(&membership, me, &engine) {
-                Leaving::Done => return Ok(()),
-                Leaving::Wait => {}
-                Leaving::HandOver => {
+            let (me, raft) = (self.member.me, self.raft.status());
+            match conduct::next_leave_step(&membership, me, &raft) {
+                LeaveStep::Done => return Ok(()),
+                LeaveStep::Wait => {}
+                LeaveStep::TransferLeadership => {
                     if self.pause().await {
-                        self.hand_over(&conduct::other_executors(&membership, me)).await;
+                        self.transfer_leadership(&conduct::other_executors(&membership, me)).await;
                     }
                 }
-                Leaving::Sign => {
+                LeaveStep::Sign => {
                     let notice = Notice::Leave { member: me };
                     let statement = self.sign(membership.epoch, &notice).await?;
-                    self.bring(notice, vec![statement]).await;
+                    self.submit_notice(notice, vec![statement]).await;
                 }
             }
             for _ in 0..5 {
                 sleep(TICK).await;
             }
         }
-        Err("the cluster did not take the notice of leaving in time".to_owned())
+        Err("the cluster did not record the leave notice in time".to_owned())
     }
 }

@@ -1,17 +1,17 @@
-//! One run of a member's process: the node's pipeline as tasks of the simulation.
+//! One incarnation of a member's process: the node's pipeline as simulation tasks.
 //!
 //! ```text
-//!  submit ─▶ maker ─▶ sealer ─┐                 ┌─ engine ◀── other members
-//!              ▲              ▼                 ▼
-//!              └─ replayer ─ finality ─▶ proposer ─▶ engine
-//!                             │  ▲ ▲
-//!                   signer ◀──┘  │ └── votes of other members
-//!                             └──┘ certified: answers, keeper
+//!  submit ─▶ sequencer ─▶ sealer ─┐               ┌─ Raft ◀── other members
+//!                ▲                ▼               ▼
+//!                └─ verifier ─ finality ─▶ proposer ─▶ Raft
+//!                                │  ▲ ▲
+//!                      signer ◀──┘  │ └── votes of other members
+//!                                └──┘ certified: responses, certificate writer
 //! ```
-//! The tasks stand for threads of `kanjo-node` (`sequencer.rs`, `sealer.rs`, `cluster/`), with the
-//! same rules in the same order, and use the same pure parts: `kanjo_member`, `recompute`,
-//! [`Ledger`], the sentinel's guard, and the engine itself. A rule that is not in one of those is
-//! changed here when it changes there.
+//! The tasks model the threads of `kanjo-node` (`sequencer.rs`, `sealer.rs`, `cluster/`), with the
+//! same rules in the same order. They share its pure components: the replica state machines, block
+//! re-execution, [`Ledger`], the sentinel's double-sign guard and Raft. Any rule outside those
+//! components is duplicated, and must be changed here whenever it changes in the node.
 
 pub(crate) mod finality;
 mod keeper;
@@ -23,17 +23,17 @@ mod sealer;
 mod signer;
 
 pub(crate) use finality::Event;
-pub(crate) use maker::{Outcome, ToMaker};
-pub(crate) use manager::ToManager;
+pub(crate) use maker::{Outcome, SequencerMessage};
+pub(crate) use manager::ManagerMessage;
 pub use open::start;
 
-use crate::crimes::Crime;
-use crate::dice::Dice;
+use crate::crimes::ByzantineBehaviour;
+use crate::dice::SimRng;
 use crate::equivocator;
-use crate::scene::Scene;
+use crate::scene::SimContext;
 use crate::time::{self, Rt};
 use bytes::Bytes;
-use kanjo_consensus::engine::{Engine, Role};
+use kanjo_consensus::engine::{RaftNode, Role};
 use kanjo_consensus::vote::{SignedVote, decode_votes, encode_votes};
 use kanjo_ledger::Ledger;
 use kanjo_link::bus::{BoxFuture, Topic};
@@ -43,8 +43,8 @@ use kanjo_store::faults::FaultyDisk;
 use kanjo_types::membership::{Membership, Notice};
 use kanjo_types::{Certificate, Hash, codec};
 use parking_lot::Mutex;
-use replayer::ToReplay;
-use signer::ToSign;
+use replayer::VerifierMessage;
+use signer::SignRequest;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -52,164 +52,165 @@ use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 
-/// Own votes kept, to be sent again to those who missed them.
-const VOTES_KEPT: usize = 64;
-/// A leader that says nothing for so long is gone.
-const ENGINE_SILENT_MAX: Duration = time::ms(500);
-/// Most certificates in an answer.
+/// Number of own votes retained for retransmission.
+const VOTES_RETAINED: usize = 64;
+/// A leader that is silent for this long is considered unreachable.
+const RAFT_SILENCE_MAX: Duration = time::ms(500);
+/// Maximum number of certificates in a response.
 pub(crate) const CERTIFICATES_MAX: u64 = 512;
 
-/// Why a run ended by itself.
+/// The reason a member's process ended on its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum End {
-    /// The ledger in memory is not the cluster's: it is to be opened anew.
-    Rewind {
-        /// Why.
+pub enum ExitReason {
+    /// The in-memory ledger diverged from the cluster's and must be reloaded.
+    Rollback {
+        /// Human-readable reason.
         reason: String,
-        /// A block that this node executed otherwise.
+        /// A block whose re-execution on this node differed from the leader's result.
         void: Option<(u64, Hash)>,
     },
-    /// The node must not go on.
-    Failed(String),
-    /// Its disk or its engine failed; it may be started again.
-    Broken(String),
+    /// A fatal error: the node must not be restarted.
+    Fatal(String),
+    /// The disk or Raft failed. The node may be restarted.
+    Crashed(String),
 }
 
-/// Where a member's tasks are told things.
+/// The channels to a member's tasks.
 pub(crate) struct Inboxes {
     pub finality: UnboundedSender<Event>,
-    pub maker: UnboundedSender<ToMaker>,
-    pub replayer: UnboundedSender<ToReplay>,
-    pub signer: UnboundedSender<ToSign>,
-    pub manager: UnboundedSender<ToManager>,
-    pub keeper: UnboundedSender<Option<SignedHeader>>,
+    pub sequencer: UnboundedSender<SequencerMessage>,
+    pub verifier: UnboundedSender<VerifierMessage>,
+    pub signer: UnboundedSender<SignRequest>,
+    pub manager: UnboundedSender<ManagerMessage>,
+    pub certificate_writer: UnboundedSender<Option<SignedHeader>>,
 }
 
-/// What the ledger in memory stands for.
+/// The in-memory ledger and its position.
 pub(crate) struct Replica {
     pub ledger: Ledger,
-    /// The last height executed.
+    /// The last executed height.
     pub height: u64,
-    /// A block above it is under construction.
+    /// Whether a block above that height is being built.
     pub is_open: bool,
 }
 
-/// The state trees and the header above them.
-pub(crate) struct Sealed {
+/// The state trees and the header that commits to them.
+pub(crate) struct SealedState {
     pub trees: StateTree,
     pub last: kanjo_types::Header,
 }
 
-/// See the [module](self).
+/// One incarnation of a simulated member. See the [module](self).
 pub struct Member {
-    /// Its number.
+    /// Member number.
     pub me: u16,
-    /// Where it plays.
-    pub scene: Arc<Scene>,
-    /// Its randomness.
-    pub dice: Dice,
-    /// What it does wrong.
-    pub crime: Option<Crime>,
-    /// Does it execute nothing?
+    /// The simulation's shared state.
+    pub sim: Arc<SimContext>,
+    /// The member's own random stream.
+    pub rng: SimRng,
+    /// The member's Byzantine behaviour, if any.
+    pub byzantine: Option<ByzantineBehaviour>,
+    /// Whether the member is a witness, which executes nothing.
     pub is_witness: bool,
-    /// How far its clock is off.
+    /// Clock skew in milliseconds.
     pub skew_ms: i64,
-    /// Its disk.
+    /// The member's disk.
     pub disk: FaultyDisk,
     pub(crate) inboxes: Inboxes,
     pub(crate) replica: Mutex<Replica>,
-    pub(crate) sealed: Mutex<Sealed>,
+    pub(crate) sealed: Mutex<SealedState>,
     pub(crate) leading_term: AtomicU64,
     /// The height after the last released one.
     pub(crate) next_release: AtomicU64,
-    /// Height after the last certificate on disk.
-    pub(crate) kept_to: AtomicU64,
-    /// The lowest block made here that is not committed, and since when.
-    made: Mutex<Option<(u64, Duration)>>,
-    /// Its sentinel did not answer when it was asked last.
-    pub(crate) sentinel_is_away: AtomicBool,
-    /// The engine stands still: it waits for a sentinel that is away.
-    pub(crate) signing_waits: AtomicBool,
+    /// The height after the last certificate on disk.
+    pub(crate) persisted_to: AtomicU64,
+    /// The lowest locally proposed height that is not committed, and since when.
+    oldest_proposal: Mutex<Option<(u64, Duration)>>,
+    /// Whether the sentinel failed to respond to the last request.
+    pub(crate) is_sentinel_unavailable: AtomicBool,
+    /// Whether Raft is blocked waiting for an unavailable sentinel.
+    pub(crate) is_signing_blocked: AtomicBool,
     pub(crate) certificates: kanjo_store::log::LogReader,
     pub(crate) recent: Mutex<BTreeMap<u64, SignedHeader>>,
     membership: Mutex<Arc<Membership>>,
-    /// With members that stand in the log and not yet in the ledger.
-    foreseen: Mutex<Option<Arc<Membership>>>,
-    /// When members sent something of the engine's last.
-    heard: Mutex<BTreeMap<u16, Duration>>,
+    /// The effective membership, which includes members that are in the log but not yet in the
+    /// ledger.
+    effective_membership: Mutex<Option<Arc<Membership>>>,
+    /// When each member last sent a Raft message.
+    last_heard: Mutex<BTreeMap<u16, Duration>>,
     votes: Mutex<VecDeque<SignedVote>>,
-    engine: Mutex<Option<Engine<Rt>>>,
-    /// Room for blocks made here and not final yet.
-    pub(crate) flow: Arc<tokio::sync::Semaphore>,
+    raft: Mutex<Option<RaftNode<Rt>>>,
+    /// Backpressure: permits for locally proposed blocks that are not final yet.
+    pub(crate) in_flight: Arc<tokio::sync::Semaphore>,
     alive: AtomicBool,
-    ended: Mutex<Option<End>>,
+    ended: Mutex<Option<ExitReason>>,
 }
 
 impl Member {
-    /// Is the process running?
+    /// Returns whether the process is running.
     #[must_use]
     pub fn is_alive(&self) -> bool {
         self.alive.load(Ordering::Acquire)
     }
 
-    /// Does this member break the rules at present?
+    /// Returns whether this member currently exhibits the given Byzantine behaviour.
     #[must_use]
-    pub fn commits(&self, crime: Crime) -> bool {
-        self.crime == Some(crime) && self.scene.crimes_go_on()
+    pub fn behaves_as(&self, byzantine: ByzantineBehaviour) -> bool {
+        self.byzantine == Some(byzantine) && self.sim.is_adversary_active()
     }
 
-    /// Why it ended by itself, if it did.
+    /// Returns why the process ended on its own, if it did.
     #[must_use]
-    pub fn ended(&self) -> Option<End> {
+    pub fn ended(&self) -> Option<ExitReason> {
         self.ended.lock().clone()
     }
 
-    /// Writes down what happened here.
-    pub fn note(&self, text: impl AsRef<str>) {
+    /// Records an event of this member in the trace.
+    pub fn log(&self, text: impl AsRef<str>) {
         if self.is_alive() {
-            self.scene.trace.note(format!("n{} {}", self.me, text.as_ref()));
+            self.sim.trace.record(format!("n{} {}", self.me, text.as_ref()));
         }
     }
 
-    /// Ends by itself; the first reason stays.
-    pub(crate) fn end(&self, end: End) {
+    /// Ends the process from within. Only the first reason is kept.
+    pub(crate) fn end(&self, end: ExitReason) {
         if !self.is_alive() {
             return;
         }
         let mut ended = self.ended.lock();
         if ended.is_none() {
-            self.scene.trace.note(format!("n{} ends: {end:?}", self.me));
+            self.sim.trace.record(format!("n{} ends: {end:?}", self.me));
             *ended = Some(end);
         }
     }
 
-    pub(crate) fn rewind(&self, reason: &str, void: Option<(u64, Hash)>) {
-        self.end(End::Rewind { reason: reason.to_owned(), void });
+    pub(crate) fn roll_back(&self, reason: &str, void: Option<(u64, Hash)>) {
+        self.end(ExitReason::Rollback { reason: reason.to_owned(), void });
     }
 
-    /// From now on nothing this run does has an effect.
+    /// Kills the process. Nothing this incarnation does afterwards has any effect.
     pub fn kill(&self) {
         self.alive.store(false, Ordering::Release);
-        self.flow.close();
+        self.in_flight.close();
         let _ = self.inboxes.finality.send(Event::Stop);
-        let _ = self.inboxes.maker.send(ToMaker::Stop);
-        let _ = self.inboxes.replayer.send(ToReplay::Stop);
-        let _ = self.inboxes.signer.send(ToSign::Stop);
-        let _ = self.inboxes.manager.send(ToManager::Stop);
-        let _ = self.inboxes.keeper.send(None);
+        let _ = self.inboxes.sequencer.send(SequencerMessage::Stop);
+        let _ = self.inboxes.verifier.send(VerifierMessage::Stop);
+        let _ = self.inboxes.signer.send(SignRequest::Stop);
+        let _ = self.inboxes.manager.send(ManagerMessage::Stop);
+        let _ = self.inboxes.certificate_writer.send(None);
     }
 
-    /// The engine, once it runs.
-    pub(crate) fn engine(&self) -> Option<Engine<Rt>> {
-        self.engine.lock().clone()
+    /// Returns the Raft handle, once Raft has started.
+    pub(crate) fn raft(&self) -> Option<RaftNode<Rt>> {
+        self.raft.lock().clone()
     }
 
-    /// Gives the engine away: it and this member hold each other.
-    pub(crate) fn take_engine(&self) -> Option<Engine<Rt>> {
-        self.engine.lock().take()
+    /// Takes the Raft handle, which breaks the reference cycle between Raft and this member.
+    pub(crate) fn take_raft(&self) -> Option<RaftNode<Rt>> {
+        self.raft.lock().take()
     }
 
-    /// The newest membership that this node has executed.
+    /// Returns the latest membership that this node has executed.
     #[must_use]
     pub fn membership(&self) -> Arc<Membership> {
         self.membership.lock().clone()
@@ -219,81 +220,87 @@ impl Member {
         if membership.epoch < self.membership().epoch {
             return;
         }
-        self.note(format!("membership of epoch {}", membership.epoch));
+        self.log(format!("membership of epoch {}", membership.epoch));
         *self.membership.lock() = membership;
-        *self.foreseen.lock() = None;
-        let _ = self.inboxes.manager.send(ToManager::Changed);
+        *self.effective_membership.lock() = None;
+        let _ = self.inboxes.manager.send(ManagerMessage::MembershipChanged);
     }
 
-    /// Whom to link with and whose proposals to append: the members, and those that the log adds.
-    pub(crate) fn known(&self) -> Arc<Membership> {
-        self.foreseen.lock().clone().unwrap_or_else(|| self.membership())
+    /// Returns the members to connect to and accept proposals from: the executed membership plus
+    /// those that the log adds.
+    pub(crate) fn known_members(&self) -> Arc<Membership> {
+        self.effective_membership.lock().clone().unwrap_or_else(|| self.membership())
     }
 
-    /// Takes members that stand in the log, until another membership is executed.
-    pub(crate) fn foresee(&self, foreseen: Arc<Membership>) {
-        self.note(format!("foresees {} members", foreseen.members.len()));
-        *self.foreseen.lock() = Some(foreseen);
+    /// Sets the effective membership from the log. It applies until the next membership is
+    /// executed.
+    pub(crate) fn set_effective_membership(&self, effective_membership: Arc<Membership>) {
+        self.log(format!(
+            "effective membership has {} members",
+            effective_membership.members.len()
+        ));
+        *self.effective_membership.lock() = Some(effective_membership);
     }
 
-    /// Does it take links from this number? A node that came later is told whom it joins.
+    /// Returns whether this member accepts connections from `number`. A newly admitted node that is
+    /// not yet in its own membership accepts all.
     pub(crate) fn knows(&self, number: u16) -> bool {
-        let known = self.known();
-        known.member(self.me).is_none() || known.member(number).is_some()
+        let known_members = self.known_members();
+        known_members.member(self.me).is_none() || known_members.member(number).is_some()
     }
 
-    /// Did this member, or this one as leader, send something of the engine's of late?
-    pub(crate) fn heard_of_late(&self, number: u16) -> bool {
-        let is_late = |at: &Duration| time::since_start().saturating_sub(*at) > ENGINE_SILENT_MAX;
-        number == self.me || self.heard.lock().get(&number).is_some_and(|at| !is_late(at))
+    /// Returns whether `number` is this member or recently sent it a Raft message.
+    pub(crate) fn heard_recently(&self, number: u16) -> bool {
+        let is_late = |at: &Duration| time::since_start().saturating_sub(*at) > RAFT_SILENCE_MAX;
+        number == self.me || self.last_heard.lock().get(&number).is_some_and(|at| !is_late(at))
     }
 
-    /// The lowest block made here that is not committed.
-    pub(crate) fn note_made(&self, lowest: Option<u64>) {
-        let mut made = self.made.lock();
-        if made.map(|(height, _)| height) != lowest {
-            *made = lowest.map(|height| (height, time::since_start()));
+    /// Records the lowest locally proposed height that is not committed.
+    pub(crate) fn set_oldest_proposal(&self, lowest: Option<u64>) {
+        let mut oldest_proposal = self.oldest_proposal.lock();
+        if oldest_proposal.map(|(height, _)| height) != lowest {
+            *oldest_proposal = lowest.map(|height| (height, time::since_start()));
         }
     }
 
-    /// For how long a block made here has waited to be committed.
-    pub(crate) fn made_waits(&self) -> Option<Duration> {
-        self.made.lock().map(|(_, since)| time::since_start().saturating_sub(since))
+    /// Returns how long the oldest locally proposed block has been waiting to commit.
+    pub(crate) fn proposal_age(&self) -> Option<Duration> {
+        self.oldest_proposal.lock().map(|(_, since)| time::since_start().saturating_sub(since))
     }
 
-    /// Does this node lead in `term`?
+    /// Returns whether this node is the leader in `term`.
     pub(crate) fn leads_in(&self, term: u64) -> bool {
         self.leading_term.load(Ordering::Acquire) == term
     }
 
-    /// Does this node lead, as far as it knows?
+    /// Returns whether this node believes that it is the leader.
     #[must_use]
-    pub fn leads(&self) -> bool {
-        self.is_alive() && self.engine().is_some_and(|engine| engine.now().role == Role::Leader)
+    pub fn is_leader(&self) -> bool {
+        self.is_alive() && self.raft().is_some_and(|raft| raft.status().role == Role::Leader)
     }
 
-    /// The height after the last final one here.
+    /// Returns the height after the last one that is final on this member.
     #[must_use]
     pub fn next_final(&self) -> u64 {
         self.next_release.load(Ordering::Acquire)
     }
 
-    /// Its clock.
+    /// Returns the member's skewed clock, in milliseconds.
     #[must_use]
     pub fn clock_ms(&self) -> u64 {
         time::clock_ms(self.skew_ms)
     }
 
-    /// Members that it has a link with.
+    /// Returns the members that it is connected to.
     #[must_use]
     pub fn reachable(&self) -> BTreeSet<u16> {
-        self.scene.net.reachable(self.me)
+        self.sim.net.reachable(self.me)
     }
 
-    // ---- Messages out ----
+    // ---- Outgoing messages ----
 
-    /// Asks another member.
-    pub(crate) async fn ask(
+    /// Sends a request to another member and waits for the response.
+    pub(crate) async fn request(
         &self,
         to: u16,
         topic: Topic,
@@ -303,15 +310,15 @@ impl Member {
         if !self.is_alive() {
             return Err(kanjo_link::bus::BusError::Closed);
         }
-        self.scene.net.clone().call((self.me, to), topic, body, ttl).await
+        self.sim.net.clone().call((self.me, to), topic, body, ttl).await
     }
 
     pub(crate) fn publish(&self, topic: Topic, body: &Bytes) {
-        if !self.is_alive() || self.commits(Crime::Withholder) {
+        if !self.is_alive() || self.behaves_as(ByzantineBehaviour::Withholder) {
             return;
         }
-        for other in self.scene.net.others(self.me) {
-            self.scene.net.send(self.me, other, topic, body.clone());
+        for other in self.sim.net.others(self.me) {
+            self.sim.net.send(self.me, other, topic, body.clone());
         }
     }
 
@@ -319,21 +326,21 @@ impl Member {
         if votes.is_empty() {
             return;
         }
-        self.scene.observer.saw_votes(votes);
+        self.sim.checker.record_votes(votes);
         self.send_votes(votes);
         let mut kept = self.votes.lock();
         kept.extend(votes.iter().copied());
-        let surplus = kept.len().saturating_sub(VOTES_KEPT);
+        let surplus = kept.len().saturating_sub(VOTES_RETAINED);
         kept.drain(..surplus);
     }
 
-    /// Own votes from a height on.
+    /// Returns this member's retained votes from `height` on.
     pub(crate) fn votes_from(&self, height: u64) -> Vec<SignedVote> {
         self.votes.lock().iter().filter(|vote| vote.height >= height).copied().collect()
     }
 
-    /// Sends own votes from a height on again: a message may have been lost.
-    pub(crate) fn repeat_votes(&self, from: u64) {
+    /// Retransmits this member's votes from a height on, in case a message was lost.
+    pub(crate) fn resend_votes(&self, from: u64) {
         let votes = self.votes_from(from);
         if !votes.is_empty() {
             self.send_votes(&votes);
@@ -341,7 +348,7 @@ impl Member {
     }
 
     fn send_votes(&self, votes: &[SignedVote]) {
-        if self.commits(Crime::Equivocator) && self.is_alive() {
+        if self.behaves_as(ByzantineBehaviour::Equivocator) && self.is_alive() {
             equivocator::publish_votes(self, votes);
         } else {
             self.publish(Topic::Votes, &encode_votes(votes));
@@ -354,14 +361,14 @@ impl Member {
         }
     }
 
-    /// A notice to be brought to the ledger.
-    pub(crate) fn offer_notice(&self, notice: Notice) {
-        let _ = self.inboxes.manager.send(ToManager::Bring(notice));
+    /// Queues a notice for submission to the ledger.
+    pub(crate) fn queue_notice(&self, notice: Notice) {
+        let _ = self.inboxes.manager.send(ManagerMessage::SubmitNotice(notice));
     }
 
-    /// A final header, from memory or disk.
+    /// Returns a final header from memory or disk.
     #[must_use]
-    pub fn signed(&self, height: u64) -> Option<SignedHeader> {
+    pub fn final_header(&self, height: u64) -> Option<SignedHeader> {
         if let Some(signed) = self.recent.lock().get(&height) {
             return Some(signed.clone());
         }
@@ -369,10 +376,10 @@ impl Member {
         codec::from_bytes(&bytes).ok()
     }
 
-    // ---- Messages in ----
+    // ---- Incoming messages ----
 
-    /// A member asks.
-    pub(crate) fn call(
+    /// Handles a request from another member.
+    pub(crate) fn handle_request(
         self: Arc<Self>,
         from: u16,
         topic: Topic,
@@ -383,80 +390,82 @@ impl Member {
         }
         match topic {
             Topic::Append | Topic::Elect | Topic::Transfer | Topic::Snapshot => {
-                self.scene.crimes.overhear(self.me, topic, &body);
-                self.heard.lock().insert(from, time::since_start());
+                self.sim.adversary.intercept(self.me, topic, &body);
+                self.last_heard.lock().insert(from, time::since_start());
                 Box::pin(async move {
-                    let Some(engine) = self.engine() else { return Err("starting".to_owned()) };
+                    let Some(raft) = self.raft() else { return Err("starting".to_owned()) };
                     if topic == Topic::Append {
-                        // The disk takes its time.
-                        time::sleep(self.scene.disk_time(self.me)).await;
+                        // Simulate disk latency.
+                        time::sleep(self.sim.disk_latency(self.me)).await;
                     }
-                    engine.handle(from, topic, body).await
+                    raft.handle(from, topic, body).await
                 })
             }
             Topic::Fetch => Box::pin(async move { self.certificates_from(&body) }),
             Topic::Notices => Box::pin(async move {
                 let (reply, answer) = oneshot::channel();
-                let asked = ToManager::Asked { from, body, reply };
+                let asked = ManagerMessage::Request { from, body, reply };
                 let stopping = || "this node is stopping".to_owned();
                 self.inboxes.manager.send(asked).map_err(|_| stopping())?;
                 answer.await.map_err(|_| stopping())?
             }),
-            other => Box::pin(async move { Err(format!("topic {other} takes no calls")) }),
+            other => {
+                Box::pin(async move { Err(format!("topic {other} does not accept requests")) })
+            }
         }
     }
 
     fn certificates_from(&self, body: &[u8]) -> Result<Bytes, String> {
-        if self.commits(Crime::Withholder) {
+        if self.behaves_as(ByzantineBehaviour::Withholder) {
             return Err("no".to_owned());
         }
         let from: u64 = codec::from_bytes(body).map_err(|error| error.to_string())?;
         let to = self.next_final().min(from.saturating_add(CERTIFICATES_MAX));
         let signed: Vec<SignedHeader> =
-            (from..to).map_while(|height| self.signed(height)).collect();
+            (from..to).map_while(|height| self.final_header(height)).collect();
         Ok(Bytes::from(codec::to_bytes(&signed)))
     }
 
-    /// A member says something.
-    pub(crate) fn message(&self, from: u16, topic: Topic, body: Bytes) {
+    /// Handles a one-way message from another member.
+    pub(crate) fn handle_message(&self, from: u16, topic: Topic, body: Bytes) {
         if !self.is_alive() || topic != Topic::Votes {
             return;
         }
-        self.scene.crimes.overhear(self.me, topic, &body);
+        self.sim.adversary.intercept(self.me, topic, &body);
         match decode_votes(body) {
-            // Each speaks for itself, so that nobody can use up another's place.
+            // A member may only send its own votes, so that it cannot occupy another member's slot.
             Ok(votes) if votes.iter().all(|vote| vote.vote.voter == from) => {
-                let _ = self.inboxes.finality.send(Event::Ballots(votes));
+                let _ = self.inboxes.finality.send(Event::PeerVotes(votes));
             }
-            Ok(_) => self.note(format!("member {from} sent votes of others")),
-            Err(error) => self.note(format!("member {from}: {error}")),
+            Ok(_) => self.log(format!("member {from} sent other members' votes")),
+            Err(error) => self.log(format!("member {from}: {error}")),
         }
     }
 
-    /// A transaction from a client.
+    /// Submits a client's transaction.
     pub(crate) fn submit(&self, raw: Bytes) -> oneshot::Receiver<Outcome> {
         let (reply, answer) = oneshot::channel();
-        let _ = self.inboxes.maker.send(ToMaker::Submit { raw, reply });
+        let _ = self.inboxes.sequencer.send(SequencerMessage::Submit { raw, reply });
         answer
     }
 }
 
-// What criminals ask of their own sentinel.
+// Signing requests that a Byzantine member makes to its own sentinel.
 impl Member {
-    /// Has a proposal signed beside the engine.
+    /// Requests a proposal signature, bypassing Raft.
     pub(crate) async fn sign_proposal(
         &self,
         request: kanjo_consensus::boundary::ProposalRequest,
     ) -> Option<[u8; 64]> {
         let (reply, answer) = oneshot::channel();
-        let asked = ToSign::Proposals { requests: vec![request], reply };
+        let asked = SignRequest::Proposals { requests: vec![request], reply };
         self.inboxes.signer.send(asked).ok()?;
         answer.await.ok()?.ok()?.first().copied()
     }
 
-    /// Has a vote signed beside finality.
-    pub(crate) fn ask_vote(&self, height: u64, header: Hash, challenge: Hash) {
+    /// Requests a vote signature, bypassing the finality task.
+    pub(crate) fn request_vote_signature(&self, height: u64, header: Hash, challenge: Hash) {
         let epoch = self.membership().epoch;
-        let _ = self.inboxes.signer.send(ToSign::Vote { epoch, height, header, challenge });
+        let _ = self.inboxes.signer.send(SignRequest::Vote { epoch, height, header, challenge });
     }
 }

@@ -1,4 +1,5 @@
-//! Roots, headers and bytes: the node's `sealer.rs`.
+//! The sealer task, which computes roots, headers and block encodings. Models the node's
+//! `sealer.rs`.
 
 use super::maker::{Batch, BatchBlock, Origin, Reply};
 use super::{Event, Member, open};
@@ -15,28 +16,28 @@ use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
 
-/// A batch with its header, and what waits for it.
+/// A sealed batch, with the replies and barriers that wait for it.
 pub(crate) struct SealedBatch {
     pub block: Option<SealedBlock>,
     pub replies: Vec<Reply>,
-    pub marks: Vec<oneshot::Sender<()>>,
+    pub barriers: Vec<oneshot::Sender<()>>,
 }
 
-/// A block that was made or executed here.
+/// A block that this node proposed or re-executed.
 pub(crate) struct SealedBlock {
     pub header: Header,
     pub hash: Hash,
-    /// Of a block made here: its encoding.
+    /// The encoding, for a locally proposed block only.
     pub bytes: Bytes,
-    pub is_made: bool,
+    pub is_local: bool,
     pub membership: Arc<Membership>,
-    /// What this node computed otherwise than the block's leader.
+    /// A description of how this node's result differs from the leader's, if it does.
     pub difference: Option<String>,
     /// The state root of this node's own trees.
     pub computed: Hash,
 }
 
-/// The task's parts.
+/// State of the sealer task.
 pub(crate) struct Sealer {
     pub member: Arc<Member>,
     pub history: Frontier,
@@ -48,19 +49,20 @@ impl Sealer {
             if !self.member.is_alive() {
                 return;
             }
-            sleep(self.member.dice.micros(20, 600)).await;
-            let is_made =
-                batch.block.as_ref().is_some_and(|block| matches!(block.origin, Origin::Made));
-            if is_made {
-                // Given back when the block is final; closed when the node ends.
-                let Ok(permit) = self.member.flow.acquire().await else { return };
+            sleep(self.member.rng.micros(20, 600)).await;
+            let is_local =
+                batch.block.as_ref().is_some_and(|block| matches!(block.origin, Origin::Proposed));
+            if is_local {
+                // The permit is returned when the block is final. The semaphore is closed when the
+                // node stops.
+                let Ok(permit) = self.member.in_flight.acquire().await else { return };
                 permit.forget();
             }
             if !self.member.is_alive() {
                 return;
             }
             let block = batch.block.map(|block| self.seal(block));
-            let sealed = SealedBatch { block, replies: batch.replies, marks: batch.marks };
+            let sealed = SealedBatch { block, replies: batch.replies, barriers: batch.barriers };
             let _ = self.member.inboxes.finality.send(Event::Sealed(Box::new(sealed)));
         }
     }
@@ -68,7 +70,7 @@ impl Sealer {
     fn seal(&mut self, block: BatchBlock) -> SealedBlock {
         let BatchBlock { context, entries, effects, origin, membership } = block;
         let (header, bytes, difference, computed) = match &origin {
-            Origin::Made => {
+            Origin::Proposed => {
                 let (header, computed) = self.header(context, &entries, effects, self.member.me);
                 let bytes = encode(&header, &entries);
                 (header, bytes, None, computed)
@@ -82,19 +84,20 @@ impl Sealer {
                 let (header, computed) = self.header(context, &entries, effects, producer);
                 let same = header == placed.header
                     && is_stored_as(&header, &Certificate::no_votes(), &entries, content);
-                let difference = (!same)
-                    .then(|| format!("the block at {} was computed otherwise", context.height));
+                let difference = (!same).then(|| {
+                    format!("re-executing the block at {} gave a different result", context.height)
+                });
                 (placed.header.clone(), Bytes::new(), difference, computed)
             }
         };
         let hash = header.hash();
         self.history.push(hash);
         self.member.sealed.lock().last = header.clone();
-        let is_made = matches!(origin, Origin::Made);
-        SealedBlock { header, hash, bytes, is_made, membership, difference, computed }
+        let is_local = matches!(origin, Origin::Proposed);
+        SealedBlock { header, hash, bytes, is_local, membership, difference, computed }
     }
 
-    /// The header that follows from what was executed, and the root of the trees.
+    /// Returns the header derived from the execution results, and the actual state root.
     fn header(
         &self,
         context: BlockContext,
@@ -108,12 +111,12 @@ impl Sealer {
         let computed = sealed.trees.root();
         let mut state_root = computed;
         if open::lies(&self.member) {
-            // As if a balance had flipped in memory.
+            // Simulate a balance that was corrupted in memory.
             state_root.0 = state_root.0.map(|byte| !byte);
         }
         let header = Header {
             version: HEADER_VERSION,
-            chain: self.member.scene.chain,
+            chain: self.member.sim.chain,
             height: context.height,
             parents: vec![sealed.last.hash()],
             time_ms: context.time_ms,

@@ -1,12 +1,12 @@
-//! The sentinel and who asks it: the node's `cluster/signing.rs`, with the sentinel in the process
-//! and its guard on the node's disk.
+//! The signing task. Models the node's `cluster/signing.rs`, with an in-process sentinel whose
+//! double-sign guard is on the node's disk.
 
 use super::{Event, Member};
 use crate::equivocator;
-use crate::scene::{Broken, NodeSettings, Scene};
-use crate::time::{ms, sleep, within};
+use crate::scene::{InjectedBug, NodeSettings, SimContext};
+use crate::time::{ms, sleep, timeout};
 use crate::world;
-use kanjo_consensus::boundary::{self, NotaryError, ProposalRequest};
+use kanjo_consensus::boundary::{self, ProposalRequest, ProposalSignerError};
 use kanjo_consensus::vote::SignedVote;
 use kanjo_link::bus::BoxFuture;
 use kanjo_sentinel::client::{LocalParts, LocalSigner, Signer, SignerError};
@@ -15,7 +15,7 @@ use kanjo_store::disk::Disk;
 use kanjo_store::faults::FaultyDisk;
 use kanjo_store::slots::SlotFile;
 use kanjo_types::block::{Vote, integrity_answer, proposal_digest, vote_digest};
-use kanjo_types::membership::{Notice, Statement, notice_digest};
+use kanjo_types::membership::{Notice, NoticeSignature, notice_digest};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{ChainId, Hash};
 use std::num::NonZeroU64;
@@ -26,17 +26,17 @@ use std::time::Duration;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
 
-/// Most requests in one message to the sentinel.
+/// Maximum number of requests per message to the sentinel.
 const BATCH_MAX: usize = 32;
-/// How long a sentinel that does not answer is left alone.
-const PAUSE: Duration = ms(100);
-/// The first pause before a proposal is signed again; it doubles up to [`PAUSE`].
-const PAUSE_FIRST: Duration = ms(10);
+/// Retry interval for an unresponsive sentinel.
+const RETRY_INTERVAL: Duration = ms(100);
+/// Initial back-off before retrying a proposal signature. It doubles up to [`RETRY_INTERVAL`].
+const BACKOFF_INITIAL: Duration = ms(10);
 
-type Signatures = Result<Vec<[u8; 64]>, NotaryError>;
+type Signatures = Result<Vec<[u8; 64]>, ProposalSignerError>;
 
-/// What is to be signed.
-pub(crate) enum ToSign {
+/// A signing request.
+pub(crate) enum SignRequest {
     Vote {
         epoch: u64,
         height: u64,
@@ -50,22 +50,22 @@ pub(crate) enum ToSign {
     Notice {
         epoch: u64,
         notice: Box<Notice>,
-        reply: oneshot::Sender<Result<Statement, String>>,
+        reply: oneshot::Sender<Result<NoticeSignature, String>>,
     },
-    /// Nothing new: ask again for what was not given.
-    Again,
+    /// No new request: retry the pending votes.
+    Retry,
     Stop,
 }
 
-/// A sentinel, or what stands in its place in a build that is broken on purpose.
+/// A sentinel, or its stand-in when the `guard-off` bug is injected.
 pub(crate) enum Sentinel {
-    /// With its guard.
+    /// The real signer with its double-sign guard.
     Guarded(Box<LocalSigner>),
-    /// Signs anything.
+    /// A signer that signs anything.
     Unguarded(Box<Unguarded>),
 }
 
-/// A key without a guard.
+/// A vote key without a double-sign guard.
 pub(crate) struct Unguarded {
     key: SecretKey,
     chain: ChainId,
@@ -78,17 +78,17 @@ fn text(error: impl std::fmt::Display) -> String {
 
 impl Sentinel {
     pub(crate) fn open(
-        scene: &Scene,
+        sim: &SimContext,
         me: u16,
         disk: &FaultyDisk,
         settings: NodeSettings,
     ) -> Result<Self, String> {
         let certificate = world::certificate(me, settings.kind);
         let vote_seed = world::vote_seed(me);
-        // Those of honest members keep to the rules: one that does not is enough.
-        if scene.broken == Some(Broken::GuardOff) && settings.crime.is_some() {
+        // Only the Byzantine member loses its guard, since one such sentinel is enough for a fork.
+        if sim.injected_bug == Some(InjectedBug::GuardOff) && settings.byzantine.is_some() {
             let key = SecretKey::from_seed(KeyKind::Ed25519, vote_seed).map_err(text)?;
-            let (chain, certificate) = (scene.chain, certificate.hash(scene.chain));
+            let (chain, certificate) = (sim.chain, certificate.hash(sim.chain));
             return Ok(Self::Unguarded(Box::new(Unguarded { key, chain, certificate })));
         }
         let slot = |name: &str| {
@@ -102,10 +102,10 @@ impl Sentinel {
             attestor_seed: world::attestor_seed(me),
             guard: (Box::new(guard), record),
             counter: (Box::new(counter), count),
-            soon: None,
+            unsynced: None,
             epoch_heights: NonZeroU64::MIN.saturating_add(63),
         };
-        let signer = LocalSigner::open(parts, scene.chain, &certificate, world::PROGRAM);
+        let signer = LocalSigner::open(parts, sim.chain, &certificate, world::BINARY_HASH);
         signer.map(|signer| Self::Guarded(Box::new(signer))).map_err(text)
     }
 
@@ -129,12 +129,17 @@ impl Sentinel {
         }
     }
 
-    fn notice(&mut self, me: u16, epoch: u64, notice: &Notice) -> Result<Statement, SignerError> {
+    fn notice(
+        &mut self,
+        me: u16,
+        epoch: u64,
+        notice: &Notice,
+    ) -> Result<NoticeSignature, SignerError> {
         match self {
             Self::Guarded(signer) => signer.notice(me, epoch, notice),
             Self::Unguarded(key) => {
                 let digest = notice_digest(key.chain, epoch, notice);
-                Ok(Statement { member: me, signature: key.key.sign(&digest) })
+                Ok(NoticeSignature { member: me, signature: key.key.sign(&digest) })
             }
         }
     }
@@ -143,7 +148,7 @@ impl Sentinel {
 impl Unguarded {
     fn vote(&self, me: u16, asked: &VoteRequest) -> Vote {
         let VoteRequest { epoch, height, header, challenge } = asked;
-        let answer = integrity_answer(&world::PROGRAM, &self.certificate, challenge, header);
+        let answer = integrity_answer(&world::BINARY_HASH, &self.certificate, challenge, header);
         let signature = self.key.sign(&vote_digest(*epoch, *height, header, &answer));
         Vote { voter: me, answer, signature }
     }
@@ -154,25 +159,25 @@ impl Unguarded {
     }
 }
 
-/// The task's parts.
-pub(crate) struct Signing {
+/// State of the signing task.
+pub(crate) struct SigningTask {
     pub member: Arc<Member>,
     pub sentinel: Sentinel,
 }
 
-impl Signing {
-    pub(crate) async fn run(mut self, mut requests: UnboundedReceiver<ToSign>) {
+impl SigningTask {
+    pub(crate) async fn run(mut self, mut requests: UnboundedReceiver<SignRequest>) {
         let mut votes: Vec<VoteRequest> = Vec::new();
         loop {
             let first = if votes.is_empty() {
                 requests.recv().await
             } else {
-                // Those that the sentinel did not give are asked for again.
-                within(PAUSE, requests.recv()).await.unwrap_or(Some(ToSign::Again))
+                // Retry the votes that the sentinel has not signed yet.
+                timeout(RETRY_INTERVAL, requests.recv()).await.unwrap_or(Some(SignRequest::Retry))
             };
             let Some(first) = first else { return };
-            // A write, a sync, and a count.
-            sleep(self.member.scene.disk_time(self.member.me)).await;
+            // Simulate a write, an fsync and a counter increment.
+            sleep(self.member.sim.disk_latency(self.member.me)).await;
             let mut group = vec![first];
             while group.len() < BATCH_MAX
                 && let Ok(next) = requests.try_recv()
@@ -184,42 +189,44 @@ impl Signing {
                     return;
                 }
                 match request {
-                    ToSign::Vote { epoch, height, header, challenge } => {
+                    SignRequest::Vote { epoch, height, header, challenge } => {
                         votes.push(VoteRequest { epoch, height, header, challenge });
                     }
-                    ToSign::Stop => return self.close(),
+                    SignRequest::Stop => return self.close(),
                     other => self.answer(other),
                 }
             }
-            if !votes.is_empty() && !self.is_away() {
-                let most = votes.len().min(BATCH_MAX);
-                let batch: Vec<VoteRequest> = votes.drain(..most).collect();
+            if !votes.is_empty() && !self.is_unavailable() {
+                let count = votes.len().min(BATCH_MAX);
+                let batch: Vec<VoteRequest> = votes.drain(..count).collect();
                 self.vote(&batch);
             }
         }
     }
 
-    /// Is the sentinel away? Whoever asks it finds out.
-    fn is_away(&self) -> bool {
-        let is_away = self.member.scene.is_sentinel_away(self.member.me);
-        self.member.sentinel_is_away.store(is_away, Ordering::Release);
-        is_away
+    /// Returns whether the sentinel is unavailable, and records that for the other tasks.
+    fn is_unavailable(&self) -> bool {
+        let is_unavailable = self.member.sim.is_sentinel_unavailable(self.member.me);
+        self.member.is_sentinel_unavailable.store(is_unavailable, Ordering::Release);
+        is_unavailable
     }
 
-    fn answer(&mut self, request: ToSign) {
+    fn answer(&mut self, request: SignRequest) {
         match request {
-            ToSign::Vote { .. } | ToSign::Again | ToSign::Stop => {}
-            ToSign::Proposals { reply, .. } if self.is_away() => {
-                let _ = reply.send(Err(NotaryError::Unreachable("it is away".to_owned())));
+            SignRequest::Vote { .. } | SignRequest::Retry | SignRequest::Stop => {}
+            SignRequest::Proposals { reply, .. } if self.is_unavailable() => {
+                let _ = reply.send(Err(ProposalSignerError::Unreachable(
+                    "the sentinel is unavailable".to_owned(),
+                )));
             }
-            ToSign::Proposals { requests, reply } => {
+            SignRequest::Proposals { requests, reply } => {
                 let signed = self.sentinel.proposals(&requests);
-                let _ = reply.send(signed.map_err(notary_error));
+                let _ = reply.send(signed.map_err(to_proposal_error));
             }
-            ToSign::Notice { reply, .. } if self.is_away() => {
-                let _ = reply.send(Err("it is away".to_owned()));
+            SignRequest::Notice { reply, .. } if self.is_unavailable() => {
+                let _ = reply.send(Err("the sentinel is unavailable".to_owned()));
             }
-            ToSign::Notice { epoch, notice, reply } => {
+            SignRequest::Notice { epoch, notice, reply } => {
                 let signed = self.sentinel.notice(self.member.me, epoch, &notice);
                 let _ = reply.send(signed.map_err(text));
             }
@@ -228,7 +235,7 @@ impl Signing {
 
     fn close(self) {
         if let Sentinel::Guarded(signer) = self.sentinel {
-            // It may be on a disk without power.
+            // Closing can fail if the disk has lost power.
             let _ = signer.close();
         }
     }
@@ -237,21 +244,21 @@ impl Signing {
         let mut signed = Vec::with_capacity(requests.len());
         match self.vote_once(requests) {
             Ok(votes) => signed = votes,
-            // One that is refused takes the others with it: each for itself.
+            // One refused request fails the whole batch, so retry them individually.
             Err(_) => {
                 for request in requests {
                     match self.vote_once(std::slice::from_ref(request)) {
                         Ok(votes) => signed.extend(votes),
                         Err(error) => self
                             .member
-                            .note(format!("no vote at height {}: {error}", request.height)),
+                            .log(format!("no vote at height {}: {error}", request.height)),
                     }
                 }
             }
         }
         self.member.publish_votes(&signed);
-        // A criminal's own node need not know.
-        signed.retain(|vote| !equivocator::is_second(&self.member, vote));
+        // Hide the conflicting votes from the Byzantine member's own finality task.
+        signed.retain(|vote| !equivocator::is_conflicting_vote(&self.member, vote));
         let _ = self.member.inboxes.finality.send(Event::Signed(signed));
     }
 
@@ -267,33 +274,32 @@ impl Signing {
     }
 }
 
-fn notary_error(error: SignerError) -> NotaryError {
+fn to_proposal_error(error: SignerError) -> ProposalSignerError {
     match error {
-        SignerError::Unreachable { .. } => NotaryError::Unreachable(error.to_string()),
-        other => NotaryError::Refused(other.to_string()),
+        SignerError::Unreachable { .. } => ProposalSignerError::Unreachable(error.to_string()),
+        other => ProposalSignerError::Refused(other.to_string()),
     }
 }
 
-/// Has entries of the log signed for the engine. While the sentinel is away it waits, and the
-/// engine with it.
-pub(crate) struct Notary {
+/// Signs log entries for Raft. Blocks, and so blocks Raft, while the sentinel is unavailable.
+pub(crate) struct SentinelProposalSigner {
     pub member: Arc<Member>,
 }
 
-impl boundary::Notary for Notary {
+impl boundary::ProposalSigner for SentinelProposalSigner {
     fn sign(&self, requests: Vec<ProposalRequest>) -> BoxFuture<'static, Signatures> {
         let member = self.member.clone();
         Box::pin(async move {
-            let mut pause = PAUSE_FIRST;
+            let mut pause = BACKOFF_INITIAL;
             loop {
                 match sign_once(&member, requests.clone()).await {
-                    Err(NotaryError::Unreachable(_)) if member.is_alive() => {
-                        member.signing_waits.store(true, Ordering::Release);
+                    Err(ProposalSignerError::Unreachable(_)) if member.is_alive() => {
+                        member.is_signing_blocked.store(true, Ordering::Release);
                         sleep(pause).await;
-                        pause = pause.saturating_mul(2).min(PAUSE);
+                        pause = pause.saturating_mul(2).min(RETRY_INTERVAL);
                     }
                     signed => {
-                        member.signing_waits.store(false, Ordering::Release);
+                        member.is_signing_blocked.store(false, Ordering::Release);
                         return signed;
                     }
                 }
@@ -301,14 +307,18 @@ impl boundary::Notary for Notary {
         })
     }
 
-    fn waits(&self) -> bool {
-        self.member.signing_waits.load(Ordering::Acquire)
+    fn is_blocked(&self) -> bool {
+        self.member.is_signing_blocked.load(Ordering::Acquire)
     }
 }
 
 async fn sign_once(member: &Member, requests: Vec<ProposalRequest>) -> Signatures {
-    let stopping = || NotaryError::Unreachable("the node is stopping".to_owned());
+    let stopping = || ProposalSignerError::Unreachable("the node is stopping".to_owned());
     let (reply, answer) = oneshot::channel();
-    member.inboxes.signer.send(ToSign::Proposals { requests, reply }).map_err(|_| stopping())?;
+    member
+        .inboxes
+        .signer
+        .send(SignRequest::Proposals { requests, reply })
+        .map_err(|_| stopping())?;
     answer.await.map_err(|_| stopping())?
 }

@@ -1,10 +1,11 @@
-//! A query of the catalog as a prepared statement, and its answer on the wire.
+//! Catalog queries as prepared statements, and the encoding of their results for the PostgreSQL
+//! wire protocol.
 
-use super::bind::{Binder, Miss};
+use super::bind::{BindError, Binder};
 use super::plan::Plan;
-use super::run::{Row, Run};
+use super::run::{Interpreter, Row};
 use super::value::{self, Datum};
-use super::world::World;
+use super::world::CatalogContext;
 use crate::error::{SqlError, code};
 use crate::opaque::Opaque;
 use bytes::{BufMut as _, BytesMut};
@@ -20,40 +21,40 @@ use pgwire::messages::data::DataRow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// A query that reads the catalog alone.
-pub(crate) struct Query {
+/// A bound query that reads only the system catalog.
+pub(crate) struct CatalogQuery {
     plan: Plan,
     pub(crate) parameters: Vec<Type>,
 }
 
-/// Tells a query that nobody waits for it any more.
-struct Waiting(Arc<AtomicBool>);
+/// A guard that cancels the running query when dropped.
+struct CancelOnDrop(Arc<AtomicBool>);
 
-impl Drop for Waiting {
+impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
-impl Query {
-    /// The query of a statement; nothing when it is one for the engine.
-    pub(crate) fn of(statement: &Statement) -> Result<Option<Self>, SqlError> {
+impl CatalogQuery {
+    /// Binds a statement as a catalog query. Returns `None` if DataFusion must handle it instead.
+    pub(crate) fn bind(statement: &Statement) -> Result<Option<Self>, SqlError> {
         let Statement::Query(query) = statement else { return Ok(None) };
         let mut binder = Binder::default();
         match binder.plan(query) {
             Ok(mut plan) => {
                 for column in &mut plan.columns {
-                    column.of = shown(&column.of);
+                    column.ty = reported_type(&column.ty);
                 }
-                let parameters = binder.parameters.iter().map(shown).collect();
+                let parameters = binder.parameters.iter().map(reported_type).collect();
                 Ok(Some(Self { plan, parameters }))
             }
-            Err(Miss::NotKnown) => Ok(None),
-            Err(Miss::Wrong(error)) => Err(error),
+            Err(BindError::Unsupported) => Ok(None),
+            Err(BindError::Invalid(error)) => Err(error),
         }
     }
 
-    /// Its columns.
+    /// Returns the descriptions of the result columns.
     pub(crate) fn fields(&self, format: Option<&Format>) -> Result<Vec<FieldInfo>, SqlError> {
         let columns = &self.plan.columns;
         if let Some(Format::Individual(codes)) = format
@@ -65,65 +66,70 @@ impl Query {
         }
         let fields = columns.iter().enumerate().map(|(at, column)| {
             let format = format.map_or(FieldFormat::Text, |format| format.format_for(at));
-            FieldInfo::new(column.name.clone(), None, None, column.of.clone(), format)
+            FieldInfo::new(column.name.clone(), None, None, column.ty.clone(), format)
         });
         Ok(fields.collect())
     }
 
-    /// Runs it on a thread that may take its time.
+    /// Runs the query on a blocking thread and encodes its rows.
     pub(crate) async fn run(
         query: &Opaque<Self>,
-        world: World,
+        context: CatalogContext,
         parameters: Vec<ScalarValue>,
         fields: Arc<Vec<FieldInfo>>,
         memory: Arc<dyn MemoryPool>,
     ) -> Result<Vec<DataRow>, SqlError> {
-        let waiting = Waiting(Arc::default());
-        let (query, stop) = (query.clone(), Arc::clone(&waiting.0));
+        let cancel_guard = CancelOnDrop(Arc::default());
+        let (query, stop) = (query.clone(), Arc::clone(&cancel_guard.0));
         let work = tokio::task::spawn_blocking(move || {
-            let parameters = query.values(&parameters, &world)?;
-            let rows = Run::new(&world, &parameters, &stop, &memory).all(&query.plan)?;
-            rows.iter().map(|row| written(row, &fields, &world)).collect()
+            let parameters = query.parameter_values(&parameters, &context)?;
+            let rows =
+                Interpreter::new(&context, &parameters, &stop, &memory).execute(&query.plan)?;
+            rows.iter().map(|row| encode_row(row, &fields, &context)).collect()
         });
         let done = work.await;
         done.map_err(|error| SqlError::new(code::INTERNAL, error.to_string()))?
     }
 
-    /// The values of its parameters: texts where a client did not know what is meant.
-    fn values(&self, given: &[ScalarValue], world: &World) -> Result<Vec<Datum>, SqlError> {
+    /// Converts the parameters to datums, parsing text values as the inferred parameter types.
+    fn parameter_values(
+        &self,
+        given: &[ScalarValue],
+        context: &CatalogContext,
+    ) -> Result<Vec<Datum>, SqlError> {
         let values = given.iter().zip(&self.parameters).map(|(value, of)| match datum(value) {
-            Datum::Text(text) => value::read(&text, of, world),
+            Datum::Text(text) => value::parse(&text, of, context),
             value => Ok(value),
         });
         values.collect()
     }
 
-    /// Its rows, for tests.
+    /// Runs the query and returns its rows as text, for tests.
     #[cfg(test)]
     pub(super) fn rows(
         &self,
-        world: &World,
+        context: &CatalogContext,
         parameters: &[Datum],
     ) -> Result<Vec<Vec<Option<String>>>, SqlError> {
         let stop = AtomicBool::new(false);
         let memory: Arc<dyn MemoryPool> = Arc::new(GreedyMemoryPool::new(64 << 20));
-        let rows = Run::new(world, parameters, &stop, &memory).all(&self.plan)?;
+        let rows = Interpreter::new(context, parameters, &stop, &memory).execute(&self.plan)?;
         let text = |row: &Row| {
             let cells = row.iter().zip(&self.plan.columns);
-            cells.map(|(value, column)| value::text(value, &column.of, world)).collect()
+            cells.map(|(value, column)| value::text(value, &column.ty, context)).collect()
         };
         Ok(rows.iter().map(text).collect())
     }
 
-    /// Names of its columns, for tests.
+    /// Returns the column names, for tests.
     #[cfg(test)]
     pub(super) fn names(&self) -> Vec<&str> {
         self.plan.columns.iter().map(|column| column.name.as_str()).collect()
     }
 }
 
-/// The type that a client is told: some are texts here.
-fn shown(of: &Type) -> Type {
+/// Returns the type reported to clients. Some internal types are reported as text.
+fn reported_type(of: &Type) -> Type {
     match *of {
         Type::UNKNOWN | Type::REGPROC | Type::PG_NODE_TREE => Type::TEXT,
         Type::ACLITEM_ARRAY => Type::TEXT_ARRAY,
@@ -131,7 +137,7 @@ fn shown(of: &Type) -> Type {
     }
 }
 
-/// The value of a parameter.
+/// Converts a parameter value to a datum.
 fn datum(value: &ScalarValue) -> Datum {
     if value.is_null() {
         return Datum::Null;
@@ -154,7 +160,11 @@ fn datum(value: &ScalarValue) -> Datum {
     }
 }
 
-fn written(row: &Row, fields: &[FieldInfo], world: &World) -> Result<DataRow, SqlError> {
+fn encode_row(
+    row: &Row,
+    fields: &[FieldInfo],
+    context: &CatalogContext,
+) -> Result<DataRow, SqlError> {
     let mut out = BytesMut::with_capacity(16 * fields.len());
     for (value, field) in row.iter().zip(fields) {
         if value.is_null() {
@@ -165,14 +175,14 @@ fn written(row: &Row, fields: &[FieldInfo], world: &World) -> Result<DataRow, Sq
         out.put_i32(0);
         match field.format() {
             FieldFormat::Text => {
-                let text = value::text(value, field.datatype(), world).unwrap_or_default();
+                let text = value::text(value, field.datatype(), context).unwrap_or_default();
                 out.put_slice(text.as_bytes());
             }
-            FieldFormat::Binary => binary(value, field.datatype(), &mut out)?,
+            FieldFormat::Binary => encode_binary(value, field.datatype(), &mut out)?,
         }
         let length = i32::try_from(out.len() - start - 4).unwrap_or(i32::MAX);
-        if let Some(place) = out.get_mut(start..start + 4) {
-            place.copy_from_slice(&length.to_be_bytes());
+        if let Some(length_field) = out.get_mut(start..start + 4) {
+            length_field.copy_from_slice(&length.to_be_bytes());
         }
     }
     let count = i16::try_from(fields.len());
@@ -180,7 +190,7 @@ fn written(row: &Row, fields: &[FieldInfo], world: &World) -> Result<DataRow, Sq
     Ok(DataRow::new(out, count))
 }
 
-fn binary(value: &Datum, of: &Type, out: &mut BytesMut) -> Result<(), SqlError> {
+fn encode_binary(value: &Datum, of: &Type, out: &mut BytesMut) -> Result<(), SqlError> {
     let too_large = |_| SqlError::new(code::OUT_OF_RANGE, format!("{} out of range", of.name()));
     match (value, of) {
         (Datum::Bool(value), _) => out.put_u8(u8::from(*value)),
@@ -197,13 +207,13 @@ fn binary(value: &Datum, of: &Type, out: &mut BytesMut) -> Result<(), SqlError> 
             let Some(item) = value::item_type(of) else {
                 return Err(SqlError::not_supported("rows as values in binary"));
             };
-            // One dimension; whether there are nulls; of what; how many; the first one's number.
+            // Array header: dimensions, has-nulls flag, element OID, then length and lower bound.
             out.put_i32(i32::from(!items.is_empty()));
             out.put_i32(i32::from(items.iter().any(Datum::is_null)));
             out.put_u32(item.oid());
             if !items.is_empty() {
                 out.put_i32(i32::try_from(items.len()).unwrap_or(i32::MAX));
-                out.put_i32(i32::try_from(value::first_item(of)).unwrap_or(1));
+                out.put_i32(i32::try_from(value::lower_bound(of)).unwrap_or(1));
             }
             for value in items.iter() {
                 if value.is_null() {
@@ -211,7 +221,7 @@ fn binary(value: &Datum, of: &Type, out: &mut BytesMut) -> Result<(), SqlError> 
                     continue;
                 }
                 let mut cell = BytesMut::new();
-                binary(value, item, &mut cell)?;
+                encode_binary(value, item, &mut cell)?;
                 out.put_i32(i32::try_from(cell.len()).unwrap_or(i32::MAX));
                 out.put_slice(&cell);
             }

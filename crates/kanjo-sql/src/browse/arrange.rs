@@ -1,18 +1,18 @@
-//! In which order the sources of a `SELECT` are read.
+//! Join ordering: chooses the order in which the sources of a `SELECT` are read.
 
-use super::plan::{Comparison, Node, Source, Step};
+use super::plan::{Comparison, JoinStep, Node, Source};
 
-/// A source that is still to be put in its place.
-pub(super) struct Waiting {
+/// A source that has no position in the join order yet.
+pub(super) struct UnplacedSource {
     pub source: Source,
-    /// Sources that it looks at itself.
-    pub needs: u64,
-    /// LEFT JOIN: on what.
-    pub joined: Option<Vec<Condition>>,
+    /// Bitmask of the sources that it references laterally.
+    pub dependencies: u64,
+    /// The `ON` conditions, if this is the right side of a `LEFT JOIN`.
+    pub left_join_on: Option<Vec<Condition>>,
 }
 
-/// Something that must hold, and the sources that it looks at: left and right of the sign of
-/// equality, if it has one.
+/// A predicate with bitmasks of the sources that it references. For an equality, `left` and `right`
+/// describe its two sides.
 pub(super) struct Condition {
     pub node: Node,
     pub left: u64,
@@ -25,27 +25,30 @@ impl Condition {
     }
 }
 
-/// Puts sources into an order in which each can be looked up by those before it, as far as
-/// possible. Returns the conditions that look at none of them, too.
-pub(super) fn arranged(
-    waiting: Vec<Waiting>,
+/// Orders the sources so that as many as possible can be looked up by a value from earlier ones.
+/// Also returns the conditions that reference no source.
+pub(super) fn order_joins(
+    unplaced: Vec<UnplacedSource>,
     conditions: Vec<Condition>,
     slots: &[Option<(usize, usize)>],
-) -> (Vec<Node>, Vec<Step>) {
+) -> (Vec<Node>, Vec<JoinStep>) {
     let (free, mut conditions): (Vec<_>, Vec<_>) =
         conditions.into_iter().partition(|condition| condition.uses() == 0);
-    let mut waiting: Vec<Option<Waiting>> = waiting.into_iter().map(Some).collect();
-    let (mut placed, mut steps) = (0u64, Vec::with_capacity(waiting.len()));
-    while steps.len() < waiting.len() {
-        let ranks = waiting.iter().enumerate().filter_map(|(at, source)| {
+    let mut unplaced: Vec<Option<UnplacedSource>> = unplaced.into_iter().map(Some).collect();
+    let (mut placed, mut steps) = (0u64, Vec::with_capacity(unplaced.len()));
+    while steps.len() < unplaced.len() {
+        let ranks = unplaced.iter().enumerate().filter_map(|(at, source)| {
             let source = source.as_ref()?;
-            let on = source.joined.as_ref().unwrap_or(&conditions);
-            let needed =
-                source.joined.iter().flatten().fold(source.needs, |all, of| all | of.uses());
+            let on = source.left_join_on.as_ref().unwrap_or(&conditions);
+            let needed = source
+                .left_join_on
+                .iter()
+                .flatten()
+                .fold(source.dependencies, |all, of| all | of.uses());
             let is_ready = (needed & !(1 << at)) & !placed == 0;
-            let is_quick = on.iter().any(|of| lookup(of, at, placed, slots).is_some());
+            let has_lookup = on.iter().any(|of| lookup_column(of, at, placed, slots).is_some());
             let is_series = matches!(source.source, Source::Series(..));
-            let rank = match (is_quick, source.joined.is_some()) {
+            let rank = match (has_lookup, source.left_join_on.is_some()) {
                 _ if !is_ready => return None,
                 (true, false) => 0,
                 (true, true) => 1,
@@ -55,9 +58,10 @@ pub(super) fn arranged(
             };
             Some((rank, at))
         });
-        // The first one needs nothing: there is always one.
+        // The first unplaced source depends only on placed ones, so there is always a candidate.
         let Some((_, at)) = ranks.min() else { break };
-        let Some(Waiting { source, joined, .. }) = waiting.get_mut(at).and_then(Option::take)
+        let Some(UnplacedSource { source, left_join_on: joined, .. }) =
+            unplaced.get_mut(at).and_then(Option::take)
         else {
             break;
         };
@@ -70,9 +74,9 @@ pub(super) fn arranged(
         conditions = rest;
         let mut then = ready;
         let by = if is_left { &mut on } else { &mut then };
-        let found = by.iter().position(|of| lookup(of, at, before, slots).is_some());
-        let found = found.map(|place| by.remove(place)).and_then(|condition| {
-            let (column, is_left_side) = lookup(&condition, at, before, slots)?;
+        let found = by.iter().position(|of| lookup_column(of, at, before, slots).is_some());
+        let found = found.map(|index| by.remove(index)).and_then(|condition| {
+            let (column, is_left_side) = lookup_column(&condition, at, before, slots)?;
             match condition.node {
                 Node::Compare(_, left, right) => {
                     Some((column, if is_left_side { *right } else { *left }))
@@ -85,20 +89,20 @@ pub(super) fn arranged(
             Some((source, column)) if *source == at => Some((slot, *column)),
             _ => None,
         });
-        steps.push(Step {
+        steps.push(JoinStep {
             source,
             slots: own.collect(),
             lookup: found,
-            joined: is_left.then(|| nodes(on)),
+            left_join_on: is_left.then(|| nodes(on)),
             conditions: nodes(then),
         });
     }
     (free.into_iter().map(|condition| condition.node).collect(), steps)
 }
 
-/// The column of a source by which a condition finds its rows, when others are known already; true:
-/// the column stands left of the sign.
-fn lookup(
+/// Returns the column of `source` that `condition` equates with a value from the `placed` sources,
+/// and whether that column is on the left side.
+fn lookup_column(
     condition: &Condition,
     source: usize,
     placed: u64,

@@ -1,16 +1,17 @@
-//! From a statement to a query of the catalog: names are looked up, types are found, and the order
-//! is chosen in which tables are read.
+//! The binder: turns a statement into a catalog query plan by resolving names, inferring types and
+//! choosing the join order.
 
-use super::arrange::arranged;
-use super::expression::Typed;
-use super::function::{self, Series};
+use super::arrange::order_joins;
+use super::expression::TypedExpr;
+use super::function::{self, SetFunction};
 use super::plan::{
-    Aggregate, Asked, Body, Both, Groups, Key, Named, Node, Order, Plan, Select, Window,
+    Aggregate, Body, GroupKey, Grouping, Node, OutputColumn, Plan, Select, SetOperation, SortKey,
+    SubqueryKind, Window,
 };
 use super::source::rename;
 use super::table::{self, Table};
 use super::value::Datum;
-use crate::change::folded;
+use crate::change::fold_ident;
 use crate::error::{SqlError, code};
 use crate::walk::Walk as _;
 use datafusion::sql::sqlparser::ast::{
@@ -24,43 +25,43 @@ use pgwire::api::Type;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// Why a query is not answered here.
-pub(super) enum Miss {
-    /// It reads other tables, or does what only the engine may know.
-    NotKnown,
-    Wrong(SqlError),
+/// The reason a query could not be bound.
+pub(super) enum BindError {
+    /// The query reads other tables or uses unsupported features, and falls back to DataFusion.
+    Unsupported,
+    Invalid(SqlError),
 }
 
-impl From<SqlError> for Miss {
+impl From<SqlError> for BindError {
     fn from(error: SqlError) -> Self {
-        Self::Wrong(error)
+        Self::Invalid(error)
     }
 }
 
-pub(super) type Bound<T> = Result<T, Miss>;
+pub(super) type BindResult<T> = Result<T, BindError>;
 
-/// Does a statement name the catalog, or one of the functions that know it?
-pub(crate) fn is_about_catalog(statement: &Statement) -> bool {
-    struct Looks;
-    impl Visitor for Looks {
+/// Returns whether a statement references a catalog table, function or `reg*` type.
+pub(crate) fn references_catalog(statement: &Statement) -> bool {
+    struct CatalogFinder;
+    impl Visitor for CatalogFinder {
         type Break = ();
         fn pre_visit_relation(&mut self, relation: &ObjectName) -> ControlFlow<()> {
-            let parts: Vec<String> = names(relation);
-            let is_ours = match &parts[..] {
+            let parts: Vec<String> = name_parts(relation);
+            let is_catalog_item = match &parts[..] {
                 [name] => table::find(None, name).is_some(),
                 [.., schema, _] => super::SCHEMAS.contains(&schema.as_str()),
                 [] => false,
             };
-            if is_ours { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if is_catalog_item { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         }
         fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
-            let is_ours = match expr {
+            let is_catalog_item = match expr {
                 Expr::Function(function) => {
-                    let parts = names(&function.name);
+                    let parts = name_parts(&function.name);
                     let name = parts.last().map(String::as_str).unwrap_or_default();
                     let schema = parts.first().filter(|_| parts.len() > 1);
                     let is_catalog = schema.is_some_and(|of| super::SCHEMAS.contains(&&**of));
-                    is_catalog || function::is_about_catalog(name)
+                    is_catalog || function::is_catalog_function(name)
                 }
                 Expr::Cast { data_type, .. } => data_type
                     .to_string()
@@ -69,14 +70,14 @@ pub(crate) fn is_about_catalog(statement: &Statement) -> bool {
                     .starts_with("reg"),
                 _ => false,
             };
-            if is_ours { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if is_catalog_item { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         }
     }
-    matches!(statement, Statement::Query(_)) && statement.show(&mut Looks).is_break()
+    matches!(statement, Statement::Query(_)) && statement.walk(&mut CatalogFinder).is_break()
 }
 
-/// A text's tokens with `OPERATOR(pg_catalog.=)` written as `=`, if it has that: the parser does
-/// not know it everywhere.
+/// Tokenizes `text` with every `OPERATOR(pg_catalog.=)` replaced by the plain operator, since the
+/// parser does not accept that syntax everywhere. Returns `None` if there is no such operator.
 pub(crate) fn with_plain_operators(text: &str) -> Option<Vec<Token>> {
     let tokens = Tokenizer::new(&PostgreSqlDialect {}, text).tokenize().ok()?;
     let tokens = tokens.into_iter().filter(|token| !matches!(token, Token::Whitespace(_)));
@@ -104,43 +105,43 @@ pub(crate) fn with_plain_operators(text: &str) -> Option<Vec<Token>> {
     found.then_some(plain)
 }
 
-/// The parts of a name, unquoted ones in small letters.
-pub(super) fn names(name: &ObjectName) -> Vec<String> {
-    name.0.iter().filter_map(|part| part.as_ident()).map(folded).collect()
+/// Returns the parts of a qualified name, with unquoted parts folded to lower case.
+pub(super) fn name_parts(name: &ObjectName) -> Vec<String> {
+    name.0.iter().filter_map(|part| part.as_ident()).map(fold_ident).collect()
 }
 
-/// A source, as expressions see it.
-pub(super) struct Visible {
+/// A `FROM` item, as seen by name resolution.
+pub(super) struct FromItem {
     pub name: String,
-    pub columns: Vec<Named>,
-    /// Columns that USING has made one with those of an earlier source.
+    pub columns: Vec<OutputColumn>,
+    /// Columns that `USING` has merged with those of an earlier source.
     pub merged: Vec<String>,
     pub table: Option<&'static Table>,
 }
 
-/// One `SELECT` under way.
+/// The name scope of one `SELECT` that is being bound.
 #[derive(Default)]
-pub(super) struct Level {
-    pub sources: Vec<Visible>,
-    /// Which column of which source is in a slot; nothing where something is computed.
+pub(super) struct SelectScope {
+    pub sources: Vec<FromItem>,
+    /// The (source, column) held by each slot; `None` for computed values.
     slots: Vec<Option<(usize, usize)>>,
-    /// Sources that were looked at since this was last zero.
-    pub touched: u64,
-    looks_out: bool,
+    /// Bitmask of the sources referenced since it was last reset.
+    pub referenced: u64,
+    is_correlated: bool,
     pub aggregates: Vec<Aggregate>,
     pub windows: Vec<Window>,
-    pub series: Vec<(usize, Series, Vec<Node>)>,
+    pub series: Vec<(usize, SetFunction, Vec<Node>)>,
 }
 
-impl Level {
-    /// A slot for something computed.
+impl SelectScope {
+    /// Allocates a slot for a computed value.
     pub(super) fn slot(&mut self) -> usize {
         self.slots.push(None);
         self.slots.len() - 1
     }
 
     pub(super) fn slot_of(&mut self, source: usize, column: usize) -> usize {
-        self.touched |= 1 << source;
+        self.referenced |= 1 << source;
         let known = self.slots.iter().position(|slot| *slot == Some((source, column)));
         known.unwrap_or_else(|| {
             self.slots.push(Some((source, column)));
@@ -151,38 +152,38 @@ impl Level {
 
 #[derive(Default)]
 pub(super) struct Binder {
-    pub levels: Vec<Level>,
-    /// Queries of WITH.
-    pub with: Vec<(String, Arc<Plan>)>,
+    pub levels: Vec<SelectScope>,
+    /// The common table expressions in scope.
+    pub ctes: Vec<(String, Arc<Plan>)>,
     pub parameters: Vec<Type>,
     plans: usize,
 }
 
 impl Binder {
-    pub(super) fn level(&mut self) -> Bound<&mut Level> {
-        self.levels.last_mut().ok_or(Miss::NotKnown)
+    pub(super) fn level(&mut self) -> BindResult<&mut SelectScope> {
+        self.levels.last_mut().ok_or(BindError::Unsupported)
     }
 
-    /// The column with a name.
-    pub(super) fn column(&mut self, parts: &[String]) -> Bound<Typed> {
+    /// Resolves a column reference, searching from the innermost scope outwards.
+    pub(super) fn column(&mut self, parts: &[String]) -> BindResult<TypedExpr> {
         let (source, name) = match parts {
             [name] => (None, name),
             [.., source, name] => (Some(source), name),
-            [] => return Err(Miss::NotKnown),
+            [] => return Err(BindError::Unsupported),
         };
         for depth in 0..self.levels.len() {
-            let place = self.levels.len() - 1 - depth;
-            let Some(level) = self.levels.get_mut(place) else { continue };
+            let position = self.levels.len() - 1 - depth;
+            let Some(level) = self.levels.get_mut(position) else { continue };
             let Some((at, column)) = level.find(source, name)? else { continue };
             let Some(visible) = level.sources.get(at) else { continue };
             let Some(column) = column else {
                 let oid = visible.table.map_or(0, |table| table.oid);
-                return Ok(Typed { node: Node::Constant(Datum::int(oid)), of: Type::OID });
+                return Ok(TypedExpr { node: Node::Constant(Datum::int(oid)), ty: Type::OID });
             };
-            let of = visible.columns.get(column).map_or(Type::UNKNOWN, |column| column.of.clone());
+            let of = visible.columns.get(column).map_or(Type::UNKNOWN, |column| column.ty.clone());
             let slot = level.slot_of(at, column);
-            self.levels.iter_mut().skip(place + 1).for_each(|level| level.looks_out = true);
-            return Ok(Typed { node: Node::Slot(depth, slot), of });
+            self.levels.iter_mut().skip(position + 1).for_each(|level| level.is_correlated = true);
+            return Ok(TypedExpr { node: Node::Slot(depth, slot), ty: of });
         }
         let message = match source {
             Some(source) => format!("column {source}.{name} does not exist"),
@@ -191,28 +192,28 @@ impl Binder {
         Err(SqlError::new(code::NO_COLUMN, message).into())
     }
 
-    pub(super) fn plan(&mut self, query: &Query) -> Bound<Plan> {
-        let known = self.with.len();
+    pub(super) fn plan(&mut self, query: &Query) -> BindResult<Plan> {
+        let known = self.ctes.len();
         let is_plain = query.fetch.is_none()
             && query.locks.is_empty()
             && query.for_clause.is_none()
             && query.pipe_operators.is_empty()
             && query.with.as_ref().is_none_or(|with| !with.recursive);
         if !is_plain {
-            return Err(Miss::NotKnown);
+            return Err(BindError::Unsupported);
         }
         for cte in query.with.iter().flat_map(|with| &with.cte_tables) {
             let mut plan = self.plan(&cte.query)?;
-            if !plan.is_free {
-                return Err(Miss::NotKnown);
+            if !plan.is_uncorrelated {
+                return Err(BindError::Unsupported);
             }
             rename(&mut plan.columns, &cte.alias);
-            self.with.push((folded(&cte.alias.name), Arc::new(plan)));
+            self.ctes.push((fold_ident(&cte.alias.name), Arc::new(plan)));
         }
         let order = match query.order_by.as_ref().map(|order| &order.kind) {
             None => &[][..],
             Some(OrderByKind::Expressions(order)) => order,
-            Some(OrderByKind::All(_)) => return Err(Miss::NotKnown),
+            Some(OrderByKind::All(_)) => return Err(BindError::Unsupported),
         };
         let mut plan = self.body(&query.body, order)?;
         match &query.limit_clause {
@@ -222,38 +223,38 @@ impl Binder {
                 let offset = offset.as_ref().map(|offset| self.count(&offset.value));
                 plan.offset = offset.transpose()?;
             }
-            Some(_) => return Err(Miss::NotKnown),
+            Some(_) => return Err(BindError::Unsupported),
         }
-        self.with.truncate(known);
+        self.ctes.truncate(known);
         Ok(plan)
     }
 
-    fn count(&mut self, expr: &Expr) -> Bound<Node> {
+    fn count(&mut self, expr: &Expr) -> BindResult<Node> {
         let count = self.expression(expr)?;
-        Ok(self.coerced(count, &Type::INT8).node)
+        Ok(self.coerce(count, &Type::INT8).node)
     }
 
-    fn numbered(&mut self, columns: Vec<Named>, body: Body, is_free: bool) -> Plan {
+    fn new_plan(&mut self, columns: Vec<OutputColumn>, body: Body, is_uncorrelated: bool) -> Plan {
         self.plans += 1;
         Plan {
-            number: self.plans,
+            id: self.plans,
             columns,
             body,
             order: Vec::new(),
             offset: None,
             limit: None,
-            is_free,
+            is_uncorrelated,
         }
     }
 
-    fn body(&mut self, body: &SetExpr, order: &[ast::OrderByExpr]) -> Bound<Plan> {
+    fn body(&mut self, body: &SetExpr, order: &[ast::OrderByExpr]) -> BindResult<Plan> {
         match body {
             SetExpr::Select(select) => self.select(select, order),
             SetExpr::Query(query) if order.is_empty() => self.plan(query),
             SetExpr::Values(values) => {
                 let mut rows = Vec::new();
-                let mut columns: Vec<Named> = Vec::new();
-                self.levels.push(Level::default());
+                let mut columns: Vec<OutputColumn> = Vec::new();
+                self.levels.push(SelectScope::default());
                 for row in &values.rows {
                     let mut cells = Vec::new();
                     for (at, cell) in row.content.iter().enumerate() {
@@ -261,30 +262,30 @@ impl Binder {
                         match columns.get(at) {
                             None => {
                                 let name = format!("column{}", at + 1);
-                                columns.push(Named { name, of: cell.of.clone() });
+                                columns.push(OutputColumn { name, ty: cell.ty.clone() });
                                 cells.push(cell.node);
                             }
                             Some(column) => {
-                                let of = column.of.clone();
-                                cells.push(self.coerced(cell, &of).node);
+                                let of = column.ty.clone();
+                                cells.push(self.coerce(cell, &of).node);
                             }
                         }
                     }
                     rows.push(cells);
                 }
-                let level = self.levels.pop().ok_or(Miss::NotKnown)?;
-                let mut plan = self.numbered(columns, Body::Values(rows), !level.looks_out);
-                plan.order = by_output(&plan.columns, order)?;
+                let level = self.levels.pop().ok_or(BindError::Unsupported)?;
+                let mut plan = self.new_plan(columns, Body::Values(rows), !level.is_correlated);
+                plan.order = order_by_output(&plan.columns, order)?;
                 Ok(plan)
             }
             SetExpr::SetOperation { left, op, set_quantifier, right } => {
                 let all = *set_quantifier == SetQuantifier::All;
                 let kind = match (op, all) {
-                    (SetOperator::Union, true) => Both::All,
-                    (SetOperator::Union, false) => Both::Union,
-                    (SetOperator::Except, false) => Both::Except,
-                    (SetOperator::Intersect, false) => Both::Intersect,
-                    _ => return Err(Miss::NotKnown),
+                    (SetOperator::Union, true) => SetOperation::All,
+                    (SetOperator::Union, false) => SetOperation::Union,
+                    (SetOperator::Except, false) => SetOperation::Except,
+                    (SetOperator::Intersect, false) => SetOperation::Intersect,
+                    _ => return Err(BindError::Unsupported),
                 };
                 let (left, right) = (self.body(left, &[])?, self.body(right, &[])?);
                 if left.columns.len() != right.columns.len() {
@@ -293,20 +294,22 @@ impl Binder {
                     return Err(SqlError::new(code::SYNTAX, message).into());
                 }
                 let columns = left.columns.iter().zip(&right.columns).map(|(left, right)| {
-                    let of = if left.of == Type::UNKNOWN { &right.of } else { &left.of };
-                    Named { name: left.name.clone(), of: of.clone() }
+                    let of = if left.ty == Type::UNKNOWN { &right.ty } else { &left.ty };
+                    OutputColumn { name: left.name.clone(), ty: of.clone() }
                 });
-                let (columns, is_free) = (columns.collect(), left.is_free && right.is_free);
-                let both = Body::Both { left: Arc::new(left), right: Arc::new(right), kind };
-                let mut plan = self.numbered(columns, both, is_free);
-                plan.order = by_output(&plan.columns, order)?;
+                let (columns, is_uncorrelated) =
+                    (columns.collect(), left.is_uncorrelated && right.is_uncorrelated);
+                let both =
+                    Body::SetOperation { left: Arc::new(left), right: Arc::new(right), kind };
+                let mut plan = self.new_plan(columns, both, is_uncorrelated);
+                plan.order = order_by_output(&plan.columns, order)?;
                 Ok(plan)
             }
-            _ => Err(Miss::NotKnown),
+            _ => Err(BindError::Unsupported),
         }
     }
 
-    fn select(&mut self, select: &ast::Select, order: &[ast::OrderByExpr]) -> Bound<Plan> {
+    fn select(&mut self, select: &ast::Select, order: &[ast::OrderByExpr]) -> BindResult<Plan> {
         let is_plain = select.into.is_none()
             && select.top.is_none()
             && select.lateral_views.is_empty()
@@ -314,12 +317,12 @@ impl Binder {
             && select.named_window.is_empty()
             && !matches!(select.distinct, Some(Distinct::On(_)));
         if !is_plain {
-            return Err(Miss::NotKnown);
+            return Err(BindError::Unsupported);
         }
-        self.levels.push(Level::default());
-        let (mut waiting, mut conditions) = (Vec::new(), Vec::new());
+        self.levels.push(SelectScope::default());
+        let (mut unplaced, mut conditions) = (Vec::new(), Vec::new());
         for from in &select.from {
-            self.from(from, &mut waiting, &mut conditions)?;
+            self.from(from, &mut unplaced, &mut conditions)?;
         }
         if let Some(condition) = &select.selection {
             self.conditions(condition, &mut conditions)?;
@@ -331,11 +334,11 @@ impl Binder {
         let by = self.groups(&select.group_by, select, &columns)?;
         let having = select.having.as_ref().map(|having| self.expression(having)).transpose()?;
         let order = self.order(order, select, &columns, &mut output)?;
-        let level = self.levels.pop().ok_or(Miss::NotKnown)?;
+        let level = self.levels.pop().ok_or(BindError::Unsupported)?;
         let is_grouped = !level.aggregates.is_empty() || !by.is_empty() || having.is_some();
         let having = having.map(|having| having.node);
-        let groups = is_grouped.then_some(Groups { by, aggregates: level.aggregates, having });
-        let (conditions, steps) = arranged(waiting, conditions, &level.slots);
+        let groups = is_grouped.then_some(Grouping { by, aggregates: level.aggregates, having });
+        let (conditions, steps) = order_joins(unplaced, conditions, &level.slots);
         let body = Select {
             width: level.slots.len(),
             conditions,
@@ -346,7 +349,7 @@ impl Binder {
             output,
             is_distinct: matches!(select.distinct, Some(Distinct::Distinct)),
         };
-        let mut plan = self.numbered(columns, Body::Select(Box::new(body)), !level.looks_out);
+        let mut plan = self.new_plan(columns, Body::Select(Box::new(body)), !level.is_correlated);
         plan.order = order;
         Ok(plan)
     }
@@ -355,83 +358,90 @@ impl Binder {
         &mut self,
         by: &GroupByExpr,
         select: &ast::Select,
-        columns: &[Named],
-    ) -> Bound<Vec<Key>> {
-        let GroupByExpr::Expressions(by, modifiers) = by else { return Err(Miss::NotKnown) };
+        columns: &[OutputColumn],
+    ) -> BindResult<Vec<GroupKey>> {
+        let GroupByExpr::Expressions(by, modifiers) = by else {
+            return Err(BindError::Unsupported);
+        };
         if !modifiers.is_empty() {
-            return Err(Miss::NotKnown);
+            return Err(BindError::Unsupported);
         }
         let mut keys = Vec::new();
         for expr in by {
-            keys.push(match self.answer(expr, select, columns)? {
-                Some(at) => Key::Output(at),
-                None => Key::Own(self.expression(expr)?.node),
+            keys.push(match self.output_column(expr, select, columns)? {
+                Some(at) => GroupKey::Output(at),
+                None => GroupKey::Expression(self.expression(expr)?.node),
             });
         }
         Ok(keys)
     }
 
-    /// The column of the answer that an expression stands for, by its number, its new name, or by
-    /// being the same.
-    fn answer(&self, expr: &Expr, select: &ast::Select, columns: &[Named]) -> Bound<Option<usize>> {
-        let at = place(expr, columns)?;
+    /// Returns the output column that `expr` refers to by position, by alias, or by being the same
+    /// expression.
+    fn output_column(
+        &self,
+        expr: &Expr,
+        select: &ast::Select,
+        columns: &[OutputColumn],
+    ) -> BindResult<Option<usize>> {
+        let at = position(expr, columns)?;
         if at.is_some() || select.projection.len() != columns.len() {
             return Ok(at);
         }
-        Ok(select.projection.iter().position(|item| answered(item) == Some(expr)))
+        Ok(select.projection.iter().position(|item| item_expr(item) == Some(expr)))
     }
 
     fn order(
         &mut self,
         order: &[ast::OrderByExpr],
         select: &ast::Select,
-        columns: &[Named],
+        columns: &[OutputColumn],
         output: &mut Vec<Node>,
-    ) -> Bound<Vec<Order>> {
+    ) -> BindResult<Vec<SortKey>> {
         let mut by = Vec::new();
         for expr in order {
-            let at = match self.answer(&expr.expr, select, columns)? {
+            let at = match self.output_column(&expr.expr, select, columns)? {
                 Some(at) => at,
                 None => {
                     output.push(self.expression(&expr.expr)?.node);
                     output.len() - 1
                 }
             };
-            by.push(ordered(at, expr));
+            by.push(sort_key(at, expr));
         }
         Ok(by)
     }
 
-    /// A column of the answer, or several.
+    /// Binds one item of the select list, which may expand to several columns.
     fn item(
         &mut self,
         item: &SelectItem,
-        columns: &mut Vec<Named>,
+        columns: &mut Vec<OutputColumn>,
         output: &mut Vec<Node>,
-    ) -> Bound<()> {
+    ) -> BindResult<()> {
         let (expr, name) = match item {
             SelectItem::UnnamedExpr(expr) => (expr, super::expression::name(expr)),
-            SelectItem::ExprWithAlias { expr, alias } => (expr, folded(alias)),
-            SelectItem::Wildcard(_) => return self.all(None, columns, output),
+            SelectItem::ExprWithAlias { expr, alias } => (expr, fold_ident(alias)),
+            SelectItem::Wildcard(_) => return self.expand_wildcard(None, columns, output),
             SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(of), _) => {
-                let source = names(of).pop();
-                return self.all(source.as_deref(), columns, output);
+                let source = name_parts(of).pop();
+                return self.expand_wildcard(source.as_deref(), columns, output);
             }
-            _ => return Err(Miss::NotKnown),
+            _ => return Err(BindError::Unsupported),
         };
-        let Typed { node, of } = self.expression(expr)?;
-        columns.push(Named { name, of });
+        let TypedExpr { node, ty: of } = self.expression(expr)?;
+        columns.push(OutputColumn { name, ty: of });
         output.push(node);
         Ok(())
     }
 
-    /// `*`: all columns, or those of one source.
-    fn all(
+    /// Expands `*` or `source.*`.
+    fn expand_wildcard(
         &mut self,
         source: Option<&str>,
-        columns: &mut Vec<Named>,
+        columns: &mut Vec<OutputColumn>,
         output: &mut Vec<Node>,
-    ) -> Bound<()> {
+    ) -> BindResult<()> {
         let level = self.level()?;
         let mut found = false;
         for at in 0..level.sources.len() {
@@ -458,26 +468,30 @@ impl Binder {
         }
     }
 
-    /// A query inside of an expression.
-    pub(super) fn inner(&mut self, query: &Query, asked: Asked) -> Bound<Typed> {
+    /// Binds a subquery in an expression.
+    pub(super) fn subquery(&mut self, query: &Query, kind: SubqueryKind) -> BindResult<TypedExpr> {
         let plan = self.plan(query)?;
-        let of = match (asked, plan.columns.first()) {
-            (Asked::Exists, _) => Type::BOOL,
-            (_, None) => return Err(Miss::NotKnown),
-            (Asked::Value, Some(column)) => column.of.clone(),
-            (Asked::Array, Some(column)) => super::expression::array_of(&column.of),
+        let of = match (kind, plan.columns.first()) {
+            (SubqueryKind::Exists, _) => Type::BOOL,
+            (_, None) => return Err(BindError::Unsupported),
+            (SubqueryKind::Value, Some(column)) => column.ty.clone(),
+            (SubqueryKind::Array, Some(column)) => super::expression::array_of(&column.ty),
         };
-        if asked != Asked::Exists && plan.columns.len() != 1 {
+        if kind != SubqueryKind::Exists && plan.columns.len() != 1 {
             let message = "subquery must return only one column";
             return Err(SqlError::new(code::SYNTAX, message).into());
         }
-        Ok(Typed { node: Node::Query(asked, Arc::new(plan)), of })
+        Ok(TypedExpr { node: Node::Query(kind, Arc::new(plan)), ty: of })
     }
 }
 
-impl Level {
-    /// The place of a column; without one it is `tableoid`.
-    fn find(&self, source: Option<&String>, name: &str) -> Bound<Option<(usize, Option<usize>)>> {
+impl SelectScope {
+    /// Returns the source and column index of a name. A column of `None` stands for `tableoid`.
+    fn find(
+        &self,
+        source: Option<&String>,
+        name: &str,
+    ) -> BindResult<Option<(usize, Option<usize>)>> {
         let mut found = None;
         for (at, visible) in self.sources.iter().enumerate() {
             if source.is_some_and(|source| *source != visible.name) {
@@ -502,20 +516,20 @@ impl Level {
     }
 }
 
-/// The expression of a column of the answer.
-fn answered(item: &SelectItem) -> Option<&Expr> {
+/// Returns the expression of a select list item.
+fn item_expr(item: &SelectItem) -> Option<&Expr> {
     match item {
         SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
         _ => None,
     }
 }
 
-/// The column of the answer that a number or a name stands for.
-fn place(expr: &Expr, columns: &[Named]) -> Bound<Option<usize>> {
+/// Returns the output column that a position or a name refers to.
+fn position(expr: &Expr, columns: &[OutputColumn]) -> BindResult<Option<usize>> {
     match expr {
         Expr::Value(value) => {
             let ast::Value::Number(number, _) = &value.value else { return Ok(None) };
-            let number: usize = number.to_string().parse().map_err(|_| Miss::NotKnown)?;
+            let number: usize = number.to_string().parse().map_err(|_| BindError::Unsupported)?;
             let at = number.checked_sub(1).filter(|at| *at < columns.len());
             at.map(Some).ok_or_else(|| {
                 let message = format!("ORDER BY position {number} is not in select list");
@@ -527,21 +541,24 @@ fn place(expr: &Expr, columns: &[Named]) -> Bound<Option<usize>> {
     }
 }
 
-fn named(name: &Ident, columns: &[Named]) -> Option<usize> {
-    let name = folded(name);
+fn named(name: &Ident, columns: &[OutputColumn]) -> Option<usize> {
+    let name = fold_ident(name);
     columns.iter().position(|column| column.name == name)
 }
 
-fn ordered(at: usize, expr: &ast::OrderByExpr) -> Order {
+fn sort_key(at: usize, expr: &ast::OrderByExpr) -> SortKey {
     let descending = expr.options.asc == Some(false);
-    Order { at, descending, nulls_first: expr.options.nulls_first.unwrap_or(descending) }
+    SortKey { column: at, descending, nulls_first: expr.options.nulls_first.unwrap_or(descending) }
 }
 
-/// The order of what has no columns beside those of the answer.
-fn by_output(columns: &[Named], order: &[ast::OrderByExpr]) -> Bound<Vec<Order>> {
+/// Binds an `ORDER BY` that can refer only to output columns.
+fn order_by_output(
+    columns: &[OutputColumn],
+    order: &[ast::OrderByExpr],
+) -> BindResult<Vec<SortKey>> {
     let by = order.iter().map(|expr| {
-        let at = place(&expr.expr, columns)?.ok_or(Miss::NotKnown)?;
-        Ok(ordered(at, expr))
+        let at = position(&expr.expr, columns)?.ok_or(BindError::Unsupported)?;
+        Ok(sort_key(at, expr))
     });
     by.collect()
 }

@@ -1,10 +1,10 @@
-//! Calls of functions: of one row, of many (aggregates, windows), and those that give rows.
+//! Binding of function calls: scalar, aggregate, window and set-returning functions.
 
-use super::bind::{Binder, Bound, Miss, names};
-use super::expression::{Typed, array_of};
-use super::function::{self, Returns, Series};
-use super::plan::{Aggregate, Asked, Gather, Node, Window};
-use super::value::{Class, class, first_item, item_type};
+use super::bind::{BindError, BindResult, Binder, name_parts};
+use super::expression::{TypedExpr, array_of};
+use super::function::{self, Returns, SetFunction};
+use super::plan::{Aggregate, AggregateKind, Node, SubqueryKind, Window};
+use super::value::{TypeCategory, category, item_type, lower_bound};
 use datafusion::sql::sqlparser::ast::{
     DuplicateTreatment, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
     FunctionArguments, OrderByExpr, WindowType,
@@ -12,65 +12,65 @@ use datafusion::sql::sqlparser::ast::{
 use pgwire::api::Type;
 
 impl Binder {
-    /// Arguments without names.
-    pub(super) fn arguments(&mut self, arguments: &[FunctionArg]) -> Bound<Vec<Typed>> {
+    /// Binds positional arguments.
+    pub(super) fn arguments(&mut self, arguments: &[FunctionArg]) -> BindResult<Vec<TypedExpr>> {
         let arguments = arguments.iter().map(|argument| match argument {
             FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => self.expression(expr),
-            _ => Err(Miss::NotKnown),
+            _ => Err(BindError::Unsupported),
         });
         arguments.collect()
     }
 
-    /// A function or an operator of one row.
-    pub(super) fn call(&mut self, name: &str, arguments: Vec<Typed>) -> Bound<Typed> {
+    /// Binds a call of a scalar function or operator.
+    pub(super) fn call(&mut self, name: &str, arguments: Vec<TypedExpr>) -> BindResult<TypedExpr> {
         match name {
             "coalesce" => {
-                let (nodes, of) = self.alike(arguments);
-                return Ok(Typed::new(Node::Coalesce(nodes), of));
+                let (nodes, of) = self.unify(arguments);
+                return Ok(TypedExpr::new(Node::Coalesce(nodes), of));
             }
-            "pg_typeof" | "greatest" | "least" => return Err(Miss::NotKnown),
+            "pg_typeof" | "greatest" | "least" => return Err(BindError::Unsupported),
             _ => {}
         }
-        let is_vector = arguments.first().is_some_and(|first| first_item(&first.of) == 0);
+        let is_vector = arguments.first().is_some_and(|first| lower_bound(&first.ty) == 0);
         let name = match name {
             "array_upper" if is_vector => "vector_upper",
             "array_lower" if is_vector => "vector_lower",
             name => name,
         };
-        let function = function::find(name, arguments.len()).ok_or(Miss::NotKnown)?;
+        let function = function::find(name, arguments.len()).ok_or(BindError::Unsupported)?;
         let takes_texts = matches!(name, "||" | "concat" | "format" | "quote_ident");
         let arguments = arguments.into_iter().map(|argument| {
-            let argument = self.coerced(argument, &Type::TEXT);
-            match takes_texts && class(&argument.of) != Class::Text {
+            let argument = self.coerce(argument, &Type::TEXT);
+            match takes_texts && category(&argument.ty) != TypeCategory::Text {
                 true => {
                     let inner = Box::new(argument.node);
-                    Typed::new(Node::Cast(inner, argument.of, Type::TEXT), Type::TEXT)
+                    TypedExpr::new(Node::Cast(inner, argument.ty, Type::TEXT), Type::TEXT)
                 }
                 false => argument,
             }
         });
-        let arguments: Vec<Typed> = arguments.collect();
+        let arguments: Vec<TypedExpr> = arguments.collect();
         let of = match &function.returns {
             Returns::Of(of) => of.clone(),
-            Returns::First => arguments.first().map_or(Type::TEXT, |first| first.of.clone()),
+            Returns::First => arguments.first().map_or(Type::TEXT, |first| first.ty.clone()),
         };
         let nodes = arguments.into_iter().map(|argument| argument.node).collect();
-        Ok(Typed::new(Node::Call(function, nodes), of))
+        Ok(TypedExpr::new(Node::Call(function, nodes), of))
     }
 
-    pub(super) fn function(&mut self, function: &Function) -> Bound<Typed> {
-        let parts = names(&function.name);
-        let name = parts.last().map(String::as_str).ok_or(Miss::NotKnown)?;
+    pub(super) fn function(&mut self, function: &Function) -> BindResult<TypedExpr> {
+        let parts = name_parts(&function.name);
+        let name = parts.last().map(String::as_str).ok_or(BindError::Unsupported)?;
         if parts.len() > 1 && !parts.first().is_some_and(|of| super::SCHEMAS.contains(&&**of)) {
-            return Err(Miss::NotKnown);
+            return Err(BindError::Unsupported);
         }
         let list = match &function.args {
             FunctionArguments::None => return self.call(name, vec![]),
             // ARRAY(SELECT …)
             FunctionArguments::Subquery(query) if name == "array" => {
-                return self.inner(query, Asked::Array);
+                return self.subquery(query, SubqueryKind::Array);
             }
-            FunctionArguments::Subquery(_) => return Err(Miss::NotKnown),
+            FunctionArguments::Subquery(_) => return Err(BindError::Unsupported),
             FunctionArguments::List(list) => list,
         };
         if function.over.is_some() {
@@ -87,16 +87,18 @@ impl Binder {
             && name == "nullif"
         {
             let (left, right) = (self.expression(left)?, self.expression(right)?);
-            let of = left.of.clone();
+            let of = left.ty.clone();
             let mut all = self.comparable(left, vec![right])?.into_iter().map(Box::new);
             let (Some(left), Some(right)) = (all.next(), all.next()) else {
-                return Err(Miss::NotKnown);
+                return Err(BindError::Unsupported);
             };
-            return Ok(Typed::new(Node::NullIf(left, right), of));
+            return Ok(TypedExpr::new(Node::NullIf(left, right), of));
         }
         let arguments = self.arguments(&list.args)?;
-        let first = arguments.first().map_or(Type::UNKNOWN, |first| first.of.clone());
-        let Some(series) = Series::named(name, &first) else { return self.call(name, arguments) };
+        let first = arguments.first().map_or(Type::UNKNOWN, |first| first.ty.clone());
+        let Some(series) = SetFunction::named(name, &first) else {
+            return self.call(name, arguments);
+        };
         let item = item_type(&first).cloned().unwrap_or(Type::TEXT);
         let of = match &series.columns(&first, &item)[..] {
             [(_, of)] => of.clone(),
@@ -106,75 +108,84 @@ impl Binder {
         let level = self.level()?;
         let slot = level.slot();
         level.series.push((slot, series, arguments));
-        Ok(Typed::new(Node::Slot(0, slot), of))
+        Ok(TypedExpr::new(Node::Slot(0, slot), of))
     }
 
-    fn sorted(&mut self, order: &[OrderByExpr]) -> Bound<Vec<(Node, bool)>> {
+    fn sort_keys(&mut self, order: &[OrderByExpr]) -> BindResult<Vec<(Node, bool)>> {
         let order = order
             .iter()
             .map(|by| Ok((self.expression(&by.expr)?.node, by.options.asc == Some(false))));
         order.collect()
     }
 
-    fn window(&mut self, name: &str, function: &Function) -> Bound<Typed> {
-        let Some(WindowType::WindowSpec(spec)) = &function.over else { return Err(Miss::NotKnown) };
+    fn window(&mut self, name: &str, function: &Function) -> BindResult<TypedExpr> {
+        let Some(WindowType::WindowSpec(spec)) = &function.over else {
+            return Err(BindError::Unsupported);
+        };
         if name != "row_number" || spec.window_name.is_some() || spec.window_frame.is_some() {
-            return Err(Miss::NotKnown);
+            return Err(BindError::Unsupported);
         }
         let by = spec.partition_by.iter().map(|by| Ok(self.expression(by)?.node));
-        let by = by.collect::<Bound<Vec<Node>>>()?;
-        let order = self.sorted(&spec.order_by)?;
+        let by = by.collect::<BindResult<Vec<Node>>>()?;
+        let order = self.sort_keys(&spec.order_by)?;
         let level = self.level()?;
         let slot = level.slot();
-        level.windows.push(Window { slot, by, order });
-        Ok(Typed::new(Node::Slot(0, slot), Type::INT8))
+        level.windows.push(Window { slot, partition_by: by, order });
+        Ok(TypedExpr::new(Node::Slot(0, slot), Type::INT8))
     }
 
     fn aggregate(
         &mut self,
-        gather: Gather,
+        gather: AggregateKind,
         function: &Function,
         arguments: &[FunctionArg],
         clauses: &[FunctionArgumentClause],
         is_distinct: bool,
-    ) -> Bound<Typed> {
+    ) -> BindResult<TypedExpr> {
         let is_all = matches!(arguments, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]);
         let arguments = if is_all { Vec::new() } else { self.arguments(arguments)? };
-        let arguments = arguments.into_iter().map(|of| self.coerced(of, &Type::TEXT));
-        let arguments: Vec<Typed> = arguments.collect();
+        let arguments = arguments.into_iter().map(|of| self.coerce(of, &Type::TEXT));
+        let arguments: Vec<TypedExpr> = arguments.collect();
         let order = match clauses {
             [] => Vec::new(),
-            [FunctionArgumentClause::OrderBy(order)] => self.sorted(order)?,
-            _ => return Err(Miss::NotKnown),
+            [FunctionArgumentClause::OrderBy(order)] => self.sort_keys(order)?,
+            _ => return Err(BindError::Unsupported),
         };
         let filter = function.filter.as_ref().map(|filter| self.expression(filter)).transpose()?;
-        let first = arguments.first().map_or(Type::TEXT, |first| first.of.clone());
+        let first = arguments.first().map_or(Type::TEXT, |first| first.ty.clone());
         let of = match gather {
-            Gather::Count | Gather::Sum => Type::INT8,
-            Gather::Min | Gather::Max => first,
-            Gather::Array => array_of(&first),
-            Gather::Text => Type::TEXT,
-            Gather::And | Gather::Or => Type::BOOL,
+            AggregateKind::Count | AggregateKind::Sum => Type::INT8,
+            AggregateKind::Min | AggregateKind::Max => first,
+            AggregateKind::Array => array_of(&first),
+            AggregateKind::Text => Type::TEXT,
+            AggregateKind::And | AggregateKind::Or => Type::BOOL,
         };
         let arguments = arguments.into_iter().map(|argument| argument.node).collect();
         let filter = filter.map(|filter| filter.node);
         let level = self.level()?;
         let slot = level.slot();
-        level.aggregates.push(Aggregate { slot, gather, arguments, filter, is_distinct, order });
-        Ok(Typed::new(Node::Slot(0, slot), of))
+        level.aggregates.push(Aggregate {
+            slot,
+            kind: gather,
+            arguments,
+            filter,
+            is_distinct,
+            order,
+        });
+        Ok(TypedExpr::new(Node::Slot(0, slot), of))
     }
 }
 
-fn gather(name: &str) -> Option<Gather> {
+fn gather(name: &str) -> Option<AggregateKind> {
     Some(match name {
-        "count" => Gather::Count,
-        "min" => Gather::Min,
-        "max" => Gather::Max,
-        "sum" => Gather::Sum,
-        "array_agg" => Gather::Array,
-        "string_agg" => Gather::Text,
-        "bool_and" | "every" => Gather::And,
-        "bool_or" => Gather::Or,
+        "count" => AggregateKind::Count,
+        "min" => AggregateKind::Min,
+        "max" => AggregateKind::Max,
+        "sum" => AggregateKind::Sum,
+        "array_agg" => AggregateKind::Array,
+        "string_agg" => AggregateKind::Text,
+        "bool_and" | "every" => AggregateKind::And,
+        "bool_or" => AggregateKind::Or,
         _ => return None,
     })
 }

@@ -1,9 +1,9 @@
-//! Tables of `pg_catalog` that are there for clients to find empty: Kanjo has no triggers, no
-//! policies, no extensions and so on.
+//! The `pg_catalog` tables that clients query but that are always empty, since Kanjo has no
+//! triggers, policies, extensions and so on.
 
 use super::table::{PG_CATALOG, Table};
 
-/// Number, name, columns.
+/// The OID, name and column specification of each table.
 const EMPTY: &[(u32, &str, &str)] = &[
     (1261, "pg_auth_members", "roleid:oid member:oid grantor:oid admin_option:bool"),
     (

@@ -1,11 +1,11 @@
-//! From expressions of a statement to those of a [`Plan`](super::plan::Plan), with their types.
+//! Binding and type inference of the expressions in a [`Plan`](super::plan::Plan).
 
-use super::bind::{Binder, Bound, Miss, names};
+use super::bind::{BindError, BindResult, Binder, name_parts};
 use super::function;
-use super::plan::{Asked, Comparison, Node};
+use super::plan::{Comparison, Node, SubqueryKind};
 use super::types::{self, TYPES};
-use super::value::{Class, Datum, class, first_item, item_type};
-use crate::change::folded;
+use super::value::{Datum, TypeCategory, category, item_type, lower_bound};
+use crate::change::fold_ident;
 use crate::error::{SqlError, code};
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, CaseWhen, Expr, Ident, Subscript, TrimWhereField, UnaryOperator,
@@ -13,15 +13,15 @@ use datafusion::sql::sqlparser::ast::{
 };
 use pgwire::api::Type;
 
-/// An expression and what it is.
-pub(super) struct Typed {
+/// A bound expression with its type.
+pub(super) struct TypedExpr {
     pub node: Node,
-    pub of: Type,
+    pub ty: Type,
 }
 
-impl Typed {
+impl TypedExpr {
     pub(super) fn new(node: Node, of: Type) -> Self {
-        Self { node, of }
+        Self { node, ty: of }
     }
 
     fn bool(node: Node) -> Self {
@@ -33,13 +33,13 @@ impl Typed {
     }
 }
 
-/// The type of an array of something.
+/// Returns the array type with elements of type `item`, falling back to `text[]`.
 pub(super) fn array_of(item: &Type) -> Type {
-    let known = TYPES.iter().find(|known| known.of == *item);
+    let known = TYPES.iter().find(|known| known.ty == *item);
     known.and_then(|known| known.array.clone()).unwrap_or(Type::TEXT_ARRAY)
 }
 
-/// An operator as it is written, also in `OPERATOR(pg_catalog.=)`.
+/// Returns an operator's symbol, unwrapping `OPERATOR(pg_catalog.=)`.
 pub(super) fn symbol(operator: &BinaryOperator) -> String {
     match operator {
         BinaryOperator::PGCustomBinaryOperator(parts) => parts.last().cloned().unwrap_or_default(),
@@ -73,24 +73,24 @@ fn incomparable(left: &Type, right: &Type) -> SqlError {
     SqlError::new(code::NO_FUNCTION, message)
 }
 
-/// What a column is called that has no name of its own, as PostgreSQL does.
+/// Returns the name that PostgreSQL gives an output column without an alias.
 pub(super) fn name(expr: &Expr) -> String {
     let fixed = |name: &str| name.to_owned();
     match expr {
-        Expr::Identifier(name) => folded(name),
-        Expr::CompoundIdentifier(parts) => parts.last().map(folded).unwrap_or_default(),
-        Expr::Function(function) => names(&function.name).pop().unwrap_or_default(),
+        Expr::Identifier(name) => fold_ident(name),
+        Expr::CompoundIdentifier(parts) => parts.last().map(fold_ident).unwrap_or_default(),
+        Expr::Function(function) => name_parts(&function.name).pop().unwrap_or_default(),
         Expr::Nested(inner) | Expr::Collate { expr: inner, .. } => name(inner),
         Expr::Cast { expr, data_type, .. } => match name(expr).as_str() {
             "?column?" => {
-                let of = types::named(&data_type.to_string());
+                let of = types::by_name(&data_type.to_string());
                 of.map_or_else(|| fixed("?column?"), |of| of.name().to_owned())
             }
             known => fixed(known),
         },
         Expr::CompoundFieldAccess { root, access_chain } => {
             let field = access_chain.iter().rev().find_map(|access| match access {
-                AccessExpr::Dot(Expr::Identifier(name)) => Some(folded(name)),
+                AccessExpr::Dot(Expr::Identifier(name)) => Some(fold_ident(name)),
                 _ => None,
             });
             field.unwrap_or_else(|| name(root))
@@ -108,26 +108,28 @@ pub(super) fn name(expr: &Expr) -> String {
 }
 
 impl Binder {
-    pub(super) fn expression(&mut self, expr: &Expr) -> Bound<Typed> {
+    pub(super) fn expression(&mut self, expr: &Expr) -> BindResult<TypedExpr> {
         let not = |node| Node::Not(Box::new(node));
         Ok(match expr {
-            Expr::Identifier(name) => match function::find(&folded(name), 0) {
-                // CURRENT_CATALOG and its like are written without parentheses.
+            Expr::Identifier(name) => match function::find(&fold_ident(name), 0) {
+                // CURRENT_CATALOG and similar functions are written without parentheses.
                 Some(function) if name.quote_style.is_none() && function.name.contains('_') => {
                     self.call(function.name, vec![])?
                 }
-                _ => self.column(&[folded(name)])?,
+                _ => self.column(&[fold_ident(name)])?,
             },
             Expr::CompoundIdentifier(parts) => {
-                self.column(&parts.iter().map(folded).collect::<Vec<_>>())?
+                self.column(&parts.iter().map(fold_ident).collect::<Vec<_>>())?
             }
-            Expr::CompoundFieldAccess { root, access_chain } => self.part(root, access_chain)?,
+            Expr::CompoundFieldAccess { root, access_chain } => {
+                self.field_access(root, access_chain)?
+            }
             Expr::Nested(inner) | Expr::Collate { expr: inner, .. } => self.expression(inner)?,
             Expr::Value(value) => self.literal(&value.value)?,
             Expr::BinaryOp { left, op, right } => self.binary(left, op, right)?,
             Expr::UnaryOp { op: UnaryOperator::Not, expr } => {
                 let inner = self.expression(expr)?;
-                Typed::bool(not(self.coerced(inner, &Type::BOOL).node))
+                TypedExpr::bool(not(self.coerce(inner, &Type::BOOL).node))
             }
             Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {
                 let inner = self.expression(expr)?;
@@ -135,88 +137,102 @@ impl Binder {
             }
             Expr::UnaryOp { op: UnaryOperator::Plus, expr } => self.expression(expr)?,
             Expr::IsNull(inner) => {
-                Typed::bool(Node::IsNull(Box::new(self.expression(inner)?.node)))
+                TypedExpr::bool(Node::IsNull(Box::new(self.expression(inner)?.node)))
             }
             Expr::IsNotNull(inner) => {
-                Typed::bool(not(Node::IsNull(Box::new(self.expression(inner)?.node))))
+                TypedExpr::bool(not(Node::IsNull(Box::new(self.expression(inner)?.node))))
             }
-            Expr::IsTrue(inner) => self.is(inner, true, false)?,
-            Expr::IsNotTrue(inner) => self.is(inner, true, true)?,
-            Expr::IsFalse(inner) => self.is(inner, false, false)?,
-            Expr::IsNotFalse(inner) => self.is(inner, false, true)?,
+            Expr::IsTrue(inner) => self.truth_test(inner, true, false)?,
+            Expr::IsNotTrue(inner) => self.truth_test(inner, true, true)?,
+            Expr::IsFalse(inner) => self.truth_test(inner, false, false)?,
+            Expr::IsNotFalse(inner) => self.truth_test(inner, false, true)?,
             Expr::IsDistinctFrom(left, right) => self.distinct(left, right)?,
             Expr::IsNotDistinctFrom(left, right) => {
-                Typed::bool(not(self.distinct(left, right)?.node))
+                TypedExpr::bool(not(self.distinct(left, right)?.node))
             }
             Expr::Exists { subquery, negated } => {
-                let found = self.inner(subquery, Asked::Exists)?.node;
-                Typed::bool(if *negated { not(found) } else { found })
+                let found = self.subquery(subquery, SubqueryKind::Exists)?.node;
+                TypedExpr::bool(if *negated { not(found) } else { found })
             }
-            Expr::Subquery(query) => self.inner(query, Asked::Value)?,
+            Expr::Subquery(query) => self.subquery(query, SubqueryKind::Value)?,
             Expr::Case { operand, conditions, else_result, .. } => {
                 self.case(operand.as_deref(), conditions, else_result.as_deref())?
             }
             Expr::Cast { expr, data_type, .. } => self.cast(expr, &data_type.to_string())?,
             Expr::Array(array) => {
                 let items = array.elem.iter().map(|item| self.expression(item));
-                let items = items.collect::<Bound<Vec<Typed>>>()?;
-                let (items, item) = self.alike(items);
-                Typed::new(Node::Array(items), array_of(&item))
+                let items = items.collect::<BindResult<Vec<TypedExpr>>>()?;
+                let (items, item) = self.unify(items);
+                TypedExpr::new(Node::Array(items), array_of(&item))
             }
             Expr::Function(function) => self.function(function)?,
             other => self.predicate(other)?,
         })
     }
 
-    /// Comparisons that have words, and texts.
-    fn predicate(&mut self, expr: &Expr) -> Bound<Typed> {
-        let turned =
-            |node, negated| Typed::bool(if negated { Node::Not(Box::new(node)) } else { node });
+    /// Binds predicates with keyword syntax (`IN`, `BETWEEN`, `LIKE`, …), `SUBSTRING` and `TRIM`.
+    fn predicate(&mut self, expr: &Expr) -> BindResult<TypedExpr> {
+        let negate_if =
+            |node, negated| TypedExpr::bool(if negated { Node::Not(Box::new(node)) } else { node });
         match expr {
             Expr::InList { expr, list, negated } => {
                 let left = self.expression(expr)?;
                 let items = list.iter().map(|item| {
                     let item = self.expression(item)?;
-                    Ok(if left.of == Type::UNKNOWN { item } else { self.coerced(item, &left.of) })
+                    Ok(if left.ty == Type::UNKNOWN { item } else { self.coerce(item, &left.ty) })
                 });
-                let items = items.collect::<Bound<Vec<Typed>>>()?;
-                let (items, item) = self.alike(items);
-                let left = self.coerced(left, &item);
-                let list = Typed::new(Node::Array(items), array_of(&left.of));
-                Ok(turned(self.each(Comparison::Equal, left, list, false)?.node, *negated))
+                let items = items.collect::<BindResult<Vec<TypedExpr>>>()?;
+                let (items, item) = self.unify(items);
+                let left = self.coerce(left, &item);
+                let list = TypedExpr::new(Node::Array(items), array_of(&left.ty));
+                Ok(negate_if(
+                    self.compare_elements(Comparison::Equal, left, list, false)?.node,
+                    *negated,
+                ))
             }
             Expr::InSubquery { expr, subquery, negated } => {
                 let left = self.expression(expr)?;
-                let list = self.inner(subquery, Asked::Array)?;
-                Ok(turned(self.each(Comparison::Equal, left, list, false)?.node, *negated))
+                let list = self.subquery(subquery, SubqueryKind::Array)?;
+                Ok(negate_if(
+                    self.compare_elements(Comparison::Equal, left, list, false)?.node,
+                    *negated,
+                ))
             }
             Expr::AnyOp { left, compare_op, right, .. } => {
-                self.each_of(left, compare_op, right, false)
+                self.any_or_all(left, compare_op, right, false)
             }
-            Expr::AllOp { left, compare_op, right } => self.each_of(left, compare_op, right, true),
+            Expr::AllOp { left, compare_op, right } => {
+                self.any_or_all(left, compare_op, right, true)
+            }
             Expr::Between { expr, negated, low, high } => {
                 let value = self.expression(expr)?;
                 let ends = vec![self.expression(low)?, self.expression(high)?];
                 let mut all = self.comparable(value, ends)?.into_iter().map(Box::new);
                 let (Some(value), Some(low), Some(high)) = (all.next(), all.next(), all.next())
                 else {
-                    return Err(Miss::NotKnown);
+                    return Err(BindError::Unsupported);
                 };
-                Ok(turned(Node::Between(value, low, high), *negated))
+                Ok(negate_if(Node::Between(value, low, high), *negated))
             }
             Expr::Like { negated, any: false, expr, pattern, escape_char: None } => {
                 let (left, right) = (self.expression(expr)?, self.expression(pattern)?);
-                Ok(turned(self.compared(Comparison::Like(false), left, right)?.node, *negated))
+                Ok(negate_if(
+                    self.bind_comparison(Comparison::Like(false), left, right)?.node,
+                    *negated,
+                ))
             }
             Expr::ILike { negated, any: false, expr, pattern, escape_char: None } => {
                 let (left, right) = (self.expression(expr)?, self.expression(pattern)?);
-                Ok(turned(self.compared(Comparison::Like(true), left, right)?.node, *negated))
+                Ok(negate_if(
+                    self.bind_comparison(Comparison::Like(true), left, right)?.node,
+                    *negated,
+                ))
             }
             Expr::Substring { expr, substring_from, substring_for, .. } => {
                 let mut arguments = vec![self.expression(expr)?];
                 arguments.push(match substring_from {
                     Some(from) => self.expression(from)?,
-                    None => Typed::new(Node::Constant(Datum::Int(1)), Type::INT4),
+                    None => TypedExpr::new(Node::Constant(Datum::Int(1)), Type::INT4),
                 });
                 if let Some(count) = substring_for {
                     arguments.push(self.expression(count)?);
@@ -235,14 +251,14 @@ impl Binder {
                 }
                 self.call(name, arguments)
             }
-            _ => Err(Miss::NotKnown),
+            _ => Err(BindError::Unsupported),
         }
     }
 
-    fn literal(&mut self, value: &Value) -> Bound<Typed> {
+    fn literal(&mut self, value: &Value) -> BindResult<TypedExpr> {
         let (value, of) = match value {
             Value::Number(number, _) => {
-                let number: i64 = number.to_string().parse().map_err(|_| Miss::NotKnown)?;
+                let number: i64 = number.to_string().parse().map_err(|_| BindError::Unsupported)?;
                 let is_small = i32::try_from(number).is_ok();
                 (Datum::Int(number), if is_small { Type::INT4 } else { Type::INT8 })
             }
@@ -254,146 +270,147 @@ impl Binder {
             Value::Placeholder(name) => {
                 let number = name.strip_prefix('$').and_then(|number| number.parse().ok());
                 let at = number.and_then(|number: u16| usize::from(number).checked_sub(1));
-                let at = at.ok_or(Miss::NotKnown)?;
+                let at = at.ok_or(BindError::Unsupported)?;
                 while self.parameters.len() <= at {
                     self.parameters.push(Type::UNKNOWN);
                 }
                 let of = self.parameters.get(at).cloned().unwrap_or(Type::UNKNOWN);
-                return Ok(Typed::new(Node::Parameter(at), of));
+                return Ok(TypedExpr::new(Node::Parameter(at), of));
             }
-            _ => return Err(Miss::NotKnown),
+            _ => return Err(BindError::Unsupported),
         };
-        Ok(Typed::new(Node::Constant(value), of))
+        Ok(TypedExpr::new(Node::Constant(value), of))
     }
 
-    /// An expression where something of a type is needed: literals in quotes and parameters are
-    /// what stands beside them.
-    pub(super) fn coerced(&mut self, of: Typed, to: &Type) -> Typed {
-        if of.of == Type::REGPROC && class(to) == Class::Number {
-            return Typed::new(Node::Call(&function::PROCEDURE, vec![of.node]), Type::OID);
+    /// Coerces an expression to the type `to` if its own type is unknown, as with string literals
+    /// and parameters.
+    pub(super) fn coerce(&mut self, of: TypedExpr, to: &Type) -> TypedExpr {
+        if of.ty == Type::REGPROC && category(to) == TypeCategory::Number {
+            return TypedExpr::new(Node::Call(&function::REGPROC_TO_OID, vec![of.node]), Type::OID);
         }
-        if of.of != Type::UNKNOWN || *to == Type::UNKNOWN {
+        if of.ty != Type::UNKNOWN || *to == Type::UNKNOWN {
             return of;
         }
         if let Node::Parameter(at) = of.node {
-            // Names of objects are sent as texts.
+            // Clients send object names as text.
             let is_name = matches!(*to, Type::REGCLASS | Type::REGTYPE | Type::REGNAMESPACE);
             let sent = if is_name { &Type::TEXT } else { to };
             if let Some(parameter) = self.parameters.get_mut(at) {
                 parameter.clone_from(sent);
             }
             let node = Node::Cast(Box::new(of.node), sent.clone(), to.clone());
-            return Typed::new(if is_name { node } else { Node::Parameter(at) }, to.clone());
+            return TypedExpr::new(if is_name { node } else { Node::Parameter(at) }, to.clone());
         }
-        let is_text = class(to) == Class::Text && *to != Type::REGPROC;
+        let is_text = category(to) == TypeCategory::Text && *to != Type::REGPROC;
         if is_text || matches!(of.node, Node::Constant(Datum::Null)) {
-            return Typed::new(of.node, to.clone());
+            return TypedExpr::new(of.node, to.clone());
         }
-        Typed::new(Node::Cast(Box::new(of.node), Type::TEXT, to.clone()), to.clone())
+        TypedExpr::new(Node::Cast(Box::new(of.node), Type::TEXT, to.clone()), to.clone())
     }
 
-    /// Expressions that are to have one type.
-    pub(super) fn alike(&mut self, all: Vec<Typed>) -> (Vec<Node>, Type) {
-        let of = all.iter().map(|typed| &typed.of).find(|of| **of != Type::UNKNOWN);
+    /// Coerces expressions to a common type, and returns them with that type.
+    pub(super) fn unify(&mut self, all: Vec<TypedExpr>) -> (Vec<Node>, Type) {
+        let of = all.iter().map(|typed| &typed.ty).find(|of| **of != Type::UNKNOWN);
         let of = of.cloned().unwrap_or(Type::TEXT);
-        let nodes = all.into_iter().map(|typed| self.coerced(typed, &of).node);
+        let nodes = all.into_iter().map(|typed| self.coerce(typed, &of).node);
         (nodes.collect(), of)
     }
 
-    pub(super) fn compared(
+    pub(super) fn bind_comparison(
         &mut self,
         comparison: Comparison,
-        left: Typed,
-        right: Typed,
-    ) -> Bound<Typed> {
-        let (of_left, of_right) = (left.of.clone(), right.of.clone());
-        let left = self.coerced(left, &of_right);
-        let right = self.coerced(right, &of_left);
-        let (left, right) = (self.coerced(left, &Type::TEXT), self.coerced(right, &Type::TEXT));
-        if class(&left.of) != class(&right.of) {
-            return Err(incomparable(&left.of, &right.of).into());
+        left: TypedExpr,
+        right: TypedExpr,
+    ) -> BindResult<TypedExpr> {
+        let (left_type, right_type) = (left.ty.clone(), right.ty.clone());
+        let left = self.coerce(left, &right_type);
+        let right = self.coerce(right, &left_type);
+        let (left, right) = (self.coerce(left, &Type::TEXT), self.coerce(right, &Type::TEXT));
+        if category(&left.ty) != category(&right.ty) {
+            return Err(incomparable(&left.ty, &right.ty).into());
         }
         let sides = (Box::new(left.node), Box::new(right.node));
-        Ok(Typed::bool(Node::Compare(comparison, sides.0, sides.1)))
+        Ok(TypedExpr::bool(Node::Compare(comparison, sides.0, sides.1)))
     }
 
-    fn binary(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Bound<Typed> {
+    fn binary(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> BindResult<TypedExpr> {
         let (left, right) = (self.expression(left)?, self.expression(right)?);
         let symbol = symbol(op);
         if let Some(comparison) = comparison(&symbol) {
-            return self.compared(comparison, left, right);
+            return self.bind_comparison(comparison, left, right);
         }
         let joined: fn(Box<Node>, Box<Node>) -> Node = match op {
             BinaryOperator::And => Node::And,
             BinaryOperator::Or => Node::Or,
             _ => {
-                let is_list = |of: &Typed| class(&of.of) == Class::List;
+                let is_list = |of: &TypedExpr| category(&of.ty) == TypeCategory::List;
                 if symbol == "||" && (is_list(&left) || is_list(&right)) {
-                    let (of_left, of_right) = (left.of.clone(), right.of.clone());
-                    let left = self.coerced(left, &of_right);
-                    let right = self.coerced(right, &of_left);
+                    let (left_type, right_type) = (left.ty.clone(), right.ty.clone());
+                    let left = self.coerce(left, &right_type);
+                    let right = self.coerce(right, &left_type);
                     return self.call("array_cat", vec![left, right]);
                 }
                 return self.call(&symbol, vec![left, right]);
             }
         };
-        let (left, right) = (self.coerced(left, &Type::BOOL), self.coerced(right, &Type::BOOL));
-        Ok(Typed::bool(joined(Box::new(left.node), Box::new(right.node))))
+        let (left, right) = (self.coerce(left, &Type::BOOL), self.coerce(right, &Type::BOOL));
+        Ok(TypedExpr::bool(joined(Box::new(left.node), Box::new(right.node))))
     }
 
-    fn distinct(&mut self, left: &Expr, right: &Expr) -> Bound<Typed> {
+    fn distinct(&mut self, left: &Expr, right: &Expr) -> BindResult<TypedExpr> {
         let (left, right) = (self.expression(left)?, self.expression(right)?);
-        let Node::Compare(_, left, right) = self.compared(Comparison::Equal, left, right)?.node
+        let Node::Compare(_, left, right) =
+            self.bind_comparison(Comparison::Equal, left, right)?.node
         else {
-            return Err(Miss::NotKnown);
+            return Err(BindError::Unsupported);
         };
-        Ok(Typed::bool(Node::IsDistinct(left, right)))
+        Ok(TypedExpr::bool(Node::IsDistinct(left, right)))
     }
 
-    /// `IS TRUE` and its like: never null.
-    fn is(&mut self, expr: &Expr, wanted: bool, negated: bool) -> Bound<Typed> {
+    /// Binds `IS [NOT] TRUE` or `IS [NOT] FALSE`, which never yield null.
+    fn truth_test(&mut self, expr: &Expr, wanted: bool, negated: bool) -> BindResult<TypedExpr> {
         let value = self.expression(expr)?;
-        let value = Box::new(self.coerced(value, &Type::BOOL).node);
+        let value = Box::new(self.coerce(value, &Type::BOOL).node);
         let wanted = Box::new(Node::Constant(Datum::Bool(wanted)));
         let differs = Node::IsDistinct(value, wanted);
-        Ok(Typed::bool(if negated { differs } else { Node::Not(Box::new(differs)) }))
+        Ok(TypedExpr::bool(if negated { differs } else { Node::Not(Box::new(differs)) }))
     }
 
-    fn each_of(
+    fn any_or_all(
         &mut self,
         left: &Expr,
         op: &BinaryOperator,
         right: &Expr,
         all: bool,
-    ) -> Bound<Typed> {
-        let comparison = comparison(&symbol(op)).ok_or(Miss::NotKnown)?;
+    ) -> BindResult<TypedExpr> {
+        let comparison = comparison(&symbol(op)).ok_or(BindError::Unsupported)?;
         let left = self.expression(left)?;
         let mut inside = right;
         while let Expr::Nested(inner) = inside {
             inside = inner;
         }
         let right = match inside {
-            Expr::Subquery(query) => self.inner(query, Asked::Array)?,
+            Expr::Subquery(query) => self.subquery(query, SubqueryKind::Array)?,
             other => self.expression(other)?,
         };
-        self.each(comparison, left, right, all)
+        self.compare_elements(comparison, left, right, all)
     }
 
-    fn each(
+    fn compare_elements(
         &mut self,
         comparison: Comparison,
-        left: Typed,
-        right: Typed,
+        left: TypedExpr,
+        right: TypedExpr,
         all: bool,
-    ) -> Bound<Typed> {
-        let right = self.coerced(right, &array_of(&left.of));
-        let item = item_type(&right.of).cloned().unwrap_or(Type::TEXT);
-        let left = self.coerced(left, &item);
-        if class(&left.of) != class(&item) {
-            return Err(incomparable(&left.of, &item).into());
+    ) -> BindResult<TypedExpr> {
+        let right = self.coerce(right, &array_of(&left.ty));
+        let item = item_type(&right.ty).cloned().unwrap_or(Type::TEXT);
+        let left = self.coerce(left, &item);
+        if category(&left.ty) != category(&item) {
+            return Err(incomparable(&left.ty, &item).into());
         }
         let (left, right) = (Box::new(left.node), Box::new(right.node));
-        Ok(Typed::bool(Node::Each { comparison, left, right, all }))
+        Ok(TypedExpr::bool(Node::Quantified { comparison, left, right, all }))
     }
 
     fn case(
@@ -401,13 +418,14 @@ impl Binder {
         operand: Option<&Expr>,
         conditions: &[CaseWhen],
         otherwise: Option<&Expr>,
-    ) -> Bound<Typed> {
+    ) -> BindResult<TypedExpr> {
         let (mut tests, mut results) = (Vec::new(), Vec::new());
         for CaseWhen { condition, result } in conditions {
             tests.push(self.expression(condition)?);
             results.push(self.expression(result)?);
         }
-        // What stands in several places is bound once: it may be nested.
+        // Bind the operand only once. Copying it into every branch would be exponential in nested
+        // expressions.
         let operand = operand.map(|operand| self.expression(operand)).transpose()?;
         let (operand, tests) = match operand {
             Some(operand) => {
@@ -415,50 +433,55 @@ impl Binder {
                 (all.next(), all.collect())
             }
             None => {
-                let tests = tests.into_iter().map(|test| self.coerced(test, &Type::BOOL).node);
+                let tests = tests.into_iter().map(|test| self.coerce(test, &Type::BOOL).node);
                 (None, tests.collect::<Vec<Node>>())
             }
         };
         results.push(match otherwise {
             Some(otherwise) => self.expression(otherwise)?,
-            None => Typed::null(),
+            None => TypedExpr::null(),
         });
-        let (mut results, of) = self.alike(results);
-        let otherwise = results.pop().ok_or(Miss::NotKnown)?;
+        let (mut results, of) = self.unify(results);
+        let otherwise = results.pop().ok_or(BindError::Unsupported)?;
         let (branches, otherwise) = (tests.into_iter().zip(results).collect(), Box::new(otherwise));
         let node = match operand {
             Some(operand) => Node::Switch(Box::new(operand), branches, otherwise),
             None => Node::Case(branches, otherwise),
         };
-        Ok(Typed::new(node, of))
+        Ok(TypedExpr::new(node, of))
     }
 
-    /// A value and those that it is compared with, in this order.
-    pub(super) fn comparable(&mut self, first: Typed, others: Vec<Typed>) -> Bound<Vec<Node>> {
-        let all: Vec<Typed> = std::iter::once(first).chain(others).collect();
-        let of = all.iter().map(|typed| &typed.of).find(|of| **of != Type::UNKNOWN);
+    /// Coerces a value and the values it is compared with to one type, and returns them in that
+    /// order.
+    pub(super) fn comparable(
+        &mut self,
+        first: TypedExpr,
+        others: Vec<TypedExpr>,
+    ) -> BindResult<Vec<Node>> {
+        let all: Vec<TypedExpr> = std::iter::once(first).chain(others).collect();
+        let of = all.iter().map(|typed| &typed.ty).find(|of| **of != Type::UNKNOWN);
         let of = of.cloned().unwrap_or(Type::TEXT);
         let nodes = all.into_iter().map(|typed| {
-            let typed = self.coerced(typed, &of);
-            match class(&typed.of) == class(&of) {
+            let typed = self.coerce(typed, &of);
+            match category(&typed.ty) == category(&of) {
                 true => Ok(typed.node),
-                false => Err(incomparable(&of, &typed.of).into()),
+                false => Err(incomparable(&of, &typed.ty).into()),
             }
         });
         nodes.collect()
     }
 
-    fn cast(&mut self, expr: &Expr, to: &str) -> Bound<Typed> {
-        let to = types::named(to).ok_or(Miss::NotKnown)?;
+    fn cast(&mut self, expr: &Expr, to: &str) -> BindResult<TypedExpr> {
+        let to = types::by_name(to).ok_or(BindError::Unsupported)?;
         let inner = self.expression(expr)?;
-        if inner.of == Type::UNKNOWN {
-            return Ok(self.coerced(inner, &to));
+        if inner.ty == Type::UNKNOWN {
+            return Ok(self.coerce(inner, &to));
         }
-        Ok(Typed::new(Node::Cast(Box::new(inner.node), inner.of, to.clone()), to))
+        Ok(TypedExpr::new(Node::Cast(Box::new(inner.node), inner.ty, to.clone()), to))
     }
 
-    /// `a.b[1]`, `(row).field`.
-    fn part(&mut self, root: &Expr, chain: &[AccessExpr]) -> Bound<Typed> {
+    /// Binds a subscript or field access: `a.b[1]`, `(row).field`.
+    fn field_access(&mut self, root: &Expr, chain: &[AccessExpr]) -> BindResult<TypedExpr> {
         let mut chain = chain.iter().peekable();
         let mut path: Vec<Ident> = match root {
             Expr::Identifier(name) => vec![name.clone()],
@@ -473,21 +496,21 @@ impl Binder {
         }
         let mut of = match path.is_empty() {
             true => self.expression(root)?,
-            false => self.column(&path.iter().map(folded).collect::<Vec<_>>())?,
+            false => self.column(&path.iter().map(fold_ident).collect::<Vec<_>>())?,
         };
         for access in chain {
             let (item, first, number) = match access {
                 AccessExpr::Subscript(Subscript::Index { index }) => {
-                    let item = item_type(&of.of).cloned().ok_or(Miss::NotKnown)?;
-                    (item, first_item(&of.of), self.expression(index)?.node)
+                    let item = item_type(&of.ty).cloned().ok_or(BindError::Unsupported)?;
+                    (item, lower_bound(&of.ty), self.expression(index)?.node)
                 }
-                AccessExpr::Dot(Expr::Identifier(name)) if of.of == Type::RECORD => {
-                    let field = if folded(name) == "x" { 1 } else { 2 };
+                AccessExpr::Dot(Expr::Identifier(name)) if of.ty == Type::RECORD => {
+                    let field = if fold_ident(name) == "x" { 1 } else { 2 };
                     (Type::INT4, 1, Node::Constant(Datum::Int(field)))
                 }
-                _ => return Err(Miss::NotKnown),
+                _ => return Err(BindError::Unsupported),
             };
-            of = Typed::new(Node::Item(Box::new(of.node), Box::new(number), first), item);
+            of = TypedExpr::new(Node::Subscript(Box::new(of.node), Box::new(number), first), item);
         }
         Ok(of)
     }

@@ -1,18 +1,20 @@
-//! What a query does with all its rows: groups, windows, order, unions.
+//! Operators over whole row sets: aggregation, window functions, sorting and set operations.
 
-use super::plan::{Aggregate, Both, Gather, Groups, Key, Node, Order, Select, Window};
-use super::run::{Frame, LONG_MAX, Row, Run, bounded, list, put};
+use super::plan::{
+    Aggregate, AggregateKind, GroupKey, Grouping, Node, Select, SetOperation, SortKey, Window,
+};
+use super::run::{Frame, Interpreter, Row, VALUE_SIZE_MAX, check_size, list, put};
 use super::value::Datum;
 use crate::error::{SqlError, code};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashSet};
 
-impl Run<'_> {
-    /// A row for each group: its first one, with what is gathered.
-    pub(super) fn grouped(
+impl Interpreter<'_> {
+    /// Returns one row per group: its first row, with the aggregate slots filled in.
+    pub(super) fn group_rows(
         &self,
         select: &Select,
-        groups: &Groups,
+        groups: &Grouping,
         rows: Vec<Row>,
         outer: Option<&Frame<'_>>,
     ) -> Result<Vec<Row>, SqlError> {
@@ -23,8 +25,8 @@ impl Run<'_> {
         for row in rows {
             let frame = Frame { row: &row, outer };
             let key = groups.by.iter().map(|key| match key {
-                Key::Own(node) => self.value(node, &frame),
-                Key::Output(at) => {
+                GroupKey::Expression(node) => self.value(node, &frame),
+                GroupKey::Output(at) => {
                     let node = select.output.get(*at);
                     node.map_or(Ok(Datum::Null), |node| self.value(node, &frame))
                 }
@@ -37,10 +39,10 @@ impl Run<'_> {
             let mut first =
                 rows.first().cloned().unwrap_or_else(|| vec![Datum::Null; select.width]);
             for aggregate in &groups.aggregates {
-                put(&mut first, aggregate.slot, self.gathered(aggregate, &rows, outer)?);
+                put(&mut first, aggregate.slot, self.evaluate_aggregate(aggregate, &rows, outer)?);
             }
             let holds = match &groups.having {
-                Some(having) => self.value(having, &Frame { row: &first, outer })?.holds(),
+                Some(having) => self.value(having, &Frame { row: &first, outer })?.is_true(),
                 None => true,
             };
             if holds {
@@ -50,7 +52,7 @@ impl Run<'_> {
         Ok(done)
     }
 
-    fn gathered(
+    fn evaluate_aggregate(
         &self,
         aggregate: &Aggregate,
         rows: &[Row],
@@ -61,7 +63,7 @@ impl Run<'_> {
             self.tick()?;
             let frame = Frame { row, outer };
             if let Some(filter) = &aggregate.filter
-                && !self.value(filter, &frame)?.holds()
+                && !self.value(filter, &frame)?.is_true()
             {
                 continue;
             }
@@ -69,41 +71,41 @@ impl Run<'_> {
             let by = by.collect::<Result<Row, SqlError>>()?;
             values.push((by, self.values(&aggregate.arguments, &frame)?));
         }
-        let order: Vec<Order> = by_keys(&aggregate.order);
-        values.sort_by(|(a, _), (b, _)| sorted(a, b, &order));
+        let order: Vec<SortKey> = sort_keys(&aggregate.order);
+        values.sort_by(|(a, _), (b, _)| compare_rows(a, b, &order));
         let mut values: Vec<Row> = values.into_iter().map(|(_, value)| value).collect();
         if aggregate.is_distinct {
-            let mut known = HashSet::new();
-            values.retain(|value| known.insert(value.clone()));
+            let mut seen = HashSet::new();
+            values.retain(|value| seen.insert(value.clone()));
         }
         let is_null = |value: &Row| value.first().is_some_and(Datum::is_null);
-        if aggregate.gather != Gather::Array {
+        if aggregate.kind != AggregateKind::Array {
             values.retain(|value| !is_null(value));
         }
-        gather(aggregate.gather, values)
+        aggregate_values(aggregate.kind, values)
     }
 
-    /// `row_number()`: the place of each row among those of its part.
-    pub(super) fn number(
+    /// Computes `row_number()` for each row within its partition.
+    pub(super) fn row_number(
         &self,
         window: &Window,
         rows: &mut [Row],
         outer: Option<&Frame<'_>>,
     ) -> Result<(), SqlError> {
-        let order = by_keys(&window.order);
-        let mut places: Vec<(Row, Row, usize)> = Vec::with_capacity(rows.len());
+        let order = sort_keys(&window.order);
+        let mut keyed_rows: Vec<(Row, Row, usize)> = Vec::with_capacity(rows.len());
         for (at, row) in rows.iter().enumerate() {
             self.tick()?;
             let frame = Frame { row, outer };
             let by = window.order.iter().map(|(node, _)| self.value(node, &frame));
             let by = by.collect::<Result<Row, SqlError>>()?;
-            places.push((self.values(&window.by, &frame)?, by, at));
+            keyed_rows.push((self.values(&window.partition_by, &frame)?, by, at));
         }
-        places.sort_by(|a, b| a.0.cmp(&b.0).then_with(|| sorted(&a.1, &b.1, &order)));
-        let (mut part, mut number) = (None, 0);
-        for (of, _, at) in &places {
-            number = if part == Some(of) { number + 1 } else { 1 };
-            part = Some(of);
+        keyed_rows.sort_by(|a, b| a.0.cmp(&b.0).then_with(|| compare_rows(&a.1, &b.1, &order)));
+        let (mut partition, mut number) = (None, 0);
+        for (of, _, at) in &keyed_rows {
+            number = if partition == Some(of) { number + 1 } else { 1 };
+            partition = Some(of);
             if let Some(row) = rows.get_mut(*at) {
                 put(row, window.slot, Datum::Int(number));
             }
@@ -112,17 +114,17 @@ impl Run<'_> {
     }
 }
 
-fn by_keys(keys: &[(Node, bool)]) -> Vec<Order> {
-    let orders = keys.iter().enumerate().map(|(at, (_, descending))| Order {
-        at,
+fn sort_keys(keys: &[(Node, bool)]) -> Vec<SortKey> {
+    let orders = keys.iter().enumerate().map(|(at, (_, descending))| SortKey {
+        column: at,
         descending: *descending,
         nulls_first: *descending,
     });
     orders.collect()
 }
 
-pub(super) fn sorted(a: &Row, b: &Row, order: &[Order]) -> Ordering {
-    for Order { at, descending, nulls_first } in order {
+pub(super) fn compare_rows(a: &Row, b: &Row, order: &[SortKey]) -> Ordering {
+    for SortKey { column: at, descending, nulls_first } in order {
         let (Some(a), Some(b)) = (a.get(*at), b.get(*at)) else { continue };
         let ordering = match (a.is_null(), b.is_null()) {
             (true, true) => Ordering::Equal,
@@ -140,49 +142,49 @@ pub(super) fn sorted(a: &Row, b: &Row, order: &[Order]) -> Ordering {
     Ordering::Equal
 }
 
-pub(super) fn both(left: &[Row], right: &[Row], kind: Both) -> Vec<Row> {
-    if kind == Both::All {
+pub(super) fn set_operation(left: &[Row], right: &[Row], kind: SetOperation) -> Vec<Row> {
+    if kind == SetOperation::All {
         return left.iter().chain(right).cloned().collect();
     }
     let others: HashSet<&Row> = right.iter().collect();
-    let mut known = HashSet::new();
+    let mut seen = HashSet::new();
     let kept = left.iter().filter(|row| match kind {
-        Both::Except => !others.contains(row),
-        Both::Intersect => others.contains(row),
+        SetOperation::Except => !others.contains(row),
+        SetOperation::Intersect => others.contains(row),
         _ => true,
     });
-    let more: &[Row] = if kind == Both::Union { right } else { &[] };
-    kept.chain(more).filter(|row| known.insert(*row)).cloned().collect()
+    let more: &[Row] = if kind == SetOperation::Union { right } else { &[] };
+    kept.chain(more).filter(|row| seen.insert(*row)).cloned().collect()
 }
 
-/// What an aggregate makes of its values.
-fn gather(kind: Gather, values: Vec<Row>) -> Result<Datum, SqlError> {
+/// Computes an aggregate over its input values.
+fn aggregate_values(kind: AggregateKind, values: Vec<Row>) -> Result<Datum, SqlError> {
     let count = values.len();
     let mut firsts = values.iter().filter_map(|value| value.first());
     Ok(match kind {
-        Gather::Count => Datum::count(count),
-        Gather::Min => firsts.min().cloned().unwrap_or(Datum::Null),
-        Gather::Max => firsts.max().cloned().unwrap_or(Datum::Null),
+        AggregateKind::Count => Datum::count(count),
+        AggregateKind::Min => firsts.min().cloned().unwrap_or(Datum::Null),
+        AggregateKind::Max => firsts.max().cloned().unwrap_or(Datum::Null),
         _ if count == 0 => Datum::Null,
-        Gather::Sum => {
+        AggregateKind::Sum => {
             let sum = firsts.try_fold(0i64, |sum, value| sum.checked_add(value.as_int()?));
             let sum = sum.ok_or_else(|| SqlError::new(code::OUT_OF_RANGE, "bigint out of range"));
             Datum::Int(sum?)
         }
-        Gather::Array => list(firsts.cloned().collect())?,
-        Gather::Text => {
+        AggregateKind::Array => list(firsts.cloned().collect())?,
+        AggregateKind::Text => {
             let mut text = String::new();
             for (at, value) in values.iter().enumerate() {
-                let between = value.get(1).and_then(Datum::as_str).filter(|_| at > 0);
-                text.push_str(between.unwrap_or_default());
+                let separator = value.get(1).and_then(Datum::as_str).filter(|_| at > 0);
+                text.push_str(separator.unwrap_or_default());
                 text.push_str(value.first().and_then(Datum::as_str).unwrap_or_default());
-                if text.len() > LONG_MAX {
+                if text.len() > VALUE_SIZE_MAX {
                     break;
                 }
             }
-            bounded(Datum::text(text))?
+            check_size(Datum::text(text))?
         }
-        Gather::And => Datum::Bool(firsts.all(Datum::holds)),
-        Gather::Or => Datum::Bool(firsts.any(Datum::holds)),
+        AggregateKind::And => Datum::Bool(firsts.all(Datum::is_true)),
+        AggregateKind::Or => Datum::Bool(firsts.any(Datum::is_true)),
     })
 }

@@ -1,17 +1,17 @@
 //! The tables of `information_schema`.
 
-use super::model::{Attribute, Constraint, Entry, Rule};
+use super::model::{Attribute, Constraint, ConstraintKind, RelationInfo};
 use super::oid;
-use super::table::{About, Cell, INFORMATION, Item, Table, listed, parts, relations};
+use super::table::{Cell, INFORMATION, RelationRow, RowId, Table, listed, parts, relations};
 use super::value::Datum;
-use super::world::World;
+use super::world::CatalogContext;
 use crate::engine::DATABASE;
 use kanjo_types::relation::{
     RIGHT_DELETE, RIGHT_INSERT, RIGHT_REFERENCE, RIGHT_SELECT, RIGHT_UPDATE,
 };
 use pgwire::api::Type;
 
-/// In this order they are numbered: new ones come last.
+/// Returns all tables. Their order determines their OIDs, so append new ones at the end.
 pub(super) fn tables() -> Vec<Table> {
     let make: [fn(u32) -> Table; 13] = [
         tables_,
@@ -35,26 +35,28 @@ fn table(
     oid: u32,
     name: &'static str,
     columns: &'static str,
-    items: fn(&World) -> Vec<Item>,
+    items: fn(&CatalogContext) -> Vec<RowId>,
     mut cells: Vec<(&'static str, Cell)>,
 ) -> Table {
-    // What many of them have.
+    // Columns that many of the tables share.
     for column in ["table_catalog", "constraint_catalog", "catalog_name", "udt_catalog"] {
-        cells.push((column, Cell::Always(Datum::text(DATABASE))));
+        cells.push((column, Cell::Constant(Datum::text(DATABASE))));
     }
     for column in ["table_schema", "constraint_schema"] {
-        cells.push((column, Cell::About(|of| Datum::text(&of.entry.schema))));
+        cells.push((column, Cell::RelationRow(|of| Datum::text(&of.entry.schema))));
     }
-    cells.push(("table_name", Cell::About(|of| Datum::text(&of.entry.name))));
+    cells.push(("table_name", Cell::RelationRow(|of| Datum::text(&of.entry.name))));
     cells.push((
         "constraint_name",
-        Cell::About(|of| Datum::option(constraint(of).map(|(constraint, _)| &constraint.name))),
+        Cell::RelationRow(|of| {
+            Datum::option(constraint(of).map(|(constraint, _)| &constraint.name))
+        }),
     ));
     Table::new(INFORMATION, oid, name, columns, items, cells)
 }
 
-fn yes(yes: bool) -> Datum {
-    Datum::text(if yes { "YES" } else { "NO" })
+fn yes_or_no(yes_or_no: bool) -> Datum {
+    Datum::text(if yes_or_no { "YES" } else { "NO" })
 }
 
 fn tables_(oid: u32) -> Table {
@@ -69,30 +71,31 @@ fn tables_(oid: u32) -> Table {
         vec![
             (
                 "table_type",
-                Cell::About(|of| {
+                Cell::RelationRow(|of| {
                     Datum::text(if of.entry.query.is_some() { "VIEW" } else { "BASE TABLE" })
                 }),
             ),
-            ("is_insertable_into", Cell::About(|of| yes(is_writable(of.entry)))),
+            ("is_insertable_into", Cell::RelationRow(|of| yes_or_no(is_writable(of.entry)))),
         ],
     )
 }
 
-/// Can somebody write its rows? The ledger's own follow from its transactions.
-fn is_writable(entry: &Entry) -> bool {
+/// Returns whether SQL can write to the relation. Built-in ledger tables change only through ledger
+/// operations.
+fn is_writable(entry: &RelationInfo) -> bool {
     entry.owner.is_some() && entry.query.is_none()
 }
 
-/// A cell about a column.
+/// Builds a cell from the column that the row describes.
 macro_rules! column {
     ($column:ident => $value:expr) => {
-        Cell::About(|of| of.entry.columns.get(of.part).map_or(Datum::Null, |$column| $value))
+        Cell::RelationRow(|of| of.entry.columns.get(of.part).map_or(Datum::Null, |$column| $value))
     };
 }
 
-/// Digits, their base and those behind the point, as the standard counts them.
-fn digits(column: &Attribute) -> Option<(i32, i32, i32)> {
-    match column.of {
+/// Returns a column's numeric precision, radix and scale, as the SQL standard defines them.
+fn numeric_precision(column: &Attribute) -> Option<(i32, i32, i32)> {
+    match column.ty {
         Type::INT2 => Some((16, 2, 0)),
         Type::INT4 => Some((32, 2, 0)),
         Type::INT8 => Some((64, 2, 0)),
@@ -104,9 +107,9 @@ fn digits(column: &Attribute) -> Option<(i32, i32, i32)> {
     }
 }
 
-/// Most characters of a text.
-fn characters(column: &Attribute) -> Option<i32> {
-    (column.of == Type::VARCHAR && column.modifier >= 4).then(|| column.modifier - 4)
+/// Returns the maximum length of a `varchar` column, in characters.
+fn max_length(column: &Attribute) -> Option<i32> {
+    (column.ty == Type::VARCHAR && column.modifier >= 4).then(|| column.modifier - 4)
 }
 
 fn number(number: Option<i32>) -> Datum {
@@ -133,31 +136,37 @@ fn columns(oid: u32) -> Table {
         |world| parts(world, |entry| entry.columns.len()),
         vec![
             ("column_name", column!(column => Datum::text(&column.name))),
-            ("ordinal_position", Cell::About(|of| Datum::count(of.part + 1))),
+            ("ordinal_position", Cell::RelationRow(|of| Datum::count(of.part + 1))),
             ("column_default", column!(column => Datum::option(column.default.as_ref()))),
-            ("is_nullable", column!(column => yes(!column.not_null))),
+            ("is_nullable", column!(column => yes_or_no(!column.not_null))),
             (
                 "data_type",
-                Cell::About(|of| {
+                Cell::RelationRow(|of| {
                     let column = of.entry.columns.get(of.part);
-                    Datum::option(column.map(|column| of.world.type_name(&column.of, -1)))
+                    Datum::option(column.map(|column| of.world.type_name(&column.ty, -1)))
                 }),
             ),
-            ("character_maximum_length", column!(column => number(characters(column)))),
-            ("numeric_precision", column!(column => number(digits(column).map(|of| of.0)))),
-            ("numeric_precision_radix", column!(column => number(digits(column).map(|of| of.1)))),
-            ("numeric_scale", column!(column => number(digits(column).map(|of| of.2)))),
+            ("character_maximum_length", column!(column => number(max_length(column)))),
+            (
+                "numeric_precision",
+                column!(column => number(numeric_precision(column).map(|of| of.0))),
+            ),
+            (
+                "numeric_precision_radix",
+                column!(column => number(numeric_precision(column).map(|of| of.1))),
+            ),
+            ("numeric_scale", column!(column => number(numeric_precision(column).map(|of| of.2)))),
             (
                 "datetime_precision",
-                column!(column => match column.of {
+                column!(column => match column.ty {
                     Type::TIMESTAMP | Type::TIMESTAMPTZ => Datum::Int(6),
                     Type::DATE => Datum::Int(0),
                     _ => Datum::Null,
                 }),
             ),
-            ("udt_name", column!(column => Datum::text(column.of.name()))),
-            ("dtd_identifier", Cell::About(|of| Datum::text((of.part + 1).to_string()))),
-            ("is_identity", column!(column => yes(!column.identity.is_empty()))),
+            ("udt_name", column!(column => Datum::text(column.ty.name()))),
+            ("dtd_identifier", Cell::RelationRow(|of| Datum::text((of.part + 1).to_string()))),
+            ("is_identity", column!(column => yes_or_no(!column.identity.is_empty()))),
             (
                 "identity_generation",
                 column!(column => match column.identity {
@@ -166,7 +175,7 @@ fn columns(oid: u32) -> Table {
                     _ => Datum::Null,
                 }),
             ),
-            ("is_updatable", Cell::About(|of| yes(is_writable(of.entry)))),
+            ("is_updatable", Cell::RelationRow(|of| yes_or_no(is_writable(of.entry)))),
         ],
     )
 }
@@ -187,8 +196,8 @@ fn schemata(oid: u32) -> Table {
 }
 
 fn views(oid: u32) -> Table {
-    let items = |world: &World| {
-        let is_view = |(at, _): &Item| {
+    let items = |world: &CatalogContext| {
+        let is_view = |(at, _): &RowId| {
             world.model.entries.get(*at).is_some_and(|entry| entry.query.is_some())
         };
         relations(world).into_iter().filter(is_view).collect()
@@ -201,25 +210,33 @@ fn views(oid: u32) -> Table {
          is_trigger_updatable:varchar=NO is_trigger_deletable:varchar=NO \
          is_trigger_insertable_into:varchar=NO",
         items,
-        vec![("view_definition", Cell::About(|of| Datum::option(of.entry.query.as_ref())))],
+        vec![("view_definition", Cell::RelationRow(|of| Datum::option(of.entry.query.as_ref())))],
     )
 }
 
-/// Where columns of constraints are among the parts: constraint by constraint.
-const COLUMN: usize = 1 << 16;
+/// Stride that packs a constraint's column into a row's `part`: `column * COLUMN_STRIDE +
+/// constraint`.
+const COLUMN_STRIDE: usize = 1 << 16;
 
-/// The constraint that a row is about, and which of its columns.
-fn constraint<'a>(of: &About<'a>) -> Option<(&'a Constraint, usize)> {
-    of.entry.constraints.get(of.part % COLUMN).map(|constraint| (constraint, of.part / COLUMN))
+/// Returns the constraint that a row describes, and the position of the column within it.
+fn constraint<'a>(of: &RelationRow<'a>) -> Option<(&'a Constraint, usize)> {
+    of.entry
+        .constraints
+        .get(of.part % COLUMN_STRIDE)
+        .map(|constraint| (constraint, of.part / COLUMN_STRIDE))
 }
 
-fn constraints(world: &World, is_in: fn(&Rule) -> bool, by_column: bool) -> Vec<Item> {
+fn constraints(
+    world: &CatalogContext,
+    filter: fn(&ConstraintKind) -> bool,
+    by_column: bool,
+) -> Vec<RowId> {
     let mut items = Vec::new();
     for (at, entry) in world.model.entries.iter().enumerate() {
         for (number, constraint) in entry.constraints.iter().enumerate() {
-            if is_in(&constraint.rule) {
+            if filter(&constraint.rule) {
                 let columns = if by_column { constraint.columns.len() } else { 1 };
-                items.extend((0..columns).map(|column| (at, column * COLUMN + number)));
+                items.extend((0..columns).map(|column| (at, column * COLUMN_STRIDE + number)));
             }
         }
     }
@@ -228,7 +245,7 @@ fn constraints(world: &World, is_in: fn(&Rule) -> bool, by_column: bool) -> Vec<
 
 macro_rules! constraint {
     ($of:ident, $constraint:ident, $column:ident => $value:expr) => {
-        Cell::About(|$of| {
+        Cell::RelationRow(|$of| {
             constraint($of).map_or(Datum::Null, |($constraint, $column)| {
                 let _ = ($constraint, $column);
                 $value
@@ -248,25 +265,25 @@ fn table_constraints(oid: u32) -> Table {
         vec![(
             "constraint_type",
             constraint!(of, constraint, column => Datum::text(match constraint.rule {
-                Rule::Primary => "PRIMARY KEY",
-                Rule::Unique => "UNIQUE",
-                Rule::Check(_) => "CHECK",
-                Rule::Foreign { .. } => "FOREIGN KEY",
+                ConstraintKind::Primary => "PRIMARY KEY",
+                ConstraintKind::Unique => "UNIQUE",
+                ConstraintKind::Check(_) => "CHECK",
+                ConstraintKind::Foreign { .. } => "FOREIGN KEY",
             })),
         )],
     )
 }
 
-fn column_name(entry: &Entry, columns: &[i64], at: usize) -> Datum {
+fn column_name(entry: &RelationInfo, columns: &[i64], at: usize) -> Datum {
     let column = columns.get(at).and_then(|number| entry.column(*number));
     Datum::option(column.map(|column| &column.name))
 }
 
-/// The table that a foreign key references, else its own.
-fn target<'a>(of: &About<'a>) -> Option<(&'a Entry, &'a [i64], usize)> {
+/// Returns the referenced table and columns of a foreign key, or the constraint's own otherwise.
+fn target<'a>(of: &RelationRow<'a>) -> Option<(&'a RelationInfo, &'a [i64], usize)> {
     let (constraint, at) = constraint(of)?;
     Some(match &constraint.rule {
-        Rule::Foreign { table, columns, .. } => {
+        ConstraintKind::Foreign { table, columns, .. } => {
             (of.world.model.get((*table).into())?, columns.as_slice(), at)
         }
         _ => (of.entry, constraint.columns.as_slice(), at),
@@ -280,7 +297,7 @@ fn key_column_usage(oid: u32) -> Table {
         "constraint_catalog:name constraint_schema:name constraint_name:name table_catalog:name \
          table_schema:name table_name:name column_name:name ordinal_position:int4 \
          position_in_unique_constraint:int4",
-        |world| constraints(world, |rule| !matches!(rule, Rule::Check(_)), true),
+        |world| constraints(world, |rule| !matches!(rule, ConstraintKind::Check(_)), true),
         vec![
             (
                 "column_name",
@@ -290,7 +307,7 @@ fn key_column_usage(oid: u32) -> Table {
             (
                 "position_in_unique_constraint",
                 constraint!(of, constraint, at => match constraint.rule {
-                    Rule::Foreign { .. } => Datum::count(at + 1),
+                    ConstraintKind::Foreign { .. } => Datum::count(at + 1),
                     _ => Datum::Null,
                 }),
             ),
@@ -306,28 +323,28 @@ fn referential_constraints(oid: u32) -> Table {
          unique_constraint_catalog:name=kanjo unique_constraint_schema:name \
          unique_constraint_name:name match_option:varchar=NONE update_rule:varchar \
          delete_rule:varchar",
-        |world| constraints(world, |rule| matches!(rule, Rule::Foreign { .. }), false),
+        |world| constraints(world, |rule| matches!(rule, ConstraintKind::Foreign { .. }), false),
         vec![
             (
                 "unique_constraint_schema",
-                Cell::About(|of| Datum::option(target(of).map(|(entry, ..)| &entry.schema))),
+                Cell::RelationRow(|of| Datum::option(target(of).map(|(entry, ..)| &entry.schema))),
             ),
             (
                 "unique_constraint_name",
                 constraint!(of, constraint, column => match constraint.rule {
-                    Rule::Foreign { index, .. } => {
+                    ConstraintKind::Foreign { index, .. } => {
                         let index = of.world.index(index.into());
                         Datum::option(index.map(|(_, index)| &index.name))
                     }
                     _ => Datum::Null,
                 }),
             ),
-            ("update_rule", Cell::Always(Datum::text("NO ACTION"))),
+            ("update_rule", Cell::Constant(Datum::text("NO ACTION"))),
             (
                 "delete_rule",
                 constraint!(of, constraint, column => Datum::text(match constraint.rule {
-                    Rule::Foreign { on_delete: "c", .. } => "CASCADE",
-                    Rule::Foreign { on_delete: "n", .. } => "SET NULL",
+                    ConstraintKind::Foreign { on_delete: "c", .. } => "CASCADE",
+                    ConstraintKind::Foreign { on_delete: "n", .. } => "SET NULL",
                     _ => "NO ACTION",
                 })),
             ),
@@ -345,15 +362,15 @@ fn constraint_column_usage(oid: u32) -> Table {
         vec![
             (
                 "table_schema",
-                Cell::About(|of| Datum::option(target(of).map(|(entry, ..)| &entry.schema))),
+                Cell::RelationRow(|of| Datum::option(target(of).map(|(entry, ..)| &entry.schema))),
             ),
             (
                 "table_name",
-                Cell::About(|of| Datum::option(target(of).map(|(entry, ..)| &entry.name))),
+                Cell::RelationRow(|of| Datum::option(target(of).map(|(entry, ..)| &entry.name))),
             ),
             (
                 "column_name",
-                Cell::About(|of| {
+                Cell::RelationRow(|of| {
                     target(of)
                         .map_or(Datum::Null, |(entry, columns, at)| column_name(entry, columns, at))
                 }),
@@ -367,11 +384,11 @@ fn check_constraints(oid: u32) -> Table {
         oid,
         "check_constraints",
         "constraint_catalog:name constraint_schema:name constraint_name:name check_clause:varchar",
-        |world| constraints(world, |rule| matches!(rule, Rule::Check(_)), false),
+        |world| constraints(world, |rule| matches!(rule, ConstraintKind::Check(_)), false),
         vec![(
             "check_clause",
             constraint!(of, constraint, column => match &constraint.rule {
-                Rule::Check(text) => Datum::text(text),
+                ConstraintKind::Check(text) => Datum::text(text),
                 _ => Datum::Null,
             }),
         )],
@@ -386,8 +403,8 @@ const PRIVILEGES: [(&str, u8); 5] = [
     ("REFERENCES", RIGHT_REFERENCE),
 ];
 
-/// A row for each right: those of the owner first, then those of each grant.
-fn privileges(world: &World) -> Vec<Item> {
+/// Lists one row per privilege: the owner's first, then those of each grant.
+fn privileges(world: &CatalogContext) -> Vec<RowId> {
     let mut items = Vec::new();
     for (at, entry) in world.model.entries.iter().enumerate() {
         let own = if entry.owner.is_some() { u8::MAX } else { RIGHT_SELECT };
@@ -408,10 +425,10 @@ fn table_privileges(oid: u32) -> Table {
          privilege_type:varchar is_grantable:varchar with_hierarchy:varchar=NO",
         privileges,
         vec![
-            ("grantor", Cell::About(|of| Datum::text(of.world.owner_name(of.entry.owner)))),
+            ("grantor", Cell::RelationRow(|of| Datum::text(of.world.owner_name(of.entry.owner)))),
             (
                 "grantee",
-                Cell::About(|of| {
+                Cell::RelationRow(|of| {
                     let grant = (of.part / PRIVILEGES.len()).checked_sub(1);
                     let to = match grant {
                         None => of.entry.owner,
@@ -424,13 +441,15 @@ fn table_privileges(oid: u32) -> Table {
             ),
             (
                 "privilege_type",
-                Cell::About(|of| {
+                Cell::RelationRow(|of| {
                     Datum::option(PRIVILEGES.get(of.part % PRIVILEGES.len()).map(|of| of.0))
                 }),
             ),
             (
                 "is_grantable",
-                Cell::About(|of| yes(of.part < PRIVILEGES.len() && of.entry.owner.is_some())),
+                Cell::RelationRow(|of| {
+                    yes_or_no(of.part < PRIVILEGES.len() && of.entry.owner.is_some())
+                }),
             ),
         ],
     )
@@ -462,8 +481,8 @@ fn routines(oid: u32) -> Table {
     )
 }
 
-/// What there is none of.
-fn none(_: &World) -> Vec<Item> {
+/// Lists no rows, for kinds of objects that Kanjo does not have.
+fn no_rows(_: &CatalogContext) -> Vec<RowId> {
     Vec::new()
 }
 
@@ -475,7 +494,7 @@ fn sequences(oid: u32) -> Table {
          numeric_precision:int4 numeric_precision_radix:int4 numeric_scale:int4 \
          start_value:varchar minimum_value:varchar maximum_value:varchar increment:varchar \
          cycle_option:varchar",
-        none,
+        no_rows,
         vec![],
     )
 }
@@ -488,7 +507,7 @@ fn triggers(oid: u32) -> Table {
          event_object_catalog:name event_object_schema:name event_object_table:name \
          action_order:int4 action_condition:varchar action_statement:varchar \
          action_orientation:varchar action_timing:varchar",
-        none,
+        no_rows,
         vec![],
     )
 }

@@ -1,21 +1,21 @@
-//! What clients ask to browse: `pg_catalog` and `information_schema`.
+//! The system catalog: `pg_catalog` and `information_schema`.
 //!
 //! ```text
-//!  statement ──bind──▶ Query ──run──▶ rows          only tables of the catalog are read
-//!      │                 ▲
-//!      │               World: the relations of a height (Model), roles, settings
-//!      └──▶ engine ──▶ provider                     together with other tables
+//!  statement ──bind──▶ CatalogQuery ──run──▶ rows    if it reads only catalog tables
+//!      │                   ▲
+//!      │               CatalogContext: relations at one height, roles, settings
+//!      └──▶ DataFusion ──▶ provider                  if it also reads other tables
 //! ```
-//! psql, drivers and tools ask the catalog in a SQL that the engine can't plan: sub-queries that
-//! look at the row around them, arrays, `regclass`, `OPERATOR(pg_catalog.~)`, functions that give
-//! rows. So it has a small evaluator of its own, which knows these ways of PostgreSQL and nothing
-//! of money. What it does not know goes to the engine, where the same tables are.
+//! psql, drivers and tools query the catalog with SQL that DataFusion cannot plan: correlated
+//! subqueries, arrays, `regclass`, `OPERATOR(pg_catalog.~)` and set-returning functions. This
+//! module therefore has a small interpreter for these PostgreSQL features. Queries that it does not
+//! support fall back to DataFusion, which sees the same tables.
 //!
-//! Invariants:
-//! - Nothing here reads the rows of a table: definitions only, as they are at one height.
-//! - Numbers of objects ([`oid`]) follow from numbers and names on the ledger, so they are the same
-//!   on every node and after every restart.
-//! - A query ends: its steps and its rows are bounded, and it looks whether it was given up.
+//! # Invariants
+//! - Only definitions are read, as of one height, and never the rows of a table.
+//! - Object identifiers ([`oid`]) are derived from numbers and names on the ledger, so they are the
+//!   same on every node and across restarts.
+//! - Every query terminates: its steps and memory are bounded, and it polls for cancellation.
 
 mod answer;
 mod arrange;
@@ -44,12 +44,12 @@ mod types;
 mod value;
 mod world;
 
-pub(crate) use answer::Query;
-pub(crate) use bind::{is_about_catalog, with_plain_operators};
-pub(crate) use model::Models;
-pub(crate) use provider::{CatalogSchema, Worlds};
+pub(crate) use answer::CatalogQuery;
+pub(crate) use bind::{references_catalog, with_plain_operators};
+pub(crate) use model::SchemaCache;
+pub(crate) use provider::{CatalogContextSource, CatalogSchema};
 pub(crate) use setting::{Setting, settings};
-pub(crate) use world::World;
+pub(crate) use world::CatalogContext;
 
-/// The schemas that are described here.
+/// The schemas that this module provides.
 pub(crate) const SCHEMAS: [&str; 2] = [table::PG_CATALOG, table::INFORMATION];

@@ -1,6 +1,7 @@
-//! Tables and views as clients see them: columns, keys, indexes, constraints.
+//! The schema model behind the catalog: tables and views with their columns, keys, indexes and
+//! constraints.
 
-use super::own::{OWN, Own};
+use super::own::{BUILTIN_TABLES, BuiltinTable};
 use super::table::{self, PG_CATALOG};
 use super::{SCHEMAS, oid};
 use crate::catalog::Catalog;
@@ -13,8 +14,8 @@ use datafusion::arrow::datatypes::Schema;
 use datafusion::catalog::CatalogProvider as _;
 use kanjo_types::expression::Step;
 use kanjo_types::relation::{
-    ColumnType, Constraint as Defined, Definition, Identity, LedgerTable, OnDelete, RelationKind,
-    TableGrant, Target,
+    ColumnType, Constraint as Defined, Definition, ForeignKeyTarget, Identity, LedgerTable,
+    OnDelete, RelationKind, TableGrant,
 };
 use kanjo_types::{Hash, RelationId, UserId};
 use parking_lot::Mutex;
@@ -26,34 +27,34 @@ use std::sync::atomic::Ordering;
 /// A column.
 pub(super) struct Attribute {
     pub name: String,
-    pub of: Type,
-    /// Precision or length, as PostgreSQL writes it; -1 for none.
+    pub ty: Type,
+    /// PostgreSQL's type modifier (precision or length), or -1 if there is none.
     pub modifier: i32,
     pub not_null: bool,
     pub default: Option<String>,
-    /// `a` always, `d` by default; empty: rows are not numbered.
+    /// `attidentity`: `a` for always, `d` for by default, empty if it is not an identity column.
     pub identity: &'static str,
 }
 
-/// An index, or what clients take for one: each key is found by it.
+/// An index as reported to clients. Every primary key and unique constraint has one.
 pub(super) struct Index {
     pub oid: u32,
     pub name: String,
-    /// Numbers of columns, from 1 on.
+    /// One-based column numbers.
     pub columns: Vec<i64>,
     pub is_unique: bool,
     pub is_primary: bool,
     pub nulls_distinct: bool,
 }
 
-pub(super) enum Rule {
+pub(super) enum ConstraintKind {
     Primary,
     Unique,
     Check(String),
     Foreign {
         table: u32,
         columns: Vec<i64>,
-        /// Of the key that is referenced.
+        /// The OID of the referenced key's index.
         index: u32,
         on_delete: &'static str,
     },
@@ -63,30 +64,30 @@ pub(super) struct Constraint {
     pub oid: u32,
     pub name: String,
     pub columns: Vec<i64>,
-    pub rule: Rule,
-    /// The index of a key.
+    pub rule: ConstraintKind,
+    /// For a primary key or unique constraint, its position in the table's `indexes`.
     pub index: Option<usize>,
 }
 
 /// A table or view.
-pub(super) struct Entry {
+pub(super) struct RelationInfo {
     pub oid: u32,
     pub schema: String,
     pub name: String,
-    /// Nobody: the ledger.
+    /// The owner; `None` for built-in tables.
     pub owner: Option<UserId>,
     pub grants: Vec<TableGrant>,
     pub columns: Vec<Attribute>,
     pub indexes: Vec<Index>,
     pub constraints: Vec<Constraint>,
-    /// A view's.
+    /// The defining query, if this is a view.
     pub query: Option<String>,
-    /// Does it reference another, or another it? PostgreSQL keeps that with triggers, and clients
-    /// ask for foreign keys only where there are some.
-    pub is_linked: bool,
+    /// Whether a foreign key starts or ends at this table. PostgreSQL implements foreign keys with
+    /// triggers, so clients look for them only if `relhastriggers` is set.
+    pub has_foreign_keys: bool,
 }
 
-impl Entry {
+impl RelationInfo {
     fn new(oid: u32, schema: &str, name: &str) -> Self {
         Self {
             oid,
@@ -98,7 +99,7 @@ impl Entry {
             indexes: Vec::new(),
             constraints: Vec::new(),
             query: None,
-            is_linked: false,
+            has_foreign_keys: false,
         }
     }
 
@@ -111,14 +112,14 @@ impl Entry {
         i64::try_from(at + 1).ok()
     }
 
-    /// A key with its index, or one of them.
-    fn key(&mut self, number: usize, name: String, columns: Vec<i64>, nulls_distinct: bool) {
+    /// Adds a primary key (`number` 0) or unique constraint, with its index.
+    fn add_key(&mut self, number: usize, name: String, columns: Vec<i64>, nulls_distinct: bool) {
         let is_primary = number == 0;
         self.constraints.push(Constraint {
             oid: oid::constraint(self.oid, number),
             name: name.clone(),
             columns: columns.clone(),
-            rule: if is_primary { Rule::Primary } else { Rule::Unique },
+            rule: if is_primary { ConstraintKind::Primary } else { ConstraintKind::Unique },
             index: Some(self.indexes.len()),
         });
         let oid = oid::index(self.oid, number);
@@ -127,27 +128,27 @@ impl Entry {
     }
 }
 
-/// All tables and views of a height.
+/// All tables and views at one height.
 #[derive(Default)]
-pub(crate) struct Model {
-    pub(super) entries: Vec<Entry>,
+pub(crate) struct SchemaModel {
+    pub(super) entries: Vec<RelationInfo>,
     pub(super) by_oid: HashMap<u32, usize>,
     pub(super) by_name: BTreeMap<(String, String), usize>,
-    /// Schemas with their numbers.
+    /// The OID and name of each schema.
     pub(super) schemas: Vec<(u32, String)>,
 }
 
-/// Holds every version of each table under the table's own name. Who asks for a table by its name
-/// alone wants one, so this schema is not described.
+/// The schema of row histories. It repeats the name of every table, so it is hidden from clients
+/// that look up a table by its name alone.
 const HISTORY: &str = "kanjo_history";
-/// Views whose columns are told. Each of them has to be planned for that.
+/// Maximum number of views whose columns are reported, since each must be planned to find them.
 const VIEWS_MAX: usize = 1_000;
 
-impl Model {
-    /// Reads the definitions. `database` must not look at rights.
+impl SchemaModel {
+    /// Builds the model from the definitions in `scope`. `database` must not enforce privileges.
     async fn read(database: &Database, scope: &Scope) -> Result<Self, SqlError> {
         let catalog = &scope.catalog;
-        let mut entries: Vec<Entry> = Vec::new();
+        let mut entries: Vec<RelationInfo> = Vec::new();
         let mut views = 0;
         for schema in database.schema_names() {
             let provider = match database.schema(&schema) {
@@ -159,14 +160,14 @@ impl Model {
                 let is_view = relation.is_some_and(|relation| relation.record.table().is_none());
                 views += usize::from(is_view);
                 let needed = relation.is_none() || is_view && views <= VIEWS_MAX;
-                // Each view by itself may read as many others as a statement.
-                scope.views.store(0, Ordering::Relaxed);
+                // The limit on referenced views applies to each view separately.
+                scope.view_expansions.store(0, Ordering::Relaxed);
                 let planned = if needed { provider.table(&name).await } else { Ok(None) };
-                // A view that can't be planned any more is there, without columns.
+                // A view that can no longer be planned is listed without columns.
                 let columns = planned.ok().flatten().map(|table| columns(&table.schema()));
                 let mut entry = match relation {
-                    Some(relation) => of_user(relation),
-                    None => of_ledger(&schema, &name),
+                    Some(relation) => user_entry(relation),
+                    None => builtin_entry(&schema, &name),
                 };
                 if let Some(columns) = columns {
                     entry.columns = columns;
@@ -174,13 +175,13 @@ impl Model {
                 entries.push(entry);
             }
         }
-        Ok(Self::of(entries, catalog))
+        Ok(Self::from_entries(entries, catalog))
     }
 
-    /// Puts tables and views together, and says what references what.
-    fn of(mut entries: Vec<Entry>, catalog: &Catalog) -> Self {
-        entries.extend(table::tables().iter().map(of_catalog));
-        // `kanjo` holds functions only.
+    /// Indexes the entries, adds the catalog's own tables, and resolves foreign keys.
+    fn from_entries(mut entries: Vec<RelationInfo>, catalog: &Catalog) -> Self {
+        entries.extend(table::tables().iter().map(catalog_entry));
+        // The schema `kanjo` contains only functions.
         let schemas = SCHEMAS.iter().chain(&["kanjo", "public"]).map(|name| (*name).to_owned());
         let schemas = schemas.chain(entries.iter().map(|entry| entry.schema.clone()));
         let mut schemas: Vec<_> = schemas.map(|name| (oid::schema(&name), name)).collect();
@@ -191,56 +192,58 @@ impl Model {
             model.by_oid.insert(entry.oid, at);
             model.by_name.insert((entry.schema.clone(), entry.name.clone()), at);
         }
-        model.keys_of_ledger();
-        model.keys_of_users(catalog);
-        model.link();
+        model.add_builtin_keys();
+        model.add_user_foreign_keys(catalog);
+        model.mark_foreign_keys();
         model
     }
 
-    fn link(&mut self) {
+    fn mark_foreign_keys(&mut self) {
         let mut linked = BTreeSet::new();
         for entry in &self.entries {
             for constraint in &entry.constraints {
-                if let Rule::Foreign { table, .. } = constraint.rule {
+                if let ConstraintKind::Foreign { table, .. } = constraint.rule {
                     linked.extend([entry.oid, table]);
                 }
             }
         }
-        self.entries.iter_mut().for_each(|entry| entry.is_linked = linked.contains(&entry.oid));
+        self.entries
+            .iter_mut()
+            .for_each(|entry| entry.has_foreign_keys = linked.contains(&entry.oid));
     }
 
-    /// For tests: what users defined, without the ledger's own tables.
+    /// Builds a model without the built-in ledger tables, for tests.
     #[cfg(test)]
-    pub(super) fn of_users(catalog: &Catalog) -> Self {
-        Self::of(catalog.all().map(|relation| of_user(relation)).collect(), catalog)
+    pub(super) fn from_user_relations(catalog: &Catalog) -> Self {
+        Self::from_entries(catalog.all().map(|relation| user_entry(relation)).collect(), catalog)
     }
 
-    pub(super) fn find(&self, schema: &str, name: &str) -> Option<&Entry> {
+    pub(super) fn find(&self, schema: &str, name: &str) -> Option<&RelationInfo> {
         self.entries.get(*self.by_name.get(&(schema.to_owned(), name.to_owned()))?)
     }
 
-    pub(super) fn get(&self, oid: i64) -> Option<&Entry> {
+    pub(super) fn get(&self, oid: i64) -> Option<&RelationInfo> {
         self.entries.get(*self.by_oid.get(&u32::try_from(oid).ok()?)?)
     }
 
-    /// Keys first, then what references them.
-    fn keys_of_ledger(&mut self) {
-        for own in OWN {
+    /// Adds the keys of the built-in tables, and then the foreign keys that reference them.
+    fn add_builtin_keys(&mut self) {
+        for own in BUILTIN_TABLES {
             let Some(at) = self.by_name.get(&("public".to_owned(), own.name.to_owned())) else {
                 continue;
             };
             let Some(entry) = self.entries.get_mut(*at) else { continue };
             let key: Vec<i64> = own.key.iter().filter_map(|name| entry.number(name)).collect();
             if !key.is_empty() {
-                entry.key(0, format!("{}_pkey", own.name), key, true);
+                entry.add_key(0, format!("{}_pkey", own.name), key, true);
             }
             if let Some((column, number)) =
                 own.unique.and_then(|name| Some((name, entry.number(name)?)))
             {
-                entry.key(1, format!("{}_{column}_key", own.name), vec![number], true);
+                entry.add_key(1, format!("{}_{column}_key", own.name), vec![number], true);
             }
         }
-        for own in OWN {
+        for own in BUILTIN_TABLES {
             let foreign: Vec<Constraint> = self.references(own);
             let at = self.by_name.get(&("public".to_owned(), own.name.to_owned()));
             if let Some(entry) = at.and_then(|at| self.entries.get_mut(*at)) {
@@ -249,7 +252,7 @@ impl Model {
         }
     }
 
-    fn references(&self, own: &Own) -> Vec<Constraint> {
+    fn references(&self, own: &BuiltinTable) -> Vec<Constraint> {
         let foreign = own.references.iter().enumerate().filter_map(|(at, (column, target))| {
             let entry = self.find("public", own.name)?;
             let target = self.find("public", target)?;
@@ -259,14 +262,14 @@ impl Model {
                 oid: oid::constraint(entry.oid, 2 + at),
                 name: format!("{}_{column}_fkey", own.name),
                 columns: vec![entry.number(column)?],
-                rule: Rule::Foreign { table, columns, index, on_delete: "a" },
+                rule: ConstraintKind::Foreign { table, columns, index, on_delete: "a" },
                 index: None,
             })
         });
         foreign.collect()
     }
 
-    fn keys_of_users(&mut self, catalog: &Catalog) {
+    fn add_user_foreign_keys(&mut self, catalog: &Catalog) {
         for relation in catalog.all() {
             let Some(definition) = relation.record.table() else { continue };
             let constraints = definition.constraints.iter().enumerate();
@@ -293,22 +296,22 @@ impl Model {
         &self,
         catalog: &Catalog,
         relation: &Relation,
-        target: &Target,
+        target: &ForeignKeyTarget,
         on_delete: OnDelete,
-    ) -> Option<Rule> {
+    ) -> Option<ConstraintKind> {
         let on_delete = match on_delete {
             OnDelete::Restrict => "a",
             OnDelete::Cascade => "c",
             OnDelete::SetNull => "n",
         };
         let (table, columns) = match target {
-            Target::Rows { relation: target, columns } => {
+            ForeignKeyTarget::Rows { relation: target, columns } => {
                 let own = relation.record.number;
                 let target = if target.0 == 0 { own } else { *target };
                 catalog.get(target)?;
                 (self.get(oid::relation(target).into())?, numbers(columns))
             }
-            Target::Ledger(table) => {
+            ForeignKeyTarget::Ledger(table) => {
                 let (name, is_symbol) = ledger_table(*table, relation, target)?;
                 let entry = self.find("public", name)?;
                 (entry, vec![entry.number(if is_symbol { "symbol" } else { "id" })?])
@@ -316,15 +319,15 @@ impl Model {
         };
         let index = table.indexes.iter().find(|index| index.is_unique && index.columns == columns);
         let (index, table) = (index?.oid, table.oid);
-        Some(Rule::Foreign { table, columns, index, on_delete })
+        Some(ConstraintKind::Foreign { table, columns, index, on_delete })
     }
 }
 
-/// The name of a table that rows reference, and whether they do so by a token's symbol.
+/// Returns the name of a referenced ledger table, and whether the reference is to a token's symbol.
 fn ledger_table(
     table: LedgerTable,
     relation: &Relation,
-    target: &Target,
+    target: &ForeignKeyTarget,
 ) -> Option<(&'static str, bool)> {
     let definition = relation.record.table()?;
     let is_text = definition.constraints.iter().any(|constraint| match constraint {
@@ -346,16 +349,16 @@ fn ledger_table(
     })
 }
 
-/// Positions from 0 on as numbers from 1 on.
+/// Converts zero-based column positions to one-based attribute numbers.
 fn numbers(columns: &[u16]) -> Vec<i64> {
     columns.iter().map(|at| i64::from(*at) + 1).collect()
 }
 
-/// Columns of a table that only the engine knows.
+/// Converts the Arrow schema of a built-in table or a view to attributes.
 fn columns(schema: &Schema) -> Vec<Attribute> {
     let of = |field: &Arc<datafusion::arrow::datatypes::Field>| Attribute {
         name: field.name().clone(),
-        of: encode::field_type(field),
+        ty: encode::field_type(field),
         modifier: -1,
         not_null: !field.is_nullable(),
         default: None,
@@ -364,34 +367,34 @@ fn columns(schema: &Schema) -> Vec<Attribute> {
     schema.fields().iter().map(of).collect()
 }
 
-fn of_catalog(table: &table::Table) -> Entry {
+fn catalog_entry(table: &table::Table) -> RelationInfo {
     let columns = table.columns.iter().map(|column| Attribute {
         name: column.name.to_owned(),
-        of: column.of.clone(),
+        ty: column.ty.clone(),
         modifier: -1,
         not_null: false,
         default: None,
         identity: "",
     });
-    Entry {
+    RelationInfo {
         columns: columns.collect(),
         query: (table.schema != PG_CATALOG).then(String::new),
-        ..Entry::new(table.oid, table.schema, table.name)
+        ..RelationInfo::new(table.oid, table.schema, table.name)
     }
 }
 
-fn of_ledger(schema: &str, name: &str) -> Entry {
-    let number = OWN.iter().position(|own| schema == "public" && own.name == name);
-    let oid = number.map_or_else(|| oid::other(schema, name), oid::own);
-    Entry::new(oid, schema, name)
+fn builtin_entry(schema: &str, name: &str) -> RelationInfo {
+    let number = BUILTIN_TABLES.iter().position(|own| schema == "public" && own.name == name);
+    let oid = number.map_or_else(|| oid::other(schema, name), oid::builtin);
+    RelationInfo::new(oid, schema, name)
 }
 
-fn of_user(relation: &Relation) -> Entry {
+fn user_entry(relation: &Relation) -> RelationInfo {
     let record = &relation.record;
-    let mut entry = Entry {
+    let mut entry = RelationInfo {
         owner: Some(record.owner),
         grants: record.grants.clone(),
-        ..Entry::new(oid::relation(record.number), &record.schema, &record.name)
+        ..RelationInfo::new(oid::relation(record.number), &record.schema, &record.name)
     };
     let definition = match &record.kind {
         RelationKind::Table(definition) => definition,
@@ -405,7 +408,7 @@ fn of_user(relation: &Relation) -> Entry {
     entry.columns = columns
         .map(|(at, column)| Attribute {
             name: column.name.clone(),
-            of: match column.kind {
+            ty: match column.kind {
                 ColumnType::Text(Some(_)) => Type::VARCHAR,
                 kind => encode::type_of_column(kind),
             },
@@ -419,7 +422,7 @@ fn of_user(relation: &Relation) -> Entry {
             },
         })
         .collect();
-    entry.key(0, define::primary_name(&record.name), numbers(&definition.primary), true);
+    entry.add_key(0, define::primary_name(&record.name), numbers(&definition.primary), true);
     constraints(&mut entry, definition);
     let own = kanjo_types::relation::CONSTRAINTS_MAX + 1;
     entry.indexes.extend(record.indexes.iter().enumerate().map(|(at, index)| Index {
@@ -433,12 +436,12 @@ fn of_user(relation: &Relation) -> Entry {
     entry
 }
 
-/// Unique constraints and checks.
-fn constraints(entry: &mut Entry, definition: &Definition) {
+/// Adds a table's unique and check constraints.
+fn constraints(entry: &mut RelationInfo, definition: &Definition) {
     for (at, constraint) in definition.constraints.iter().enumerate() {
         match constraint {
             Defined::Unique { name, columns, nulls_distinct } => {
-                entry.key(1 + at, name.clone(), numbers(columns), *nulls_distinct);
+                entry.add_key(1 + at, name.clone(), numbers(columns), *nulls_distinct);
             }
             Defined::Check { name, expression } => {
                 let columns = expression.0.iter().filter_map(|step| match step {
@@ -452,7 +455,7 @@ fn constraints(entry: &mut Entry, definition: &Definition) {
                     oid: oid::constraint(entry.oid, 1 + at),
                     name: name.clone(),
                     columns: numbers(&columns),
-                    rule: Rule::Check(define::expression_text(expression, definition)),
+                    rule: ConstraintKind::Check(define::expression_text(expression, definition)),
                     index: None,
                 });
             }
@@ -466,46 +469,47 @@ fn modifier(kind: ColumnType) -> i32 {
         ColumnType::Numeric { precision, scale } => {
             (i32::from(precision) << 16 | i32::from(scale)) + 4
         }
-        ColumnType::Text(Some(most)) => i32::try_from(most).map_or(-1, |most| most + 4),
+        ColumnType::Text(Some(max)) => i32::try_from(max).map_or(-1, |max| max + 4),
         _ => -1,
     }
 }
 
-/// Which relations there were, each by the hash of its record.
-type Relations = Vec<(RelationId, Hash)>;
+/// A cache key: the id and record hash of every relation.
+type CacheKey = Vec<(RelationId, Hash)>;
 
-/// The model that was read last: most blocks define nothing.
+/// A cache of the most recent model, since most blocks change no definitions.
 #[derive(Default)]
-pub(crate) struct Models(Mutex<Option<(Relations, Arc<Model>)>>);
+pub(crate) struct SchemaCache(Mutex<Option<(CacheKey, Arc<SchemaModel>)>>);
 
-impl Models {
-    /// The tables and views that a scope has. Rights are not looked at: everybody may know what
-    /// there is.
-    pub(crate) async fn of(
+impl SchemaCache {
+    /// Returns the model for `scope`. Privileges are ignored, since everyone may see all
+    /// definitions.
+    pub(crate) async fn get(
         &self,
         scope: &Arc<Scope>,
         database: impl FnOnce(Arc<Scope>) -> Database,
-    ) -> Result<Arc<Model>, SqlError> {
+    ) -> Result<Arc<SchemaModel>, SqlError> {
         let catalog = Arc::clone(&scope.catalog);
-        let relations: Relations =
+        let relations: CacheKey =
             catalog.all().map(|relation| (relation.record.number, relation.hash)).collect();
-        // What is not on the ledger yet has no hash to know it by.
-        let is_kept = scope.drafts.relations.is_empty();
-        if is_kept
+        // Uncommitted definitions have no record hash, so they cannot be cached.
+        let is_cacheable = scope.writes.relations.is_empty();
+        if is_cacheable
             && let Some((of, known)) = self.0.lock().as_ref()
             && *of == relations
         {
             return Ok(Arc::clone(known));
         }
         let described = Arc::new(Scope {
-            enforce: false,
+            enforce_privileges: false,
             reads: None,
-            views: Arc::default(),
+            view_expansions: Arc::default(),
             resolved: Arc::default(),
             ..scope.as_ref().clone()
         });
-        let model = Arc::new(Model::read(&database(Arc::clone(&described)), &described).await?);
-        if is_kept {
+        let model =
+            Arc::new(SchemaModel::read(&database(Arc::clone(&described)), &described).await?);
+        if is_cacheable {
             *self.0.lock() = Some((relations, Arc::clone(&model)));
         }
         Ok(model)

@@ -1,66 +1,66 @@
-//! Numbers of objects, as clients know them.
+//! Object identifiers (OIDs) of catalog objects.
 //!
 //! ```text
-//!  below 16,384        PostgreSQL's own numbers for its catalog and types, where there are such
-//!  from 16,384 on      the ledger's own tables: 1,024 for each, by its fixed number
-//!  from 2²⁰ on         tables and views of users: 1,024 for each, by its number on the ledger
-//!  from 2²⁹ on         other tables: 1,024 for each, by their name
-//!  from 3 · 2²⁹ on     schemas, by name
-//!  from 7 · 2²⁸ on     roles, by their user, or by name
+//!  below 16,384     catalog tables and types, with PostgreSQL's OIDs where it has them
+//!  from 16,384      built-in ledger tables: 1,024 each, by fixed index
+//!  from 2²⁰         user tables and views: 1,024 each, by relation id
+//!  from 2²⁹         other tables: 1,024 each, by a hash of the name
+//!  from 3 · 2²⁹     schemas, by a hash of the name
+//!  from 7 · 2²⁸     roles, by a hash of the user id or name
 //! ```
-//! Of the 1,024 the first is the table; then come its indexes, from 256 on its constraints, and
-//! from 512 on the defaults of its columns.
+//! In each range of 1,024, offset 0 is the table. Its indexes start at 1, its constraints at 256,
+//! and its column defaults at 512.
 
 use kanjo_types::relation::{COLUMNS_MAX, CONSTRAINTS_MAX, RELATIONS_MAX};
 use kanjo_types::{RelationId, UserId};
 
-const EACH: u32 = 1_024;
+const OIDS_PER_TABLE: u32 = 1_024;
 const INDEXES: u32 = 1;
 const CONSTRAINTS: u32 = 256;
 const DEFAULTS: u32 = 512;
 
-const OWN: u32 = 16_384;
+const BUILTIN: u32 = 16_384;
 const USERS: u32 = 1 << 20;
 const OTHERS: u32 = 1 << 29;
 const SCHEMAS: u32 = 3 << 29;
 const ROLES: u32 = 7 << 28;
 
-// A primary key, unique constraints, and as many indexes; the numbers of one table end before those
-// of the next.
+// Each range must fit a primary key, the unique constraints and as many indexes, and must not
+// overlap the next range.
 const _: () = assert!(1 + 2 * CONSTRAINTS_MAX < (CONSTRAINTS - INDEXES) as usize);
 const _: () = assert!(1 + CONSTRAINTS_MAX < (DEFAULTS - CONSTRAINTS) as usize);
-const _: () = assert!(COLUMNS_MAX <= (EACH - DEFAULTS) as usize);
-const _: () = assert!(USERS + (RELATIONS_MAX + 1) * EACH < OTHERS);
+const _: () = assert!(COLUMNS_MAX <= (OIDS_PER_TABLE - DEFAULTS) as usize);
+const _: () = assert!(USERS + (RELATIONS_MAX + 1) * OIDS_PER_TABLE < OTHERS);
 
-/// The ledger itself: who owns what nobody defined.
+/// The role that owns all built-in objects.
 pub(super) const LEDGER_ROLE: u32 = 10;
 pub(super) const PG_CATALOG: u32 = 11;
 pub(super) const PUBLIC: u32 = 2_200;
 pub(super) const INFORMATION: u32 = 13_000;
 /// The database.
 pub(super) const DATABASE: u32 = 16_383;
-/// How rows of tables with a key are found.
+/// The `btree` access method, which is reported for every index.
 pub(super) const BTREE: u32 = 403;
 
-/// FNV-1a: it stays what it is, unlike the hashes of libraries.
+/// Computes FNV-1a, which is stable across versions, unlike library hashers.
 fn hash(bytes: &[u8]) -> u32 {
     let mix = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
     bytes.iter().fold(0x811c_9dc5, mix)
 }
 
-/// A table of the ledger's own, by its fixed number.
-pub(super) fn own(number: usize) -> u32 {
-    OWN + u32::try_from(number).unwrap_or(0) * EACH
+/// Returns the OID of a built-in ledger table by its fixed index.
+pub(super) fn builtin(number: usize) -> u32 {
+    BUILTIN + u32::try_from(number).unwrap_or(0) * OIDS_PER_TABLE
 }
 
-/// A table or view of users.
+/// Returns the OID of a user table or view.
 pub(super) fn relation(number: RelationId) -> u32 {
-    USERS + number.0.min(RELATIONS_MAX) * EACH
+    USERS + number.0.min(RELATIONS_MAX) * OIDS_PER_TABLE
 }
 
-/// Any other table.
+/// Returns the OID of any other table.
 pub(super) fn other(schema: &str, name: &str) -> u32 {
-    OTHERS + (hash(format!("{schema}.{name}").as_bytes()) >> 12) * EACH
+    OTHERS + (hash(format!("{schema}.{name}").as_bytes()) >> 12) * OIDS_PER_TABLE
 }
 
 pub(super) fn schema(name: &str) -> u32 {
@@ -72,12 +72,12 @@ pub(super) fn schema(name: &str) -> u32 {
     }
 }
 
-/// A role that stands for a user of the ledger.
+/// Returns the OID of the role for a ledger user.
 pub(super) fn user(user: UserId) -> u32 {
     ROLES + (hash(&user.0) >> 4)
 }
 
-/// Any other role.
+/// Returns the OID of any other role.
 pub(super) fn role(name: &str) -> u32 {
     ROLES + (hash(name.as_bytes()) >> 4)
 }
@@ -86,7 +86,7 @@ fn part(table: u32, first: u32, number: usize) -> u32 {
     table + first + u32::try_from(number).unwrap_or(0)
 }
 
-/// An index of a table.
+/// Returns the OID of an index of `table`.
 pub(super) fn index(table: u32, number: usize) -> u32 {
     part(table, INDEXES, number)
 }

@@ -1,60 +1,60 @@
-//! Keys and references of the ledger's own tables: what clients draw lines by.
+//! Primary and foreign keys of the built-in ledger tables, which clients use to draw relationships.
 //!
-//! Only what always holds is said here. A failed payment can name a wallet that is not there, so
-//! `transfers` references nothing but its transaction.
+//! Only constraints that always hold are declared. For example, a failed payment can name a wallet
+//! that does not exist, so `transfers` references only its transaction.
 
-/// What is said of a table.
-pub(super) struct Own {
+/// The keys of one built-in table.
+pub(super) struct BuiltinTable {
     pub name: &'static str,
-    /// Primary key; empty where a row has none in its columns.
+    /// The primary key; empty if the table's columns do not contain one.
     pub key: &'static [&'static str],
-    /// Another column that tells rows apart.
+    /// An additional unique column.
     pub unique: Option<&'static str>,
-    /// Columns, and the tables whose keys they are.
+    /// Foreign keys, as (column, referenced table).
     pub references: &'static [(&'static str, &'static str)],
 }
 
-const fn own(
+const fn builtin(
     name: &'static str,
     key: &'static [&'static str],
     references: &'static [(&'static str, &'static str)],
-) -> Own {
-    Own { name, key, unique: None, references }
+) -> BuiltinTable {
+    BuiltinTable { name, key, unique: None, references }
 }
 
-const MOVES: &[(&str, &str)] =
+const PAYMENT_REFERENCES: &[(&str, &str)] =
     &[("token", "tokens"), ("from_wallet", "wallets"), ("to_wallet", "wallets")];
-const HELD: &[(&str, &str)] = &[("wallet", "wallets"), ("token", "tokens")];
-const BLOCK: &[(&str, &str)] = &[("height", "blocks")];
+const BALANCE_REFERENCES: &[(&str, &str)] = &[("wallet", "wallets"), ("token", "tokens")];
+const BLOCK_REFERENCES: &[(&str, &str)] = &[("height", "blocks")];
 
-/// All of them. The place in this list is the table's number for ever: new ones come last.
-pub(super) const OWN: &[Own] = &[
-    own("users", &["id"], &[]),
-    own("wallets", &["id"], &[("owner", "users")]),
-    Own { unique: Some("symbol"), ..own("tokens", &["id"], &[("issuer", "users")]) },
-    own("wallet_states", &["wallet", "token"], HELD),
-    own("balances", &["wallet", "token"], HELD),
-    own("pendings", &["id"], MOVES),
-    own("bundles", &["id"], &[]),
-    own("schedules", &["id"], MOVES),
-    own("authorities", &[], &[]),
-    own("acts", &["id"], &[]),
-    own("terms", &["wallet", "token"], HELD),
-    own("freezes", &[], &[("token", "tokens")]),
-    own("reversals", &["original", "token"], &[("token", "tokens")]),
-    own("claims", &["id"], &[("token", "tokens")]),
-    own("attributes", &["user_id", "name"], &[("user_id", "users")]),
-    own("memberships", &["epoch"], &[]),
-    own("blocks", &["height"], &[]),
-    own("certificates", &["height", "voter"], BLOCK),
-    own("transactions", &["id"], BLOCK),
-    own("transfers", &["transaction_id", "operation"], &[("transaction_id", "transactions")]),
-    own("receipts", &["transaction_id"], &[("transaction_id", "transactions")]),
-    own("nettings", &["id"], &[("token", "tokens")]),
-    own(
+/// All built-in tables. A table's index determines its OID, so append new ones at the end.
+pub(super) const BUILTIN_TABLES: &[BuiltinTable] = &[
+    builtin("users", &["id"], &[]),
+    builtin("wallets", &["id"], &[("owner", "users")]),
+    BuiltinTable { unique: Some("symbol"), ..builtin("tokens", &["id"], &[("issuer", "users")]) },
+    builtin("wallet_states", &["wallet", "token"], BALANCE_REFERENCES),
+    builtin("balances", &["wallet", "token"], BALANCE_REFERENCES),
+    builtin("pendings", &["id"], PAYMENT_REFERENCES),
+    builtin("bundles", &["id"], &[]),
+    builtin("schedules", &["id"], PAYMENT_REFERENCES),
+    builtin("authorities", &[], &[]),
+    builtin("acts", &["id"], &[]),
+    builtin("terms", &["wallet", "token"], BALANCE_REFERENCES),
+    builtin("freezes", &[], &[("token", "tokens")]),
+    builtin("reversals", &["original", "token"], &[("token", "tokens")]),
+    builtin("claims", &["id"], &[("token", "tokens")]),
+    builtin("attributes", &["user_id", "name"], &[("user_id", "users")]),
+    builtin("memberships", &["epoch"], &[]),
+    builtin("blocks", &["height"], &[]),
+    builtin("certificates", &["height", "voter"], BLOCK_REFERENCES),
+    builtin("transactions", &["id"], BLOCK_REFERENCES),
+    builtin("transfers", &["transaction_id", "operation"], &[("transaction_id", "transactions")]),
+    builtin("receipts", &["transaction_id"], &[("transaction_id", "transactions")]),
+    builtin("nettings", &["id"], &[("token", "tokens")]),
+    builtin(
         "netting_accounts",
         &["netting", "number"],
         &[("netting", "nettings"), ("user_id", "users")],
     ),
-    own("netting_limits", &[], &[("token", "tokens"), ("from_wallet", "wallets")]),
+    builtin("netting_limits", &[], &[("token", "tokens"), ("from_wallet", "wallets")]),
 ];

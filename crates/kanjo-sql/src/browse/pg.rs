@@ -1,11 +1,12 @@
-//! The tables of `pg_catalog` that have something in them, and describe no table.
+//! The non-empty `pg_catalog` tables that do not describe relations: schemas, types, roles,
+//! settings and functions.
 
 use super::definition::{self, FUNCTIONS};
 use super::oid;
-use super::table::{Cell, Item, PG_CATALOG, Table, listed};
+use super::table::{Cell, PG_CATALOG, RowId, Table, listed};
 use super::types::{self, TYPES};
 use super::value::{self, Datum};
-use super::world::World;
+use super::world::CatalogContext;
 use crate::engine::DATABASE;
 use pgwire::api::Type;
 
@@ -28,13 +29,13 @@ pub(super) fn table(
     oid: u32,
     name: &'static str,
     columns: &'static str,
-    items: fn(&World) -> Vec<Item>,
+    items: fn(&CatalogContext) -> Vec<RowId>,
     cells: Vec<(&'static str, Cell)>,
 ) -> Table {
     Table::new(PG_CATALOG, oid, name, columns, items, cells)
 }
 
-/// Texts are compared by their bytes.
+/// Returns the collation OID of a type. Text is compared bytewise (collation `C`).
 pub(super) fn collation_of(of: &Type) -> Datum {
     let is_text = matches!(*of, Type::TEXT | Type::VARCHAR | Type::NAME | Type::BPCHAR);
     Datum::int(if is_text { C_COLLATION } else { 0 })
@@ -65,10 +66,10 @@ fn namespace() -> Table {
     )
 }
 
-/// The type at a place: first those with values of their own, then arrays of them.
-fn type_at(at: usize) -> Option<(Type, &'static types::Known, bool)> {
+/// Returns the type in row `at` of `pg_type`: base types come first, then their array types.
+fn type_at(at: usize) -> Option<(Type, &'static types::TypeInfo, bool)> {
     if let Some(known) = TYPES.get(at) {
-        return Some((known.of.clone(), known, false));
+        return Some((known.ty.clone(), known, false));
     }
     let known = TYPES.get(at - TYPES.len())?;
     Some((known.array.clone()?, known, true))
@@ -132,20 +133,20 @@ fn type_() -> Table {
                     Datum::int(array.map_or(0, Type::oid))
                 }),
             ),
-            ("typinput", of_type!(of, known, is_array => conversion(&of, is_array, "in"))),
-            ("typoutput", of_type!(of, known, is_array => conversion(&of, is_array, "out"))),
-            ("typreceive", of_type!(of, known, is_array => conversion(&of, is_array, "recv"))),
-            ("typsend", of_type!(of, known, is_array => conversion(&of, is_array, "send"))),
+            ("typinput", of_type!(of, known, is_array => io_function(&of, is_array, "in"))),
+            ("typoutput", of_type!(of, known, is_array => io_function(&of, is_array, "out"))),
+            ("typreceive", of_type!(of, known, is_array => io_function(&of, is_array, "recv"))),
+            ("typsend", of_type!(of, known, is_array => io_function(&of, is_array, "send"))),
             ("typcollation", of_type!(of, known, is_array => collation_of(&of))),
         ],
     )
 }
 
-/// The name of a function that reads or writes a type. Drivers know arrays by it.
-fn conversion(of: &Type, is_array: bool, what: &str) -> Datum {
+/// Returns the name of a type's I/O function. Drivers use it to recognise array types.
+fn io_function(of: &Type, is_array: bool, suffix: &str) -> Datum {
     match is_array {
-        true => Datum::text(format!("array_{what}")),
-        false => Datum::text(format!("{}{what}", of.name())),
+        true => Datum::text(format!("array_{suffix}")),
+        false => Datum::text(format!("{}{suffix}", of.name())),
     }
 }
 
@@ -213,7 +214,7 @@ fn roles() -> Table {
         |world| listed(world.roles.len()),
         vec![
             ("rolname", role!(role => Datum::text(&role.name))),
-            ("rolcanlogin", role!(role => Datum::Bool(role.acts))),
+            ("rolcanlogin", role!(role => Datum::Bool(role.can_login))),
             ("oid", role!(role => Datum::int(role.oid))),
         ],
     )
@@ -245,10 +246,10 @@ fn settings() -> Table {
         ["name", "setting", "short_desc", "boot_val", "reset_val"]
             .into_iter()
             .map(|column| {
-                let cell: fn(&World, usize) -> Datum = match column {
+                let cell: fn(&CatalogContext, usize) -> Datum = match column {
                     "name" => |world, at| Datum::option(world.settings.get(at).map(|of| of.name)),
                     "short_desc" => {
-                        |world, at| Datum::option(world.settings.get(at).map(|of| of.about))
+                        |world, at| Datum::option(world.settings.get(at).map(|of| of.description))
                     }
                     _ => |world, at| Datum::option(world.settings.get(at).map(|of| &of.value)),
                 };
@@ -264,7 +265,7 @@ macro_rules! function {
     };
 }
 
-/// The functions that are Kanjo's own.
+/// Builds `pg_proc`, which lists Kanjo's built-in functions.
 fn functions() -> Table {
     table(
         1255,

@@ -1,13 +1,13 @@
-//! The tables of `pg_catalog` that describe tables, views and what belongs to them.
+//! The `pg_catalog` tables that describe tables, views, and their columns, indexes and constraints.
 
 use super::definition;
-use super::model::{Attribute, Entry, Rule};
+use super::model::{Attribute, ConstraintKind, RelationInfo};
 use super::oid;
 use super::pg::{collation_of, table};
-use super::table::{About, Cell, Item, Table, parts, relations};
+use super::table::{Cell, RelationRow, RowId, Table, parts, relations};
 use super::types::{self, TYPES};
 use super::value::Datum;
-use super::world::World;
+use super::world::CatalogContext;
 use pgwire::api::Type;
 
 pub(super) fn tables() -> Vec<Table> {
@@ -27,12 +27,12 @@ fn numbers(numbers: &[i64]) -> Datum {
     Datum::list(numbers.iter().map(|number| Datum::Int(*number)))
 }
 
-/// Is it a table, and not a view?
-fn is_table(entry: &Entry) -> bool {
+/// Returns whether the relation is a table rather than a view.
+fn is_table(entry: &RelationInfo) -> bool {
     entry.query.is_none()
 }
 
-/// Tables and views, each followed by its indexes.
+/// Builds `pg_class`: each table or view, followed by its indexes.
 fn class() -> Table {
     table(
         1259,
@@ -47,21 +47,26 @@ fn class() -> Table {
          relacl:_aclitem reloptions:_text relpartbound:pg_node_tree",
         |world| parts(world, |entry| 1 + entry.indexes.len()),
         vec![
-            ("oid", Cell::About(|of| Datum::int(of.index().map_or(of.entry.oid, |of| of.oid)))),
+            (
+                "oid",
+                Cell::RelationRow(|of| Datum::int(of.index().map_or(of.entry.oid, |of| of.oid))),
+            ),
             (
                 "relname",
-                Cell::About(|of| Datum::text(of.index().map_or(&of.entry.name, |of| &of.name))),
+                Cell::RelationRow(|of| {
+                    Datum::text(of.index().map_or(&of.entry.name, |of| &of.name))
+                }),
             ),
-            ("relnamespace", Cell::About(|of| Datum::int(oid::schema(&of.entry.schema)))),
-            ("relowner", Cell::About(|of| of.world.owner(of.entry.owner))),
-            ("relam", Cell::About(|of| Datum::int(of.index().map_or(0, |_| oid::BTREE)))),
+            ("relnamespace", Cell::RelationRow(|of| Datum::int(oid::schema(&of.entry.schema)))),
+            ("relowner", Cell::RelationRow(|of| of.world.owner(of.entry.owner))),
+            ("relam", Cell::RelationRow(|of| Datum::int(of.index().map_or(0, |_| oid::BTREE)))),
             (
                 "relhasindex",
-                Cell::About(|of| Datum::Bool(of.part == 0 && !of.entry.indexes.is_empty())),
+                Cell::RelationRow(|of| Datum::Bool(of.part == 0 && !of.entry.indexes.is_empty())),
             ),
             (
                 "relkind",
-                Cell::About(|of| {
+                Cell::RelationRow(|of| {
                     Datum::text(match of.index() {
                         Some(_) => "i",
                         None if is_table(of.entry) => "r",
@@ -71,7 +76,7 @@ fn class() -> Table {
             ),
             (
                 "relnatts",
-                Cell::About(|of| {
+                Cell::RelationRow(|of| {
                     Datum::count(
                         of.index().map_or(of.entry.columns.len(), |index| index.columns.len()),
                     )
@@ -79,17 +84,21 @@ fn class() -> Table {
             ),
             (
                 "relchecks",
-                Cell::About(|of| {
+                Cell::RelationRow(|of| {
                     let checks = of.entry.constraints.iter();
-                    let checks = checks.filter(|of| matches!(of.rule, Rule::Check(_))).count();
+                    let checks =
+                        checks.filter(|of| matches!(of.rule, ConstraintKind::Check(_))).count();
                     Datum::count(if of.part == 0 { checks } else { 0 })
                 }),
             ),
-            ("relhastriggers", Cell::About(|of| Datum::Bool(of.part == 0 && of.entry.is_linked))),
+            (
+                "relhastriggers",
+                Cell::RelationRow(|of| Datum::Bool(of.part == 0 && of.entry.has_foreign_keys)),
+            ),
             (
                 "relacl",
-                Cell::About(|of| match of.part {
-                    0 => of.world.access(of.entry),
+                Cell::RelationRow(|of| match of.part {
+                    0 => of.world.acl(of.entry),
                     _ => Datum::Null,
                 }),
             ),
@@ -97,33 +106,34 @@ fn class() -> Table {
     )
 }
 
-/// Where columns of indexes are among the parts of a relation: behind its own.
-const INDEXED: usize = 1 << 16;
+/// Stride that packs index columns into a row's `part`, after the relation's own columns.
+const INDEX_STRIDE: usize = 1 << 16;
 
-/// A column of a relation, or of one of its indexes; the number of what has it, and its own.
-fn attribute_of<'a>(of: &About<'a>) -> Option<(u32, usize, &'a Attribute)> {
-    if of.part < INDEXED {
+/// Returns the column that a row describes, with the OID of its table or index and its position
+/// there.
+fn attribute_of<'a>(of: &RelationRow<'a>) -> Option<(u32, usize, &'a Attribute)> {
+    if of.part < INDEX_STRIDE {
         return Some((of.entry.oid, of.part, of.entry.columns.get(of.part)?));
     }
-    let index = of.entry.indexes.get(of.part / INDEXED - 1)?;
-    let at = of.part % INDEXED;
+    let index = of.entry.indexes.get(of.part / INDEX_STRIDE - 1)?;
+    let at = of.part % INDEX_STRIDE;
     Some((index.oid, at, of.entry.column(*index.columns.get(at)?)?))
 }
 
-fn attributes(world: &World) -> Vec<Item> {
+fn attributes(world: &CatalogContext) -> Vec<RowId> {
     let mut items = parts(world, |entry| entry.columns.len());
     for (at, entry) in world.model.entries.iter().enumerate() {
         for (number, index) in (1..).zip(&entry.indexes) {
-            items.extend((0..index.columns.len()).map(|part| (at, number * INDEXED + part)));
+            items.extend((0..index.columns.len()).map(|part| (at, number * INDEX_STRIDE + part)));
         }
     }
     items
 }
 
-/// A cell about a column.
+/// Builds a cell from the column that the row describes.
 macro_rules! attribute {
     ($of:ident, $owner:ident, $at:ident, $column:ident => $value:expr) => {
-        Cell::About(|$of| {
+        Cell::RelationRow(|$of| {
             attribute_of($of).map_or(Datum::Null, |($owner, $at, $column)| {
                 let _ = ($owner, $at, $column);
                 $value
@@ -132,8 +142,8 @@ macro_rules! attribute {
     };
 }
 
-fn known(of: &Type) -> Option<&'static types::Known> {
-    TYPES.iter().find(|known| known.of == *of)
+fn known(of: &Type) -> Option<&'static types::TypeInfo> {
+    TYPES.iter().find(|known| known.ty == *of)
 }
 
 fn attribute() -> Table {
@@ -150,11 +160,11 @@ fn attribute() -> Table {
         vec![
             ("attrelid", attribute!(of, owner, at, column => Datum::int(owner))),
             ("attname", attribute!(of, owner, at, column => Datum::text(&column.name))),
-            ("atttypid", attribute!(of, owner, at, column => Datum::int(column.of.oid()))),
+            ("atttypid", attribute!(of, owner, at, column => Datum::int(column.ty.oid()))),
             (
                 "attlen",
                 attribute!(of, owner, at, column => {
-                    Datum::int(known(&column.of).map_or(-1, |known| known.length))
+                    Datum::int(known(&column.ty).map_or(-1, |known| known.length))
                 }),
             ),
             ("attnum", attribute!(of, owner, at, column => Datum::count(at + 1))),
@@ -162,30 +172,30 @@ fn attribute() -> Table {
             (
                 "attnotnull",
                 attribute!(of, owner, at, column => {
-                    Datum::Bool(column.not_null && of.part < INDEXED)
+                    Datum::Bool(column.not_null && of.part < INDEX_STRIDE)
                 }),
             ),
             (
                 "atthasdef",
                 attribute!(of, owner, at, column => {
-                    Datum::Bool(column.default.is_some() && of.part < INDEXED)
+                    Datum::Bool(column.default.is_some() && of.part < INDEX_STRIDE)
                 }),
             ),
             (
                 "attidentity",
                 attribute!(of, owner, at, column => {
-                    Datum::text(if of.part < INDEXED { column.identity } else { "" })
+                    Datum::text(if of.part < INDEX_STRIDE { column.identity } else { "" })
                 }),
             ),
-            ("attcollation", attribute!(of, owner, at, column => collation_of(&column.of))),
+            ("attcollation", attribute!(of, owner, at, column => collation_of(&column.ty))),
         ],
     )
 }
 
 fn default() -> Table {
-    let items = |world: &World| {
+    let items = |world: &CatalogContext| {
         let all = parts(world, |entry| entry.columns.len());
-        let has = |(at, part): &Item| {
+        let has = |(at, part): &RowId| {
             let entry = world.model.entries.get(*at);
             let column = entry.and_then(|entry| entry.columns.get(*part));
             column.is_some_and(|column| column.default.is_some())
@@ -198,12 +208,12 @@ fn default() -> Table {
         "oid:oid adrelid:oid adnum:int2 adbin:pg_node_tree",
         items,
         vec![
-            ("oid", Cell::About(|of| Datum::int(oid::default(of.entry.oid, of.part)))),
-            ("adrelid", Cell::About(|of| Datum::int(of.entry.oid))),
-            ("adnum", Cell::About(|of| Datum::count(of.part + 1))),
+            ("oid", Cell::RelationRow(|of| Datum::int(oid::default(of.entry.oid, of.part)))),
+            ("adrelid", Cell::RelationRow(|of| Datum::int(of.entry.oid))),
+            ("adnum", Cell::RelationRow(|of| Datum::count(of.part + 1))),
             (
                 "adbin",
-                Cell::About(|of| {
+                Cell::RelationRow(|of| {
                     let column = of.entry.columns.get(of.part);
                     Datum::option(column.and_then(|column| column.default.as_ref()))
                 }),
@@ -212,10 +222,10 @@ fn default() -> Table {
     )
 }
 
-/// A cell about an index or a constraint.
+/// Builds a cell from the index or constraint that the row describes.
 macro_rules! part {
     ($parts:ident, $of:ident, $part:ident => $value:expr) => {
-        Cell::About(|$of| match $of.entry.$parts.get($of.part) {
+        Cell::RelationRow(|$of| match $of.entry.$parts.get($of.part) {
             Some($part) => $value,
             None => Datum::Null,
         })
@@ -234,7 +244,7 @@ fn index() -> Table {
         |world| parts(world, |entry| entry.indexes.len()),
         vec![
             ("indexrelid", part!(indexes, of, index => Datum::int(index.oid))),
-            ("indrelid", Cell::About(|of| Datum::int(of.entry.oid))),
+            ("indrelid", Cell::RelationRow(|of| Datum::int(of.entry.oid))),
             ("indnatts", part!(indexes, of, index => Datum::count(index.columns.len()))),
             ("indnkeyatts", part!(indexes, of, index => Datum::count(index.columns.len()))),
             ("indisunique", part!(indexes, of, index => Datum::Bool(index.is_unique))),
@@ -251,11 +261,11 @@ fn index() -> Table {
     )
 }
 
-/// A cell about a foreign key, and what other constraints have there.
+/// Builds a cell with one value for foreign keys and another for all other constraints.
 macro_rules! foreign {
     ($table:ident, $columns:ident, $delete:ident => $value:expr, $other:expr) => {
         part!(constraints, of, constraint => match &constraint.rule {
-            Rule::Foreign { table: $table, columns: $columns, on_delete: $delete, .. } => {
+            ConstraintKind::Foreign { table: $table, columns: $columns, on_delete: $delete, .. } => {
                 let _ = ($table, $columns, $delete);
                 $value
             }
@@ -278,21 +288,21 @@ fn constraint() -> Table {
         vec![
             ("oid", part!(constraints, of, rule => Datum::int(rule.oid))),
             ("conname", part!(constraints, of, rule => Datum::text(&rule.name))),
-            ("connamespace", Cell::About(|of| Datum::int(oid::schema(&of.entry.schema)))),
+            ("connamespace", Cell::RelationRow(|of| Datum::int(oid::schema(&of.entry.schema)))),
             (
                 "contype",
                 part!(constraints, of, constraint => Datum::text(match constraint.rule {
-                    Rule::Primary => "p",
-                    Rule::Unique => "u",
-                    Rule::Check(_) => "c",
-                    Rule::Foreign { .. } => "f",
+                    ConstraintKind::Primary => "p",
+                    ConstraintKind::Unique => "u",
+                    ConstraintKind::Check(_) => "c",
+                    ConstraintKind::Foreign { .. } => "f",
                 })),
             ),
-            ("conrelid", Cell::About(|of| Datum::int(of.entry.oid))),
+            ("conrelid", Cell::RelationRow(|of| Datum::int(of.entry.oid))),
             (
                 "conindid",
                 part!(constraints, of, constraint => Datum::int(match constraint.rule {
-                    Rule::Foreign { index, .. } => index,
+                    ConstraintKind::Foreign { index, .. } => index,
                     _ => {
                         let index = constraint.index.and_then(|at| of.entry.indexes.get(at));
                         index.map_or(0, |index| index.oid)
@@ -314,7 +324,7 @@ fn constraint() -> Table {
             (
                 "conbin",
                 part!(constraints, of, constraint => match &constraint.rule {
-                    Rule::Check(text) => Datum::text(text),
+                    ConstraintKind::Check(text) => Datum::text(text),
                     _ => Datum::Null,
                 }),
             ),
@@ -332,15 +342,18 @@ fn tables_by_name() -> Table {
             relations(world).into_iter().filter(|of| is_view(world, *of) == Some(false)).collect()
         },
         vec![
-            ("schemaname", Cell::About(|of| Datum::text(&of.entry.schema))),
-            ("tablename", Cell::About(|of| Datum::text(&of.entry.name))),
-            ("tableowner", Cell::About(|of| Datum::text(of.world.owner_name(of.entry.owner)))),
-            ("hasindexes", Cell::About(|of| Datum::Bool(!of.entry.indexes.is_empty()))),
+            ("schemaname", Cell::RelationRow(|of| Datum::text(&of.entry.schema))),
+            ("tablename", Cell::RelationRow(|of| Datum::text(&of.entry.name))),
+            (
+                "tableowner",
+                Cell::RelationRow(|of| Datum::text(of.world.owner_name(of.entry.owner))),
+            ),
+            ("hasindexes", Cell::RelationRow(|of| Datum::Bool(!of.entry.indexes.is_empty()))),
         ],
     )
 }
 
-fn is_view(world: &World, (at, _): Item) -> Option<bool> {
+fn is_view(world: &CatalogContext, (at, _): RowId) -> Option<bool> {
     world.model.entries.get(at).map(|entry| entry.query.is_some())
 }
 
@@ -353,10 +366,10 @@ fn views() -> Table {
             relations(world).into_iter().filter(|of| is_view(world, *of) == Some(true)).collect()
         },
         vec![
-            ("schemaname", Cell::About(|of| Datum::text(&of.entry.schema))),
-            ("viewname", Cell::About(|of| Datum::text(&of.entry.name))),
-            ("viewowner", Cell::About(|of| Datum::text(of.world.owner_name(of.entry.owner)))),
-            ("definition", Cell::About(|of| Datum::option(of.entry.query.as_ref()))),
+            ("schemaname", Cell::RelationRow(|of| Datum::text(&of.entry.schema))),
+            ("viewname", Cell::RelationRow(|of| Datum::text(&of.entry.name))),
+            ("viewowner", Cell::RelationRow(|of| Datum::text(of.world.owner_name(of.entry.owner)))),
+            ("definition", Cell::RelationRow(|of| Datum::option(of.entry.query.as_ref()))),
         ],
     )
 }
@@ -368,8 +381,8 @@ fn indexes() -> Table {
         "schemaname:name tablename:name indexname:name tablespace:name indexdef:text",
         |world| parts(world, |entry| entry.indexes.len()),
         vec![
-            ("schemaname", Cell::About(|of| Datum::text(&of.entry.schema))),
-            ("tablename", Cell::About(|of| Datum::text(&of.entry.name))),
+            ("schemaname", Cell::RelationRow(|of| Datum::text(&of.entry.schema))),
+            ("tablename", Cell::RelationRow(|of| Datum::text(&of.entry.name))),
             ("indexname", part!(indexes, of, index => Datum::text(&index.name))),
             (
                 "indexdef",

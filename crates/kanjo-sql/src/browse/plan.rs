@@ -1,16 +1,16 @@
-//! A query of the catalog, ready to run.
+//! The executable plan of a catalog query.
 //!
-//! The tables of a `SELECT` are read one inside the other, in an order that the binder has chosen;
-//! what is needed of them lies side by side in one row of *slots*. What is computed beside columns
-//! (groups, windows, functions that give rows) has slots behind those.
+//! A `SELECT` runs as a nested-loop join, in the order chosen by the binder. The columns it needs
+//! from all sources are stored in one row of *slots*, along with computed values (aggregates,
+//! window functions and set-returning functions).
 
-use super::function::{Function, Series};
+use super::function::{Function, SetFunction};
 use super::table::Table;
 use super::value::Datum;
 use pgwire::api::Type;
 use std::sync::Arc;
 
-/// How two values are compared.
+/// A comparison operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Comparison {
     Equal,
@@ -19,22 +19,22 @@ pub(super) enum Comparison {
     LessEqual,
     Greater,
     GreaterEqual,
-    /// `LIKE`, or `ILIKE`.
+    /// `LIKE`, or `ILIKE` if `true`.
     Like(bool),
     NotLike(bool),
-    /// A regular expression; true: in small and capital letters alike.
+    /// A regular expression match, case-insensitive if `true`.
     Matches(bool),
     NotMatches(bool),
 }
 
-/// What a query inside of an expression is asked for.
+/// The way an expression uses a subquery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Asked {
-    /// Its one value.
+pub(super) enum SubqueryKind {
+    /// A scalar subquery.
     Value,
-    /// Whether it has a row.
+    /// `EXISTS`.
     Exists,
-    /// All values of its column.
+    /// All values of its single column, as an array.
     Array,
 }
 
@@ -42,13 +42,13 @@ pub(super) enum Asked {
 pub(super) enum Node {
     Constant(Datum),
     Parameter(usize),
-    /// A slot of a row: so many queries further out, and which.
+    /// A slot reference: the number of enclosing queries to go up, and the slot index.
     Slot(usize, usize),
     Call(&'static Function, Vec<Node>),
     Cast(Box<Node>, Type, Type),
     Compare(Comparison, Box<Node>, Box<Node>),
-    /// Compares with the items of an array: any of them, or all.
-    Each {
+    /// An `ANY` or `ALL` comparison with the elements of an array.
+    Quantified {
         comparison: Comparison,
         left: Box<Node>,
         right: Box<Node>,
@@ -60,114 +60,114 @@ pub(super) enum Node {
     Or(Box<Node>, Box<Node>),
     Not(Box<Node>),
     Case(Vec<(Node, Node)>, Box<Node>),
-    /// `CASE x WHEN …`: the first branch whose value is equal.
+    /// `CASE x WHEN …`: selects the first branch whose value equals the operand.
     Switch(Box<Node>, Vec<(Node, Node)>, Box<Node>),
     Between(Box<Node>, Box<Node>, Box<Node>),
-    /// The first one, unless it is equal to the other.
+    /// `NULLIF`: the first value, or null if it equals the second.
     NullIf(Box<Node>, Box<Node>),
     Coalesce(Vec<Node>),
     Array(Vec<Node>),
-    /// The item of an array with a number; the first one has this one.
-    Item(Box<Node>, Box<Node>, i64),
-    Query(Asked, Arc<Plan>),
+    /// An array element: the array, the subscript, and the array's lower bound.
+    Subscript(Box<Node>, Box<Node>, i64),
+    Query(SubqueryKind, Arc<Plan>),
 }
 
-/// What a query answers with, by name.
+/// The name and type of an output column.
 #[derive(Debug, Clone)]
-pub(super) struct Named {
+pub(super) struct OutputColumn {
     pub name: String,
-    pub of: Type,
+    pub ty: Type,
 }
 
-/// How rows are sorted: by which column, backwards or not, and where nulls are.
+/// A sort key: its column, direction and null ordering.
 #[derive(Clone, Copy)]
-pub(super) struct Order {
-    pub at: usize,
+pub(super) struct SortKey {
+    pub column: usize,
     pub descending: bool,
     pub nulls_first: bool,
 }
 
-/// A query. It may have more columns than are named: those it is sorted by.
+/// A query plan. Its rows may have extra, unnamed columns that serve only as sort keys.
 pub(super) struct Plan {
-    /// By this what it has read is kept while the statement runs.
-    pub number: usize,
-    pub columns: Vec<Named>,
+    /// The key under which its results are cached while the statement runs.
+    pub id: usize,
+    pub columns: Vec<OutputColumn>,
     pub body: Body,
-    pub order: Vec<Order>,
+    pub order: Vec<SortKey>,
     pub offset: Option<Node>,
     pub limit: Option<Node>,
-    /// Does it look at nothing of the queries around it? Then it is run once.
-    pub is_free: bool,
+    /// Whether it references no enclosing query, in which case it runs only once.
+    pub is_uncorrelated: bool,
 }
 
 pub(super) enum Body {
     Select(Box<Select>),
     Values(Vec<Vec<Node>>),
-    /// The rows of two queries.
-    Both {
+    /// A set operation on two queries.
+    SetOperation {
         left: Arc<Plan>,
         right: Arc<Plan>,
-        kind: Both,
+        kind: SetOperation,
     },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Both {
+pub(super) enum SetOperation {
     All,
     Union,
     Except,
     Intersect,
 }
 
-/// Where rows come from.
+/// A source of rows.
 pub(super) enum Source {
     Table(&'static Table),
     Plan(Arc<Plan>),
-    /// A function that gives rows; true: with their numbers.
-    Series(Series, Vec<Node>, bool),
+    /// A set-returning function, `WITH ORDINALITY` if `true`.
+    Series(SetFunction, Vec<Node>, bool),
 }
 
-/// Reads one source inside of those before it.
-pub(super) struct Step {
+/// One level of the nested-loop join.
+pub(super) struct JoinStep {
     pub source: Source,
-    /// Slots, and the columns that go there.
+    /// The (slot, column) pairs to fill from each source row.
     pub slots: Vec<(usize, usize)>,
-    /// A column, and what it is equal to.
+    /// An equality look-up: the column and the value to find.
     pub lookup: Option<(usize, Node)>,
-    /// LEFT JOIN: a row of nulls where these leave nothing.
-    pub joined: Option<Vec<Node>>,
-    /// What must hold then.
+    /// The `ON` conditions of a `LEFT JOIN`. If no row matches, the slots are set to null.
+    pub left_join_on: Option<Vec<Node>>,
+    /// Filters applied after the join.
     pub conditions: Vec<Node>,
 }
 
 pub(super) struct Select {
-    /// How many slots a row has.
+    /// Number of slots in a row.
     pub width: usize,
-    /// Conditions that look at no source.
+    /// Conditions that reference no source.
     pub conditions: Vec<Node>,
-    pub steps: Vec<Step>,
-    pub groups: Option<Groups>,
+    pub steps: Vec<JoinStep>,
+    pub groups: Option<Grouping>,
     pub windows: Vec<Window>,
-    /// Functions in the list of columns that give rows, and their slots.
-    pub series: Vec<(usize, Series, Vec<Node>)>,
+    /// The set-returning functions in the select list, with their slots.
+    pub series: Vec<(usize, SetFunction, Vec<Node>)>,
     pub output: Vec<Node>,
     pub is_distinct: bool,
 }
 
-/// What rows are grouped by: a column of the answer, or something else.
-pub(super) enum Key {
+/// A grouping key: an output column or another expression.
+pub(super) enum GroupKey {
     Output(usize),
-    Own(Node),
+    Expression(Node),
 }
 
-pub(super) struct Groups {
-    pub by: Vec<Key>,
+pub(super) struct Grouping {
+    pub by: Vec<GroupKey>,
     pub aggregates: Vec<Aggregate>,
     pub having: Option<Node>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Gather {
+pub(super) enum AggregateKind {
     Count,
     Min,
     Max,
@@ -180,18 +180,18 @@ pub(super) enum Gather {
 
 pub(super) struct Aggregate {
     pub slot: usize,
-    pub gather: Gather,
-    /// None: rows are counted.
+    pub kind: AggregateKind,
+    /// The arguments; empty for `count(*)`.
     pub arguments: Vec<Node>,
     pub filter: Option<Node>,
     pub is_distinct: bool,
-    /// Expressions that its values are sorted by; true: backwards.
+    /// The expressions that order the input, descending if `true`.
     pub order: Vec<(Node, bool)>,
 }
 
 /// `row_number()`.
 pub(super) struct Window {
     pub slot: usize,
-    pub by: Vec<Node>,
+    pub partition_by: Vec<Node>,
     pub order: Vec<(Node, bool)>,
 }

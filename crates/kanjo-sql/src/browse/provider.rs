@@ -1,8 +1,8 @@
-//! The tables of the catalog for the engine, where a query reads others beside them.
+//! Exposes the catalog tables to DataFusion, for queries that also read other tables.
 
 use super::table::{self, Table};
 use super::value::{self, Datum};
-use super::world::World;
+use super::world::CatalogContext;
 use async_trait::async_trait;
 use datafusion::arrow::array::{
     ArrayRef, BooleanArray, Int16Array, Int32Array, Int64Array, RecordBatch, StringArray,
@@ -14,16 +14,17 @@ use pgwire::api::Type;
 use std::fmt;
 use std::sync::Arc;
 
-/// Makes what a query can look at.
+/// A source of the context that catalog tables are computed from.
 #[async_trait]
-pub(crate) trait Worlds: Send + Sync {
-    async fn world(&self) -> std::result::Result<World, crate::error::SqlError>;
+pub(crate) trait CatalogContextSource: Send + Sync {
+    async fn context(&self) -> std::result::Result<CatalogContext, crate::error::SqlError>;
 }
 
-/// `pg_catalog` or `information_schema`. Arrays and objects are texts for the engine.
+/// `pg_catalog` or `information_schema` as a DataFusion schema. Arrays and `reg*` values appear as
+/// text.
 pub(crate) struct CatalogSchema {
     pub(crate) name: &'static str,
-    pub(crate) worlds: Arc<dyn Worlds>,
+    pub(crate) source: Arc<dyn CatalogContextSource>,
 }
 
 impl fmt::Debug for CatalogSchema {
@@ -41,8 +42,8 @@ impl SchemaProvider for CatalogSchema {
 
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
         let Some(table) = table::find(Some(self.name), name) else { return Ok(None) };
-        let world = self.worlds.world().await?;
-        let batch = batch(table, &world)?;
+        let context = self.source.context().await?;
+        let batch = batch(table, &context)?;
         Ok(Some(Arc::new(MemTable::try_new(batch.schema(), vec![vec![batch]])?)))
     }
 
@@ -51,14 +52,14 @@ impl SchemaProvider for CatalogSchema {
     }
 }
 
-/// All rows of a table.
-fn batch(table: &Table, world: &World) -> Result<RecordBatch> {
-    let items = (table.items)(world);
+/// Materialises all rows of a catalog table.
+fn batch(table: &Table, context: &CatalogContext) -> Result<RecordBatch> {
+    let items = (table.items)(context);
     let (mut fields, mut arrays) = (Vec::new(), Vec::<ArrayRef>::new());
     for (at, column) in table.columns.iter().enumerate() {
-        let cells = || items.iter().map(|item| table.value(world, *item, at));
+        let cells = || items.iter().map(|item| table.value(context, *item, at));
         let int = |cell: Datum| cell.as_int();
-        let array: ArrayRef = match column.of {
+        let array: ArrayRef = match column.ty {
             Type::BOOL => Arc::new(BooleanArray::from_iter(cells().map(|cell| match cell {
                 Datum::Bool(value) => Some(value),
                 _ => None,
@@ -71,11 +72,11 @@ fn batch(table: &Table, world: &World) -> Result<RecordBatch> {
             )),
             Type::INT8 | Type::OID => Arc::new(Int64Array::from_iter(cells().map(int))),
             _ => Arc::new(StringArray::from_iter(
-                cells().map(|cell| value::text(&cell, &column.of, world)),
+                cells().map(|cell| value::text(&cell, &column.ty, context)),
             )),
         };
-        let of: DataType = array.data_type().clone();
-        fields.push(Field::new(column.name, of, true));
+        let data_type: DataType = array.data_type().clone();
+        fields.push(Field::new(column.name, data_type, true));
         arrays.push(array);
     }
     Ok(RecordBatch::try_new(Arc::new(Schema::new(fields)), arrays)?)

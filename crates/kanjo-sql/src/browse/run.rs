@@ -1,10 +1,10 @@
-//! Runs a query of the catalog.
+//! The interpreter that executes catalog query plans.
 
-use super::gather::{both, sorted};
-use super::plan::{Asked, Body, Comparison, Node, Plan, Select, Source, Step};
-use super::table::{Item, Table};
+use super::gather::{compare_rows, set_operation};
+use super::plan::{Body, Comparison, JoinStep, Node, Plan, Select, Source, SubqueryKind};
+use super::table::{RowId, Table};
 use super::value::{self, Datum};
-use super::world::World;
+use super::world::CatalogContext;
 use crate::error::{SqlError, code};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use regex::{Regex, RegexBuilder};
@@ -16,95 +16,96 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(super) type Row = Vec<Datum>;
 
-/// Rows looked at by one statement: some seconds.
+/// Maximum number of rows that one statement may examine: a few seconds of work.
 const STEPS_MAX: u64 = 100_000_000;
-/// So often it looks whether somebody still waits.
-const STEPS_UNWATCHED: u64 = 4_096;
-/// Regular expressions that are kept.
+/// Number of steps between checks for cancellation.
+const CANCEL_CHECK_INTERVAL: u64 = 4_096;
+/// Maximum number of cached regular expressions.
 const PATTERNS_MAX: usize = 256;
-/// Bytes of a text, and items of an array, that a function makes.
-pub(super) const LONG_MAX: usize = 1 << 20;
-/// Bytes of a compiled regular expression.
+/// Maximum size of a computed value: bytes for text, elements for an array.
+pub(super) const VALUE_SIZE_MAX: usize = 1 << 20;
+/// Maximum size of a compiled regular expression, in bytes.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 
-/// A row, and the rows of the queries around it.
+/// The current row, linked to the current rows of the enclosing queries.
 #[derive(Clone, Copy)]
 pub(super) struct Frame<'a> {
     pub row: &'a [Datum],
     pub outer: Option<&'a Frame<'a>>,
 }
 
-/// Where the rows of a source are.
+/// The rows of a source.
 enum Rows {
-    Table(&'static Table, Rc<Vec<Item>>),
-    Made(Rc<Vec<Row>>),
+    Table(&'static Table, Rc<Vec<RowId>>),
+    Materialized(Rc<Vec<Row>>),
 }
 
-/// Which rows have a value in a column.
-type Places = HashMap<Datum, Vec<usize>>;
+/// A hash index from the values of a column to row positions.
+type HashIndex = HashMap<Datum, Vec<usize>>;
 
-/// What is kept of a source: a table by its number, or a plan by its own.
-type Kept = (bool, usize);
+/// The cache key of a source: `(true, table OID)` or `(false, plan id)`.
+type SourceKey = (bool, usize);
 
-pub(super) struct Run<'a> {
-    world: &'a World,
+pub(super) struct Interpreter<'a> {
+    context: &'a CatalogContext,
     parameters: &'a [Datum],
-    /// Nobody waits any more.
-    stop: &'a AtomicBool,
-    /// Its share of the memory for all statements.
+    /// Set when the query is cancelled.
+    cancelled: &'a AtomicBool,
+    /// This statement's reservation in the shared memory pool.
     memory: MemoryReservation,
     steps: Cell<u64>,
-    items: RefCell<HashMap<u32, Rc<Vec<Item>>>>,
-    made: RefCell<HashMap<usize, Rc<Vec<Row>>>>,
+    items: RefCell<HashMap<u32, Rc<Vec<RowId>>>>,
+    results: RefCell<HashMap<usize, Rc<Vec<Row>>>>,
     lists: RefCell<HashMap<usize, Datum>>,
-    places: RefCell<HashMap<(Kept, usize), Rc<Places>>>,
+    indexes: RefCell<HashMap<(SourceKey, usize), Rc<HashIndex>>>,
     patterns: RefCell<HashMap<(String, bool), Rc<Regex>>>,
 }
 
-fn too_much(what: String) -> SqlError {
-    SqlError::new(code::LIMIT_EXCEEDED, what).hint("ask for fewer tables at one time")
+fn limit_exceeded(message: String) -> SqlError {
+    SqlError::new(code::LIMIT_EXCEEDED, message).hint("query fewer tables at a time")
 }
 
-/// An array. There are none of arrays: their texts could not be bounded.
+/// Builds an array. Nested arrays are rejected, since the size of their text form could not be
+/// bounded.
 pub(super) fn list(items: Vec<Datum>) -> Result<Datum, SqlError> {
     if items.iter().any(|item| matches!(item, Datum::List(_))) {
         return Err(SqlError::not_supported("arrays of arrays are not supported in the catalog"));
     }
-    bounded(Datum::list(items))
+    check_size(Datum::list(items))
 }
 
-/// What functions make of texts and arrays has an end.
-pub(super) fn bounded(made: Datum) -> Result<Datum, SqlError> {
+/// Rejects a computed text or array that exceeds the size limit.
+pub(super) fn check_size(made: Datum) -> Result<Datum, SqlError> {
     let length = made.as_str().map_or(made.items().len(), str::len);
-    match length > LONG_MAX {
-        true => Err(too_much(format!("a value of more than {LONG_MAX} bytes or items"))),
+    match length > VALUE_SIZE_MAX {
+        true => Err(limit_exceeded(format!("a value exceeds {VALUE_SIZE_MAX} bytes or elements"))),
         false => Ok(made),
     }
 }
 
-impl<'a> Run<'a> {
+impl<'a> Interpreter<'a> {
     pub(super) fn new(
-        world: &'a World,
+        context: &'a CatalogContext,
         parameters: &'a [Datum],
         stop: &'a AtomicBool,
         memory: &Arc<dyn MemoryPool>,
     ) -> Self {
         Self {
-            world,
+            context,
             parameters,
-            stop,
+            cancelled: stop,
             memory: MemoryConsumer::new("catalog").register(memory),
             steps: Cell::new(0),
             items: RefCell::default(),
-            made: RefCell::default(),
+            results: RefCell::default(),
             lists: RefCell::default(),
-            places: RefCell::default(),
+            indexes: RefCell::default(),
             patterns: RefCell::default(),
         }
     }
 
-    /// All rows of a query.
-    pub(super) fn all(&self, plan: &Plan) -> Result<Rc<Vec<Row>>, SqlError> {
+    /// Executes a top-level plan and returns all its rows.
+    pub(super) fn execute(&self, plan: &Plan) -> Result<Rc<Vec<Row>>, SqlError> {
         self.rows(plan, None)
     }
 
@@ -112,19 +113,19 @@ impl<'a> Run<'a> {
         let steps = self.steps.get() + 1;
         self.steps.set(steps);
         if steps > STEPS_MAX {
-            return Err(too_much(format!("the query looks at more than {STEPS_MAX} rows")));
+            return Err(limit_exceeded(format!("the query examines more than {STEPS_MAX} rows")));
         }
-        if steps.is_multiple_of(STEPS_UNWATCHED) && self.stop.load(Ordering::Relaxed) {
+        if steps.is_multiple_of(CANCEL_CHECK_INTERVAL) && self.cancelled.load(Ordering::Relaxed) {
             return Err(SqlError::canceled("user request"));
         }
         Ok(())
     }
 
     fn rows(&self, plan: &Plan, outer: Option<&Frame<'_>>) -> Result<Rc<Vec<Row>>, SqlError> {
-        if plan.is_free
-            && let Some(known) = self.made.borrow().get(&plan.number)
+        if plan.is_uncorrelated
+            && let Some(cached) = self.results.borrow().get(&plan.id)
         {
-            return Ok(Rc::clone(known));
+            return Ok(Rc::clone(cached));
         }
         let mut rows = match &plan.body {
             Body::Select(select) => self.select(select, outer)?,
@@ -134,11 +135,11 @@ impl<'a> Run<'a> {
                     |row: &Vec<Node>| row.iter().map(|node| self.value(node, &frame)).collect();
                 rows.iter().map(row).collect::<Result<_, SqlError>>()?
             }
-            Body::Both { left, right, kind } => {
-                both(&self.rows(left, outer)?, &self.rows(right, outer)?, *kind)
+            Body::SetOperation { left, right, kind } => {
+                set_operation(&self.rows(left, outer)?, &self.rows(right, outer)?, *kind)
             }
         };
-        rows.sort_by(|a, b| sorted(a, b, &plan.order));
+        rows.sort_by(|a, b| compare_rows(a, b, &plan.order));
         let count = |node: &Option<Node>| match node {
             None => Ok(None),
             Some(node) => {
@@ -154,47 +155,48 @@ impl<'a> Run<'a> {
         }
         rows.iter_mut().for_each(|row| row.truncate(plan.columns.len()));
         let rows = Rc::new(rows);
-        if plan.is_free {
-            self.made.borrow_mut().insert(plan.number, Rc::clone(&rows));
+        if plan.is_uncorrelated {
+            self.results.borrow_mut().insert(plan.id, Rc::clone(&rows));
         }
         Ok(rows)
     }
 
     fn select(&self, select: &Select, outer: Option<&Frame<'_>>) -> Result<Vec<Row>, SqlError> {
         let mut row = vec![Datum::Null; select.width];
-        let (mut gathered, mut done) = (Vec::new(), Vec::new());
-        let gathers = select.groups.is_some() || !select.windows.is_empty();
-        if self.hold(&select.conditions, &row, outer)? {
-            let mut take = |row: &mut Row| match gathers {
-                true => self.keep(&mut gathered, row.clone()),
-                false => self.answer(select, row, outer, &mut done),
+        let (mut buffered, mut done) = (Vec::new(), Vec::new());
+        let must_buffer = select.groups.is_some() || !select.windows.is_empty();
+        if self.all_true(&select.conditions, &row, outer)? {
+            let mut emit = |row: &mut Row| match must_buffer {
+                true => self.push_row(&mut buffered, row.clone()),
+                false => self.project(select, row, outer, &mut done),
             };
-            self.step(&select.steps, &mut row, outer, &mut take)?;
+            self.step(&select.steps, &mut row, outer, &mut emit)?;
         }
         if let Some(groups) = &select.groups {
-            gathered = self.grouped(select, groups, gathered, outer)?;
+            buffered = self.group_rows(select, groups, buffered, outer)?;
         }
         for window in &select.windows {
-            self.number(window, &mut gathered, outer)?;
+            self.row_number(window, &mut buffered, outer)?;
         }
-        for mut row in gathered {
-            self.answer(select, &mut row, outer, &mut done)?;
+        for mut row in buffered {
+            self.project(select, &mut row, outer, &mut done)?;
         }
         if select.is_distinct {
-            let mut known = HashSet::new();
-            done.retain(|row| known.insert(row.clone()));
+            let mut cached = HashSet::new();
+            done.retain(|row| cached.insert(row.clone()));
         }
         Ok(done)
     }
 
-    fn keep(&self, rows: &mut Vec<Row>, row: Row) -> Result<(), SqlError> {
-        self.memory.try_grow(weight(&row))?;
+    fn push_row(&self, rows: &mut Vec<Row>, row: Row) -> Result<(), SqlError> {
+        self.memory.try_grow(row_bytes(&row))?;
         rows.push(row);
         Ok(())
     }
 
-    /// One row of the answer, or as many as functions in it give.
-    fn answer(
+    /// Evaluates the select list and emits one output row, or several if it has set-returning
+    /// functions.
+    fn project(
         &self,
         select: &Select,
         row: &mut Row,
@@ -204,7 +206,7 @@ impl<'a> Run<'a> {
         let output = |row: &Row, done: &mut Vec<Row>| {
             let frame = Frame { row, outer };
             let cells = select.output.iter().map(|node| self.value(node, &frame));
-            self.keep(done, cells.collect::<Result<Row, SqlError>>()?)
+            self.push_row(done, cells.collect::<Result<Row, SqlError>>()?)
         };
         if select.series.is_empty() {
             return output(row, done);
@@ -228,27 +230,27 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Reads the first of these steps, and the others for each of its rows.
+    /// Runs the first join step, and recurses into the remaining steps for each matching row.
     fn step(
         &self,
-        steps: &[Step],
+        steps: &[JoinStep],
         row: &mut Row,
         outer: Option<&Frame<'_>>,
-        take: &mut dyn FnMut(&mut Row) -> Result<(), SqlError>,
+        emit: &mut dyn FnMut(&mut Row) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
-        let Some((step, others)) = steps.split_first() else { return take(row) };
-        let (source, kept) = self.source(&step.source, row, outer)?;
+        let Some((step, others)) = steps.split_first() else { return emit(row) };
+        let (source, cache_key) = self.source(&step.source, row, outer)?;
         let places = match &step.lookup {
             None => None,
             Some((column, node)) => {
                 let wanted = self.value(node, &Frame { row, outer })?;
-                Some(self.find(&source, kept, *column, &wanted)?)
+                Some(self.find(&source, cache_key, *column, &wanted)?)
             }
         };
         let count = match (&places, &source) {
             (Some(places), _) => places.len(),
             (None, Rows::Table(_, items)) => items.len(),
-            (None, Rows::Made(rows)) => rows.len(),
+            (None, Rows::Materialized(rows)) => rows.len(),
         };
         let mut found = false;
         for at in 0..count {
@@ -258,52 +260,52 @@ impl<'a> Run<'a> {
             for (slot, column) in &step.slots {
                 put(row, *slot, self.cell(&source, at, *column));
             }
-            if !self.hold(step.joined.as_deref().unwrap_or_default(), row, outer)? {
+            if !self.all_true(step.left_join_on.as_deref().unwrap_or_default(), row, outer)? {
                 continue;
             }
             found = true;
-            if self.hold(&step.conditions, row, outer)? {
-                self.step(others, row, outer, take)?;
+            if self.all_true(&step.conditions, row, outer)? {
+                self.step(others, row, outer, emit)?;
             }
         }
-        if let (Rows::Made(rows), None) = (&source, kept) {
-            // Nobody looks at them again.
-            self.memory.shrink(rows.iter().map(weight).sum());
+        if let (Rows::Materialized(rows), None) = (&source, cache_key) {
+            // These rows are not cached, so release their memory.
+            self.memory.shrink(rows.iter().map(row_bytes).sum());
         }
-        if !found && step.joined.is_some() {
+        if !found && step.left_join_on.is_some() {
             step.slots.iter().for_each(|(slot, _)| put(row, *slot, Datum::Null));
-            if self.hold(&step.conditions, row, outer)? {
-                self.step(others, row, outer, take)?;
+            if self.all_true(&step.conditions, row, outer)? {
+                self.step(others, row, outer, emit)?;
             }
         }
         Ok(())
     }
 
-    /// The rows of a source, and by what they are known again.
+    /// Returns the rows of a source, and its cache key if the rows are reusable.
     fn source(
         &self,
         source: &Source,
         row: &Row,
         outer: Option<&Frame<'_>>,
-    ) -> Result<(Rows, Option<Kept>), SqlError> {
+    ) -> Result<(Rows, Option<SourceKey>), SqlError> {
         Ok(match source {
             Source::Table(table) => {
                 let mut items = self.items.borrow_mut();
                 let items =
-                    items.entry(table.oid).or_insert_with(|| Rc::new((table.items)(self.world)));
+                    items.entry(table.oid).or_insert_with(|| Rc::new((table.items)(self.context)));
                 (Rows::Table(table, Rc::clone(items)), Some((true, table.oid as usize)))
             }
             Source::Plan(plan) => {
                 let rows = self.rows(plan, Some(&Frame { row, outer }))?;
-                (Rows::Made(rows), plan.is_free.then_some((false, plan.number)))
+                (Rows::Materialized(rows), plan.is_uncorrelated.then_some((false, plan.id)))
             }
             Source::Series(series, arguments, with_numbers) => {
                 let mut rows = series.rows(&self.values(arguments, &Frame { row, outer })?)?;
                 if *with_numbers {
                     (1..).zip(&mut rows).for_each(|(number, row)| row.push(Datum::count(number)));
                 }
-                self.memory.try_grow(rows.iter().map(weight).sum())?;
-                (Rows::Made(Rc::new(rows)), None)
+                self.memory.try_grow(rows.iter().map(row_bytes).sum())?;
+                (Rows::Materialized(Rc::new(rows)), None)
             }
         })
     }
@@ -311,20 +313,21 @@ impl<'a> Run<'a> {
     fn cell(&self, rows: &Rows, at: usize, column: usize) -> Datum {
         match rows {
             Rows::Table(table, items) => {
-                items.get(at).map_or(Datum::Null, |item| table.value(self.world, *item, column))
+                items.get(at).map_or(Datum::Null, |item| table.value(self.context, *item, column))
             }
-            Rows::Made(rows) => {
+            Rows::Materialized(rows) => {
                 let cell = rows.get(at).and_then(|row| row.get(column));
                 cell.cloned().unwrap_or(Datum::Null)
             }
         }
     }
 
-    /// The rows that have a value in a column. What is read again and again gets an index.
+    /// Returns the positions of the rows whose `column` equals `wanted`. Builds a hash index for
+    /// cacheable sources.
     fn find(
         &self,
         rows: &Rows,
-        kept: Option<Kept>,
+        cache_key: Option<SourceKey>,
         column: usize,
         wanted: &Datum,
     ) -> Result<Vec<usize>, SqlError> {
@@ -333,37 +336,37 @@ impl<'a> Run<'a> {
         }
         let count = match rows {
             Rows::Table(_, items) => items.len(),
-            Rows::Made(rows) => rows.len(),
+            Rows::Materialized(rows) => rows.len(),
         };
-        let Some(kept) = kept else {
-            let is_it = |at: &usize| self.cell(rows, *at, column) == *wanted;
-            return Ok((0..count).filter(is_it).collect());
+        let Some(cache_key) = cache_key else {
+            let is_match = |at: &usize| self.cell(rows, *at, column) == *wanted;
+            return Ok((0..count).filter(is_match).collect());
         };
-        let known = self.places.borrow().get(&(kept, column)).map(Rc::clone);
-        let places = match known {
-            Some(known) => known,
+        let cached = self.indexes.borrow().get(&(cache_key, column)).map(Rc::clone);
+        let places = match cached {
+            Some(cached) => cached,
             None => {
-                let mut places = Places::new();
+                let mut places = HashIndex::new();
                 for at in 0..count {
                     self.tick()?;
                     places.entry(self.cell(rows, at, column)).or_default().push(at);
                 }
                 let places = Rc::new(places);
-                self.places.borrow_mut().insert((kept, column), Rc::clone(&places));
+                self.indexes.borrow_mut().insert((cache_key, column), Rc::clone(&places));
                 places
             }
         };
         Ok(places.get(wanted).cloned().unwrap_or_default())
     }
 
-    fn hold(
+    fn all_true(
         &self,
         conditions: &[Node],
         row: &Row,
         outer: Option<&Frame<'_>>,
     ) -> Result<bool, SqlError> {
         for condition in conditions {
-            if !self.value(condition, &Frame { row, outer })?.holds() {
+            if !self.value(condition, &Frame { row, outer })?.is_true() {
                 return Ok(false);
             }
         }
@@ -388,21 +391,21 @@ impl<'a> Run<'a> {
                 let arguments = self.values(arguments, frame)?;
                 match function.strict && arguments.iter().any(Datum::is_null) {
                     true => Datum::Null,
-                    false => bounded((function.call)(self.world, &arguments)?)?,
+                    false => check_size((function.call)(self.context, &arguments)?)?,
                 }
             }
-            Node::Cast(inner, from, to) => value::cast(value(inner)?, from, to, self.world)?,
+            Node::Cast(inner, from, to) => value::cast(value(inner)?, from, to, self.context)?,
             Node::Compare(comparison, left, right) => {
                 self.compare(*comparison, &value(left)?, &value(right)?)?
             }
-            Node::Each { comparison, left, right, all } => {
-                self.each(*comparison, &value(left)?, &value(right)?, *all)?
+            Node::Quantified { comparison, left, right, all } => {
+                self.quantified(*comparison, &value(left)?, &value(right)?, *all)?
             }
             Node::IsDistinct(left, right) => Datum::Bool(value(left)? != value(right)?),
             Node::IsNull(inner) => Datum::Bool(value(inner)?.is_null()),
             Node::And(left, right) => match value(left)? {
                 Datum::Bool(false) => Datum::Bool(false),
-                left => both_hold(left, value(right)?),
+                left => logical_and(left, value(right)?),
             },
             Node::Or(left, right) => match value(left)? {
                 Datum::Bool(true) => Datum::Bool(true),
@@ -416,24 +419,24 @@ impl<'a> Run<'a> {
                 _ => Datum::Null,
             },
             Node::Array(items) => list(self.values(items, frame)?)?,
-            Node::Item(of, number, first) => {
+            Node::Subscript(of, number, first) => {
                 let (of, number) = (value(of)?, value(number)?);
                 let at = number.as_int().and_then(|number| number.checked_sub(*first));
                 let at = at.and_then(|at| usize::try_from(at).ok());
                 at.and_then(|at| of.items().get(at)).cloned().unwrap_or(Datum::Null)
             }
-            Node::Query(asked, plan) => self.query(*asked, plan, frame)?,
-            other => self.chosen(other, frame)?,
+            Node::Query(kind, plan) => self.query(*kind, plan, frame)?,
+            other => self.conditional(other, frame)?,
         })
     }
 
-    /// Expressions that look at some of their parts only.
-    fn chosen(&self, node: &Node, frame: &Frame<'_>) -> Result<Datum, SqlError> {
+    /// Evaluates conditional expressions (`CASE`, `COALESCE`, `NULLIF`) and `BETWEEN`.
+    fn conditional(&self, node: &Node, frame: &Frame<'_>) -> Result<Datum, SqlError> {
         let value = |node: &Node| self.value(node, frame);
         Ok(match node {
             Node::Case(branches, otherwise) => {
                 for (test, result) in branches {
-                    if value(test)?.holds() {
+                    if value(test)?.is_true() {
                         return value(result);
                     }
                 }
@@ -451,7 +454,7 @@ impl<'a> Run<'a> {
             Node::Between(of, low, high) => {
                 let of = value(of)?;
                 let above = self.compare(Comparison::GreaterEqual, &of, &value(low)?)?;
-                both_hold(above, self.compare(Comparison::LessEqual, &of, &value(high)?)?)
+                logical_and(above, self.compare(Comparison::LessEqual, &of, &value(high)?)?)
             }
             Node::NullIf(first, other) => {
                 let first = value(first)?;
@@ -466,36 +469,36 @@ impl<'a> Run<'a> {
                 }
                 Datum::Null
             }
-            _ => return Err(SqlError::new(code::INTERNAL, "an expression of another kind")),
+            _ => return Err(SqlError::new(code::INTERNAL, "unexpected kind of expression")),
         })
     }
 
-    fn query(&self, asked: Asked, plan: &Plan, frame: &Frame<'_>) -> Result<Datum, SqlError> {
-        if asked == Asked::Array
-            && let Some(known) = self.lists.borrow().get(&plan.number)
+    fn query(&self, kind: SubqueryKind, plan: &Plan, frame: &Frame<'_>) -> Result<Datum, SqlError> {
+        if kind == SubqueryKind::Array
+            && let Some(cached) = self.lists.borrow().get(&plan.id)
         {
-            return Ok(known.clone());
+            return Ok(cached.clone());
         }
         let rows = self.rows(plan, Some(frame))?;
         let first = |row: &Row| row.first().cloned().unwrap_or(Datum::Null);
-        match asked {
-            Asked::Exists => Ok(Datum::Bool(!rows.is_empty())),
-            Asked::Value if rows.len() > 1 => {
+        match kind {
+            SubqueryKind::Exists => Ok(Datum::Bool(!rows.is_empty())),
+            SubqueryKind::Value if rows.len() > 1 => {
                 let message = "more than one row returned by a subquery used as an expression";
                 Err(SqlError::new("21000", message))
             }
-            Asked::Value => Ok(rows.first().map_or(Datum::Null, first)),
-            Asked::Array => {
+            SubqueryKind::Value => Ok(rows.first().map_or(Datum::Null, first)),
+            SubqueryKind::Array => {
                 let made = list(rows.iter().map(first).collect())?;
-                if plan.is_free {
-                    self.lists.borrow_mut().insert(plan.number, made.clone());
+                if plan.is_uncorrelated {
+                    self.lists.borrow_mut().insert(plan.id, made.clone());
                 }
                 Ok(made)
             }
         }
     }
 
-    fn each(
+    fn quantified(
         &self,
         comparison: Comparison,
         left: &Datum,
@@ -541,19 +544,22 @@ impl<'a> Run<'a> {
         &self,
         text: &Datum,
         pattern: &Datum,
-        any_case: bool,
+        ignore_case: bool,
         is_like: bool,
     ) -> Result<bool, SqlError> {
         let (Some(text), Some(pattern)) = (text.as_str(), pattern.as_str()) else {
-            return Err(SqlError::new(code::NO_FUNCTION, "only texts match patterns"));
+            return Err(SqlError::new(
+                code::NO_FUNCTION,
+                "pattern matching requires text operands",
+            ));
         };
-        let pattern = if is_like { value::like(pattern) } else { pattern.to_owned() };
-        let key = (pattern, any_case);
-        if let Some(known) = self.patterns.borrow().get(&key) {
-            return Ok(known.is_match(text));
+        let pattern = if is_like { value::like_to_regex(pattern) } else { pattern.to_owned() };
+        let key = (pattern, ignore_case);
+        if let Some(cached) = self.patterns.borrow().get(&key) {
+            return Ok(cached.is_match(text));
         }
         let mut builder = RegexBuilder::new(&key.0);
-        builder.case_insensitive(any_case).size_limit(PATTERN_BYTES_MAX);
+        builder.case_insensitive(ignore_case).size_limit(PATTERN_BYTES_MAX);
         let made = builder.build().map_err(|error| {
             SqlError::new("2201B", format!("invalid regular expression: {error}"))
         })?;
@@ -567,8 +573,8 @@ impl<'a> Run<'a> {
     }
 }
 
-/// AND: false where one is, else null where one is.
-fn both_hold(left: Datum, right: Datum) -> Datum {
+/// Three-valued `AND`: false if either side is false, otherwise null if either is null.
+fn logical_and(left: Datum, right: Datum) -> Datum {
     match (left, right) {
         (Datum::Bool(true), other) | (other, Datum::Bool(true)) => other,
         (Datum::Bool(false), _) | (_, Datum::Bool(false)) => Datum::Bool(false),
@@ -582,8 +588,8 @@ pub(super) fn put(row: &mut Row, slot: usize, value: Datum) {
     }
 }
 
-/// Bytes of a row, about.
-fn weight(row: &Row) -> usize {
+/// Estimates the size of a row in bytes.
+fn row_bytes(row: &Row) -> usize {
     let of = |value: &Datum| value.as_str().map_or(size_of_val(value.items()), str::len);
     size_of::<Row>() + size_of_val(row.as_slice()) + row.iter().map(of).sum::<usize>()
 }

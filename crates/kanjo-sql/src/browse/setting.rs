@@ -1,13 +1,14 @@
-//! Settings that can be shown. None of them changes how values are written.
+//! The configuration parameters that clients can read. None of them affects how values are
+//! formatted.
 
 use crate::session::Session;
 use std::sync::atomic::Ordering;
 
-/// A setting as `SHOW` and `pg_settings` have it.
+/// A parameter as reported by `SHOW` and `pg_settings`.
 pub(crate) struct Setting {
     pub(super) name: &'static str,
     pub(super) value: String,
-    pub(super) about: &'static str,
+    pub(super) description: &'static str,
 }
 
 impl Setting {
@@ -20,44 +21,53 @@ impl Setting {
     }
 }
 
-/// Those that are the same for everybody.
+/// The parameters that are the same in every session: name, value and description.
 const FIXED: &[(&str, &str, &str)] = &[
-    ("application_name", "", "what a client calls itself is not kept"),
-    ("bytea_output", "hex", "how bytes are written"),
-    ("client_encoding", "UTF8", "texts are UTF-8"),
-    ("datestyle", "ISO, YMD", "how dates are written"),
-    ("default_transaction_isolation", "serializable", "there is no weaker one"),
-    ("integer_datetimes", "on", "times are whole microseconds"),
-    ("intervalstyle", "postgres", "how intervals are written"),
-    ("lc_collate", "C", "texts are compared by their bytes"),
-    ("max_identifier_length", "63", "bytes of a name"),
-    ("max_index_keys", "32", "columns of a key"),
-    ("search_path", "public", "where names without a schema are looked for"),
-    ("server_encoding", "UTF8", "texts are UTF-8"),
-    ("server_version", "15.0", "the PostgreSQL whose ways clients find"),
-    ("server_version_num", "150000", "the same as a number"),
-    ("standard_conforming_strings", "on", "a backslash in quotes is one"),
-    ("timezone", "UTC", "times are in UTC"),
-    ("transaction_isolation", "serializable", "there is no weaker one"),
+    ("application_name", "", "the client's application name is not stored"),
+    ("bytea_output", "hex", "output format of bytea values"),
+    ("client_encoding", "UTF8", "text is always UTF-8"),
+    ("datestyle", "ISO, YMD", "output format of dates"),
+    ("default_transaction_isolation", "serializable", "transactions are always serializable"),
+    ("integer_datetimes", "on", "timestamps are integer microseconds"),
+    ("intervalstyle", "postgres", "output format of intervals"),
+    ("lc_collate", "C", "text is compared bytewise"),
+    ("max_identifier_length", "63", "maximum length of an identifier, in bytes"),
+    ("max_index_keys", "32", "maximum number of columns in a key"),
+    ("search_path", "public", "schema searched for unqualified names"),
+    ("server_encoding", "UTF8", "text is always UTF-8"),
+    ("server_version", "15.0", "the emulated PostgreSQL version"),
+    ("server_version_num", "150000", "the emulated PostgreSQL version, as an integer"),
+    ("standard_conforming_strings", "on", "backslashes in string literals are ordinary characters"),
+    ("timezone", "UTC", "timestamps are in UTC"),
+    ("transaction_isolation", "serializable", "transactions are always serializable"),
 ];
 
-fn on(on: bool) -> String {
-    if on { "on" } else { "off" }.to_owned()
+fn on_off(on_off: bool) -> String {
+    if on_off { "on" } else { "off" }.to_owned()
 }
 
-/// All settings, as a session has them.
+/// Returns all parameters with their values in `session`.
 pub(crate) fn settings(session: &Session) -> Vec<Setting> {
-    let reads_only = session.reads_only.load(Ordering::Relaxed);
+    let reads_only = session.default_read_only.load(Ordering::Relaxed);
     let open = session.transaction.lock().as_ref().map(|open| open.read_only);
-    let last = session.last().map(|id| id.to_string()).unwrap_or_default();
+    let last = session.last_transaction().map(|id| id.to_string()).unwrap_or_default();
     let as_of = session.as_of().map(|height| height.to_string()).unwrap_or_default();
-    let own = [
-        ("kanjo.as_of", as_of, "the height that is read, when it is not the newest"),
-        ("default_transaction_read_only", on(reads_only), "do transactions only read?"),
-        ("kanjo.last_transaction", last, "the newest ledger transaction of the session"),
-        ("transaction_read_only", on(open.unwrap_or(reads_only)), "does this one only read?"),
+    let per_session = [
+        ("kanjo.as_of", as_of, "the block height that queries read, if not the latest"),
+        (
+            "default_transaction_read_only",
+            on_off(reads_only),
+            "whether new transactions are read-only",
+        ),
+        ("kanjo.last_transaction", last, "the session's most recent ledger transaction"),
+        (
+            "transaction_read_only",
+            on_off(open.unwrap_or(reads_only)),
+            "whether the current transaction is read-only",
+        ),
     ];
-    let fixed = FIXED.iter().map(|(name, value, about)| (*name, (*value).to_owned(), *about));
-    let all = own.into_iter().chain(fixed);
-    all.map(|(name, value, about)| Setting { name, value, about }).collect()
+    let fixed =
+        FIXED.iter().map(|(name, value, description)| (*name, (*value).to_owned(), *description));
+    let all = per_session.into_iter().chain(fixed);
+    all.map(|(name, value, description)| Setting { name, value, description }).collect()
 }

@@ -1,9 +1,8 @@
-//! What a table of the catalog is: columns as PostgreSQL 15 has them, and where their values come
-//! from.
+//! Catalog table definitions: the columns of PostgreSQL 15, and how their values are computed.
 
-use super::model::{Entry, Index};
+use super::model::{Index, RelationInfo};
 use super::value::Datum;
-use super::world::World;
+use super::world::CatalogContext;
 use super::{empty, information, pg, pg_relations, types};
 use pgwire::api::Type;
 use std::sync::OnceLock;
@@ -11,35 +10,36 @@ use std::sync::OnceLock;
 pub(super) const PG_CATALOG: &str = "pg_catalog";
 pub(super) const INFORMATION: &str = "information_schema";
 
-/// What a row is about: a place among the relations, and a part of that; or a place in a list.
-pub(super) type Item = (usize, usize);
+/// A row identifier: the index of a relation and of one of its parts, or an index into some other
+/// list.
+pub(super) type RowId = (usize, usize);
 
-/// A row about a relation.
-pub(super) struct About<'a> {
-    pub world: &'a World,
-    pub entry: &'a Entry,
-    /// Which column, index or constraint.
+/// A catalog row that describes a relation or one of its parts.
+pub(super) struct RelationRow<'a> {
+    pub world: &'a CatalogContext,
+    pub entry: &'a RelationInfo,
+    /// The index of the column, index or constraint within the relation.
     pub part: usize,
 }
 
-impl About<'_> {
-    /// `part` as an index, where 0 is the relation itself.
+impl RelationRow<'_> {
+    /// Returns the index that `part` denotes, where 0 is the relation itself.
     pub(super) fn index(&self) -> Option<&Index> {
         self.entry.indexes.get(self.part.checked_sub(1)?)
     }
 }
 
-/// Where the values of a column come from.
+/// The source of a column's values.
 pub(super) enum Cell {
-    Always(Datum),
-    About(fn(&About<'_>) -> Datum),
-    /// A row that is about no relation.
-    Other(fn(&World, usize) -> Datum),
+    Constant(Datum),
+    RelationRow(fn(&RelationRow<'_>) -> Datum),
+    /// Computed from a list index, for rows that do not describe a relation.
+    Other(fn(&CatalogContext, usize) -> Datum),
 }
 
 pub(super) struct Column {
     pub name: &'static str,
-    pub of: Type,
+    pub ty: Type,
     pub cell: Cell,
 }
 
@@ -48,17 +48,18 @@ pub(super) struct Table {
     pub schema: &'static str,
     pub name: &'static str,
     pub columns: Vec<Column>,
-    pub items: fn(&World) -> Vec<Item>,
+    pub items: fn(&CatalogContext) -> Vec<RowId>,
 }
 
 impl Table {
-    /// Columns from a text of `name:type` or `name:type=value`; without a value they are null.
+    /// Defines a table from a list of `name:type` or `name:type=value` columns. A column with
+    /// neither a value nor an entry in `cells` is null.
     pub(super) fn new(
         schema: &'static str,
         oid: u32,
         name: &'static str,
         columns: &'static str,
-        items: fn(&World) -> Vec<Item>,
+        items: fn(&CatalogContext) -> Vec<RowId>,
         cells: Vec<(&'static str, Cell)>,
     ) -> Self {
         let mut cells: Vec<(&str, Cell)> = cells;
@@ -66,24 +67,24 @@ impl Table {
             let (name, of) = column.split_once(':')?;
             let (of, value) = of
                 .split_once('=')
-                .map_or((of, None), |(of, of_all)| (of, Some(of_all.trim_matches('\''))));
+                .map_or((of, None), |(of, literal)| (of, Some(literal.trim_matches('\''))));
             let of = type_named(of)?;
             let cell = match cells.iter().position(|(of, _)| *of == name) {
                 Some(at) => cells.swap_remove(at).1,
-                None => Cell::Always(value.map_or(Datum::Null, |value| constant(value, &of))),
+                None => Cell::Constant(value.map_or(Datum::Null, |value| constant(value, &of))),
             };
-            Some(Column { name, of, cell })
+            Some(Column { name, ty: of, cell })
         });
         let columns = columns.collect();
         Self { oid, schema, name, columns, items }
     }
 
-    pub(super) fn value(&self, world: &World, (at, part): Item, column: usize) -> Datum {
+    pub(super) fn value(&self, world: &CatalogContext, (at, part): RowId, column: usize) -> Datum {
         match self.columns.get(column).map(|column| &column.cell) {
-            Some(Cell::Always(value)) => value.clone(),
-            Some(Cell::About(get)) => {
+            Some(Cell::Constant(value)) => value.clone(),
+            Some(Cell::RelationRow(get)) => {
                 let entry = world.model.entries.get(at);
-                entry.map_or(Datum::Null, |entry| get(&About { world, entry, part }))
+                entry.map_or(Datum::Null, |entry| get(&RelationRow { world, entry, part }))
             }
             Some(Cell::Other(get)) => get(world, at),
             None => Datum::Null,
@@ -91,12 +92,12 @@ impl Table {
     }
 }
 
-/// `char` is the catalog's type of one byte here, not SQL's padded text.
+/// Resolves a type name. Here `char` is the catalog's one-byte type, not SQL's padded text.
 fn type_named(name: &str) -> Option<Type> {
     match name {
         "char" => Some(Type::CHAR),
         "_char" => Some(Type::CHAR_ARRAY),
-        _ => types::named(name),
+        _ => types::by_name(name),
     }
 }
 
@@ -107,7 +108,7 @@ fn constant(value: &str, of: &Type) -> Datum {
     }
 }
 
-/// All tables of the catalog.
+/// Returns all catalog tables.
 pub(super) fn tables() -> &'static [Table] {
     static TABLES: OnceLock<Vec<Table>> = OnceLock::new();
     TABLES.get_or_init(|| {
@@ -119,24 +120,24 @@ pub(super) fn tables() -> &'static [Table] {
     })
 }
 
-/// The table that a name means. Without a schema it is one of `pg_catalog`.
+/// Looks up a catalog table. The schema defaults to `pg_catalog`.
 pub(super) fn find(schema: Option<&str>, name: &str) -> Option<&'static Table> {
     let schema = schema.unwrap_or(PG_CATALOG);
     tables().iter().find(|table| table.schema == schema && table.name == name)
 }
 
-/// Every relation.
-pub(super) fn relations(world: &World) -> Vec<Item> {
+/// Lists one row per relation.
+pub(super) fn relations(world: &CatalogContext) -> Vec<RowId> {
     (0..world.model.entries.len()).map(|at| (at, 0)).collect()
 }
 
-/// Every part of every relation.
-pub(super) fn parts(world: &World, count: fn(&Entry) -> usize) -> Vec<Item> {
+/// Lists one row per part of each relation.
+pub(super) fn parts(world: &CatalogContext, count: fn(&RelationInfo) -> usize) -> Vec<RowId> {
     let entries = world.model.entries.iter().enumerate();
     entries.flat_map(|(at, entry)| (0..count(entry)).map(move |part| (at, part))).collect()
 }
 
-/// A list that is about no relation.
-pub(super) fn listed(count: usize) -> Vec<Item> {
+/// Lists `count` rows that do not describe a relation.
+pub(super) fn listed(count: usize) -> Vec<RowId> {
     (0..count).map(|at| (at, 0)).collect()
 }

@@ -1,18 +1,18 @@
-//! Values of the catalog, and their texts.
+//! The values of catalog queries, and their conversion to and from text.
 
-use super::world::World;
+use super::world::CatalogContext;
 use super::{definition, types};
 use crate::error::{SqlError, code};
 use pgwire::api::Type;
 use postgres_types::Kind;
 use std::sync::Arc;
 
-/// A value. What it is of, its expression knows.
+/// A value. Its SQL type is tracked by the expression that produces it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Datum {
     Null,
     Bool(bool),
-    /// All numbers, and the objects that numbers stand for (`oid`, `regclass`).
+    /// Any number, including object identifiers (`oid`, `regclass`).
     Int(i64),
     Text(Arc<str>),
     /// An array, or the fields of a row.
@@ -44,8 +44,8 @@ impl Datum {
         matches!(self, Self::Null)
     }
 
-    /// True, and neither false nor null.
-    pub(super) fn holds(&self) -> bool {
+    /// Returns whether the value is true, rather than false or null.
+    pub(super) fn is_true(&self) -> bool {
         matches!(self, Self::Bool(true))
     }
 
@@ -56,7 +56,7 @@ impl Datum {
         }
     }
 
-    /// A number, also where a client writes it in quotes.
+    /// Returns the value as an integer, parsing text if necessary.
     pub(super) fn as_int(&self) -> Option<i64> {
         match self {
             Self::Int(number) => Some(*number),
@@ -73,29 +73,29 @@ impl Datum {
     }
 }
 
-/// What values can be compared with.
+/// A category of mutually comparable types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Class {
+pub(super) enum TypeCategory {
     Bool,
     Number,
     Text,
     List,
-    /// A literal in quotes, a parameter, NULL: whatever stands beside it.
+    /// A string literal, parameter or `NULL`, whose type is inferred from its context.
     Unknown,
 }
 
-/// The type of an array's items.
-pub(super) fn item_type(of: &Type) -> Option<&Type> {
-    match of.kind() {
+/// Returns the element type of an array type.
+pub(super) fn item_type(ty: &Type) -> Option<&Type> {
+    match ty.kind() {
         Kind::Array(item) => Some(item),
         _ => None,
     }
 }
 
-pub(super) fn class(of: &Type) -> Class {
-    match *of {
-        Type::UNKNOWN => Class::Unknown,
-        Type::BOOL => Class::Bool,
+pub(super) fn category(ty: &Type) -> TypeCategory {
+    match *ty {
+        Type::UNKNOWN => TypeCategory::Unknown,
+        Type::BOOL => TypeCategory::Bool,
         Type::INT2
         | Type::INT4
         | Type::INT8
@@ -106,40 +106,40 @@ pub(super) fn class(of: &Type) -> Class {
         | Type::NUMERIC
         | Type::REGCLASS
         | Type::REGTYPE
-        | Type::REGNAMESPACE => Class::Number,
-        Type::RECORD => Class::List,
-        _ if item_type(of).is_some() => Class::List,
-        _ => Class::Text,
+        | Type::REGNAMESPACE => TypeCategory::Number,
+        Type::RECORD => TypeCategory::List,
+        _ if item_type(ty).is_some() => TypeCategory::List,
+        _ => TypeCategory::Text,
     }
 }
 
-fn is_vector(of: &Type) -> bool {
-    matches!(*of, Type::INT2_VECTOR | Type::OID_VECTOR)
+fn is_vector(ty: &Type) -> bool {
+    matches!(*ty, Type::INT2_VECTOR | Type::OID_VECTOR)
 }
 
-/// The number of an array's first item: vectors begin with 0.
-pub(super) fn first_item(of: &Type) -> i64 {
-    i64::from(!is_vector(of))
+/// Returns the lower bound of an array type: 0 for vectors, otherwise 1.
+pub(super) fn lower_bound(ty: &Type) -> i64 {
+    i64::from(!is_vector(ty))
 }
 
-/// A value as PostgreSQL writes it; nothing for null.
-pub(super) fn text(value: &Datum, of: &Type, world: &World) -> Option<String> {
+/// Formats a value in PostgreSQL's text format. Returns `None` for null.
+pub(super) fn text(value: &Datum, ty: &Type, context: &CatalogContext) -> Option<String> {
     Some(match value {
         Datum::Null => return None,
         Datum::Bool(value) => if *value { "t" } else { "f" }.to_owned(),
         Datum::Text(text) => text.as_ref().to_owned(),
-        Datum::Int(number) => match *of {
-            Type::REGCLASS => world.class_name(*number),
-            Type::REGTYPE => types::shown(*number, None),
+        Datum::Int(number) => match *ty {
+            Type::REGCLASS => context.class_name(*number),
+            Type::REGTYPE => types::format_type(*number, None),
             Type::REGNAMESPACE => {
-                world.schema_name(*number).map_or_else(|| number.to_string(), str::to_owned)
+                context.schema_name(*number).map_or_else(|| number.to_string(), str::to_owned)
             }
             _ => number.to_string(),
         },
         Datum::List(items) => {
-            let item = item_type(of).unwrap_or(&Type::TEXT);
-            let texts = items.iter().map(|value| text(value, item, world));
-            match is_vector(of) {
+            let item = item_type(ty).unwrap_or(&Type::TEXT);
+            let texts = items.iter().map(|value| text(value, item, context));
+            match is_vector(ty) {
                 true => texts.flatten().collect::<Vec<String>>().join(" "),
                 false => {
                     let texts = texts.map(|text| text.map_or("NULL".to_owned(), quoted_item));
@@ -150,7 +150,7 @@ pub(super) fn text(value: &Datum, of: &Type, world: &World) -> Option<String> {
     })
 }
 
-/// An item of an array's text, in quotes where it needs them.
+/// Quotes an array element if necessary.
 fn quoted_item(text: String) -> String {
     let special = |c: char| c.is_whitespace() || matches!(c, '{' | '}' | ',' | '"' | '\\');
     if !text.is_empty() && !text.contains(special) && !text.eq_ignore_ascii_case("null") {
@@ -159,8 +159,8 @@ fn quoted_item(text: String) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// The items of an array's text: one dimension.
-fn items_of(text: &str) -> Option<Vec<Option<String>>> {
+/// Parses the text form of a one-dimensional array.
+fn parse_array(text: &str) -> Option<Vec<Option<String>>> {
     let inner = text.trim().strip_prefix('{')?.strip_suffix('}')?;
     let mut items = Vec::new();
     if inner.trim().is_empty() {
@@ -192,73 +192,79 @@ fn items_of(text: &str) -> Option<Vec<Option<String>>> {
     }
 }
 
-fn bad(text: &str, of: &Type) -> SqlError {
-    let message = format!("invalid input syntax for type {}: \"{text}\"", of.name());
+fn invalid_input(text: &str, ty: &Type) -> SqlError {
+    let message = format!("invalid input syntax for type {}: \"{text}\"", ty.name());
     SqlError::new(code::BAD_TEXT, message)
 }
 
-/// The value that a text stands for.
-pub(super) fn read(text: &str, of: &Type, world: &World) -> Result<Datum, SqlError> {
-    if let Some(item) = item_type(of) {
-        let items = match is_vector(of) {
+/// Parses `text` as a value of the given type.
+pub(super) fn parse(text: &str, ty: &Type, context: &CatalogContext) -> Result<Datum, SqlError> {
+    if let Some(item) = item_type(ty) {
+        let items = match is_vector(ty) {
             true => text.split_whitespace().map(|item| Some(item.to_owned())).collect(),
-            false => items_of(text).ok_or_else(|| bad(text, of))?,
+            false => parse_array(text).ok_or_else(|| invalid_input(text, ty))?,
         };
         let items = items.iter().map(|text| match text {
-            Some(text) => read(text, item, world),
+            Some(text) => parse(text, item, context),
             None => Ok(Datum::Null),
         });
         return Ok(Datum::List(items.collect::<Result<_, SqlError>>()?));
     }
     let number = || text.trim().parse::<i64>().ok().map(Datum::Int);
-    match *of {
-        Type::REGCLASS => number().map_or_else(|| world.class_named(text), Ok),
+    match *ty {
+        Type::REGCLASS => number().map_or_else(|| context.class_named(text), Ok),
         Type::REGTYPE => number()
-            .or_else(|| types::numbered(text))
+            .or_else(|| types::oid_by_name(text))
             .ok_or_else(|| SqlError::new("42704", format!("type \"{text}\" does not exist"))),
         Type::REGNAMESPACE => number()
-            .or_else(|| world.schema_named(text))
+            .or_else(|| context.schema_named(text))
             .ok_or_else(|| SqlError::new("3F000", format!("schema \"{text}\" does not exist"))),
-        // Functions are their names here.
+        // A `regproc` is represented by the function's name.
         Type::REGPROC => Ok(Datum::text(text.strip_prefix("pg_catalog.").unwrap_or(text))),
-        _ => match class(of) {
-            Class::Bool => {
+        _ => match category(ty) {
+            TypeCategory::Bool => {
                 let yes = ["t", "true", "y", "yes", "on", "1"];
                 let no = ["f", "false", "n", "no", "off", "0"];
                 let word = text.trim().to_lowercase();
                 match (yes.contains(&&*word), no.contains(&&*word)) {
                     (true, _) => Ok(Datum::Bool(true)),
                     (_, true) => Ok(Datum::Bool(false)),
-                    _ => Err(bad(text, of)),
+                    _ => Err(invalid_input(text, ty)),
                 }
             }
-            Class::Number => number().ok_or_else(|| bad(text, of)),
+            TypeCategory::Number => number().ok_or_else(|| invalid_input(text, ty)),
             _ => Ok(Datum::text(text)),
         },
     }
 }
 
-/// A value as one of another type.
-pub(super) fn cast(value: Datum, from: &Type, to: &Type, world: &World) -> Result<Datum, SqlError> {
+/// Casts a value to another type.
+pub(super) fn cast(
+    value: Datum,
+    from: &Type,
+    to: &Type,
+    context: &CatalogContext,
+) -> Result<Datum, SqlError> {
     if value.is_null() || from == to {
         return Ok(value);
     }
-    match (value, class(to)) {
-        (Datum::Text(name), Class::Number) if *from == Type::REGPROC => {
+    match (value, category(to)) {
+        (Datum::Text(name), TypeCategory::Number) if *from == Type::REGPROC => {
             let number = definition::function_named(&name).map(Datum::Int);
             number.ok_or_else(|| {
                 SqlError::new(code::NO_FUNCTION, format!("function \"{name}\" does not exist"))
             })
         }
-        (Datum::Text(text), _) => read(&text, to, world),
-        (Datum::Bool(value), Class::Text) => Ok(Datum::text(value.to_string())),
-        (Datum::Bool(value), Class::Number) => Ok(Datum::Int(value.into())),
-        (value @ (Datum::Int(_) | Datum::List(_)), Class::Text) => {
-            Ok(Datum::option(text(&value, from, world)))
+        (Datum::Text(text), _) => parse(&text, to, context),
+        (Datum::Bool(value), TypeCategory::Text) => Ok(Datum::text(value.to_string())),
+        (Datum::Bool(value), TypeCategory::Number) => Ok(Datum::Int(value.into())),
+        (value @ (Datum::Int(_) | Datum::List(_)), TypeCategory::Text) => {
+            Ok(Datum::option(text(&value, from, context)))
         }
-        (Datum::Int(number), Class::Bool) => Ok(Datum::Bool(number != 0)),
-        (value @ Datum::Int(_), Class::Number) | (value @ Datum::List(_), Class::List) => Ok(value),
-        (value, Class::Unknown) => Ok(value),
+        (Datum::Int(number), TypeCategory::Bool) => Ok(Datum::Bool(number != 0)),
+        (value @ Datum::Int(_), TypeCategory::Number)
+        | (value @ Datum::List(_), TypeCategory::List) => Ok(value),
+        (value, TypeCategory::Unknown) => Ok(value),
         _ => {
             let message = format!("cannot cast type {} to {}", from.name(), to.name());
             Err(SqlError::new("42846", message))
@@ -266,8 +272,8 @@ pub(super) fn cast(value: Datum, from: &Type, to: &Type, world: &World) -> Resul
     }
 }
 
-/// A pattern of LIKE as a regular expression.
-pub(super) fn like(pattern: &str) -> String {
+/// Translates a `LIKE` pattern into a regular expression.
+pub(super) fn like_to_regex(pattern: &str) -> String {
     let mut expression = "(?s)^".to_owned();
     let mut characters = pattern.chars();
     while let Some(c) = characters.next() {

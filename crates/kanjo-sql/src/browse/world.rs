@@ -1,6 +1,6 @@
-//! What a query of the catalog can look at.
+//! The context of a catalog query: schema model, roles and settings.
 
-use super::model::Model;
+use super::model::SchemaModel;
 use super::setting::Setting;
 use super::table::PG_CATALOG;
 use super::value::Datum;
@@ -12,36 +12,37 @@ use kanjo_types::relation::TableGrant;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A role, as clients list them.
-pub(super) struct Named {
+/// A role as listed in `pg_roles`.
+pub(super) struct RoleInfo {
     pub oid: u32,
     pub name: String,
-    /// Can somebody connect and act under this name?
-    pub acts: bool,
+    /// Whether clients can connect and act as this role.
+    pub can_login: bool,
 }
 
-/// The relations of a height, and who asks.
-pub(crate) struct World {
-    pub(super) model: Arc<Model>,
+/// The relations at one height, and the session that queries them.
+pub(crate) struct CatalogContext {
+    pub(super) model: Arc<SchemaModel>,
     pub(super) settings: Vec<Setting>,
-    /// By number: the ledger, the node's roles, and users that own something or have rights.
-    pub(super) roles: BTreeMap<u32, Named>,
+    /// All roles by OID: the ledger's, the node's, and users that own a relation or hold a
+    /// privilege.
+    pub(super) roles: BTreeMap<u32, RoleInfo>,
     pub(super) role: String,
     pub(super) user: Option<UserId>,
-    /// The number of the connection that asks.
+    /// The connection id, reported as `pg_backend_pid()`.
     pub(crate) connection: i32,
 }
 
-impl World {
+impl CatalogContext {
     pub(crate) fn new(
-        model: Arc<Model>,
+        model: Arc<SchemaModel>,
         roles: &Roles,
         role: String,
         settings: Vec<Setting>,
     ) -> Self {
         let mut known = BTreeMap::new();
-        let mut add = |oid, name: &str, acts| {
-            known.entry(oid).or_insert_with(|| Named { oid, name: name.to_owned(), acts });
+        let mut add = |oid, name: &str, can_login| {
+            known.entry(oid).or_insert_with(|| RoleInfo { oid, name: name.to_owned(), can_login });
         };
         add(oid::LEDGER_ROLE, "kanjo", false);
         for name in roles.names() {
@@ -66,7 +67,7 @@ impl World {
         self.settings.iter().find(|of| of.name == name).map(|of| of.value.as_str())
     }
 
-    /// The number of an owner.
+    /// Returns the role OID of an owner.
     pub(super) fn owner(&self, owner: Option<UserId>) -> Datum {
         Datum::int(owner.map_or(oid::LEDGER_ROLE, oid::user))
     }
@@ -92,7 +93,8 @@ impl World {
         known.map(|(oid, _)| Datum::int(*oid))
     }
 
-    /// The name of a table, view or index, with its schema where that is not looked through.
+    /// Returns the name of a table, view or index, qualified if its schema is not on the search
+    /// path.
     pub(super) fn class_name(&self, oid: i64) -> String {
         let found = self.model.get(oid).map(|entry| (&entry.schema, &entry.name));
         let found = found.or_else(|| {
@@ -110,15 +112,18 @@ impl World {
         }
     }
 
-    /// An index and its table.
-    pub(super) fn index(&self, oid: i64) -> Option<(&super::model::Entry, &super::model::Index)> {
-        // An index has a number of those of its table.
+    /// Returns the index with the given OID, and its table.
+    pub(super) fn index(
+        &self,
+        oid: i64,
+    ) -> Option<(&super::model::RelationInfo, &super::model::Index)> {
+        // An index's OID lies in its table's range of 1,024.
         let entry = self.model.get(oid & !1_023)?;
         let index = entry.indexes.iter().find(|index| i64::from(index.oid) == oid);
         index.map(|index| (entry, index))
     }
 
-    /// The number of the table, view or index with a name.
+    /// Returns the OID of the named table, view or index.
     pub(super) fn class_named(&self, text: &str) -> Result<Datum, SqlError> {
         self.find_class(text).ok_or_else(|| {
             SqlError::new(code::NO_TABLE, format!("relation \"{text}\" does not exist"))
@@ -143,8 +148,8 @@ impl World {
         })
     }
 
-    /// Who may do what with a relation, as PostgreSQL writes it.
-    pub(super) fn access(&self, entry: &super::model::Entry) -> Datum {
+    /// Returns a relation's access control list in PostgreSQL's `aclitem` format.
+    pub(super) fn acl(&self, entry: &super::model::RelationInfo) -> Datum {
         let owner = crate::define::quoted_name(&self.owner_name(entry.owner));
         if entry.owner.is_none() {
             return Datum::list([Datum::text(format!("=r/{owner}"))]);
@@ -161,10 +166,10 @@ impl World {
         Datum::list(std::iter::once(own).chain(grants))
     }
 
-    /// Has somebody a right to a relation?
+    /// Returns whether `user` has the privilege `right` on a relation.
     pub(super) fn permits(
         &self,
-        entry: &super::model::Entry,
+        entry: &super::model::RelationInfo,
         user: Option<UserId>,
         right: u8,
     ) -> bool {
@@ -172,20 +177,20 @@ impl World {
             None => right == kanjo_types::relation::RIGHT_SELECT,
             Some(owner) if Some(owner) == user => true,
             Some(_) => {
-                let mine = |grant: &&TableGrant| grant.to.is_none() || grant.to == user;
-                let granted = entry.grants.iter().filter(mine);
+                let applies = |grant: &&TableGrant| grant.to.is_none() || grant.to == user;
+                let granted = entry.grants.iter().filter(applies);
                 granted.fold(0, |all, grant| all | grant.rights) & right == right
             }
         }
     }
 
-    /// A type's number as its name in SQL.
+    /// Returns the SQL name of a type with a modifier.
     pub(super) fn type_name(&self, of: &pgwire::api::Type, modifier: i32) -> String {
-        types::shown(of.oid().into(), Some(modifier.into()))
+        types::format_type(of.oid().into(), Some(modifier.into()))
     }
 }
 
-/// Are names of a schema understood without it?
+/// Returns whether `schema` is on the search path.
 pub(super) fn is_visible(schema: &str) -> bool {
     matches!(schema, "public" | PG_CATALOG)
 }
@@ -197,7 +202,7 @@ fn unquoted(name: &str) -> String {
     }
 }
 
-/// The parts of a name: `a."B.c"` is `a` and `B.c`.
+/// Splits a qualified name: `a."B.c"` yields `a` and `B.c`.
 pub(super) fn identifiers(text: &str) -> Option<Vec<String>> {
     let mut parts = vec![String::new()];
     let mut inside = false;

@@ -1,9 +1,12 @@
 //! INSERT … ON CONFLICT.
 
-use super::returning::gathered;
-use super::row::{described, key_of};
-use super::update::{Assignments, assigned, assignments};
-use super::{Work, column, column_of, definition, folded, named, parsed, query, quoted, split};
+use super::returning::to_batch;
+use super::row::{format_values, key_of};
+use super::update::{Assignments, apply_assignments, assignments};
+use super::{
+    DmlContext, aliased, column, column_ref, definition, fold_ident, parse_select, query, quoted,
+    split_name,
+};
 use crate::define::Relation;
 use crate::error::{SqlError, code};
 use crate::tables::cells::value_at;
@@ -19,20 +22,20 @@ use kanjo_types::row::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The column that pairs a row with the one in its way.
+/// The column that pairs a proposed row with the existing row it conflicts with.
 const PAIR: &str = "kanjo_pair";
-/// Rows that are there, and those that were to come.
-const THERE: &str = "\u{1}there";
-const NEW: &str = "\u{1}new";
+/// Names of the temporary tables of existing rows and of proposed rows.
+const EXISTING: &str = "\u{1}there";
+const PROPOSED: &str = "\u{1}new";
 
-/// What ON CONFLICT says.
-pub(super) struct Plan {
-    /// Keys that are looked at: columns of the primary key, or of a unique constraint.
+/// A planned `ON CONFLICT` clause.
+pub(super) struct ConflictPlan {
+    /// The conflict targets: the columns of each primary key or unique constraint to check.
     keys: Vec<Vec<u16>>,
     update: Option<(Assignments, Option<Expr>)>,
 }
 
-impl Plan {
+impl ConflictPlan {
     pub(super) fn new(relation: &Relation, on: &OnConflict) -> Result<Self, SqlError> {
         let definition = definition(relation)?;
         let unique = definition.constraints.iter().filter_map(|constraint| match constraint {
@@ -44,7 +47,7 @@ impl Plan {
         let keys: Vec<Vec<u16>> = match &on.conflict_target {
             None => all.map(|(_, columns)| columns).collect(),
             Some(ConflictTarget::Columns(names)) => {
-                let wanted = names.iter().map(|name| column(relation, &folded(name)));
+                let wanted = names.iter().map(|name| column(relation, &fold_ident(name)));
                 let wanted: BTreeSet<u16> = wanted.collect::<Result<_, SqlError>>()?;
                 let fits = |columns: &Vec<u16>| {
                     columns.iter().copied().collect::<BTreeSet<u16>>() == wanted
@@ -52,7 +55,7 @@ impl Plan {
                 all.map(|(_, columns)| columns).find(fits).into_iter().collect()
             }
             Some(ConflictTarget::OnConstraint(name)) => {
-                let wanted = split(name)?.1;
+                let wanted = split_name(name)?.1;
                 all.filter(|(name, _)| *name == wanted)
                     .map(|(_, columns)| columns)
                     .take(1)
@@ -79,12 +82,12 @@ impl Plan {
     }
 }
 
-/// The row that is in the way of one with these values. Where there is none, the ledger sees to it
-/// that none has come meanwhile.
-async fn in_the_way(
-    work: &Work<'_>,
+/// Returns the key of the existing row that conflicts with `values`. If there is none, the ledger
+/// verifies at commit that none has appeared since.
+async fn find_conflict(
+    context: &DmlContext<'_>,
     relation: &Relation,
-    plan: &Plan,
+    plan: &ConflictPlan,
     values: &[Value],
 ) -> Result<Option<RowKey>, SqlError> {
     let definition = definition(relation)?;
@@ -92,45 +95,46 @@ async fn in_the_way(
         let wanted: Vec<&Value> = definition.values(values, columns).collect();
         if definition.primary == *columns {
             let key = key_of(relation, values)?;
-            work.note(relation, key);
+            context.record_read(relation, key);
         }
         if wanted.iter().any(|value| value.is_null()) {
             continue;
         }
-        if let Some((key, _, _)) = work.having(relation, columns, &wanted, 1).await?.first() {
-            work.note(relation, *key);
+        if let Some((key, _, _)) = context.find_rows(relation, columns, &wanted, 1).await?.first() {
+            context.record_read(relation, *key);
             return Ok(Some(*key));
         }
     }
     Ok(None)
 }
 
-/// Inserts what can be, and changes what is in the way; the rows as they are then, and how many.
+/// Inserts the rows that do not conflict and applies the conflict action to the others. Returns the
+/// written rows and their count.
 pub(super) async fn insert(
-    work: &mut Work<'_>,
+    context: &mut DmlContext<'_>,
     relation: &Arc<Relation>,
     alias: &str,
-    plan: &Plan,
+    plan: &ConflictPlan,
     rows: Vec<Vec<Value>>,
 ) -> Result<(Vec<Arc<Vec<Value>>>, usize), SqlError> {
     let mut written = Vec::with_capacity(rows.len());
     let mut pairs: Vec<(RowKey, Arc<Vec<Value>>)> = Vec::new();
-    let mut own: BTreeSet<RowKey> = BTreeSet::new();
+    let mut affected: BTreeSet<RowKey> = BTreeSet::new();
     for values in rows {
         let values = Arc::new(values);
-        work.check(relation, &values)?;
-        match in_the_way(work, relation, plan, &values).await? {
+        context.check(relation, &values)?;
+        match find_conflict(context, relation, plan, &values).await? {
             None => {
-                work.put_new(relation, Arc::clone(&values))?;
-                own.insert(key_of(relation, &values)?);
+                context.insert_row(relation, Arc::clone(&values))?;
+                affected.insert(key_of(relation, &values)?);
                 written.push(values);
             }
             Some(_) if plan.update.is_none() => {}
             Some(key) => {
-                if !own.insert(key) {
+                if !affected.insert(key) {
                     let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
                     let definition = definition(relation)?;
-                    let detail = described(definition, &definition.primary, &values);
+                    let detail = format_values(definition, &definition.primary, &values);
                     return Err(SqlError::new("21000", message).detail(detail));
                 }
                 pairs.push((key, values));
@@ -140,18 +144,18 @@ pub(super) async fn insert(
     if let Some((set, selection)) = &plan.update
         && !pairs.is_empty()
     {
-        written.extend(update(work, relation, alias, (set, selection.as_ref()), &pairs).await?);
+        written.extend(update(context, relation, alias, (set, selection.as_ref()), &pairs).await?);
     }
     let count = written.len();
     Ok((written, count))
 }
 
-/// A table of rows with their pair's number in front.
-fn numbered(
+/// Builds a temporary table of `rows`, with the pair index as its first column.
+fn paired_table(
     relation: &Relation,
     rows: &[Arc<Vec<Value>>],
 ) -> Result<Arc<dyn TableProvider>, SqlError> {
-    let plain = gathered(relation, rows)?;
+    let plain = to_batch(relation, rows)?;
     let mut fields = vec![Field::new(PAIR, DataType::Int64, false)];
     fields.extend(plain.schema().fields().iter().map(|field| field.as_ref().clone()));
     let schema = Arc::new(Schema::new(fields));
@@ -163,7 +167,7 @@ fn numbered(
 }
 
 async fn update(
-    work: &mut Work<'_>,
+    context: &mut DmlContext<'_>,
     relation: &Arc<Relation>,
     alias: &str,
     (set, selection): (&Assignments, Option<&Expr>),
@@ -171,36 +175,42 @@ async fn update(
 ) -> Result<Vec<Arc<Vec<Value>>>, SqlError> {
     let mut old = Vec::with_capacity(pairs.len());
     for (key, _) in pairs {
-        old.push(work.there(*key)?.1.unwrap_or_default());
+        old.push(context.current_row(*key)?.1.unwrap_or_default());
     }
     let new: Vec<Arc<Vec<Value>>> = pairs.iter().map(|(_, values)| Arc::clone(values)).collect();
-    let mut scope = work.seen();
-    scope.brought.insert(THERE.to_owned(), numbered(relation, &old)?);
-    scope.brought.insert(NEW.to_owned(), numbered(relation, &new)?);
-    let (name, pair, there, new) = (quoted(alias), quoted(PAIR), quoted(THERE), quoted(NEW));
-    let mut select = parsed(&format!(
+    let mut scope = context.current_scope();
+    scope.local_tables.insert(EXISTING.to_owned(), paired_table(relation, &old)?);
+    scope.local_tables.insert(PROPOSED.to_owned(), paired_table(relation, &new)?);
+    let (name, pair, there, new) =
+        (quoted(alias), quoted(PAIR), quoted(EXISTING), quoted(PROPOSED));
+    let mut select = parse_select(&format!(
         "SELECT 1 FROM {there} AS {name} JOIN {new} AS \"excluded\" \
          ON {name}.{pair} = \"excluded\".{pair}"
     ))?;
-    // A bare name means the row that is there, not the one that was to come.
+    // An unqualified column name refers to the existing row, not to `excluded`.
     let exprs = set.iter().filter_map(|(_, expr)| expr.as_ref());
-    let exprs = exprs.map(|expr| qualified(expr, relation, alias));
-    let items = std::iter::once(column_of(alias, PAIR)).chain(exprs);
-    select.projection = named(items);
-    select.selection = selection.map(|selection| qualified(selection, relation, alias));
-    let batches = work.engine.gather(&Arc::new(scope), query(select)?).await?;
+    let exprs = exprs.map(|expr| qualify(expr, relation, alias));
+    let items = std::iter::once(column_ref(alias, PAIR)).chain(exprs);
+    select.projection = aliased(items);
+    select.selection = selection.map(|selection| qualify(selection, relation, alias));
+    let batches = context.engine.query_all(&Arc::new(scope), query(select)?).await?;
     let mut changes = Vec::new();
     for batch in &batches {
         let numbers =
             batch.columns().first().and_then(|array| array.as_primitive_opt::<Int64Type>());
-        let numbers =
-            numbers.ok_or_else(|| SqlError::new(code::INTERNAL, "pairs have no numbers"))?;
+        let numbers = numbers.ok_or_else(|| {
+            SqlError::new(code::INTERNAL, "the ON CONFLICT query returned no pair index")
+        })?;
         for row in 0..batch.num_rows() {
             let number = usize::try_from(numbers.value(row)).unwrap_or(usize::MAX);
             let pair = pairs.get(number).zip(old.get(number));
-            let ((key, _), old) =
-                pair.ok_or_else(|| SqlError::new(code::INTERNAL, "no such pair"))?;
-            let values = assigned(work, relation, old, set, |position, column| {
+            let ((key, _), old) = pair.ok_or_else(|| {
+                SqlError::new(
+                    code::INTERNAL,
+                    "the ON CONFLICT query returned an unknown pair index",
+                )
+            })?;
+            let values = apply_assignments(context, relation, old, set, |position, column| {
                 let array = batch.columns().get(1 + position);
                 let array =
                     array.ok_or_else(|| SqlError::new(code::INTERNAL, "a value is missing"))?;
@@ -212,22 +222,24 @@ async fn update(
     }
     let mut written = Vec::with_capacity(changes.len());
     for (key, values) in changes {
-        work.check(relation, &values)?;
+        context.check(relation, &values)?;
         if key_of(relation, &values)? != key {
-            return Err(SqlError::not_supported("ON CONFLICT DO UPDATE of the primary key"));
+            return Err(SqlError::not_supported(
+                "ON CONFLICT DO UPDATE cannot change the primary key",
+            ));
         }
-        let (before, _) = work.there(key)?;
-        work.put(relation, key, before, Some(Arc::clone(&values)))?;
+        let (before, _) = context.current_row(key)?;
+        context.write_row(relation, key, before, Some(Arc::clone(&values)))?;
         written.push(values);
     }
     Ok(written)
 }
 
-/// Names of columns without a table belong to the table that is inserted into.
-fn qualified(expr: &Expr, relation: &Relation, alias: &str) -> Expr {
+/// Qualifies bare column names outside subqueries with the alias of the target table.
+fn qualify(expr: &Expr, relation: &Relation, alias: &str) -> Expr {
     use datafusion::sql::sqlparser::ast::{Ident, Query, VisitorMut};
     use std::ops::ControlFlow;
-    /// Columns, the table's name, and how many sub-queries deep.
+    /// The table's columns, its alias, and the current subquery depth.
     struct Qualify<'a>(&'a [kanjo_types::relation::Column], &'a str, usize);
     impl VisitorMut for Qualify<'_> {
         type Break = ();
@@ -242,7 +254,7 @@ fn qualified(expr: &Expr, relation: &Relation, alias: &str) -> Expr {
         fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
             if let Expr::Identifier(ident) = expr
                 && self.2 == 0
-                && self.0.iter().any(|column| column.name == folded(ident))
+                && self.0.iter().any(|column| column.name == fold_ident(ident))
             {
                 let alias = Ident::with_quote('"', self.1);
                 *expr = Expr::CompoundIdentifier(vec![alias, ident.clone()]);
@@ -252,6 +264,6 @@ fn qualified(expr: &Expr, relation: &Relation, alias: &str) -> Expr {
     }
     let mut expr = expr.clone();
     let columns = relation.record.table().map_or(&[][..], |definition| &definition.columns);
-    let _ = expr.rework(&mut Qualify(columns, alias, 0));
+    let _ = expr.walk_mut(&mut Qualify(columns, alias, 0));
     expr
 }

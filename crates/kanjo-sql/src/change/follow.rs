@@ -1,20 +1,21 @@
-//! What follows for rows that reference a row which goes: ON DELETE CASCADE and SET NULL. The
-//! ledger sees the row changes that come of it, and refuses what would leave a reference without a
-//! target.
+//! Referential actions: `ON DELETE CASCADE` and `ON DELETE SET NULL`.
+//!
+//! The ledger sees only the resulting row changes, and rejects a transaction that would leave a
+//! dangling reference.
 
-use super::{Work, definition};
+use super::{DmlContext, definition};
 use crate::define::Relation;
 use crate::error::{SqlError, code};
-use crate::tables::relation::Live;
-use kanjo_types::relation::{Constraint, OnDelete, Target};
+use crate::tables::relation::LiveRow;
+use kanjo_types::relation::{Constraint, ForeignKeyTarget, OnDelete};
 use kanjo_types::row::Value;
 use std::sync::Arc;
 
-/// How often a deletion may lead to others, table by table.
+/// Maximum number of steps in one cascade. Each step handles a set of deleted rows of one table.
 const STEPS_MAX: usize = 1_000;
 
-/// A foreign key to a table.
-pub(super) struct Key {
+/// A foreign key that references a user table.
+pub(super) struct ForeignKey {
     pub relation: Arc<Relation>,
     pub name: String,
     pub columns: Vec<u16>,
@@ -22,9 +23,9 @@ pub(super) struct Key {
     on_delete: OnDelete,
 }
 
-impl Work<'_> {
-    /// Foreign keys that reference a table.
-    pub(super) fn keys_to(&self, relation: &Relation) -> Vec<Key> {
+impl DmlContext<'_> {
+    /// Returns the foreign keys that reference `relation`.
+    pub(super) fn foreign_keys_to(&self, relation: &Relation) -> Vec<ForeignKey> {
         let number = relation.record.number;
         let mut keys = Vec::new();
         for other in self.scope.catalog.all() {
@@ -33,12 +34,12 @@ impl Work<'_> {
                 if let Constraint::Foreign {
                     name,
                     columns,
-                    target: Target::Rows { relation, columns: to },
+                    target: ForeignKeyTarget::Rows { relation, columns: to },
                     on_delete,
                 } = constraint
                     && *relation == number
                 {
-                    keys.push(Key {
+                    keys.push(ForeignKey {
                         relation: Arc::clone(other),
                         name: name.clone(),
                         columns: columns.clone(),
@@ -51,57 +52,57 @@ impl Work<'_> {
         keys
     }
 
-    /// Rows that reference one of `targets`. The ledger sees to it that no reference is left
-    /// without a target, so what is read here is no condition.
+    /// Returns the rows that reference any of `targets`. This read is not added to the read set,
+    /// since the ledger enforces referential integrity at commit.
     async fn referencing(
         &self,
-        key: &Key,
+        key: &ForeignKey,
         target: &Relation,
         targets: &[Arc<Vec<Value>>],
-    ) -> Result<Vec<Live>, SqlError> {
-        let of_target = definition(target)?;
+    ) -> Result<Vec<LiveRow>, SqlError> {
+        let target_definition = definition(target)?;
         let mut found = Vec::new();
         for values in targets {
-            let wanted: Vec<&Value> = of_target.values(values, &key.to).collect();
+            let wanted: Vec<&Value> = target_definition.values(values, &key.to).collect();
             if !wanted.iter().any(|value| value.is_null()) {
-                let rows = self.having(&key.relation, &key.columns, &wanted, usize::MAX).await?;
+                let rows = self.find_rows(&key.relation, &key.columns, &wanted, usize::MAX).await?;
                 found.extend(rows);
             }
         }
         Ok(found)
     }
 
-    /// Rows are deleted: deletes or changes those that reference them, table by table.
-    pub(super) async fn follow_delete(
+    /// Applies the referential actions for deleted rows, transitively.
+    pub(super) async fn cascade_delete(
         &mut self,
         relation: &Arc<Relation>,
-        gone: Vec<Arc<Vec<Value>>>,
+        deleted: Vec<Arc<Vec<Value>>>,
     ) -> Result<(), SqlError> {
-        let mut left = vec![(Arc::clone(relation), gone)];
+        let mut worklist = vec![(Arc::clone(relation), deleted)];
         let mut steps = 0;
-        while let Some((relation, gone)) = left.pop() {
+        while let Some((relation, deleted)) = worklist.pop() {
             steps += 1;
             if steps > STEPS_MAX {
-                let message = format!("a deletion leads to others in more than {STEPS_MAX} steps");
+                let message = format!("the deletion cascades through more than {STEPS_MAX} steps");
                 return Err(SqlError::new(code::TOO_COMPLEX, message));
             }
-            for key in self.keys_to(&relation) {
-                if key.on_delete == OnDelete::Restrict || gone.is_empty() {
+            for key in self.foreign_keys_to(&relation) {
+                if key.on_delete == OnDelete::Restrict || deleted.is_empty() {
                     continue;
                 }
                 let mut next = Vec::new();
-                for (place, before, old) in self.referencing(&key, &relation, &gone).await? {
+                for (row_key, before, old) in self.referencing(&key, &relation, &deleted).await? {
                     if key.on_delete == OnDelete::Cascade {
-                        self.put(&key.relation, place, before, None)?;
+                        self.write_row(&key.relation, row_key, before, None)?;
                         next.push(old);
                     } else {
-                        let new = Arc::new(nulled(&key, &old)?);
+                        let new = Arc::new(set_null(&key, &old)?);
                         self.check(&key.relation, &new)?;
-                        self.put(&key.relation, place, before, Some(new))?;
+                        self.write_row(&key.relation, row_key, before, Some(new))?;
                     }
                 }
                 if !next.is_empty() {
-                    left.push((Arc::clone(&key.relation), next));
+                    worklist.push((Arc::clone(&key.relation), next));
                 }
             }
         }
@@ -109,7 +110,7 @@ impl Work<'_> {
     }
 }
 
-fn nulled(key: &Key, old: &[Value]) -> Result<Vec<Value>, SqlError> {
+fn set_null(key: &ForeignKey, old: &[Value]) -> Result<Vec<Value>, SqlError> {
     let definition = definition(&key.relation)?;
     let columns = (0u16..).take(definition.columns.len());
     Ok(columns

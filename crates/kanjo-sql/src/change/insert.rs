@@ -1,7 +1,7 @@
 //! INSERT.
 
-use super::conflict::{self, Plan};
-use super::{Outcome, Work, column, definition, folded, plain, split};
+use super::conflict::{self, ConflictPlan};
+use super::{DmlContext, Outcome, column, definition, fold_ident, plain, split_name};
 use crate::define::Relation;
 use crate::error::{SqlError, code};
 use crate::tables::cells::value_of_scalar;
@@ -15,19 +15,22 @@ use kanjo_types::row::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Values by column of the statement; nothing: DEFAULT.
-pub(super) type Given = Vec<Option<Value>>;
+/// One row's values, in the order of the statement's columns; `None` stands for `DEFAULT`.
+pub(super) type PartialRow = Vec<Option<Value>>;
 
-pub(super) async fn insert(work: &mut Work<'_>, insert: Insert) -> Result<Outcome, SqlError> {
+pub(super) async fn insert(
+    context: &mut DmlContext<'_>,
+    insert: Insert,
+) -> Result<Outcome, SqlError> {
     let TableObject::TableName(name) = &insert.table else {
-        return Err(SqlError::not_supported("INSERT into anything but a table"));
+        return Err(SqlError::not_supported("the target of INSERT must be a table"));
     };
     let on_conflict = match &insert.on {
         None => None,
         Some(OnInsert::OnConflict(on)) => Some(on.clone()),
         Some(_) => {
             return Err(SqlError::not_supported(
-                "ON DUPLICATE KEY UPDATE is MySQL's; use ON CONFLICT",
+                "ON DUPLICATE KEY UPDATE is MySQL syntax: use ON CONFLICT",
             ));
         }
     };
@@ -40,24 +43,24 @@ pub(super) async fn insert(work: &mut Work<'_>, insert: Insert) -> Result<Outcom
     if updates || insert.returning.is_some() {
         rights |= RIGHT_SELECT;
     }
-    let relation = work.table(name, rights)?;
+    let relation = context.table(name, rights)?;
     let alias = match &insert.table_alias {
-        Some(alias) => folded(&alias.alias),
-        None => split(name)?.1,
+        Some(alias) => fold_ident(&alias.alias),
+        None => split_name(name)?.1,
     };
-    let names = insert.columns.iter().map(|name| Ok(split(name)?.1));
+    let names = insert.columns.iter().map(|name| Ok(split_name(name)?.1));
     let columns = targets(&relation, names.collect::<Result<_, SqlError>>()?)?;
     let plan = match &on_conflict {
-        Some(on) => Some(Plan::new(&relation, on)?),
+        Some(on) => Some(ConflictPlan::new(&relation, on)?),
         None => None,
     };
-    let given =
-        given(work, &relation, (&columns, !insert.columns.is_empty()), insert.source).await?;
+    let input =
+        input(context, &relation, (&columns, !insert.columns.is_empty()), insert.source).await?;
     let mut numbered = false;
-    let mut rows = Vec::with_capacity(given.len());
-    for given in given {
-        let (row, some) = completed(work, &relation, &columns, given).await?;
-        numbered |= some;
+    let mut rows = Vec::with_capacity(input.len());
+    for input in input {
+        let (row, used_identity) = complete_row(context, &relation, &columns, input).await?;
+        numbered |= used_identity;
         rows.push(row);
     }
     let (written, count) = match plan {
@@ -65,27 +68,27 @@ pub(super) async fn insert(work: &mut Work<'_>, insert: Insert) -> Result<Outcom
             let mut written = Vec::with_capacity(rows.len());
             for values in rows {
                 let values = Arc::new(values);
-                work.check(&relation, &values)?;
-                work.put_new(&relation, Arc::clone(&values))?;
+                context.check(&relation, &values)?;
+                context.insert_row(&relation, Arc::clone(&values))?;
                 written.push(values);
             }
             let count = written.len();
             (written, count)
         }
         Some(plan) => {
-            // A row that another one has put in the way meanwhile is no fault of the statement.
+            // A conflicting row inserted concurrently should cause a retry, not an error.
             numbered = true;
-            conflict::insert(work, &relation, &alias, &plan, rows).await?
+            conflict::insert(context, &relation, &alias, &plan, rows).await?
         }
     };
     let returned = match &insert.returning {
-        Some(items) => Some(work.returning(&relation, &alias, items, &written).await?),
+        Some(items) => Some(context.returning(&relation, &alias, items, &written).await?),
         None => None,
     };
-    Ok(Outcome { tag: "INSERT", rows: count, returned, numbered })
+    Ok(Outcome { tag: "INSERT", rows: count, returned, retry_on_duplicate: numbered })
 }
 
-/// The columns that get values: those that are named, or all.
+/// Returns the target columns: those in `names`, or all columns if it is empty.
 pub(super) fn targets(relation: &Relation, names: Vec<String>) -> Result<Vec<u16>, SqlError> {
     if names.is_empty() {
         return Ok((0u16..).take(definition(relation)?.columns.len()).collect());
@@ -102,80 +105,83 @@ pub(super) fn targets(relation: &Relation, names: Vec<String>) -> Result<Vec<u16
     Ok(columns)
 }
 
-/// Puts NULL where DEFAULT stands, and says where that was.
-fn without_defaults(query: &mut Query) -> BTreeSet<(usize, usize)> {
-    let mut places = BTreeSet::new();
+/// Replaces each `DEFAULT` in `VALUES` with `NULL`, and returns their (row, column) positions.
+fn extract_defaults(query: &mut Query) -> BTreeSet<(usize, usize)> {
+    let mut positions = BTreeSet::new();
     if let SetExpr::Values(values) = query.body.as_mut() {
         for (at, row) in values.rows.iter_mut().enumerate() {
             for (column, expr) in row.content.iter_mut().enumerate() {
                 if is_default(expr) {
                     *expr = Expr::Value(Literal::Null.into());
-                    places.insert((at, column));
+                    positions.insert((at, column));
                 }
             }
         }
     }
-    places
+    positions
 }
 
-/// The word DEFAULT, which the parser takes for a name.
+/// Returns whether `expr` is the keyword `DEFAULT`, which the parser treats as an identifier.
 pub(super) fn is_default(expr: &Expr) -> bool {
-    let is_it =
+    let is_keyword =
         |ident: &Ident| ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default");
-    matches!(expr, Expr::Identifier(ident) if is_it(ident))
+    matches!(expr, Expr::Identifier(ident) if is_keyword(ident))
 }
 
-async fn given(
-    work: &Work<'_>,
+async fn input(
+    context: &DmlContext<'_>,
     relation: &Relation,
     (columns, is_listed): (&[u16], bool),
     source: Option<Box<Query>>,
-) -> Result<Vec<Given>, SqlError> {
+) -> Result<Vec<PartialRow>, SqlError> {
     let Some(mut query) = source else { return Ok(vec![vec![None; columns.len()]]) };
-    let defaults = without_defaults(&mut query);
+    let defaults = extract_defaults(&mut query);
     if !defaults.is_empty() && (query.order_by.is_some() || query.limit_clause.is_some()) {
-        return Err(SqlError::not_supported("DEFAULT in VALUES with ORDER BY or LIMIT"));
+        return Err(SqlError::not_supported(
+            "DEFAULT in VALUES with ORDER BY or LIMIT is not supported",
+        ));
     }
     if let SetExpr::Values(values) = query.body.as_ref()
         && values.rows.iter().any(|row| row.content.len() > columns.len())
     {
         return Err(SqlError::new(code::SYNTAX, "INSERT has more expressions than target columns"));
     }
-    let taker = Taker { definition: definition(relation)?, columns, is_listed, defaults };
-    let mut rows: Vec<Given> = Vec::new();
+    let converter =
+        RowConverter { definition: definition(relation)?, columns, is_listed, defaults };
+    let mut rows: Vec<PartialRow> = Vec::new();
     if let Some(values) = plain::rows(&query) {
         for row in values {
-            rows.push(taker.row(rows.len(), row.into_iter().map(Ok))?);
+            rows.push(converter.row(rows.len(), row.into_iter().map(Ok))?);
         }
         return Ok(rows);
     }
-    let batches = work.engine.gather(&work.scope, Statement::Query(query)).await?;
+    let batches = context.engine.query_all(&context.scope, Statement::Query(query)).await?;
     for batch in &batches {
         for row in 0..batch.num_rows() {
             let cells = batch.columns().iter();
             let cells = cells.map(|array| Ok(ScalarValue::try_from_array(array, row)?));
-            rows.push(taker.row(rows.len(), cells)?);
+            rows.push(converter.row(rows.len(), cells)?);
         }
     }
     Ok(rows)
 }
 
-/// Takes the rows of a source as values of the table's columns.
-struct Taker<'a> {
+/// A converter from source rows to values of the target columns.
+struct RowConverter<'a> {
     definition: &'a Definition,
     columns: &'a [u16],
-    /// Does the statement name the columns?
+    /// Whether the statement has an explicit column list.
     is_listed: bool,
-    /// Where the source says DEFAULT.
+    /// The (row, column) positions where the source says `DEFAULT`.
     defaults: BTreeSet<(usize, usize)>,
 }
 
-impl Taker<'_> {
+impl RowConverter<'_> {
     fn row(
         &self,
         at: usize,
         cells: impl ExactSizeIterator<Item = Result<ScalarValue, SqlError>>,
-    ) -> Result<Given, SqlError> {
+    ) -> Result<PartialRow, SqlError> {
         let (found, wanted) = (cells.len(), self.columns.len());
         if found > wanted {
             let message = "INSERT has more expressions than target columns";
@@ -185,7 +191,7 @@ impl Taker<'_> {
             let message = "INSERT has more target columns than expressions";
             return Err(SqlError::new(code::SYNTAX, message));
         }
-        let mut values: Given = vec![None; wanted];
+        let mut values: PartialRow = vec![None; wanted];
         for (position, ((cell, number), value)) in
             cells.zip(self.columns).zip(&mut values).enumerate()
         {
@@ -195,29 +201,30 @@ impl Taker<'_> {
             let column = self.definition.columns.get(usize::from(*number));
             let Some(column) = column else { continue };
             let found = value_of_scalar(&cell?, column.kind);
-            *value = Some(found.map_err(|error| of_column(error, &column.name))?);
+            *value = Some(found.map_err(|error| with_column(error, &column.name))?);
         }
         Ok(values)
     }
 }
 
-/// An error that says which column it is about.
-pub(super) fn of_column(error: SqlError, name: &str) -> SqlError {
+/// Prefixes an error message with a column name.
+pub(super) fn with_column(error: SqlError, name: &str) -> SqlError {
     let message = format!("column \"{name}\": {}", error.message);
     SqlError { message, ..error }
 }
 
-/// A whole row: defaults and numbers where nothing is given; was there a number?
-pub(super) async fn completed(
-    work: &Work<'_>,
+/// Completes a row with defaults and identity values. Also returns whether an identity value was
+/// generated.
+pub(super) async fn complete_row(
+    context: &DmlContext<'_>,
     relation: &Relation,
     columns: &[u16],
-    given: Given,
+    input: PartialRow,
 ) -> Result<(Vec<Value>, bool), SqlError> {
     let definition = definition(relation)?;
     let mut numbered = false;
-    let mut row: Given = vec![None; definition.columns.len()];
-    for (at, value) in columns.iter().zip(given) {
+    let mut row: PartialRow = vec![None; definition.columns.len()];
+    for (at, value) in columns.iter().zip(input) {
         if let Some(cell) = row.get_mut(usize::from(*at)) {
             *cell = value;
         }
@@ -228,14 +235,14 @@ pub(super) async fn completed(
             (Some(_), Identity::Always) => {
                 let message =
                     format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);
-                let hint = "the column is GENERATED ALWAYS AS IDENTITY: leave it out";
+                let hint = "the column is GENERATED ALWAYS AS IDENTITY: omit it";
                 return Err(SqlError::new("428C9", message).hint(hint));
             }
             (Some(value), _) => value,
-            (None, Identity::None) => work.default_value(column)?,
+            (None, Identity::None) => context.default_value(column)?,
             (None, _) => {
                 numbered = true;
-                Value::Integer(work.number(relation, at).await?)
+                Value::Integer(context.next_identity(relation, at).await?)
             }
         });
     }

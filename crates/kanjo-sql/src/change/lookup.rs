@@ -1,15 +1,16 @@
-//! Rows by the values of some of their columns: for unique constraints and foreign keys.
+//! In-memory secondary indexes that find rows by column values, for unique constraints and foreign
+//! keys.
 //!
-//! An index is made when it is first asked for and then follows the blocks. It may name too many
-//! rows, so each is looked at again in the statement's own snapshot; and in a snapshot older than
-//! the index a row can be missing. The ledger checks all of it once more when the transaction ends.
+//! An index is built on first use and then updated incrementally from new blocks. It may return
+//! false positives, so each candidate is rechecked in the statement's snapshot. In a snapshot older
+//! than the index, a row can be missed. The ledger checks all constraints again at commit.
 
-use super::{Work, definition};
+use super::{DmlContext, definition};
 use crate::define::Relation;
 use crate::error::SqlError;
-use crate::tables::relation::{Live, Rows, row_of};
+use crate::tables::relation::{LiveRow, RowCursor, read_row};
 use crate::tables::scan::Scope;
-use crate::transaction::Drafts;
+use crate::transaction::WriteSet;
 use kanjo_types::record::RowKey;
 use kanjo_types::relation::Definition;
 use kanjo_types::row::{Value, relation_bounds, row_key};
@@ -21,42 +22,42 @@ use std::hash::BuildHasher as _;
 use std::sync::{Arc, LazyLock};
 use tokio::sync::Mutex as Turns;
 
-/// Most indexes that are kept.
+/// Maximum number of cached indexes.
 const INDEXES_MAX: usize = 1_024;
 
-/// Clients can't know what collides.
+/// Randomly keyed, so that clients cannot craft collisions.
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
-/// Stands for the values of some columns of a table.
-pub(crate) type Mark = u64;
+/// A hash of the values in some columns of a table.
+pub(crate) type Fingerprint = u64;
 
-/// The mark of a row's values in some columns.
-pub(crate) fn mark<'a>(
+/// Returns the fingerprint of a row's values in `columns`.
+pub(crate) fn fingerprint<'a>(
     relation: RelationId,
     columns: &[u16],
     values: impl Iterator<Item = &'a Value>,
-) -> Mark {
+) -> Fingerprint {
     let values: Vec<&Value> = values.collect();
     HASHER.hash_one((relation.0, columns, codec::to_bytes(&values)))
 }
 
-/// Marks of a table's live rows.
+/// The fingerprints of a table's live rows.
 #[derive(Default)]
 struct Index {
-    /// Rows as of this height are in it, or have been.
+    /// The height up to which changes have been indexed.
     height: Option<u64>,
-    rows: BTreeSet<(Mark, RowKey)>,
+    rows: BTreeSet<(Fingerprint, RowKey)>,
 }
 
-/// An index that one statement at a time looks into.
-type Shared = Arc<Turns<Index>>;
+/// An index that one statement uses at a time.
+type SharedIndex = Arc<Turns<Index>>;
 
-/// The indexes of all tables, by their columns.
+/// The cache of indexes, by table and columns.
 #[derive(Default)]
-pub(crate) struct Indexes(Mutex<BTreeMap<(RelationId, Vec<u16>), Shared>>);
+pub(crate) struct Indexes(Mutex<BTreeMap<(RelationId, Vec<u16>), SharedIndex>>);
 
 impl Indexes {
-    fn of(&self, relation: RelationId, columns: &[u16]) -> Shared {
+    fn get_or_create(&self, relation: RelationId, columns: &[u16]) -> SharedIndex {
         let mut all = self.0.lock();
         if all.len() >= INDEXES_MAX {
             all.clear();
@@ -66,8 +67,8 @@ impl Indexes {
 }
 
 impl Index {
-    /// Takes in what has changed up to the snapshot.
-    async fn follow(
+    /// Brings the index up to the snapshot's height, incrementally if possible.
+    async fn catch_up(
         &mut self,
         scope: &Arc<Scope>,
         (relation, columns): (RelationId, &[u16]),
@@ -81,19 +82,20 @@ impl Index {
         let changed = self.height.and_then(|height| scope.snapshot.changed_above(height, from, to));
         if let Some(changed) = changed {
             for key in changed {
-                if let (_, Some(values)) = row_of(&scope.snapshot, &Drafts::default(), key)? {
-                    self.rows.insert((mark(relation, columns, of.values(&values, columns)), key));
+                if let (_, Some(values)) = read_row(&scope.snapshot, &WriteSet::default(), key)? {
+                    self.rows
+                        .insert((fingerprint(relation, columns, of.values(&values, columns)), key));
                 }
             }
         } else {
-            let mut bare = scope.as_ref().clone();
-            (bare.drafts, bare.reads) = (Arc::default(), None);
-            let mut rows = Rows::all(Arc::new(bare), relation);
+            let mut committed = scope.as_ref().clone();
+            (committed.writes, committed.reads) = (Arc::default(), None);
+            let mut rows = RowCursor::all(Arc::new(committed), relation);
             let mut found = BTreeSet::new();
             loop {
-                let (some, more) = rows.next()?;
-                found.extend(some.into_iter().map(|(key, _, values)| {
-                    (mark(relation, columns, of.values(&values, columns)), key)
+                let (chunk, more) = rows.next()?;
+                found.extend(chunk.into_iter().map(|(key, _, values)| {
+                    (fingerprint(relation, columns, of.values(&values, columns)), key)
                 }));
                 if !more {
                     break;
@@ -107,42 +109,42 @@ impl Index {
     }
 }
 
-impl Work<'_> {
-    /// Live rows of a table that have these values in some columns, as the statement leaves them;
-    /// at most `most` of them.
-    pub(super) async fn having(
+impl DmlContext<'_> {
+    /// Returns up to `limit` live rows that have the `wanted` values in `columns`, including the
+    /// transaction's pending writes.
+    pub(super) async fn find_rows(
         &self,
         relation: &Relation,
         columns: &[u16],
         wanted: &[&Value],
-        most: usize,
-    ) -> Result<Vec<Live>, SqlError> {
+        limit: usize,
+    ) -> Result<Vec<LiveRow>, SqlError> {
         let (number, of) = (relation.record.number, definition(relation)?);
         if of.primary == columns {
             let key = row_key(number, wanted.iter().copied());
             let Some(key) = key else { return Ok(Vec::new()) };
-            let (hash, values) = self.there(key)?;
+            let (hash, values) = self.current_row(key)?;
             return Ok(values.into_iter().map(|values| (key, hash, values)).collect());
         }
-        let mark = mark(number, columns, wanted.iter().copied());
-        let all = (mark, RowKey::MIN)..=(mark, RowKey::MAX);
+        let fingerprint = fingerprint(number, columns, wanted.iter().copied());
+        let all = (fingerprint, RowKey::MIN)..=(fingerprint, RowKey::MAX);
         let mut keys: BTreeSet<RowKey> =
             self.drafts.marks.range(all.clone()).map(|(_, key)| *key).collect();
-        // A table of this transaction has no rows but its own.
+        // A table created in this transaction has only pending rows.
         if !relation.hash.is_zero() {
-            let index = self.engine.indexes.of(number, columns);
+            let index = self.engine.indexes.get_or_create(number, columns);
             let mut index = index.lock().await;
-            index.follow(&self.scope, (number, columns), of).await?;
+            index.catch_up(&self.scope, (number, columns), of).await?;
             keys.extend(index.rows.range(all).map(|(_, key)| *key));
         }
         let mut found = Vec::new();
         for key in keys {
-            let (hash, values) = self.there(key)?;
+            let (hash, values) = self.current_row(key)?;
             let fits =
                 |values: &Arc<Vec<Value>>| of.values(values, columns).eq(wanted.iter().copied());
             if let Some(values) = values.filter(fits) {
                 found.push((key, hash, values));
-                if found.len() >= most {
+                if found.len() >= limit {
                     break;
                 }
             }

@@ -1,8 +1,10 @@
-//! Payments in SQL: `SELECT kanjo.pay(from, to, token, amount [, reference]) [FROM …]`, one for
-//! each row. They are part of the transaction: money moves when it commits, with all of its rows or
-//! not at all (mission M1).
+//! Payments in SQL: `SELECT kanjo.pay(from, to, token, amount [, reference]) [FROM …]` makes one
+//! payment per row.
+//!
+//! Payments belong to the enclosing transaction: the money moves at commit, atomically with its row
+//! changes.
 
-use super::{Returned, Work, parsed};
+use super::{DmlContext, ReturningRows, parse_select};
 use crate::error::{SqlError, code};
 use datafusion::arrow::array::{Array, ArrayRef, Int64Array, RecordBatch};
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
@@ -20,12 +22,12 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Is it a call of `kanjo.pay`?
+/// Returns whether `function` is `kanjo.pay`.
 fn is_pay(function: &Function) -> bool {
     function.name.to_string().eq_ignore_ascii_case("kanjo.pay")
 }
 
-/// The call that a statement consists of.
+/// Returns the `kanjo.pay` call if it is the statement's only expression.
 fn call(statement: &Statement) -> Option<&Function> {
     match statement {
         Statement::Call(function) if is_pay(function) => Some(function),
@@ -43,12 +45,12 @@ fn call(statement: &Statement) -> Option<&Function> {
     }
 }
 
-/// Does the statement pay?
-pub(crate) fn pays(statement: &Statement) -> bool {
+/// Returns whether the statement is a payment.
+pub(crate) fn is_payment(statement: &Statement) -> bool {
     call(statement).is_some()
 }
 
-/// The one column that a payment answers with: its number in the transaction.
+/// Returns the result schema: one column with the payment's number within the transaction.
 pub(crate) fn schema() -> Arc<Schema> {
     Arc::new(Schema::new(vec![Field::new("pay", DataType::Int64, false)]))
 }
@@ -66,8 +68,10 @@ fn arguments(function: &Function) -> Result<Vec<Expr>, SqlError> {
         && list.duplicate_treatment.is_none()
         && list.clauses.is_empty();
     if !plain {
-        let error = SqlError::not_supported("FILTER, OVER, DISTINCT and ORDER BY in kanjo.pay");
-        return Err(error.hint("choose the rows with WHERE"));
+        let error = SqlError::not_supported(
+            "FILTER, OVER, DISTINCT and ORDER BY are not supported in kanjo.pay",
+        );
+        return Err(error.hint("select the rows with WHERE"));
     }
     let given = list.args.iter().map(|argument| match argument {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Ok(expr.clone()),
@@ -77,12 +81,12 @@ fn arguments(function: &Function) -> Result<Vec<Expr>, SqlError> {
     if matches!(given.len(), 4 | 5) { Ok(given) } else { Err(wrong()) }
 }
 
-/// The same query for the arguments.
+/// Rewrites the statement to select the arguments instead of the call.
 fn query(statement: &Statement, arguments: &[Expr]) -> Result<Statement, SqlError> {
-    let items = super::named(arguments.iter().cloned());
+    let items = super::aliased(arguments.iter().cloned());
     let mut statement = statement.clone();
     let Statement::Query(query) = &mut statement else {
-        let mut select = parsed("SELECT 1")?;
+        let mut select = parse_select("SELECT 1")?;
         select.projection = items;
         return super::query(select);
     };
@@ -92,30 +96,31 @@ fn query(statement: &Statement, arguments: &[Expr]) -> Result<Statement, SqlErro
     Ok(statement)
 }
 
-/// The query for the arguments of a statement that pays, and the arguments.
+/// Returns the query that evaluates a payment statement's arguments, and the arguments themselves.
 pub(crate) fn arguments_of(statement: &Statement) -> Result<(Statement, Vec<Expr>), SqlError> {
     let function = call(statement);
-    let function = function.ok_or_else(|| SqlError::new(code::INTERNAL, "no payment"))?;
+    let function =
+        function.ok_or_else(|| SqlError::new(code::INTERNAL, "the statement is not a payment"))?;
     let arguments = arguments(function)?;
     Ok((query(statement, &arguments)?, arguments))
 }
 
-/// Tokens that a statement has looked up, by what it calls them.
-type Tokens = BTreeMap<String, (TokenId, u8)>;
+/// A per-statement cache of token ids and decimal places, by symbol or number.
+type TokenCache = BTreeMap<String, (TokenId, u8)>;
 
-/// Drafts the payments of a statement.
+/// Adds the statement's payments to the transaction.
 pub(crate) async fn pay(
-    work: &mut Work<'_>,
+    context: &mut DmlContext<'_>,
     statement: &Statement,
-) -> Result<(Returned, usize), SqlError> {
+) -> Result<(ReturningRows, usize), SqlError> {
     let (query, _) = arguments_of(statement)?;
-    let batches = work.engine.gather(&work.scope, query).await?;
+    let batches = context.engine.query_all(&context.scope, query).await?;
     let mut numbers = Vec::new();
-    let mut tokens = Tokens::new();
+    let mut tokens = TokenCache::new();
     for batch in &batches {
         for row in 0..batch.num_rows() {
-            let payment = payment(work, &mut tokens, batch.columns(), row)?;
-            let drafts = work.drafts();
+            let payment = payment(context, &mut tokens, batch.columns(), row)?;
+            let drafts = context.drafts();
             drafts.pay(payment)?;
             numbers.push(i64::try_from(drafts.payments()).unwrap_or(i64::MAX));
         }
@@ -123,12 +128,12 @@ pub(crate) async fn pay(
     let count = numbers.len();
     let array: ArrayRef = Arc::new(Int64Array::from(numbers));
     let batch = RecordBatch::try_new(schema(), vec![array])?;
-    Ok((Returned { schema: schema(), batches: vec![batch] }, count))
+    Ok((ReturningRows { schema: schema(), batches: vec![batch] }, count))
 }
 
 fn payment(
-    work: &Work<'_>,
-    tokens: &mut Tokens,
+    context: &DmlContext<'_>,
+    tokens: &mut TokenCache,
     columns: &[ArrayRef],
     row: usize,
 ) -> Result<Operation, SqlError> {
@@ -151,7 +156,7 @@ fn payment(
     let given = scalar(2, "the token")?;
     let (token, decimals) = match tokens.get(&given.to_string()) {
         Some(known) => *known,
-        None => *tokens.entry(given.to_string()).or_insert(token(work, &given)?),
+        None => *tokens.entry(given.to_string()).or_insert(token(context, &given)?),
     };
     let kind = ColumnType::Numeric { precision: 38, scale: decimals };
     let given = scalar(3, "the amount")?;
@@ -160,7 +165,8 @@ fn payment(
         Value::Numeric(units) if units > 0 && is_exact(&given, decimals) => units.unsigned_abs(),
         _ => {
             let message = format!(
-                "kanjo.pay: {given} can't be paid: amounts are above zero, with at most {decimals} decimal places"
+                "kanjo.pay: invalid amount {given}: it must be positive, with at most \
+                    {decimals} decimal places"
             );
             return Err(SqlError::new(code::BAD_VALUE, message));
         }
@@ -172,7 +178,7 @@ fn payment(
     Ok(Operation::Transfer { token, from, to, amount: Amount(amount), reference })
 }
 
-/// Money is never rounded silently.
+/// Returns whether `given` fits in `decimals` decimal places. Money is never rounded silently.
 fn is_exact(given: &ScalarValue, decimals: u8) -> bool {
     let text = given.to_string();
     if given.try_as_str().is_some()
@@ -196,8 +202,8 @@ fn is_exact(given: &ScalarValue, decimals: u8) -> bool {
     fraction.trim_end_matches('0').len() <= usize::from(decimals)
 }
 
-/// A token by its symbol or number, and its decimal places.
-fn token(work: &Work<'_>, given: &ScalarValue) -> Result<(TokenId, u8), SqlError> {
+/// Looks up a token by symbol or number, and returns its id and decimal places.
+fn token(context: &DmlContext<'_>, given: &ScalarValue) -> Result<(TokenId, u8), SqlError> {
     let text = given.to_string();
     let number = text.parse::<u32>().ok().filter(|_| given.try_as_str().is_none());
     let mut next = Some(match number {
@@ -205,8 +211,9 @@ fn token(work: &Work<'_>, given: &ScalarValue) -> Result<(TokenId, u8), SqlError
         None => Bound::Unbounded,
     });
     while let Some(from) = next {
-        let (rows, on) = work.scope.snapshot.scan(Table::Tokens, from, RowKey::MAX, 1_024)?;
-        next = on;
+        let (rows, resume_from) =
+            context.scope.snapshot.scan(Table::Tokens, from, RowKey::MAX, 1_024)?;
+        next = resume_from;
         for (_, version) in rows {
             let Content::Record(record) = &version.content else { continue };
             let Record::Token(token) = record.as_ref() else { continue };
@@ -215,6 +222,6 @@ fn token(work: &Work<'_>, given: &ScalarValue) -> Result<(TokenId, u8), SqlError
             }
         }
     }
-    let message = format!("kanjo.pay: there is no token '{text}'");
+    let message = format!("kanjo.pay: token '{text}' does not exist");
     Err(SqlError::new("42704", message).hint("SELECT id, symbol FROM tokens"))
 }

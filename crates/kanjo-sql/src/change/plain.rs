@@ -1,17 +1,18 @@
-//! VALUES of literals, past the planner: what most INSERTs of applications are.
+//! Fast path for `VALUES` lists of literals, the most common form of INSERT, which bypasses
+//! DataFusion's planner.
 //!
-//! A value is what the engine would make of it, because the column that takes it rounds, casts and
-//! refuses by its type. Where the engine would first bring the values of a column to one type, it
-//! is asked.
+//! Each literal must get the value and type that DataFusion would give it, because the target
+//! column rounds, casts and validates by type. If a column's values would need coercion to a common
+//! type, DataFusion is used instead.
 
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{Expr, Query, SetExpr, UnaryOperator, Value as Literal};
 use std::mem::discriminant;
 
-/// Most digits of a decimal that the engine takes for one of 128 bits.
+/// Maximum number of digits that DataFusion represents as a 128-bit decimal.
 const DIGITS_MAX: usize = 38;
 
-/// The rows of a query that has nothing but literals.
+/// Returns the rows of a query that consists only of literals, or `None` for any other query.
 pub(super) fn rows(query: &Query) -> Option<Vec<Vec<ScalarValue>>> {
     let Query { with: None, order_by: None, limit_clause: None, fetch: None, .. } = query else {
         return None;
@@ -28,7 +29,7 @@ pub(super) fn rows(query: &Query) -> Option<Vec<Vec<ScalarValue>>> {
         for (kind, value) in kinds.iter_mut().zip(row).filter(|(_, value)| !value.is_null()) {
             if kind.is_null() {
                 kind.clone_from(value);
-            } else if !is_alike(kind, value) {
+            } else if !is_same_type(kind, value) {
                 return None;
             }
         }
@@ -36,8 +37,8 @@ pub(super) fn rows(query: &Query) -> Option<Vec<Vec<ScalarValue>>> {
     Some(rows)
 }
 
-/// Are they of one type, without a cast?
-fn is_alike(one: &ScalarValue, other: &ScalarValue) -> bool {
+/// Returns whether two values have the same type, so that no coercion is needed.
+fn is_same_type(one: &ScalarValue, other: &ScalarValue) -> bool {
     match (one, other) {
         (ScalarValue::Decimal128(_, _, one), ScalarValue::Decimal128(_, _, other)) => one == other,
         _ => discriminant(one) == discriminant(other),
@@ -64,7 +65,7 @@ fn literal(expr: &Expr) -> Option<ScalarValue> {
     }
 }
 
-/// A whole number of 64 bits, or a decimal.
+/// Parses a 64-bit integer or a decimal.
 fn number(text: &str, is_negative: bool) -> Option<ScalarValue> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let digits = format!("{whole}{fraction}");
@@ -93,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn literals_are_read_as_they_stand() {
+    fn literals_are_parsed_without_the_planner() {
         let text = |text: &str| ScalarValue::Utf8(Some(text.to_owned()));
         let decimal = |digits, places| ScalarValue::Decimal128(Some(digits), 38, places);
         let read = read("VALUES (1, 'a''b', NULL, -2.50, true), (-3, 'c', 'd', 0.01, NULL)");
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_needs_the_engine_is_left_to_it() {
+    fn other_queries_fall_back_to_datafusion() {
         for values in [
             "VALUES (1 + 1)",
             "VALUES (now())",

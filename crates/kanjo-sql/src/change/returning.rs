@@ -1,6 +1,6 @@
 //! RETURNING: a query over the rows that a statement wrote.
 
-use super::{Returned, Work, definition, parsed, quoted};
+use super::{DmlContext, ReturningRows, definition, parse_select, quoted};
 use crate::define::Relation;
 use crate::error::SqlError;
 use crate::tables::cells;
@@ -11,19 +11,20 @@ use datafusion::sql::sqlparser::ast::{SelectItem, Statement};
 use kanjo_types::row::Value;
 use std::sync::Arc;
 
-/// The rows that were written, under a name that no table has (the ledger takes no control
-/// characters in names): sub-queries find the tables that they name.
+/// Name of the temporary table of written rows. The ledger forbids control characters in names, so
+/// it cannot shadow a table that a subquery references.
 pub(crate) const WRITTEN: &str = "\u{1}written";
 
-/// The query of RETURNING over a table of that name.
+/// Builds the `RETURNING` query over the written rows, under the name `alias`.
 pub(crate) fn query(alias: &str, items: &[SelectItem]) -> Result<Statement, SqlError> {
-    let mut select = parsed(&format!("SELECT 1 FROM {} AS {}", quoted(WRITTEN), quoted(alias)))?;
+    let mut select =
+        parse_select(&format!("SELECT 1 FROM {} AS {}", quoted(WRITTEN), quoted(alias)))?;
     select.projection = items.to_vec();
     super::query(select)
 }
 
-/// Rows with all of their columns.
-pub(super) fn gathered(
+/// Converts rows to a record batch with all columns of the table.
+pub(super) fn to_batch(
     relation: &Relation,
     rows: &[Arc<Vec<Value>>],
 ) -> Result<RecordBatch, SqlError> {
@@ -33,23 +34,23 @@ pub(super) fn gathered(
     batch(&cells::schema(definition), definition, &columns, values)
 }
 
-impl Work<'_> {
+impl DmlContext<'_> {
     pub(super) async fn returning(
         &self,
         relation: &Relation,
         alias: &str,
         items: &[SelectItem],
         rows: &[Arc<Vec<Value>>],
-    ) -> Result<Returned, SqlError> {
-        let rows = gathered(relation, rows)?;
+    ) -> Result<ReturningRows, SqlError> {
+        let rows = to_batch(relation, rows)?;
         let rows = MemTable::try_new(rows.schema(), vec![vec![rows]])?;
-        let mut scope = self.seen();
-        scope.brought.insert(WRITTEN.to_owned(), Arc::new(rows));
+        let mut scope = self.current_scope();
+        scope.local_tables.insert(WRITTEN.to_owned(), Arc::new(rows));
         let scope = Arc::new(scope);
         let plan = self.engine.plan(&scope, query(alias, items)?).await?;
         let schema = Arc::new(plan.schema().as_arrow().clone());
         let batches = self.engine.run(&scope, plan, Vec::new()).await?;
         let batches = self.engine.collect(batches).await?;
-        Ok(Returned { schema, batches })
+        Ok(ReturningRows { schema, batches })
     }
 }

@@ -1,14 +1,14 @@
-//! One row: defaults, checks, its key, its draft.
+//! Per-row operations: defaults, validation, key encoding and pending writes.
 
-use super::lookup::{Mark, mark};
-use super::settle::duplicate;
-use super::{Work, definition};
-use crate::catalog::permit;
+use super::lookup::{Fingerprint, fingerprint};
+use super::settle::unique_violation;
+use super::{DmlContext, definition};
+use crate::catalog::check_privilege;
 use crate::define::{self, Relation};
 use crate::error::{SqlError, code};
-use crate::tables::relation::{There, row_of};
-use crate::transaction::Draft;
-use kanjo_ledger::expression::{Work as Units, holds};
+use crate::tables::relation::{RowState, read_row};
+use crate::transaction::PendingWrite;
+use kanjo_ledger::expression::{WorkBudget as Units, holds};
 use kanjo_types::Hash;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
@@ -16,8 +16,8 @@ use kanjo_types::relation::{Column, Constraint, Definition, RIGHT_SELECT};
 use kanjo_types::row::{Value, row_key};
 use std::sync::Arc;
 
-/// The values of a row as people read them: `(a, b)=(1, x)`.
-pub(super) fn described(definition: &Definition, columns: &[u16], values: &[Value]) -> String {
+/// Formats column values for an error detail: `(a, b)=(1, x)`.
+pub(super) fn format_values(definition: &Definition, columns: &[u16], values: &[Value]) -> String {
     let names: Vec<&str> = columns
         .iter()
         .filter_map(|at| definition.columns.get(usize::from(*at)))
@@ -25,116 +25,119 @@ pub(super) fn described(definition: &Definition, columns: &[u16], values: &[Valu
         .collect();
     let values = columns.iter().map(|at| {
         let kind = definition.type_of(*at);
-        let text = kind.and_then(|kind| define::text_of(definition.value(values, *at), kind));
+        let text = kind.and_then(|kind| define::format_value(definition.value(values, *at), kind));
         text.unwrap_or_else(|| "null".to_owned())
     });
     format!("({})=({})", names.join(", "), values.collect::<Vec<String>>().join(", "))
 }
 
-/// The key of a row.
+/// Encodes the primary key of a row.
 pub(super) fn key_of(relation: &Relation, values: &[Value]) -> Result<RowKey, SqlError> {
     let definition = definition(relation)?;
     let key = definition.values(values, &definition.primary);
     if key.clone().any(Value::is_null) {
         let null = definition.primary.iter().find(|at| definition.value(values, **at).is_null());
         let name = null.and_then(|at| definition.columns.get(usize::from(*at)));
-        return Err(null_value(relation, name.map_or("", |column| &column.name)));
+        return Err(not_null_violation(relation, name.map_or("", |column| &column.name)));
     }
     row_key(relation.record.number, key).ok_or_else(|| {
-        let message = "the primary key is too long: its encoding may have 1,024 bytes";
+        let message = "the primary key is too long: its encoding must not exceed 1,024 bytes";
         SqlError::new(code::LIMIT_EXCEEDED, message)
     })
 }
 
-fn null_value(relation: &Relation, column: &str) -> SqlError {
+fn not_null_violation(relation: &Relation, column: &str) -> SqlError {
     let table = &relation.record.name;
     let message = format!(
         "null value in column \"{column}\" of relation \"{table}\" violates not-null constraint"
     );
-    SqlError::new("23502", message).about(relation, None, Some(column))
+    SqlError::new("23502", message).subject(relation, None, Some(column))
 }
 
-/// The error of a result, with the ledger's own sentence.
-pub(crate) fn failed(result: ResultCode, about: &str) -> SqlError {
+/// Converts a ledger result code to an SQL error with the ledger's description.
+pub(crate) fn result_error(result: ResultCode, context: &str) -> SqlError {
     let sentence = result.sentence();
     let message =
-        if about.is_empty() { sentence.to_owned() } else { format!("{about}: {sentence}") };
+        if context.is_empty() { sentence.to_owned() } else { format!("{context}: {sentence}") };
     SqlError::new(result.sqlstate(), message)
 }
 
-impl Work<'_> {
-    /// The value of a column that a statement gives none.
+impl DmlContext<'_> {
+    /// Evaluates a column's default.
     pub(super) fn default_value(&self, column: &Column) -> Result<Value, SqlError> {
-        define::default_value(column, &self.given()?)
+        define::default_value(column, &self.default_inputs()?)
     }
 
-    /// What the ledger will check of the row by itself.
+    /// Checks the single-row constraints that the ledger enforces: NOT NULL, types and CHECK.
     pub(super) fn check(&self, relation: &Relation, values: &[Value]) -> Result<(), SqlError> {
         let definition = definition(relation)?;
         for (column, value) in definition.columns.iter().zip(values) {
             if column.not_null && value.is_null() {
-                return Err(null_value(relation, &column.name));
+                return Err(not_null_violation(relation, &column.name));
             }
             column
                 .kind
                 .check(value)
-                .map_err(|result| failed(result, &format!("column \"{}\"", column.name)))?;
+                .map_err(|result| result_error(result, &format!("column \"{}\"", column.name)))?;
         }
         for constraint in &definition.constraints {
             let Constraint::Check { name, expression } = constraint else { continue };
-            let kept = holds(expression, definition, values, &mut Units::default());
-            let kept = kept.map_err(|result| failed(result, &format!("constraint \"{name}\"")))?;
-            if !kept {
+            let is_satisfied = holds(expression, definition, values, &mut Units::default());
+            let is_satisfied = is_satisfied
+                .map_err(|result| result_error(result, &format!("constraint \"{name}\"")))?;
+            if !is_satisfied {
                 let table = &relation.record.name;
                 let message = format!(
                     "new row for relation \"{table}\" violates check constraint \"{name}\""
                 );
                 let columns: Vec<u16> = (0u16..).take(definition.columns.len()).collect();
-                // A row can be one that a deletion elsewhere led to.
+                // A cascade can reach tables that the author may not read.
                 let may_see =
-                    permit(&relation.record, Some(self.author.user), RIGHT_SELECT).is_ok();
+                    check_privilege(&relation.record, Some(self.author.user), RIGHT_SELECT).is_ok();
                 let detail = match may_see {
-                    true => format!("Failing row: {}.", described(definition, &columns, values)),
-                    false => "The row is of a table that you may not read.".to_owned(),
+                    true => {
+                        format!("Failing row: {}.", format_values(definition, &columns, values))
+                    }
+                    false => "The row belongs to a table that you may not read.".to_owned(),
                 };
                 let hint = format!(
                     "the constraint is CHECK ({})",
                     define::expression_text(expression, definition)
                 );
                 let error = SqlError::new("23514", message).detail(detail).hint(hint);
-                return Err(error.about(relation, Some(name), None));
+                return Err(error.subject(relation, Some(name), None));
             }
         }
         Ok(())
     }
 
-    /// The row with a key, as the transaction sees it.
-    pub(super) fn there(&self, key: RowKey) -> Result<There, SqlError> {
-        row_of(&self.scope.snapshot, &self.drafts, key)
+    /// Returns the row with `key` as the transaction sees it.
+    pub(super) fn current_row(&self, key: RowKey) -> Result<RowState, SqlError> {
+        read_row(&self.scope.snapshot, &self.drafts, key)
     }
 
-    /// Drafts a new row.
-    pub(super) fn put_new(
+    /// Adds a new row to the pending writes, failing if its key exists.
+    pub(super) fn insert_row(
         &mut self,
         relation: &Arc<Relation>,
         values: Arc<Vec<Value>>,
     ) -> Result<(), SqlError> {
         let key = key_of(relation, &values)?;
-        let (before, there) = self.there(key)?;
-        if there.is_some() {
-            // Whoever goes on after a savepoint may rely on it.
+        let (before, current_row) = self.current_row(key)?;
+        if current_row.is_some() {
+            // Record the read: a client that rolls back to a savepoint may act on this error.
             if let Some(reads) = &self.scope.reads {
                 reads.lock().range(relation.record.number, key, key);
             }
             let definition = definition(relation)?;
-            let detail = described(definition, &definition.primary, &values);
+            let detail = format_values(definition, &definition.primary, &values);
             let name = format!("{}_pkey", relation.record.name);
-            return Err(duplicate(relation, &name, &detail));
+            return Err(unique_violation(relation, &name, &detail));
         }
-        self.put(relation, key, before, Some(values))
+        self.write_row(relation, key, before, Some(values))
     }
 
-    pub(super) fn put(
+    pub(super) fn write_row(
         &mut self,
         relation: &Arc<Relation>,
         key: RowKey,
@@ -143,25 +146,25 @@ impl Work<'_> {
     ) -> Result<(), SqlError> {
         let (number, definition) = (relation.record.number, definition(relation)?);
         if !self.written.contains_key(&key) {
-            let old = self.there(key)?.1;
+            let old = self.current_row(key)?.1;
             self.written.insert(key, (Arc::clone(relation), old));
         }
-        let marks: Vec<Mark> = match &values {
+        let fingerprints: Vec<Fingerprint> = match &values {
             Some(values) => definition
                 .constraints
                 .iter()
                 .filter_map(|constraint| match constraint {
                     Constraint::Unique { columns, .. } | Constraint::Foreign { columns, .. } => {
-                        Some(mark(number, columns, definition.values(values, columns)))
+                        Some(fingerprint(number, columns, definition.values(values, columns)))
                     }
                     Constraint::Check { .. } => None,
                 })
                 .collect(),
             None => Vec::new(),
         };
-        let draft = Draft { relation: number, before, values };
+        let draft = PendingWrite { relation: number, before, values };
         let drafts = self.drafts();
-        drafts.marks.extend(marks.into_iter().map(|mark| (mark, key)));
+        drafts.marks.extend(fingerprints.into_iter().map(|mark| (mark, key)));
         drafts.write(key, draft)
     }
 }

@@ -1,9 +1,12 @@
-//! ALTER TABLE: columns and constraints come, constraints go, names and owners change. What has
-//! been written stays as it was: rows are chained by hashes over their values.
+//! ALTER TABLE: adds columns, adds and drops constraints, and changes names and owners.
+//!
+//! Existing rows are never rewritten, because their values are hash-chained.
 
-use super::constraint::Draft;
-use super::table::{added_constraints, describe, push_column};
-use super::{Change, Defined, Names, Relation, expression, fold, grant, names, remove, state};
+use super::constraint::TableBuilder;
+use super::table::{added_constraints, parse_column, push_column};
+use super::{
+    DdlChange, DdlPlan, NameResolver, Relation, expression, fold, grant, names, remove, state,
+};
 use crate::error::{SqlError, code};
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
@@ -14,7 +17,7 @@ use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use kanjo_ledger::expression::Given;
+use kanjo_ledger::expression::DefaultInputs;
 use kanjo_types::relation::{Constraint, Identity, RelationChange, RelationRecord};
 use std::sync::Arc;
 
@@ -22,32 +25,32 @@ type Result<T> = std::result::Result<T, SqlError>;
 
 const TAG: &str = "ALTER TABLE";
 
-pub(super) fn alter(alter: &AlterTable, names: &dyn Names) -> Result<Defined> {
+pub(super) fn alter(alter: &AlterTable, names: &dyn NameResolver) -> Result<DdlPlan> {
     let relation = match names::find(&alter.name, names) {
         Ok(relation) => relation,
         Err(error) if alter.if_exists && error.code == code::NO_TABLE => {
             let (_, name) = names::split(&alter.name)?;
             let notice = format!("relation \"{name}\" does not exist, skipping");
-            return Ok(Defined::new(TAG).notice(notice));
+            return Ok(DdlPlan::new(TAG).notice(notice));
         }
         Err(error) => return Err(error),
     };
-    let mut altering =
-        Altering { names, record: relation.record.clone(), defined: Defined::new(TAG) };
+    let mut planner =
+        AlterPlanner { names, record: relation.record.clone(), defined: DdlPlan::new(TAG) };
     for operation in &alter.operations {
-        altering.apply(operation)?;
+        planner.apply(operation)?;
     }
-    Ok(altering.defined)
+    Ok(planner.defined)
 }
 
-/// A relation, changed so far by the actions before.
-struct Altering<'a> {
-    names: &'a dyn Names,
+/// The state of an ALTER TABLE: the relation after the actions applied so far.
+struct AlterPlanner<'a> {
+    names: &'a dyn NameResolver,
     record: RelationRecord,
-    defined: Defined,
+    defined: DdlPlan,
 }
 
-impl Altering<'_> {
+impl AlterPlanner<'_> {
     fn apply(&mut self, operation: &AlterTableOperation) -> Result<()> {
         match operation {
             AlterTableOperation::AddColumn {
@@ -64,7 +67,7 @@ impl Altering<'_> {
             }
             AlterTableOperation::ValidateConstraint { name } => {
                 let name = fold(name);
-                let draft = Draft::of(&self.record, self.names)?;
+                let draft = TableBuilder::from_record(&self.record, self.names)?;
                 match draft.definition.constraint(&name) {
                     Some(_) => Ok(()),
                     None => Err(self.no_constraint(&name)),
@@ -74,22 +77,22 @@ impl Altering<'_> {
                 self.rename(name)
             }
             AlterTableOperation::OwnerTo { new_owner } => self.set_owner(new_owner),
-            other => Err(refused(other)),
+            other => Err(unsupported(other)),
         }
     }
 
     fn push(&mut self, change: RelationChange) {
-        self.defined.changes.push(Change::of(self.record.number, change));
+        self.defined.changes.push(DdlChange::alter(self.record.number, change));
     }
 
-    /// Goes on with a table as it has become.
-    fn keep(&mut self, draft: Draft<'_>) {
+    /// Stores the modified definition for the following actions.
+    fn store(&mut self, draft: TableBuilder<'_>) {
         self.record.kind = kanjo_types::relation::RelationKind::Table(draft.definition);
     }
 
     fn add_column(&mut self, of: &ColumnDef, if_not_exists: bool) -> Result<()> {
-        let mut draft = Draft::of(&self.record, self.names)?;
-        let mut described = describe(of)?;
+        let mut draft = TableBuilder::from_record(&self.record, self.names)?;
+        let mut described = parse_column(of)?;
         let name = described.column.name.clone();
         let table = &self.record.name;
         if draft.definition.columns.iter().any(|column| column.name == name) {
@@ -102,34 +105,34 @@ impl Altering<'_> {
         }
         if described.is_primary {
             let message = format!("multiple primary keys for table \"{table}\" are not allowed");
-            return Err(SqlError::new(state::BAD_DEFINITION, message));
+            return Err(SqlError::new(state::INVALID_TABLE_DEFINITION, message));
         }
         let column = &mut described.column;
         match &column.default {
             Some(default) if expression::is_constant(default) => {
-                column.added = Some(expression::default_value(column, &Given::default())?);
+                column.added = Some(expression::default_value(column, &DefaultInputs::default())?);
             }
             Some(_) => {
                 let message = format!(
-                    "a default that is not constant is not supported for the added column \"{name}\""
+                    "a non-constant default is not supported for the added column \"{name}\""
                 );
                 return Err(SqlError::not_supported(message).hint(
-                    "rows that are there stay as they were written and would have one value for \
-                     all; make a table with the column, and copy the rows",
+                    "existing rows are not rewritten and would all share one value; create \
+                        a table with the column and copy the rows",
                 ));
             }
             None => {}
         }
         if column.identity != Identity::None {
-            self.defined
-                .notices
-                .push(format!("column \"{name}\" numbers new rows; the table must have none yet"));
+            self.defined.notices.push(format!(
+                "column \"{name}\" is an identity column, so the table must be empty"
+            ));
         }
         self.defined.notices.append(&mut described.notices);
         push_column(&mut draft, described.column.clone())?;
         let constraints = added_constraints(&mut draft, &described)?;
         draft.check()?;
-        self.keep(draft);
+        self.store(draft);
         self.push(RelationChange::AddColumn { column: described.column });
         for constraint in constraints {
             self.push(RelationChange::AddConstraint { constraint });
@@ -138,19 +141,19 @@ impl Altering<'_> {
     }
 
     fn add_constraint(&mut self, of: &TableConstraint, not_valid: bool) -> Result<()> {
-        let mut draft = Draft::of(&self.record, self.names)?;
+        let mut draft = TableBuilder::from_record(&self.record, self.names)?;
         if not_valid {
             return Err(SqlError::not_supported("NOT VALID is not supported")
-                .hint("a constraint holds for all rows, or it is not there"));
+                .hint("a constraint must hold for all existing rows"));
         }
         if matches!(of, TableConstraint::PrimaryKey(_)) {
             let name = &self.record.name;
             let message = format!("multiple primary keys for table \"{name}\" are not allowed");
-            return Err(SqlError::new(state::BAD_DEFINITION, message));
+            return Err(SqlError::new(state::INVALID_TABLE_DEFINITION, message));
         }
         let constraint = draft.table_constraint(of)?;
         draft.check()?;
-        self.keep(draft);
+        self.store(draft);
         self.push(RelationChange::AddConstraint { constraint });
         Ok(())
     }
@@ -161,13 +164,13 @@ impl Altering<'_> {
         if_exists: bool,
         behavior: Option<DropBehavior>,
     ) -> Result<()> {
-        let mut draft = Draft::of(&self.record, self.names)?;
+        let mut draft = TableBuilder::from_record(&self.record, self.names)?;
         let name = fold(name);
         if draft.definition.constraint(&name).is_none() {
             if names::primary_name(&self.record.name) == name {
                 let message = format!("the primary key \"{name}\" cannot be dropped");
                 return Err(
-                    SqlError::not_supported(message).hint("rows lie where their primary key says")
+                    SqlError::not_supported(message).hint("rows are stored by their primary key")
                 );
             }
             let error = self.no_constraint(&name);
@@ -178,20 +181,20 @@ impl Altering<'_> {
             return Err(error);
         }
         let relation = Relation { record: self.record.clone(), hash: Default::default() };
-        let others = Others { names: self.names, changed: Arc::new(relation) };
+        let overlay = CatalogOverlay { names: self.names, changed: Arc::new(relation) };
         let cascade = behavior == Some(DropBehavior::Cascade);
         let (mut changes, mut notices) =
-            remove::drop_constraint(&others.changed, &name, cascade, &others)?;
+            remove::drop_constraint(&overlay.changed, &name, cascade, &overlay)?;
         let own = self.record.number;
-        let gone = |of: &Constraint| {
+        let is_dropped = |of: &Constraint| {
             changes.iter().any(|change| {
                 change.relation == Some(own)
                     && matches!(&change.change, RelationChange::DropConstraint { name }
                         if name == of.name())
             })
         };
-        draft.definition.constraints.retain(|of| !gone(of));
-        self.keep(draft);
+        draft.definition.constraints.retain(|of| !is_dropped(of));
+        self.store(draft);
         self.defined.changes.append(&mut changes);
         self.defined.notices.append(&mut notices);
         Ok(())
@@ -203,7 +206,8 @@ impl Altering<'_> {
         SqlError::new(state::UNDEFINED, message)
     }
 
-    /// RENAME TO has a name alone; with a schema before it, it is what [`set_schema`] made.
+    /// Renames or moves a relation. RENAME TO has an unqualified name; a qualified one comes from
+    /// [`parse_set_schema`].
     fn rename(&mut self, to: &ObjectName) -> Result<()> {
         let (schema, name) = match &to.0[..] {
             [_] => (self.record.schema.clone(), names::split(to)?.1),
@@ -214,7 +218,7 @@ impl Altering<'_> {
         }
         names::check_permitted(&schema, &name)?;
         if names::is_taken(&schema, &name, self.names) {
-            return Err(names::exists(&names::shown(&schema, &name)));
+            return Err(names::already_exists(&names::shown(&schema, &name)));
         }
         self.record.schema.clone_from(&schema);
         self.record.name.clone_from(&name);
@@ -225,7 +229,7 @@ impl Altering<'_> {
     fn set_owner(&mut self, owner: &Owner) -> Result<()> {
         let Owner::Ident(role) = owner else {
             return Err(SqlError::not_supported(format!("OWNER TO {owner} is not supported"))
-                .hint("name the role"));
+                .hint("specify the role by name"));
         };
         let role = fold(role);
         let owner = self.names.user(&role).ok_or_else(|| grant::no_role(&role))?;
@@ -237,13 +241,13 @@ impl Altering<'_> {
     }
 }
 
-/// The relations, one of them as the actions before have changed it.
-struct Others<'a> {
-    names: &'a dyn Names,
+/// An overlay on the catalog in which one relation reflects the preceding actions.
+struct CatalogOverlay<'a> {
+    names: &'a dyn NameResolver,
     changed: Arc<Relation>,
 }
 
-impl Names for Others<'_> {
+impl NameResolver for CatalogOverlay<'_> {
     fn find(&self, schema: &str, name: &str) -> Option<Arc<Relation>> {
         self.all().into_iter().find(|of| of.record.schema == schema && of.record.name == name)
     }
@@ -265,50 +269,50 @@ impl Names for Others<'_> {
     }
 }
 
-/// Says why an action is not there.
-fn refused(operation: &AlterTableOperation) -> SqlError {
-    let written = "rows are chained by hashes over what was written, so they stay as they are";
+/// Builds the error for an unsupported action, with a hint.
+fn unsupported(operation: &AlterTableOperation) -> SqlError {
+    let immutable_hint = "rows are hash-chained and cannot be rewritten";
     let (what, hint) = match operation {
-        AlterTableOperation::RenameColumn { .. } => ("RENAME COLUMN", written),
-        AlterTableOperation::DropColumn { .. } => ("DROP COLUMN", written),
+        AlterTableOperation::RenameColumn { .. } => ("RENAME COLUMN", immutable_hint),
+        AlterTableOperation::DropColumn { .. } => ("DROP COLUMN", immutable_hint),
         AlterTableOperation::RenameConstraint { .. } => {
-            ("RENAME CONSTRAINT", "drop the constraint and add it with the other name")
+            ("RENAME CONSTRAINT", "drop the constraint and add it under the new name")
         }
         AlterTableOperation::AlterColumn { op, .. } => match op {
-            AlterColumnOperation::SetDataType { .. } => ("ALTER COLUMN … TYPE", written),
+            AlterColumnOperation::SetDataType { .. } => ("ALTER COLUMN … TYPE", immutable_hint),
             AlterColumnOperation::SetNotNull => {
                 ("ALTER COLUMN … SET NOT NULL", "use ADD CHECK (column IS NOT NULL)")
             }
             AlterColumnOperation::DropNotNull => {
-                ("ALTER COLUMN … DROP NOT NULL", "a column stays as it was defined")
+                ("ALTER COLUMN … DROP NOT NULL", "a column's definition cannot be changed")
             }
             AlterColumnOperation::SetDefault { .. } | AlterColumnOperation::DropDefault => {
-                ("ALTER COLUMN … DEFAULT", "a column stays as it was defined")
+                ("ALTER COLUMN … DEFAULT", "a column's definition cannot be changed")
             }
             AlterColumnOperation::AddGenerated { .. } => {
-                ("ALTER COLUMN … ADD GENERATED", "a column stays as it was defined")
+                ("ALTER COLUMN … ADD GENERATED", "a column's definition cannot be changed")
             }
         },
         AlterTableOperation::EnableRowLevelSecurity
         | AlterTableOperation::DisableRowLevelSecurity
         | AlterTableOperation::ForceRowLevelSecurity
         | AlterTableOperation::NoForceRowLevelSecurity => {
-            ("row level security", "grant rights on a view")
+            ("row level security", "grant privileges on a view instead")
         }
         AlterTableOperation::EnableTrigger { .. } | AlterTableOperation::DisableTrigger { .. } => {
-            ("a trigger", "a transaction says all that it changes: put it there")
+            ("a trigger", "make the additional changes in the same transaction")
         }
         other => {
-            let text = super::shown(&other.to_string());
+            let text = super::truncated(&other.to_string());
             return SqlError::not_supported(format!("ALTER TABLE … {text} is not supported"));
         }
     };
     SqlError::not_supported(format!("{what} is not supported")).hint(hint)
 }
 
-/// Reads `ALTER TABLE … SET SCHEMA`, which the parser does not know: as a renaming to a name with
-/// another schema, which [`super::plan`] takes. `None` for all other texts.
-pub(crate) fn set_schema(text: &str) -> Option<Statement> {
+/// Parses `ALTER TABLE … SET SCHEMA`, which the parser does not support, as a rename to a qualified
+/// name that [`super::plan`] accepts. Returns `None` for any other text.
+pub(crate) fn parse_set_schema(text: &str) -> Option<Statement> {
     let mut parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(text).ok()?;
     if !parser.parse_keyword(Keyword::ALTER) {
         return None;

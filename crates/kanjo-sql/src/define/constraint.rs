@@ -1,34 +1,37 @@
-//! Constraints of a table that is being made or changed.
+//! Constraint definitions for CREATE TABLE and ALTER TABLE.
 
-use super::expression::{columns_of, condition, refused_definition};
+use super::expression::{compile_check, definition_error, referenced_columns};
 use super::types::type_text;
-use super::{Names, Relation, fold, names, state};
+use super::{NameResolver, Relation, fold, names, state};
 use crate::error::{SqlError, code};
 use datafusion::sql::sqlparser::ast::{
     ConstraintCharacteristics, ConstraintReferenceMatchKind, Expr, ForeignKeyConstraint, Ident,
     IndexColumn, IndexOption, IndexType, NullsDistinctOption, ReferentialAction, TableConstraint,
 };
 use kanjo_types::relation::{
-    CONSTRAINTS_MAX, ColumnType, Constraint, Definition, KEY_COLUMNS_MAX, LedgerTable, OnDelete,
-    RelationRecord, Target,
+    CONSTRAINTS_MAX, ColumnType, Constraint, Definition, ForeignKeyTarget, KEY_COLUMNS_MAX,
+    LedgerTable, OnDelete, RelationRecord,
 };
 use kanjo_types::{RelationId, codec};
 
 type Result<T> = std::result::Result<T, SqlError>;
 
-/// A table as it is so far.
-pub(super) struct Draft<'a> {
-    pub names: &'a dyn Names,
+/// A table definition under construction.
+pub(super) struct TableBuilder<'a> {
+    pub names: &'a dyn NameResolver,
     pub schema: String,
     pub name: String,
-    /// `None` while it is being made.
+    /// The relation id; `None` for a table that is being created.
     pub number: Option<RelationId>,
     pub definition: Definition,
     pub indexes: Vec<String>,
 }
 
-impl<'a> Draft<'a> {
-    pub(super) fn of(record: &RelationRecord, names: &'a dyn Names) -> Result<Self> {
+impl<'a> TableBuilder<'a> {
+    pub(super) fn from_record(
+        record: &RelationRecord,
+        names: &'a dyn NameResolver,
+    ) -> Result<Self> {
         let relation = Relation { record: record.clone(), hash: kanjo_types::Hash::default() };
         let definition = names::table(&relation)?.clone();
         Ok(Self {
@@ -49,30 +52,31 @@ impl<'a> Draft<'a> {
         self.has_constraint(name) || self.indexes.iter().any(|index| index == name)
     }
 
-    /// The names of columns, joined as in names that are made up.
-    fn joined(&self, columns: &[u16]) -> String {
+    /// Joins column names with `_`, for generated constraint names.
+    fn joined_names(&self, columns: &[u16]) -> String {
         let names = columns.iter().filter_map(|at| self.definition.columns.get(usize::from(*at)));
         names.map(|column| &*column.name).collect::<Vec<&str>>().join("_")
     }
 
-    /// The name of a constraint that has no index.
-    fn plain_name(
+    /// Validates or generates the name of a constraint that has no index.
+    fn constraint_name(
         &self,
         name: Option<&Ident>,
         columns: Option<&str>,
         label: &str,
     ) -> Result<String> {
         let Some(name) = name else {
-            return Ok(names::choose(&self.name, columns, label, |name| self.has_name(name)));
+            return Ok(names::generate(&self.name, columns, label, |name| self.has_name(name)));
         };
         let name = names::new_name(name)?;
         if self.has_constraint(&name) {
-            return Err(self.taken(&name));
+            return Err(self.duplicate_constraint(&name));
         }
         Ok(name)
     }
 
-    /// The name of an index or a unique constraint, which is also one of the schema.
+    /// Validates or generates the name of an index or unique constraint, which must be unique in
+    /// the schema.
     pub(super) fn index_name(
         &self,
         name: Option<&Ident>,
@@ -83,19 +87,24 @@ impl<'a> Draft<'a> {
             |name: &str| names::is_taken(&self.schema, name, self.names) || *name == self.name;
         let Some(name) = name else {
             let taken = |name: &str| self.has_name(name) || in_schema(name);
-            return Ok(names::choose(&self.name, Some(&self.joined(columns)), label, taken));
+            return Ok(names::generate(
+                &self.name,
+                Some(&self.joined_names(columns)),
+                label,
+                taken,
+            ));
         };
         let name = names::new_name(name)?;
         if self.definition.constraint(&name).is_some() {
-            return Err(self.taken(&name));
+            return Err(self.duplicate_constraint(&name));
         }
         if self.has_name(&name) || in_schema(&name) {
-            return Err(names::exists(&name));
+            return Err(names::already_exists(&name));
         }
         Ok(name)
     }
 
-    fn taken(&self, name: &str) -> SqlError {
+    fn duplicate_constraint(&self, name: &str) -> SqlError {
         let message =
             format!("constraint \"{name}\" for relation \"{}\" already exists", self.name);
         SqlError::new(state::DUPLICATE, message)
@@ -110,7 +119,7 @@ impl<'a> Draft<'a> {
         })
     }
 
-    /// Columns of a key or an index, by name.
+    /// Resolves the column names of a key or index.
     pub(super) fn columns<'n>(
         &self,
         names: impl IntoIterator<Item = &'n Ident>,
@@ -126,42 +135,42 @@ impl<'a> Draft<'a> {
             columns.push(column);
         }
         if columns.len() > KEY_COLUMNS_MAX {
-            let message = format!("{what} has at most {KEY_COLUMNS_MAX} columns");
+            let message = format!("{what} can have at most {KEY_COLUMNS_MAX} columns");
             return Err(SqlError::new(state::TOO_MANY_COLUMNS, message));
         }
         Ok(columns)
     }
 
-    /// Values in keys are compared; two texts of one JSON value would be different keys.
-    pub(super) fn no_json(&self, columns: &[u16], what: &str) -> Result<()> {
+    /// Rejects `jsonb` key columns: two spellings of one JSON value would be different keys.
+    pub(super) fn reject_json(&self, columns: &[u16], what: &str) -> Result<()> {
         let json = |at: &&u16| self.definition.type_of(**at) == Some(ColumnType::Jsonb);
         match columns.iter().find(json) {
             None => Ok(()),
             Some(at) => {
-                let name = self.joined(&[*at]);
+                let name = self.joined_names(&[*at]);
                 let message = format!("column \"{name}\" of type jsonb cannot be in {what}");
                 Err(SqlError::not_supported(message)
-                    .hint("jsonb is kept as it was written, so equal values have several texts"))
+                    .hint("jsonb is stored as written, so equal values can have different text"))
             }
         }
     }
 
-    /// Takes a constraint into the table.
+    /// Adds a constraint to the table.
     pub(super) fn push(&mut self, constraint: Constraint) -> Result<Constraint> {
         if self.definition.constraints.len() >= CONSTRAINTS_MAX {
-            let message = format!("a table has at most {CONSTRAINTS_MAX} constraints");
+            let message = format!("a table can have at most {CONSTRAINTS_MAX} constraints");
             return Err(SqlError::new(code::LIMIT_EXCEEDED, message));
         }
         self.definition.constraints.push(constraint.clone());
         Ok(constraint)
     }
 
-    /// Checks the table as a whole, as the ledger does.
+    /// Validates the whole definition with the ledger's rules.
     pub(super) fn check(&self) -> Result<()> {
-        self.definition.check().map_err(refused_definition)?;
+        self.definition.check().map_err(definition_error)?;
         let most = kanjo_types::relation::DEFINITION_BYTES_MAX;
         if codec::length(&self.definition) > most {
-            let message = format!("the definition of a table has at most {most} bytes");
+            let message = format!("a table definition must not exceed {most} bytes");
             return Err(SqlError::new(code::LIMIT_EXCEEDED, message));
         }
         Ok(())
@@ -174,24 +183,24 @@ impl<'a> Draft<'a> {
         nulls_distinct: bool,
         label: &str,
     ) -> Result<Constraint> {
-        self.no_json(&columns, "a unique constraint")?;
+        self.reject_json(&columns, "a unique constraint")?;
         let name = self.index_name(name, &columns, label)?;
         self.push(Constraint::Unique { name, columns, nulls_distinct })
     }
 
-    /// `column`: of a constraint that stands with a column.
+    /// Adds a CHECK constraint. `column` is set if it is a column constraint.
     pub(super) fn check_constraint(
         &mut self,
         name: Option<&Ident>,
         expr: &Expr,
         column: Option<&str>,
     ) -> Result<Constraint> {
-        let expression = condition(expr, &self.definition, &self.name)?;
-        let only = match &columns_of(&expression)[..] {
-            [only] => Some(self.joined(&[*only])),
+        let expression = compile_check(expr, &self.definition, &self.name)?;
+        let only = match &referenced_columns(&expression)[..] {
+            [only] => Some(self.joined_names(&[*only])),
             _ => None,
         };
-        let name = self.plain_name(name, column.or(only.as_deref()), "check")?;
+        let name = self.constraint_name(name, column.or(only.as_deref()), "check")?;
         self.push(Constraint::Check { name, expression })
     }
 
@@ -211,66 +220,68 @@ impl<'a> Draft<'a> {
             )
             .hint("add CHECK ((a IS NULL AND b IS NULL) OR (a IS NOT NULL AND b IS NOT NULL))"));
         }
-        let joined = self.joined(&columns);
-        let name = self.plain_name(name, Some(&joined), "fkey")?;
-        self.no_json(&columns, "a foreign key")?;
+        let joined = self.joined_names(&columns);
+        let name = self.constraint_name(name, Some(&joined), "fkey")?;
+        self.reject_json(&columns, "a foreign key")?;
         let (columns, target) = self.target(&name, columns, key)?;
         self.push(Constraint::Foreign { name, columns, target, on_delete })
     }
 
-    /// What a foreign key references, and its columns in the order of the key that it leads to.
+    /// Resolves a foreign key's target, and reorders its columns to match the referenced key.
     fn target(
         &self,
         constraint: &str,
         columns: Vec<u16>,
         key: &ForeignKeyConstraint,
-    ) -> Result<(Vec<u16>, Target)> {
+    ) -> Result<(Vec<u16>, ForeignKeyTarget)> {
         let (schema, name) = names::split(&key.foreign_table)?;
         let itself = schema == self.schema && name == self.name;
         let found = if itself { None } else { self.names.find(&schema, &name) };
         if !itself && found.is_none() {
             let table = self.ledger_target(constraint, (&schema, &name), &columns, key)?;
-            return Ok((columns, Target::Ledger(table)));
+            return Ok((columns, ForeignKeyTarget::Ledger(table)));
         }
-        let of_target = match &found {
+        let target_definition = match &found {
             Some(relation) => names::table(relation)?,
             None => &self.definition,
         };
         let itself = self.number.unwrap_or(RelationId(0));
         let relation = found.as_ref().map_or(itself, |relation| relation.record.number);
-        let to = referred(&name, of_target, &key.referred_columns)?;
+        let to = referenced(&name, target_definition, &key.referred_columns)?;
         if to.len() != columns.len() {
             return Err(SqlError::new(
-                state::NOT_UNIQUE_TARGET,
+                state::INVALID_FOREIGN_KEY,
                 "number of referencing and referenced columns for foreign key disagree",
             ));
         }
-        let (columns, to) = as_key(of_target, columns, to).ok_or_else(|| {
+        let (columns, to) = match_key(target_definition, columns, to).ok_or_else(|| {
             let message = format!(
                 "there is no unique constraint matching given keys for referenced table \"{name}\""
             );
-            SqlError::new(state::NOT_UNIQUE_TARGET, message)
+            SqlError::new(state::INVALID_FOREIGN_KEY, message)
         })?;
         for (from, to) in columns.iter().zip(&to) {
-            let types = (self.definition.type_of(*from), of_target.type_of(*to));
+            let types = (self.definition.type_of(*from), target_definition.type_of(*to));
             if let (Some(a), Some(b)) = types
                 && !a.compares_with(b)
             {
                 return Err(self.incompatible(constraint, *from, a, &type_text(b)));
             }
         }
-        Ok((columns, Target::Rows { relation, columns: to }))
+        Ok((columns, ForeignKeyTarget::Rows { relation, columns: to }))
     }
 
     fn incompatible(&self, name: &str, column: u16, a: ColumnType, b: &str) -> SqlError {
         let message = format!("foreign key constraint \"{name}\" cannot be implemented");
-        let (column, a) = (self.joined(&[column]), type_text(a));
+        let (column, a) = (self.joined_names(&[column]), type_text(a));
         SqlError::new(code::TYPE_MISMATCH, message).hint(format!(
-            "key column \"{column}\" and what it references are of incompatible types: {a} and {b}"
+            "key column \"{column}\" and the referenced column are of incompatible types: \
+                {a} and {b}"
         ))
     }
 
-    /// A table of the ledger's own: one column with the text form of an id.
+    /// Resolves a reference to a built-in ledger table. It must be one column that holds an id, or
+    /// a token's number or symbol.
     fn ledger_target(
         &self,
         constraint: &str,
@@ -285,24 +296,27 @@ impl<'a> Draft<'a> {
             let message = format!("table \"{name}\" cannot be referenced by a foreign key");
             let hint = match name {
                 "transactions" | "transfers" | "receipts" => {
-                    "the state keeps no transactions, and need not: the version of a row carries \
-                     the hash of the transaction that made it"
+                    "transactions are not part of the ledger state; each row version \
+                        already records the hash of the transaction that wrote it"
                 }
-                _ => "users, wallets, tokens, pendings, bundles, schedules, acts and claims can be",
+                _ => {
+                    "a foreign key can reference users, wallets, tokens, pendings, bundles, \
+                    schedules, acts and claims"
+                }
             };
             return Err(SqlError::not_supported(message).hint(hint));
         };
-        let referred: Vec<String> = key.referred_columns.iter().map(fold).collect();
+        let referenced: Vec<String> = key.referred_columns.iter().map(fold).collect();
         let tokens = table == LedgerTable::Tokens;
         let [column] = columns else {
             return Err(SqlError::new(
-                state::NOT_UNIQUE_TARGET,
+                state::INVALID_FOREIGN_KEY,
                 "number of referencing and referenced columns for foreign key disagree",
             ));
         };
         let kind = self.definition.type_of(*column).unwrap_or(ColumnType::Jsonb);
         let is_text = matches!(kind, ColumnType::Text(_));
-        let of = match referred.first().map(String::as_str) {
+        let of = match referenced.first().map(String::as_str) {
             None if tokens => "integer, the token's number, or text, its symbol",
             Some("id") if tokens => "integer, the token's number",
             Some("symbol") if tokens => "text, the token's symbol",
@@ -312,21 +326,21 @@ impl<'a> Draft<'a> {
                     "there is no unique constraint matching given keys for referenced table \
                      \"{name}\""
                 );
-                return Err(SqlError::new(state::NOT_UNIQUE_TARGET, message)
+                return Err(SqlError::new(state::INVALID_FOREIGN_KEY, message)
                     .hint(format!("reference {name} (id) instead of \"{other}\"")));
             }
         };
-        let fits = (of.starts_with("text") || referred.is_empty()) && is_text
+        let fits = (of.starts_with("text") || referenced.is_empty()) && is_text
             || of.starts_with("integer") && kind.is_integer();
         if fits { Ok(table) } else { Err(self.incompatible(constraint, *column, kind, of)) }
     }
 
-    /// A constraint that stands behind the columns, or is added. A primary key is not for here.
+    /// Adds a table constraint other than the primary key.
     pub(super) fn table_constraint(&mut self, of: &TableConstraint) -> Result<Constraint> {
         match of {
             TableConstraint::Unique(unique) => {
-                plain_index(unique.index_type.as_ref(), &unique.index_options)?;
-                enforced(unique.characteristics.as_ref(), unique.name.as_ref())?;
+                check_index_options(unique.index_type.as_ref(), &unique.index_options)?;
+                check_enforced(unique.characteristics.as_ref(), unique.name.as_ref())?;
                 let columns = self.columns(identifiers(&unique.columns)?, "unique constraint")?;
                 let distinct = unique.nulls_distinct != NullsDistinctOption::NotDistinct;
                 self.unique(unique.name.as_ref(), columns, distinct, "key")
@@ -338,7 +352,7 @@ impl<'a> Draft<'a> {
                 self.check_constraint(check.name.as_ref(), &check.expr, None)
             }
             TableConstraint::ForeignKey(key) => {
-                enforced(key.characteristics.as_ref(), key.name.as_ref())?;
+                check_enforced(key.characteristics.as_ref(), key.name.as_ref())?;
                 let columns = self.columns(&key.columns, "foreign key constraint")?;
                 self.foreign(key.name.as_ref(), columns, key)
             }
@@ -347,8 +361,8 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// Columns of a table that a foreign key names; its primary key when it names none.
-fn referred(table: &str, definition: &Definition, of: &[Ident]) -> Result<Vec<u16>> {
+/// Resolves the referenced columns of a foreign key, which default to the primary key.
+fn referenced(table: &str, definition: &Definition, of: &[Ident]) -> Result<Vec<u16>> {
     if of.is_empty() {
         return Ok(definition.primary.clone());
     }
@@ -366,21 +380,21 @@ fn referred(table: &str, definition: &Definition, of: &[Ident]) -> Result<Vec<u1
     of.iter().map(position).collect()
 }
 
-/// Both lists in the order of the primary key or the unique constraint that the second is, as
-/// PostgreSQL takes them in any order.
-fn as_key(of: &Definition, columns: Vec<u16>, to: Vec<u16>) -> Option<(Vec<u16>, Vec<u16>)> {
+/// Reorders both column lists to match the primary key or unique constraint that `to` names. Like
+/// PostgreSQL, accepts the key's columns in any order.
+fn match_key(of: &Definition, columns: Vec<u16>, to: Vec<u16>) -> Option<(Vec<u16>, Vec<u16>)> {
     let uniques = of.constraints.iter().filter_map(|constraint| match constraint {
         Constraint::Unique { columns, .. } => Some(columns),
         _ => None,
     });
     let mut keys: Vec<&Vec<u16>> = std::iter::once(&of.primary).chain(uniques).collect();
-    // The key in the given order before those in another.
+    // Prefer a key whose columns are in the given order.
     keys.sort_by_key(|key| **key != to);
     keys.into_iter().find_map(|key| {
         let place = |column: &u16| to.iter().position(|other| other == column);
-        let places: Option<Vec<usize>> = key.iter().map(place).collect();
-        let places = places.filter(|places| places.len() == to.len())?;
-        let pick = |of: &[u16]| places.iter().filter_map(|at| of.get(*at).copied()).collect();
+        let positions: Option<Vec<usize>> = key.iter().map(place).collect();
+        let positions = positions.filter(|positions| positions.len() == to.len())?;
+        let pick = |of: &[u16]| positions.iter().filter_map(|at| of.get(*at).copied()).collect();
         Some((pick(&columns), pick(&to)))
     })
 }
@@ -391,7 +405,7 @@ fn actions(key: &ForeignKeyConstraint) -> Result<OnDelete> {
         Some(other) => {
             let message = format!("ON UPDATE {other} is not supported");
             return Err(SqlError::not_supported(message)
-                .hint("a row keeps its primary key: with another one it is another row"));
+                .hint("changing a primary key deletes the row and inserts a new one"));
         }
     }
     match key.on_delete {
@@ -412,15 +426,19 @@ fn not_enforced(name: Option<&Ident>) -> SqlError {
     SqlError::not_supported(format!("constraint{name}: NOT ENFORCED is not supported"))
 }
 
-/// DEFERRABLE and its like are taken: all but the primary key is checked at COMMIT.
-pub(super) fn enforced(of: Option<&ConstraintCharacteristics>, name: Option<&Ident>) -> Result<()> {
+/// Rejects NOT ENFORCED. DEFERRABLE and related options are accepted, since all constraints but the
+/// primary key are checked at COMMIT.
+pub(super) fn check_enforced(
+    of: Option<&ConstraintCharacteristics>,
+    name: Option<&Ident>,
+) -> Result<()> {
     match of.and_then(|of| of.enforced) {
         Some(false) => Err(not_enforced(name)),
         _ => Ok(()),
     }
 }
 
-/// The columns of a key or an index; expressions and operator classes are refused.
+/// Returns the column names of a key or index, rejecting expressions and operator classes.
 pub(super) fn identifiers(columns: &[IndexColumn]) -> Result<Vec<&Ident>> {
     let plain = |of: &'_ IndexColumn| -> Result<()> {
         match &of.operator_class {
@@ -437,21 +455,21 @@ pub(super) fn identifiers(columns: &[IndexColumn]) -> Result<Vec<&Ident>> {
             Expr::Identifier(name) => found.push(name),
             Expr::Collate { collation, .. } => {
                 let message = format!("collation {collation} is not supported");
-                return Err(SqlError::not_supported(message).hint("texts are compared by bytes"));
+                return Err(SqlError::not_supported(message).hint("text is compared bytewise"));
             }
             expr => {
-                let text = super::shown(&expr.to_string());
+                let text = super::truncated(&expr.to_string());
                 let message = format!("an index over an expression is not supported: {text}");
                 return Err(SqlError::not_supported(message)
-                    .hint("keep the value in a column of its own, and index that"));
+                    .hint("store the value in its own column and index that"));
             }
         }
     }
     Ok(found)
 }
 
-/// Refuses what only PostgreSQL's indexes have.
-pub(super) fn plain_index(kind: Option<&IndexType>, options: &[IndexOption]) -> Result<()> {
+/// Rejects index methods other than btree, and all other index options.
+pub(super) fn check_index_options(kind: Option<&IndexType>, options: &[IndexOption]) -> Result<()> {
     let kind = options
         .iter()
         .find_map(|option| match option {
@@ -463,7 +481,7 @@ pub(super) fn plain_index(kind: Option<&IndexType>, options: &[IndexOption]) -> 
         None | Some(IndexType::BTree) => {}
         Some(other) => {
             let message = format!("index method {other} is not supported");
-            return Err(SqlError::not_supported(message).hint("there is btree only"));
+            return Err(SqlError::not_supported(message).hint("only btree is supported"));
         }
     }
     match options.iter().find(|option| !matches!(option, IndexOption::Using(_))) {

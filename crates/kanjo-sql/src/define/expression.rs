@@ -1,77 +1,89 @@
-//! Expressions of CHECK and DEFAULT: from the parser's tree to the ledger's steps.
+//! Compiles CHECK and DEFAULT expressions from the parser's syntax tree to the ledger's stack
+//! machine steps.
 //!
-//! A text in quotes has no type until its neighbour gives it one, as in PostgreSQL: `status = 'a'`
-//! compares texts, `day = '2026-01-31'` dates. Where types don't go together by themselves, casts
-//! are put in: a date beside a time, numbers of different kinds in `coalesce`.
+//! As in PostgreSQL, a string literal takes its type from its context: `status = 'a'` compares
+//! text, and `day = '2026-01-31'` compares dates. Implicit casts are inserted where needed: for a
+//! date next to a timestamp, and for mixed numeric types in `coalesce`.
 
 use super::literal;
 use super::steps::{
-    Known, arithmetic, can_compare, coalesce, compared, constant, is_text, negated, no_operator,
-    or_else, scale_of, step, too_long,
+    TypedSteps, arithmetic, can_compare, check_comparable, coalesce, constant, is_text, negated,
+    no_operator, or_else, scale_of, step, too_long,
 };
 use super::types::{column_type, type_text};
-use super::{fold, shown, state};
+use super::{fold, state, truncated};
 use crate::error::{SqlError, code};
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
     FunctionArguments, Ident, UnaryOperator, Value as Token,
 };
-use kanjo_ledger::expression::{Given, Work, check_condition, check_default, evaluate};
+use kanjo_ledger::expression::{
+    DefaultInputs, WorkBudget, check_condition, check_default, evaluate,
+};
 use kanjo_types::expression::{Expression, Step};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::relation::{Column, ColumnType, Definition, PRECISION_MAX};
 use kanjo_types::row::Value;
 
-/// Deepest nesting that is looked into. What has more levels has more steps than there may be.
+/// Maximum nesting depth. Any deeper expression would also exceed the limit on steps.
 const LEVELS_MAX: usize = 160;
-/// A longer IN list is cut into several, joined by OR: each value of a list is on the stack.
+/// Longer IN lists are split and joined by OR, because all values of one list are on the stack at
+/// once.
 const IN_LIST_MAX: usize = 24;
 
 type Result<T> = std::result::Result<T, SqlError>;
 
-/// What an expression is before its neighbours are known.
+/// An expression whose type may still depend on its context.
 enum Term {
-    Known(Known),
-    /// A text in quotes; whether it was in parentheses, too.
-    Quoted(String, bool),
+    Typed(TypedSteps),
+    /// A string literal, and whether it was in parentheses.
+    StringLiteral(String, bool),
     Null,
 }
 
-/// Where an expression stands.
+/// The compiler for one CHECK or DEFAULT expression.
 #[derive(Clone, Copy)]
-struct Place<'a> {
-    /// The table's columns, and its name; none in a DEFAULT.
+struct Compiler<'a> {
+    /// The table's definition and name; `None` in a DEFAULT, which cannot reference columns.
     table: Option<(&'a Definition, &'a str)>,
 }
 
-/// The steps of a CHECK constraint of a table.
-pub(super) fn condition(expr: &Expr, definition: &Definition, table: &str) -> Result<Expression> {
-    let place = Place { table: Some((definition, table)) };
-    let known = place.settled(expr, 0, ColumnType::Boolean)?;
-    if known.kind != ColumnType::Boolean {
-        let kind = type_text(known.kind);
+/// Compiles the expression of a CHECK constraint.
+pub(super) fn compile_check(
+    expr: &Expr,
+    definition: &Definition,
+    table: &str,
+) -> Result<Expression> {
+    let compiler = Compiler { table: Some((definition, table)) };
+    let typed_steps = compiler.resolved(expr, 0, ColumnType::Boolean)?;
+    if typed_steps.kind != ColumnType::Boolean {
+        let kind = type_text(typed_steps.kind);
         let message = format!("argument of CHECK must be type boolean, not type {kind}");
         return Err(SqlError::new(code::TYPE_MISMATCH, message));
     }
-    let expression = Expression(known.steps);
-    check_condition(&expression, definition).map_err(|_| unsound(expr))?;
+    let expression = Expression(typed_steps.steps);
+    check_condition(&expression, definition).map_err(|_| invalid_check(expr))?;
     Ok(expression)
 }
 
-/// The steps of a default of a column; `None` for null, which is no default.
-pub(super) fn default(expr: &Expr, column: &str, kind: ColumnType) -> Result<Option<Expression>> {
-    let place = Place { table: None };
-    let known = match place.term(expr, 0)? {
+/// Compiles a column's default. Returns `None` for `NULL`, which means no default.
+pub(super) fn compile_default(
+    expr: &Expr,
+    column: &str,
+    kind: ColumnType,
+) -> Result<Option<Expression>> {
+    let compiler = Compiler { table: None };
+    let typed_steps = match compiler.term(expr, 0)? {
         Term::Null => return Ok(None),
-        // Length and form are looked at now rather than at the first row.
-        Term::Quoted(text, _) => match literal::value_of(kind, &text)? {
+        // Validate the length and syntax now rather than at the first insert.
+        Term::StringLiteral(text, _) => match literal::parse_value(kind, &text)? {
             Value::Text(text) => constant(ColumnType::Text(None), Value::Text(text)),
             value => constant(kind, value),
         },
-        Term::Known(known) => known,
+        Term::Typed(typed_steps) => typed_steps,
     };
-    let found = known.kind;
-    let expression = Expression(known.steps);
+    let found = typed_steps.kind;
+    let expression = Expression(typed_steps.steps);
     let fits = check_default(&expression, kind);
     fits.map_err(|_| {
         let (kind, found) = (type_text(kind), type_text(found));
@@ -81,106 +93,110 @@ pub(super) fn default(expr: &Expr, column: &str, kind: ColumnType) -> Result<Opt
         SqlError::new(code::TYPE_MISMATCH, message)
     })?;
     if is_constant(&expression) {
-        value_as(&expression, kind, &Given::default())?;
+        value_as(&expression, kind, &DefaultInputs::default())?;
     }
     Ok(Some(expression))
 }
 
-/// The value of a column's default, as a value of the column; null without a default.
+/// Evaluates a column's default and casts it to the column's type. Returns null if there is no
+/// default.
 ///
 /// # Errors
-/// What the arithmetic or the column's type refuses: 22003, 22012, 22001.
-pub(crate) fn default_value(column: &Column, given: &Given) -> Result<Value> {
+/// 22003, 22012 or 22001 if the arithmetic or the cast fails.
+pub(crate) fn default_value(column: &Column, given: &DefaultInputs) -> Result<Value> {
     match &column.default {
         Some(expression) => value_as(expression, column.kind, given),
         None => Ok(Value::Null),
     }
 }
 
-/// Does an expression always give the same value?
+/// Returns whether an expression always has the same value.
 pub(super) fn is_constant(expression: &Expression) -> bool {
     let given = |step: &Step| matches!(step, Step::Now | Step::NewUuid | Step::CurrentUser);
     !expression.0.iter().any(given)
 }
 
-fn value_as(expression: &Expression, kind: ColumnType, given: &Given) -> Result<Value> {
+fn value_as(expression: &Expression, kind: ColumnType, given: &DefaultInputs) -> Result<Value> {
     let mut steps = expression.0.clone();
     steps.push(Step::Cast(kind));
-    let value = evaluate(&Expression(steps), None, given, &mut Work::default());
-    value.map_err(|result| literal::refused(result, kind))
+    let value = evaluate(&Expression(steps), None, given, &mut WorkBudget::default());
+    value.map_err(|result| literal::evaluation_error(result, kind))
 }
 
-fn unsound(expr: &Expr) -> SqlError {
-    let text = shown(&expr.to_string());
-    SqlError::new(state::BAD_DEFINITION, format!("the ledger cannot check ({text})"))
+fn invalid_check(expr: &Expr) -> SqlError {
+    let text = truncated(&expr.to_string());
+    SqlError::new(state::INVALID_TABLE_DEFINITION, format!("the ledger cannot evaluate ({text})"))
 }
 
-fn not_here(what: &str) -> SqlError {
+fn unsupported(what: &str) -> SqlError {
     SqlError::not_supported(format!("{what} is not supported in CHECK and DEFAULT")).hint(
-        "there are + - * / %, comparisons, AND, OR, NOT, IS NULL, BETWEEN, IN, LIKE, CAST, \
-         coalesce, lower, upper, length; in DEFAULT also now(), gen_random_uuid(), CURRENT_USER",
+        "supported: + - * / %, comparisons, AND, OR, NOT, IS NULL, BETWEEN, IN, LIKE, \
+            CAST, coalesce, lower, upper, length; in DEFAULT also now(), gen_random_uuid(), \
+            CURRENT_USER",
     )
 }
 
-/// A text in quotes beside a value of a type.
-fn quoted(text: &str, kind: ColumnType) -> Result<Known> {
+/// Parses a string literal that is used with a value of type `kind`.
+fn typed_literal(text: &str, kind: ColumnType) -> Result<TypedSteps> {
     match kind {
-        // The neighbour's length and precision don't bound what it is compared with.
+        // The other operand's length and precision do not constrain the literal.
         ColumnType::Text(_) => {
             let kind = ColumnType::Text(None);
-            Ok(constant(kind, literal::value_of(kind, text)?))
+            Ok(constant(kind, literal::parse_value(kind, text)?))
         }
         ColumnType::Numeric { .. } => {
             let wide = ColumnType::Numeric { precision: PRECISION_MAX, scale: 0 };
-            literal::value_of(wide, text)?;
+            literal::parse_value(wide, text)?;
             let (kind, value) = literal::number(text.trim())?;
             Ok(constant(kind, value))
         }
-        _ => Ok(constant(kind, literal::value_of(kind, text)?)),
+        _ => Ok(constant(kind, literal::parse_value(kind, text)?)),
     }
 }
 
-fn settle(term: Term, kind: ColumnType) -> Result<Known> {
+fn resolve_type(term: Term, kind: ColumnType) -> Result<TypedSteps> {
     match term {
-        Term::Known(known) => Ok(known),
-        Term::Quoted(text, _) => quoted(&text, kind),
+        Term::Typed(typed_steps) => Ok(typed_steps),
+        Term::StringLiteral(text, _) => typed_literal(&text, kind),
         Term::Null => Ok(constant(kind, Value::Null)),
     }
 }
 
-/// Gives texts in quotes the type of the first that has one, and puts dates beside times as times.
-fn alike(terms: Vec<Term>) -> Result<Vec<Known>> {
+/// Gives untyped literals the type of the first typed term, and casts dates to timestamps if any
+/// term is a timestamp.
+fn unify(terms: Vec<Term>) -> Result<Vec<TypedSteps>> {
     let kinds = terms.iter().filter_map(|term| match term {
-        Term::Known(known) => Some(known.kind),
+        Term::Typed(typed_steps) => Some(typed_steps.kind),
         _ => None,
     });
     let first = kinds.clone().next().unwrap_or(ColumnType::Text(None));
-    let timed = kinds.clone().any(|kind| kind == ColumnType::Timestamptz);
-    let first = if timed && first == ColumnType::Date { ColumnType::Timestamptz } else { first };
-    let settled = terms.into_iter().map(|term| {
-        let known = settle(term, first)?;
-        if timed && known.kind == ColumnType::Date {
+    let has_timestamp = kinds.clone().any(|kind| kind == ColumnType::Timestamptz);
+    let first =
+        if has_timestamp && first == ColumnType::Date { ColumnType::Timestamptz } else { first };
+    let resolved = terms.into_iter().map(|term| {
+        let typed_steps = resolve_type(term, first)?;
+        if has_timestamp && typed_steps.kind == ColumnType::Date {
             let kind = ColumnType::Timestamptz;
-            return step(vec![known], Step::Cast(kind), kind);
+            return step(vec![typed_steps], Step::Cast(kind), kind);
         }
-        Ok(known)
+        Ok(typed_steps)
     });
-    settled.collect()
+    resolved.collect()
 }
 
-impl Place<'_> {
-    fn settled(self, expr: &Expr, level: usize, kind: ColumnType) -> Result<Known> {
-        settle(self.term(expr, level)?, kind)
+impl Compiler<'_> {
+    fn resolved(self, expr: &Expr, level: usize, kind: ColumnType) -> Result<TypedSteps> {
+        resolve_type(self.term(expr, level)?, kind)
     }
 
-    fn settled_all<'e>(
+    fn resolved_all<'e>(
         self,
         exprs: impl IntoIterator<Item = &'e Expr>,
         level: usize,
-    ) -> Result<Vec<Known>> {
+    ) -> Result<Vec<TypedSteps>> {
         let terms: Result<Vec<Term>> =
             exprs.into_iter().map(|expr| self.term(expr, level)).collect();
-        alike(terms?)
+        unify(terms?)
     }
 
     fn term(self, expr: &Expr, level: usize) -> Result<Term> {
@@ -188,10 +204,10 @@ impl Place<'_> {
             return Err(too_long());
         }
         let level = level + 1;
-        let known = match expr {
+        let typed_steps = match expr {
             Expr::Nested(inner) => {
                 return Ok(match self.term(inner, level)? {
-                    Term::Quoted(text, _) => Term::Quoted(text, true),
+                    Term::StringLiteral(text, _) => Term::StringLiteral(text, true),
                     term => term,
                 });
             }
@@ -206,39 +222,41 @@ impl Place<'_> {
             Expr::TypedString(typed) => {
                 let kind = column_type(&typed.data_type)?;
                 match token(&typed.value.value)? {
-                    Term::Quoted(text, _) => constant(kind, literal::value_of(kind, &text)?),
-                    _ => return Err(not_here(&shown(&expr.to_string()))),
+                    Term::StringLiteral(text, _) => {
+                        constant(kind, literal::parse_value(kind, &text)?)
+                    }
+                    _ => return Err(unsupported(&truncated(&expr.to_string()))),
                 }
             }
             Expr::Function(function) => self.function(function, level)?,
             _ => self.predicate(expr, level)?,
         };
-        Ok(Term::Known(known))
+        Ok(Term::Typed(typed_steps))
     }
 
-    /// Expressions that are true, false or null.
-    fn predicate(self, expr: &Expr, level: usize) -> Result<Known> {
+    /// Compiles a predicate.
+    fn predicate(self, expr: &Expr, level: usize) -> Result<TypedSteps> {
         let boolean = ColumnType::Boolean;
-        let truth = |inner: &Expr| self.truth(inner, level);
+        let condition_operand = |inner: &Expr| self.condition_operand(inner, level);
         match expr {
             Expr::IsNull(inner) | Expr::IsNotNull(inner) => {
-                let inner = self.settled(inner, level, ColumnType::Text(None))?;
+                let inner = self.resolved(inner, level, ColumnType::Text(None))?;
                 negated(
                     step(vec![inner], Step::IsNull, boolean)?,
                     matches!(expr, Expr::IsNotNull(_)),
                 )
             }
-            Expr::IsUnknown(inner) => step(vec![truth(inner)?], Step::IsNull, boolean),
+            Expr::IsUnknown(inner) => step(vec![condition_operand(inner)?], Step::IsNull, boolean),
             Expr::IsNotUnknown(inner) => {
-                negated(step(vec![truth(inner)?], Step::IsNull, boolean)?, true)
+                negated(step(vec![condition_operand(inner)?], Step::IsNull, boolean)?, true)
             }
-            Expr::IsTrue(inner) => or_else(truth(inner)?, false),
-            Expr::IsNotTrue(inner) => negated(or_else(truth(inner)?, false)?, true),
-            Expr::IsFalse(inner) => negated(or_else(truth(inner)?, true)?, true),
-            Expr::IsNotFalse(inner) => or_else(truth(inner)?, true),
+            Expr::IsTrue(inner) => or_else(condition_operand(inner)?, false),
+            Expr::IsNotTrue(inner) => negated(or_else(condition_operand(inner)?, false)?, true),
+            Expr::IsFalse(inner) => negated(or_else(condition_operand(inner)?, true)?, true),
+            Expr::IsNotFalse(inner) => or_else(condition_operand(inner)?, true),
             Expr::Between { expr, negated: not, low, high } => {
-                let all = self.settled_all([&**expr, low, high], level)?;
-                compared(&all, "BETWEEN")?;
+                let all = self.resolved_all([&**expr, low, high], level)?;
+                check_comparable(&all, "BETWEEN")?;
                 negated(step(all, Step::Between, boolean)?, *not)
             }
             Expr::InList { expr, list, negated: not } => {
@@ -249,25 +267,25 @@ impl Place<'_> {
                 match escape {
                     None => {}
                     Some(Token::SingleQuotedString(escape)) if escape == "\\" => {}
-                    Some(_) => return Err(not_here("LIKE with another ESCAPE than '\\'")),
+                    Some(_) => return Err(unsupported("LIKE with an ESCAPE other than '\\'")),
                 }
                 negated(self.like(expr, pattern, level)?, *not)
             }
-            other => Err(not_here(name_of(other))),
+            other => Err(unsupported(name_of(other))),
         }
     }
 
-    fn truth(self, expr: &Expr, level: usize) -> Result<Known> {
-        let known = self.settled(expr, level, ColumnType::Boolean)?;
-        if known.kind == ColumnType::Boolean {
-            return Ok(known);
+    fn condition_operand(self, expr: &Expr, level: usize) -> Result<TypedSteps> {
+        let typed_steps = self.resolved(expr, level, ColumnType::Boolean)?;
+        if typed_steps.kind == ColumnType::Boolean {
+            return Ok(typed_steps);
         }
-        let (text, kind) = (shown(&expr.to_string()), type_text(known.kind));
+        let (text, kind) = (truncated(&expr.to_string()), type_text(typed_steps.kind));
         let message = format!("argument {text} must be type boolean, not type {kind}");
         Err(SqlError::new(code::TYPE_MISMATCH, message))
     }
 
-    fn column(self, name: &Ident) -> Result<Known> {
+    fn column(self, name: &Ident) -> Result<TypedSteps> {
         let name = fold(name);
         let Some((definition, _)) = self.table else {
             let message = "cannot use column reference in DEFAULT expression";
@@ -281,10 +299,10 @@ impl Place<'_> {
         let (at, kind) = found.ok_or_else(|| {
             SqlError::new(code::NO_COLUMN, format!("column \"{name}\" does not exist"))
         })?;
-        Ok(Known { steps: vec![Step::Column(at)], kind, depth: 1 })
+        Ok(TypedSteps { steps: vec![Step::Column(at)], kind, depth: 1 })
     }
 
-    fn qualified(self, names: &[Ident]) -> Result<Known> {
+    fn qualified(self, names: &[Ident]) -> Result<TypedSteps> {
         match (names, self.table) {
             ([table, column], Some((_, of))) if fold(table) == of => self.column(column),
             ([table, ..], Some(_)) => {
@@ -301,8 +319,8 @@ impl Place<'_> {
         operator: &BinaryOperator,
         right: &Expr,
         level: usize,
-    ) -> Result<Known> {
-        let made = match operator {
+    ) -> Result<TypedSteps> {
+        let op = match operator {
             BinaryOperator::Plus => Step::Add,
             BinaryOperator::Minus => Step::Subtract,
             BinaryOperator::Multiply => Step::Multiply,
@@ -315,32 +333,35 @@ impl Place<'_> {
             BinaryOperator::Gt => Step::Greater,
             BinaryOperator::GtEq => Step::GreaterEqual,
             BinaryOperator::And | BinaryOperator::Or => {
-                let both = vec![self.truth(left, level)?, self.truth(right, level)?];
+                let both = vec![
+                    self.condition_operand(left, level)?,
+                    self.condition_operand(right, level)?,
+                ];
                 let is_and = *operator == BinaryOperator::And;
-                let made = if is_and { Step::And } else { Step::Or };
-                return step(both, made, ColumnType::Boolean);
+                let op = if is_and { Step::And } else { Step::Or };
+                return step(both, op, ColumnType::Boolean);
             }
             BinaryOperator::PGLikeMatch => return self.like(left, right, level),
             BinaryOperator::PGNotLikeMatch => {
                 return negated(self.like(left, right, level)?, true);
             }
-            other => return Err(not_here(&format!("operator {other}"))),
+            other => return Err(unsupported(&format!("operator {other}"))),
         };
-        let both = self.settled_all([left, right], level)?;
+        let both = self.resolved_all([left, right], level)?;
         let [a, b] = &both[..] else { return Err(too_long()) };
-        let kind = match made {
+        let kind = match op {
             Step::Add | Step::Subtract | Step::Multiply | Step::Divide | Step::Remainder => {
-                arithmetic(&made, a.kind, b.kind)
+                arithmetic(&op, a.kind, b.kind)
             }
             _ => can_compare(a.kind, b.kind).then_some(ColumnType::Boolean),
         };
         let kind = kind.ok_or_else(|| no_operator(a.kind, &operator.to_string(), b.kind))?;
-        step(both, made, kind)
+        step(both, op, kind)
     }
 
-    fn unary(self, operator: UnaryOperator, expr: &Expr, level: usize) -> Result<Known> {
+    fn unary(self, operator: UnaryOperator, expr: &Expr, level: usize) -> Result<TypedSteps> {
         match operator {
-            UnaryOperator::Not => negated(self.truth(expr, level)?, true),
+            UnaryOperator::Not => negated(self.condition_operand(expr, level)?, true),
             UnaryOperator::Plus | UnaryOperator::Minus => {
                 if let Expr::Value(value) = expr
                     && let Token::Number(digits, _) = &value.value
@@ -349,8 +370,8 @@ impl Place<'_> {
                     let (kind, value) = literal::number(&format!("{sign}{digits}"))?;
                     return Ok(constant(kind, value));
                 }
-                let known = self.settled(expr, level, ColumnType::Text(None))?;
-                let kind = match known.kind {
+                let typed_steps = self.resolved(expr, level, ColumnType::Text(None))?;
+                let kind = match typed_steps.kind {
                     ColumnType::Numeric { scale, .. } => {
                         ColumnType::Numeric { precision: PRECISION_MAX, scale }
                     }
@@ -362,26 +383,26 @@ impl Place<'_> {
                     }
                 };
                 if operator == UnaryOperator::Plus {
-                    return Ok(known);
+                    return Ok(typed_steps);
                 }
-                step(vec![known], Step::Negate, kind)
+                step(vec![typed_steps], Step::Negate, kind)
             }
-            other => Err(not_here(&format!("operator {other}"))),
+            other => Err(unsupported(&format!("operator {other}"))),
         }
     }
 
-    fn cast(self, expr: &Expr, data_type: &DataType, level: usize) -> Result<Known> {
+    fn cast(self, expr: &Expr, data_type: &DataType, level: usize) -> Result<TypedSteps> {
         let kind = column_type(data_type)?;
-        let known = match self.term(expr, level)? {
+        let typed_steps = match self.term(expr, level)? {
             Term::Null => return Ok(constant(kind, Value::Null)),
-            // A text in parentheses is a text of its own where that makes a difference: to another
-            // length. So `expression_text` can tell a constant from a cast of one.
-            Term::Quoted(text, nested) if !(nested && is_text(kind)) => {
-                return Ok(constant(kind, literal::value_of(kind, &text)?));
+            // A parenthesised literal that is cast to a text type keeps its cast step. This lets
+            // `expression_text` distinguish a constant from a cast of one.
+            Term::StringLiteral(text, nested) if !(nested && is_text(kind)) => {
+                return Ok(constant(kind, literal::parse_value(kind, &text)?));
             }
-            term => settle(term, ColumnType::Text(None))?,
+            term => resolve_type(term, ColumnType::Text(None))?,
         };
-        let from = known.kind;
+        let from = typed_steps.kind;
         let numbers = scale_of(from).is_some() && scale_of(kind).is_some();
         let texts = is_text(from) && is_text(kind);
         let times = matches!(
@@ -394,23 +415,23 @@ impl Place<'_> {
             let message = format!("cannot cast type {from} to {kind} in CHECK and DEFAULT");
             return Err(SqlError::new(state::CANNOT_CAST, message));
         }
-        step(vec![known], Step::Cast(kind), kind)
+        step(vec![typed_steps], Step::Cast(kind), kind)
     }
 
-    fn like(self, text: &Expr, pattern: &Expr, level: usize) -> Result<Known> {
+    fn like(self, text: &Expr, pattern: &Expr, level: usize) -> Result<TypedSteps> {
         let plain = ColumnType::Text(None);
-        let (a, b) = (self.settled(text, level, plain)?, self.settled(pattern, level, plain)?);
+        let (a, b) = (self.resolved(text, level, plain)?, self.resolved(pattern, level, plain)?);
         if !is_text(a.kind) || !is_text(b.kind) {
             return Err(no_operator(a.kind, "~~", b.kind));
         }
         step(vec![a, b], Step::Like, ColumnType::Boolean)
     }
 
-    fn in_list(self, expr: &Expr, list: &[Expr], level: usize) -> Result<Known> {
-        let all = self.settled_all(std::iter::once(expr).chain(list), level)?;
-        compared(&all, "=")?;
+    fn in_list(self, expr: &Expr, list: &[Expr], level: usize) -> Result<TypedSteps> {
+        let all = self.resolved_all(std::iter::once(expr).chain(list), level)?;
+        check_comparable(&all, "=")?;
         let Some((first, others)) = all.split_first() else { return Err(too_long()) };
-        let mut whole: Option<Known> = None;
+        let mut whole: Option<TypedSteps> = None;
         for part in others.chunks(IN_LIST_MAX) {
             let count = u8::try_from(part.len()).map_err(|_| too_long())?;
             let operands = std::iter::once(first).chain(part).cloned().collect();
@@ -420,10 +441,10 @@ impl Place<'_> {
                 Some(before) => step(vec![before, part], Step::Or, ColumnType::Boolean)?,
             });
         }
-        whole.ok_or_else(|| SqlError::new(code::SYNTAX, "IN needs a value"))
+        whole.ok_or_else(|| SqlError::new(code::SYNTAX, "IN requires at least one value"))
     }
 
-    fn function(self, function: &Function, level: usize) -> Result<Known> {
+    fn function(self, function: &Function, level: usize) -> Result<TypedSteps> {
         let name = function.name.0.last().and_then(|part| part.as_ident()).map(fold);
         let name = name.unwrap_or_default();
         let is_plain = function.over.is_none()
@@ -432,79 +453,80 @@ impl Place<'_> {
             && function.null_treatment.is_none()
             && function.parameters == FunctionArguments::None;
         let arguments = arguments(function).filter(|_| is_plain);
-        let arguments = arguments.ok_or_else(|| not_here(&format!("this form of {name}()")))?;
+        let arguments = arguments.ok_or_else(|| unsupported(&format!("this form of {name}()")))?;
         match (&*name, &arguments[..]) {
             ("now" | "transaction_timestamp" | "current_timestamp", []) => {
-                self.given(&name, Step::Now, ColumnType::Timestamptz)
+                self.volatile(&name, Step::Now, ColumnType::Timestamptz)
             }
             ("current_date", []) => {
-                let now = self.given(&name, Step::Now, ColumnType::Timestamptz)?;
+                let now = self.volatile(&name, Step::Now, ColumnType::Timestamptz)?;
                 step(vec![now], Step::Cast(ColumnType::Date), ColumnType::Date)
             }
-            ("gen_random_uuid", []) => self.given(&name, Step::NewUuid, ColumnType::Uuid),
-            // A session is that of one user from its beginning to its end.
+            ("gen_random_uuid", []) => self.volatile(&name, Step::NewUuid, ColumnType::Uuid),
+            // The user never changes during a session, so these are equivalent.
             ("current_user" | "session_user" | "user", []) => {
-                self.given(&name, Step::CurrentUser, ColumnType::Text(None))
+                self.volatile(&name, Step::CurrentUser, ColumnType::Text(None))
             }
             ("length" | "char_length" | "character_length", [text]) => {
-                self.of_text(&name, text, Step::CharLength, ColumnType::Integer, level)
+                self.text_function(&name, text, Step::CharLength, ColumnType::Integer, level)
             }
             ("lower", [text]) => {
-                self.of_text(&name, text, Step::Lower, ColumnType::Text(None), level)
+                self.text_function(&name, text, Step::Lower, ColumnType::Text(None), level)
             }
             ("upper", [text]) => {
-                self.of_text(&name, text, Step::Upper, ColumnType::Text(None), level)
+                self.text_function(&name, text, Step::Upper, ColumnType::Text(None), level)
             }
-            ("coalesce", [_, ..]) => coalesce(self.settled_all(arguments, level)?),
-            ("nextval", _) => Err(not_here("nextval()")
-                .hint("a column GENERATED BY DEFAULT AS IDENTITY is numbered by itself")),
-            _ => Err(not_here(&format!("function {name}() with {} arguments", arguments.len()))),
+            ("coalesce", [_, ..]) => coalesce(self.resolved_all(arguments, level)?),
+            ("nextval", _) => {
+                Err(unsupported("nextval()").hint("use a column GENERATED BY DEFAULT AS IDENTITY"))
+            }
+            _ => Err(unsupported(&format!("function {name}() with {} arguments", arguments.len()))),
         }
     }
 
-    fn given(self, name: &str, step: Step, kind: ColumnType) -> Result<Known> {
+    fn volatile(self, name: &str, step: Step, kind: ColumnType) -> Result<TypedSteps> {
         if self.table.is_some() {
-            let message = format!("{name} is not supported in CHECK: replicas must agree");
-            return Err(SqlError::not_supported(message).hint("it can be a DEFAULT"));
+            let message = format!("{name} is not supported in CHECK, which must be deterministic");
+            return Err(SqlError::not_supported(message).hint("it can be used in a DEFAULT"));
         }
-        Ok(Known { steps: vec![step], kind, depth: 1 })
+        Ok(TypedSteps { steps: vec![step], kind, depth: 1 })
     }
 
-    fn of_text(
+    fn text_function(
         self,
         name: &str,
         text: &Expr,
-        made: Step,
+        op: Step,
         kind: ColumnType,
         level: usize,
-    ) -> Result<Known> {
-        let text = self.settled(text, level, ColumnType::Text(None))?;
+    ) -> Result<TypedSteps> {
+        let text = self.resolved(text, level, ColumnType::Text(None))?;
         if !is_text(text.kind) {
             let message = format!("function {name}({}) does not exist", type_text(text.kind));
             return Err(SqlError::new(code::NO_FUNCTION, message));
         }
-        step(vec![text], made, kind)
+        step(vec![text], op, kind)
     }
 }
 
 fn token(value: &Token) -> Result<Term> {
     Ok(match value {
         Token::Null => Term::Null,
-        Token::Boolean(value) => Term::Known(constant(ColumnType::Boolean, Value::Boolean(*value))),
+        Token::Boolean(value) => Term::Typed(constant(ColumnType::Boolean, Value::Boolean(*value))),
         Token::Number(digits, _) => {
             let (kind, value) = literal::number(digits)?;
-            Term::Known(constant(kind, value))
+            Term::Typed(constant(kind, value))
         }
         Token::SingleQuotedString(text)
         | Token::EscapedStringLiteral(text)
         | Token::UnicodeStringLiteral(text)
-        | Token::NationalStringLiteral(text) => Term::Quoted(text.clone(), false),
-        Token::DollarQuotedString(text) => Term::Quoted(text.value.clone(), false),
-        other => return Err(not_here(&shown(&other.to_string()))),
+        | Token::NationalStringLiteral(text) => Term::StringLiteral(text.clone(), false),
+        Token::DollarQuotedString(text) => Term::StringLiteral(text.value.clone(), false),
+        other => return Err(unsupported(&truncated(&other.to_string()))),
     })
 }
 
-/// The arguments of a function, all plain expressions.
+/// Returns a function's arguments if they are all plain positional expressions.
 fn arguments(function: &Function) -> Option<Vec<&Expr>> {
     let list = match &function.args {
         FunctionArguments::None => return Some(Vec::new()),
@@ -521,7 +543,7 @@ fn arguments(function: &Function) -> Option<Vec<&Expr>> {
     plain.collect()
 }
 
-/// What people call an expression that is not here.
+/// Returns the name of an unsupported construct, for error messages.
 fn name_of(expr: &Expr) -> &'static str {
     match expr {
         Expr::Case { .. } => "CASE",
@@ -550,8 +572,8 @@ fn name_of(expr: &Expr) -> &'static str {
     }
 }
 
-/// The columns that an expression looks at, in the order of their first use.
-pub(super) fn columns_of(expression: &Expression) -> Vec<u16> {
+/// Returns the columns that an expression references, in order of first use.
+pub(super) fn referenced_columns(expression: &Expression) -> Vec<u16> {
     let mut found = Vec::new();
     for step in &expression.0 {
         if let Step::Column(column) = step
@@ -563,11 +585,11 @@ pub(super) fn columns_of(expression: &Expression) -> Vec<u16> {
     found
 }
 
-/// The error for a definition that the ledger would refuse and that nothing here has a name for.
-pub(super) fn refused_definition(result: ResultCode) -> SqlError {
+/// Builds a generic error for a definition that the ledger would reject.
+pub(super) fn definition_error(result: ResultCode) -> SqlError {
     let (state, message) = match result {
         ResultCode::TooMany => (code::LIMIT_EXCEEDED, "the definition is too large"),
-        _ => (state::BAD_DEFINITION, "the definition is not sound"),
+        _ => (state::INVALID_TABLE_DEFINITION, "the definition is invalid"),
     };
     SqlError::new(state, message)
 }

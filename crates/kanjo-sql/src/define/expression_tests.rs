@@ -1,17 +1,17 @@
-//! Expressions of CHECK and DEFAULT: what they come to, and their text.
+//! Tests of compiling CHECK and DEFAULT expressions and printing them as SQL.
 
-use super::testing::{World, any_type, any_value};
+use super::testing::{TestCatalog, any_type, any_value};
 use super::{default_value, expression, expression_text};
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
-use kanjo_ledger::expression::{Given, check_condition};
+use kanjo_ledger::expression::{DefaultInputs, check_condition};
 use kanjo_types::expression::{Expression, Step};
 use kanjo_types::relation::{Column, ColumnType, Definition, Identity};
 use kanjo_types::row::Value;
 use proptest::prelude::*;
 
-/// Columns of all types, one with a name that needs quotes.
-fn wide() -> Definition {
+/// Returns a table with columns of every type, some with names that need quoting.
+fn all_types() -> Definition {
     let column = |name: &str, kind| Column {
         name: name.to_owned(),
         kind,
@@ -45,11 +45,11 @@ fn compiled(text: &str) -> Result<Expression, crate::error::SqlError> {
     let mut parser = Parser::new(&PostgreSqlDialect {}).with_recursion_limit(4_000);
     parser = parser.try_with_sql(text).unwrap();
     let expr = parser.parse_expr().unwrap_or_else(|error| panic!("{text}: {error}"));
-    expression::condition(&expr, &wide(), "t")
+    expression::compile_check(&expr, &all_types(), "t")
 }
 
 #[test]
-fn conditions_take_their_types_from_their_neighbours() {
+fn literals_take_their_type_from_the_context() {
     for (text, shown) in [
         ("price >= 0", "price >= 0"),
         ("t.PRICE > '1.505'", "price > 1.505"),
@@ -76,14 +76,16 @@ fn conditions_take_their_types_from_their_neighbours() {
         ("status = E'it\\'s'", "status = 'it''s'"),
     ] {
         match compiled(text) {
-            Ok(expression) => assert_eq!(expression_text(&expression, &wide()), shown, "{text}"),
+            Ok(expression) => {
+                assert_eq!(expression_text(&expression, &all_types()), shown, "{text}")
+            }
             Err(error) => assert!(shown.is_empty() && error.code == "42P01", "{text}: {error:?}"),
         }
     }
 }
 
 #[test]
-fn conditions_that_are_not_here_are_refused_by_name() {
+fn unsupported_conditions_are_rejected_with_a_specific_error() {
     for (text, code, words) in [
         ("CASE WHEN flag THEN true END", "0A000", "CASE"),
         ("status || 'x' = 'yx'", "0A000", "operator ||"),
@@ -117,11 +119,11 @@ fn conditions_that_are_not_here_are_refused_by_name() {
 }
 
 #[test]
-fn long_lists_are_cut_and_long_expressions_refused() {
+fn long_lists_are_split_and_long_expressions_rejected() {
     let list = |count: usize| (0..count).map(|at| at.to_string()).collect::<Vec<_>>().join(", ");
     let long = compiled(&format!("id IN ({})", list(100))).unwrap();
     let lists = long.0.iter().filter(|step| matches!(step, Step::In(_))).count();
-    assert_eq!((lists, check_condition(&long, &wide())), (5, Ok(())));
+    assert_eq!((lists, check_condition(&long, &all_types())), (5, Ok(())));
     assert_eq!(compiled(&format!("id IN ({})", list(300))).unwrap_err().code, "54001");
     assert!(compiled(&vec!["flag"; 128].join(" AND ")).is_ok());
     assert_eq!(compiled(&vec!["flag"; 129].join(" AND ")).unwrap_err().code, "54001");
@@ -131,16 +133,16 @@ fn long_lists_are_cut_and_long_expressions_refused() {
 }
 
 #[test]
-fn defaults_give_values_of_their_columns() {
-    let mut world = World::default();
-    world.run(
+fn defaults_evaluate_to_the_column_type() {
+    let mut catalog = TestCatalog::default();
+    catalog.run(
         "CREATE TABLE t (id uuid DEFAULT gen_random_uuid() PRIMARY KEY, price numeric(12,2) \
          DEFAULT 1.005, day date DEFAULT CURRENT_DATE, at timestamptz DEFAULT now() NOT NULL, \
          who text DEFAULT SESSION_USER, state varchar(8) DEFAULT 'open', n smallint DEFAULT 2 * 3, \
          yes boolean DEFAULT true, nothing text DEFAULT NULL, since date DEFAULT '2026-01-31')",
     );
-    let table = world.table("t");
-    let given = Given { now: 86_400_000_001, uuid: [7; 16], user: "kju1".to_owned() };
+    let table = catalog.table("t");
+    let given = DefaultInputs { now: 86_400_000_001, uuid: [7; 16], user: "kju1".to_owned() };
     let values: Vec<Value> =
         table.columns.iter().map(|column| default_value(column, &given).unwrap()).collect();
     let expected = [
@@ -177,10 +179,10 @@ fn defaults_give_values_of_their_columns() {
     );
 }
 
-/// A sound expression of a type, as steps.
+/// Generates the steps of a well-typed expression of type `kind`.
 fn steps(kind: ColumnType, depth: u32) -> BoxedStrategy<Vec<Step>> {
     let leaf = any_value(kind).prop_map(move |value| vec![Step::Constant { kind, value }]).boxed();
-    let definition = wide();
+    let definition = all_types();
     let columns: Vec<u16> = (0..definition.columns.len() as u16)
         .filter(|column| definition.type_of(*column) == Some(kind))
         .collect();
@@ -257,10 +259,10 @@ fn steps(kind: ColumnType, depth: u32) -> BoxedStrategy<Vec<Step>> {
 
 proptest! {
     #[test]
-    fn the_text_of_an_expression_gives_its_steps_again(of in steps(ColumnType::Boolean, 3)) {
+    fn expressions_round_trip_through_text(of in steps(ColumnType::Boolean, 3)) {
         let expression = Expression(of);
-        prop_assume!(check_condition(&expression, &wide()).is_ok());
-        let text = expression_text(&expression, &wide());
+        prop_assume!(check_condition(&expression, &all_types()).is_ok());
+        let text = expression_text(&expression, &all_types());
         let read = compiled(&text);
         prop_assert_eq!(read, Ok(expression), "{}", text);
     }

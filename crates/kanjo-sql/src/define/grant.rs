@@ -1,6 +1,6 @@
 //! GRANT and REVOKE on tables and views.
 
-use super::{Change, Defined, Names, Relation, fold, names, state, view};
+use super::{DdlChange, DdlPlan, NameResolver, Relation, fold, names, state, view};
 use crate::error::{SqlError, code};
 use datafusion::sql::sqlparser::ast::{
     Action, Grant, GrantObjects, Grantee, GranteeName, GranteesType, Privileges, Revoke,
@@ -15,38 +15,38 @@ use std::sync::Arc;
 
 type Result<T> = std::result::Result<T, SqlError>;
 
-pub(super) fn grant(grant: &Grant, names: &dyn Names) -> Result<Defined> {
+pub(super) fn grant(grant: &Grant, names: &dyn NameResolver) -> Result<DdlPlan> {
     if grant.with_grant_option {
         return Err(SqlError::not_supported("WITH GRANT OPTION is not supported")
-            .hint("the owner of a table grants rights on it"));
+            .hint("only the owner of a table can grant privileges on it"));
     }
     let to = (&grant.privileges, grant.objects.as_ref(), &grant.grantees[..]);
-    changed("GRANT", to, names, |present, rights| present | rights)
+    update_grants("GRANT", to, names, |present, rights| present | rights)
 }
 
-pub(super) fn revoke(revoke: &Revoke, names: &dyn Names) -> Result<Defined> {
+pub(super) fn revoke(revoke: &Revoke, names: &dyn NameResolver) -> Result<DdlPlan> {
     let from = (&revoke.privileges, revoke.objects.as_ref(), &revoke.grantees[..]);
-    changed("REVOKE", from, names, |present, rights| present & !rights)
+    update_grants("REVOKE", from, names, |present, rights| present & !rights)
 }
 
-/// Sets the grants of each relation to what comes of the present ones.
-fn changed(
+/// Applies `change` to each grantee's privileges on each named relation.
+fn update_grants(
     tag: &'static str,
     (privileges, objects, grantees): (&Privileges, Option<&GrantObjects>, &[Grantee]),
-    names: &dyn Names,
+    names: &dyn NameResolver,
     change: impl Fn(u8, u8) -> u8,
-) -> Result<Defined> {
+) -> Result<DdlPlan> {
     let relations = relations(objects, names)?;
     let rights = rights(privileges)?;
     let users: Result<Vec<Option<UserId>>> =
         grantees.iter().map(|grantee| user(grantee, names)).collect();
     let users = users?;
-    let mut defined = Defined::new(tag);
+    let mut defined = DdlPlan::new(tag);
     for relation in relations {
         let record = &relation.record;
         let mut grants: BTreeMap<Option<UserId>, u8> =
             record.grants.iter().map(|grant| (grant.to, grant.rights)).collect();
-        // The owner has all rights, whatever is granted.
+        // The owner always has all privileges.
         for user in users.iter().filter(|user| **user != Some(record.owner)) {
             let present = grants.entry(*user).or_default();
             *present = change(*present, rights);
@@ -55,19 +55,22 @@ fn changed(
         let grants: Vec<TableGrant> =
             grants.into_iter().map(|(to, rights)| TableGrant { to, rights }).collect();
         if grants.len() > TABLE_GRANTS_MAX {
-            let message = format!("a table has grants to at most {TABLE_GRANTS_MAX} users");
+            let message = format!("a table can have grants to at most {TABLE_GRANTS_MAX} users");
             return Err(SqlError::new(code::LIMIT_EXCEEDED, message));
         }
         if grants != record.grants {
             let change = RelationChange::SetGrants { grants };
-            defined.changes.push(Change::of(record.number, change));
+            defined.changes.push(DdlChange::alter(record.number, change));
         }
     }
     Ok(defined)
 }
 
-/// The relations that are named, each once.
-fn relations(objects: Option<&GrantObjects>, names: &dyn Names) -> Result<Vec<Arc<Relation>>> {
+/// Resolves the named relations, without duplicates.
+fn relations(
+    objects: Option<&GrantObjects>,
+    names: &dyn NameResolver,
+) -> Result<Vec<Arc<Relation>>> {
     let mut found: BTreeMap<u32, Arc<Relation>> = BTreeMap::new();
     match objects {
         Some(GrantObjects::Tables(tables) | GrantObjects::Views(tables)) => {
@@ -86,12 +89,12 @@ fn relations(objects: Option<&GrantObjects>, names: &dyn Names) -> Result<Vec<Ar
         }
         None => {
             return Err(SqlError::not_supported("membership in a role is not supported")
-                .hint("grant the rights to each role"));
+                .hint("grant the privileges to each role"));
         }
         Some(other) => {
-            let what = super::shown(&other.to_string());
-            return Err(SqlError::not_supported(format!("rights on {what} are not supported"))
-                .hint("there are rights on tables and views"));
+            let what = super::truncated(&other.to_string());
+            return Err(SqlError::not_supported(format!("privileges on {what} are not supported"))
+                .hint("privileges can be granted only on tables and views"));
         }
     }
     Ok(found.into_values().collect())
@@ -103,26 +106,29 @@ fn rights(privileges: &Privileges) -> Result<u8> {
         Privileges::Actions(actions) => actions,
     };
     let right = |action: &Action| {
-        let of_columns = |columns: &Option<Vec<_>>, right| match columns {
+        let whole_table = |columns: &Option<Vec<_>>, right| match columns {
             None => Ok(right),
-            Some(_) => Err(SqlError::not_supported("rights on columns are not supported")
-                .hint("grant rights on a view that has these columns only")),
+            Some(_) => Err(SqlError::not_supported("column privileges are not supported")
+                .hint("grant privileges on a view that has only these columns")),
         };
         match action {
-            Action::Select { columns } => of_columns(columns, RIGHT_SELECT),
-            Action::Insert { columns } => of_columns(columns, RIGHT_INSERT),
-            Action::Update { columns } => of_columns(columns, RIGHT_UPDATE),
-            Action::References { columns } => of_columns(columns, RIGHT_REFERENCE),
+            Action::Select { columns } => whole_table(columns, RIGHT_SELECT),
+            Action::Insert { columns } => whole_table(columns, RIGHT_INSERT),
+            Action::Update { columns } => whole_table(columns, RIGHT_UPDATE),
+            Action::References { columns } => whole_table(columns, RIGHT_REFERENCE),
             Action::Delete => Ok(RIGHT_DELETE),
             other => Err(SqlError::not_supported(format!("privilege {other} is not supported"))
-                .hint("there are SELECT, INSERT, UPDATE, DELETE, REFERENCES and ALL")),
+                .hint(
+                    "the supported privileges are SELECT, INSERT, UPDATE, DELETE, REFERENCES \
+                    and ALL",
+                )),
         }
     };
     actions.iter().try_fold(0, |all, action| Ok(all | right(action)?))
 }
 
-/// The user of a role; `None` for everybody.
-fn user(grantee: &Grantee, names: &dyn Names) -> Result<Option<UserId>> {
+/// Resolves a grantee to a ledger user; `None` stands for PUBLIC.
+fn user(grantee: &Grantee, names: &dyn NameResolver) -> Result<Option<UserId>> {
     let name = match (&grantee.grantee_type, &grantee.name) {
         (GranteesType::Public, _) => return Ok(None),
         (

@@ -1,4 +1,4 @@
-//! Texts to values of columns and back, as PostgreSQL's input and output functions do it.
+//! Conversion between text and column values, following PostgreSQL's input and output functions.
 
 use super::types::type_text;
 use super::{state, time};
@@ -7,28 +7,27 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::relation::{ColumnType, PRECISION_MAX};
 use kanjo_types::row::Value;
 
-/// The value of a column's type that a text stands for. Never null: whoever calls it knows what
-/// stands for null.
+/// Parses `text` as a value of type `kind`. Never returns null; the caller handles null markers.
 ///
 /// # Errors
-/// 22P02 and 22007 where the text is not of the form, 22003 and 22008 where the value is outside of
-/// the type, 22001 where it has too many characters, 22021 with a NUL.
-pub(crate) fn value_of(kind: ColumnType, text: &str) -> Result<Value, SqlError> {
+/// 22P02 or 22007 for invalid syntax, 22003 or 22008 for a value out of range, 22001 for text that
+/// is too long, and 22021 for a NUL character.
+pub(crate) fn parse_value(kind: ColumnType, text: &str) -> Result<Value, SqlError> {
     let wrong = || invalid(kind, text);
     Ok(match kind {
         ColumnType::Boolean => Value::Boolean(boolean(text).ok_or_else(wrong)?),
         ColumnType::Smallint | ColumnType::Integer | ColumnType::Bigint => integer(kind, text)?,
         ColumnType::Numeric { scale, .. } => {
-            let decimal = Decimal::read(text).ok_or_else(|| no_number(kind, text))?;
+            let decimal = Decimal::parse(text).ok_or_else(|| invalid_numeric(kind, text))?;
             let value = Value::Numeric(decimal.at_scale(scale).ok_or_else(|| overflow(kind))?);
             kind.check(&value).map_err(|_| overflow(kind))?;
             value
         }
-        ColumnType::Text(most) => Value::Text(within(most, text)?.to_owned()),
+        ColumnType::Text(most) => Value::Text(fit_length(most, text)?.to_owned()),
         ColumnType::Bytea => Value::Bytes(bytes(text).ok_or_else(wrong)?),
         ColumnType::Uuid => Value::Uuid(uuid(text).ok_or_else(wrong)?),
-        ColumnType::Date => Value::Date(time::date_of(text)?),
-        ColumnType::Timestamptz => Value::Timestamp(time::time_of(text)?),
+        ColumnType::Date => Value::Date(time::parse_date(text)?),
+        ColumnType::Timestamptz => Value::Timestamp(time::parse_timestamp(text)?),
         ColumnType::Jsonb => {
             let value = Value::Json(text.to_owned());
             kind.check(&value).map_err(|_| wrong())?;
@@ -37,8 +36,8 @@ pub(crate) fn value_of(kind: ColumnType, text: &str) -> Result<Value, SqlError> 
     })
 }
 
-/// The text of a value, as PostgreSQL prints it; `None` for null.
-pub(crate) fn text_of(value: &Value, kind: ColumnType) -> Option<String> {
+/// Formats a value as PostgreSQL prints it. Returns `None` for null.
+pub(crate) fn format_value(value: &Value, kind: ColumnType) -> Option<String> {
     Some(match value {
         Value::Null => return None,
         Value::Boolean(value) => if *value { "t" } else { "f" }.to_owned(),
@@ -73,15 +72,15 @@ fn numeric_text(digits: i128, scale: u8) -> String {
 fn invalid(kind: ColumnType, text: &str) -> SqlError {
     let name = type_text(kind);
     let name = if matches!(kind, ColumnType::Numeric { .. }) { "numeric" } else { &*name };
-    let shown = super::shown(text);
+    let shown = super::truncated(text);
     SqlError::new(code::BAD_TEXT, format!("invalid input syntax for type {name}: \"{shown}\""))
 }
 
-fn no_number(kind: ColumnType, text: &str) -> SqlError {
+fn invalid_numeric(kind: ColumnType, text: &str) -> SqlError {
     let name = text.trim().trim_start_matches(['+', '-']).to_ascii_lowercase();
     match &*name {
         "nan" | "infinity" | "inf" => {
-            SqlError::not_supported(format!("numeric values have no {}", text.trim()))
+            SqlError::not_supported(format!("the numeric value {} is not supported", text.trim()))
         }
         _ => invalid(kind, text),
     }
@@ -99,7 +98,7 @@ fn overflow(kind: ColumnType) -> SqlError {
     }
 }
 
-/// Any beginning of true, false, yes, no, on, off that belongs to one of them only, 1 or 0.
+/// Parses 1, 0, or any unambiguous prefix of true, false, yes, no, on or off.
 fn boolean(text: &str) -> Option<bool> {
     let text = text.trim().to_ascii_lowercase();
     Some(match &*text {
@@ -118,17 +117,17 @@ fn integer(kind: ColumnType, text: &str) -> Result<Value, SqlError> {
     let value = digits.parse().ok().map(Value::Integer);
     let value = value.filter(|value| kind.check(value).is_ok());
     value.ok_or_else(|| {
-        let (shown, name) = (super::shown(text), type_text(kind));
+        let (shown, name) = (super::truncated(text), type_text(kind));
         let message = format!("value \"{shown}\" is out of range for type {name}");
         SqlError::new(code::OUT_OF_RANGE, message)
     })
 }
 
-/// A text of at most so many characters. As in PostgreSQL, spaces at the end that are too many are
-/// left out.
-fn within(most: Option<u32>, text: &str) -> Result<&str, SqlError> {
+/// Checks that `text` has at most `most` characters. As in PostgreSQL, excess trailing spaces are
+/// truncated.
+fn fit_length(most: Option<u32>, text: &str) -> Result<&str, SqlError> {
     if text.contains('\0') {
-        return Err(SqlError::new("22021", "texts have no zero byte"));
+        return Err(SqlError::new("22021", "text cannot contain a NUL character"));
     }
     let Some(most) = most else { return Ok(text) };
     let end = text.char_indices().nth(most as usize).map(|(at, _)| at);
@@ -142,7 +141,8 @@ fn within(most: Option<u32>, text: &str) -> Result<&str, SqlError> {
     }
 }
 
-/// `\x` and hexadecimal digits, or the escape form: `\\`, `\123`, other characters as they are.
+/// Parses `bytea` in hex format (`\x…`) or escape format (`\\`, `\123`, other characters as they
+/// are).
 fn bytes(text: &str) -> Option<Vec<u8>> {
     if let Some(digits) = text.strip_prefix("\\x") {
         let digits: String = digits.chars().filter(|digit| !digit.is_ascii_whitespace()).collect();
@@ -170,7 +170,8 @@ fn bytes(text: &str) -> Option<Vec<u8>> {
     }
 }
 
-/// 32 hexadecimal digits, a hyphen behind any group of four, all of it in braces or not.
+/// Parses 32 hexadecimal digits, with an optional hyphen after any group of four and optional
+/// braces.
 fn uuid(text: &str) -> Option<[u8; 16]> {
     let text = text.trim();
     let inner = text.strip_prefix('{').and_then(|inner| inner.strip_suffix('}')).unwrap_or(text);
@@ -191,21 +192,22 @@ fn uuid(text: &str) -> Option<[u8; 16]> {
     hex::decode(digits).ok().filter(|_| ends_in_digit)?.try_into().ok()
 }
 
-/// A decimal fraction as it was written.
+/// A parsed decimal literal.
 struct Decimal {
     negative: bool,
     /// Significant digits, 0 … 9, without leading zeros.
     digits: Vec<u8>,
-    /// How many of the digits are behind the point; below 0, so many zeros are missing before it.
+    /// Number of digits after the decimal point. A negative scale stands for trailing zeros before
+    /// it.
     scale: i64,
 }
 
-/// More than any type has digits, and no exponent that is larger makes a difference.
+/// Largest accepted exponent, far more than any type has digits.
 const EXPONENT_MAX: i64 = 1_000_000;
 
 impl Decimal {
-    /// `12`, `-1.5`, `.5`, `5.`, `1e-3`.
-    fn read(text: &str) -> Option<Self> {
+    /// Parses forms such as `12`, `-1.5`, `.5`, `5.` and `1e-3`.
+    fn parse(text: &str) -> Option<Self> {
         let text = text.trim();
         let negative = text.starts_with('-');
         let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
@@ -226,7 +228,8 @@ impl Decimal {
         Some(Self { negative, digits, scale })
     }
 
-    /// The digits at a scale, halves rounded away from zero. `None` when there are too many.
+    /// Returns the unscaled value at `scale`, rounding half away from zero, or `None` if it has too
+    /// many digits.
     fn at_scale(&self, scale: u8) -> Option<i128> {
         let most = i64::from(PRECISION_MAX);
         let count = i64::try_from(self.digits.len()).ok()?;
@@ -250,13 +253,14 @@ fn is_digit(byte: u8) -> bool {
     byte.is_ascii_digit()
 }
 
-/// Type and value of a number as it is written in a statement: integer, bigint, or a numeric of as
-/// many digits as it has.
+/// Parses a numeric literal as an integer, a bigint, or a numeric with exactly its digits.
 pub(super) fn number(text: &str) -> Result<(ColumnType, Value), SqlError> {
     let text = text.replace('_', "");
-    let wrong = || SqlError::new(code::SYNTAX, format!("'{}' is no number", super::shown(&text)));
+    let wrong = || {
+        SqlError::new(code::SYNTAX, format!("'{}' is not a valid number", super::truncated(&text)))
+    };
     let too_long = || {
-        let message = format!("a number has at most {PRECISION_MAX} digits");
+        let message = format!("a number can have at most {PRECISION_MAX} digits");
         SqlError::new(code::OUT_OF_RANGE, message)
     };
     if let Ok(value) = text.parse::<i64>() {
@@ -264,18 +268,18 @@ pub(super) fn number(text: &str) -> Result<(ColumnType, Value), SqlError> {
         let kind = if small { ColumnType::Integer } else { ColumnType::Bigint };
         return Ok((kind, Value::Integer(value)));
     }
-    let decimal = Decimal::read(&text).ok_or_else(wrong)?;
+    let decimal = Decimal::parse(&text).ok_or_else(wrong)?;
     let scale = u8::try_from(decimal.scale.max(0)).map_err(|_| too_long())?;
     let digits = decimal.at_scale(scale).ok_or_else(too_long)?;
     let count = u8::try_from(digits.unsigned_abs().to_string().len()).map_err(|_| too_long())?;
     let kind = ColumnType::Numeric { precision: count.max(scale).max(1), scale };
     let value = Value::Numeric(digits);
-    let fits = kind.is_sound() && kind.check(&value).is_ok();
+    let fits = kind.is_valid() && kind.check(&value).is_ok();
     if fits { Ok((kind, value)) } else { Err(too_long()) }
 }
 
-/// The error for a value that a type refuses.
-pub(super) fn refused(result: ResultCode, kind: ColumnType) -> SqlError {
+/// Converts the ledger's result code for a failed evaluation to an SQL error.
+pub(super) fn evaluation_error(result: ResultCode, kind: ColumnType) -> SqlError {
     let name = type_text(kind);
     match result {
         ResultCode::OutOfRange if !kind.is_integer() => overflow(kind),
@@ -286,9 +290,12 @@ pub(super) fn refused(result: ResultCode, kind: ColumnType) -> SqlError {
             SqlError::new("22001", format!("value too long for type {name}"))
         }
         ResultCode::DivisionByZero => SqlError::new(code::DIVISION_BY_ZERO, "division by zero"),
-        ResultCode::TooMuch => SqlError::new(state::TOO_LONG, "the expression takes too much work"),
+        ResultCode::TooMuch => SqlError::new(
+            state::STATEMENT_TOO_COMPLEX,
+            "the expression is too expensive to evaluate",
+        ),
         _ => {
-            SqlError::new(code::INTERNAL, format!("the ledger refuses the expression: {result:?}"))
+            SqlError::new(code::INTERNAL, format!("the ledger rejects the expression: {result:?}"))
         }
     }
 }
@@ -302,7 +309,7 @@ mod tests {
     const PRICE: ColumnType = ColumnType::Numeric { precision: 6, scale: 2 };
 
     fn code_of(kind: ColumnType, text: &str) -> String {
-        value_of(kind, text).unwrap_err().code.into_owned()
+        parse_value(kind, text).unwrap_err().code.into_owned()
     }
 
     #[test]
@@ -319,7 +326,7 @@ mod tests {
             ("1e-1000", 0),
             ("000000000000000000000000000000000000000000000001", 100),
         ] {
-            assert_eq!(value_of(PRICE, text), Ok(Value::Numeric(digits)), "{text}");
+            assert_eq!(parse_value(PRICE, text), Ok(Value::Numeric(digits)), "{text}");
         }
         for text in ["10000", "9999.995", "1e4", "1e1000"] {
             assert_eq!(code_of(PRICE, text), "22003", "{text}");
@@ -331,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_are_no_value_of_a_type_are_refused() {
+    fn invalid_input_is_rejected() {
         use ColumnType::{Bigint, Boolean, Bytea, Integer, Jsonb, Smallint, Text, Uuid};
         for (kind, text, code) in [
             (Smallint, "32768", "22003"),
@@ -356,20 +363,20 @@ mod tests {
     #[test]
     fn all_input_forms_of_postgresql_are_read() {
         use ColumnType::{Boolean, Bytea, Integer, Text, Uuid};
-        let uuid = value_of(Uuid, "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11").unwrap();
+        let uuid = parse_value(Uuid, "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11").unwrap();
         for text in [
             "A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11",
             "{a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11}",
             "a0eebc999c0b4ef8bb6d6bb9bd380a11",
             "a0ee-bc99-9c0b-4ef8-bb6d-6bb9-bd38-0a11",
         ] {
-            assert_eq!(value_of(Uuid, text), Ok(uuid.clone()), "{text}");
+            assert_eq!(parse_value(Uuid, text), Ok(uuid.clone()), "{text}");
         }
-        assert_eq!(value_of(Bytea, "a\\\\b\\001"), Ok(Value::Bytes(b"a\\b\x01".to_vec())));
-        assert_eq!(value_of(Bytea, "\\xDE ad"), Ok(Value::Bytes(vec![0xde, 0xad])));
-        assert_eq!(value_of(Boolean, " Yes "), Ok(Value::Boolean(true)));
-        assert_eq!(value_of(Integer, " +7 "), Ok(Value::Integer(7)));
-        assert_eq!(value_of(Text(Some(3)), "öäü  "), Ok(Value::Text("öäü".to_owned())));
+        assert_eq!(parse_value(Bytea, "a\\\\b\\001"), Ok(Value::Bytes(b"a\\b\x01".to_vec())));
+        assert_eq!(parse_value(Bytea, "\\xDE ad"), Ok(Value::Bytes(vec![0xde, 0xad])));
+        assert_eq!(parse_value(Boolean, " Yes "), Ok(Value::Boolean(true)));
+        assert_eq!(parse_value(Integer, " +7 "), Ok(Value::Integer(7)));
+        assert_eq!(parse_value(Text(Some(3)), "öäü  "), Ok(Value::Text("öäü".to_owned())));
     }
 
     #[test]
@@ -393,18 +400,18 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_value_has_a_text_that_stands_for_it(
+        fn values_round_trip_through_text(
             (kind, value) in any_type().prop_flat_map(|kind| (Just(kind), any_value(kind))),
         ) {
-            match text_of(&value, kind) {
-                Some(text) => prop_assert_eq!(value_of(kind, &text), Ok(value)),
+            match format_value(&value, kind) {
+                Some(text) => prop_assert_eq!(parse_value(kind, &text), Ok(value)),
                 None => prop_assert!(value.is_null()),
             }
         }
 
         #[test]
-        fn no_text_ends_the_process(kind in any_type(), text in any::<String>()) {
-            if let Ok(value) = value_of(kind, &text) {
+        fn parsing_never_panics(kind in any_type(), text in any::<String>()) {
+            if let Ok(value) = parse_value(kind, &text) {
                 prop_assert!(kind.check(&value).is_ok());
             }
             let _ = number(&text);

@@ -1,23 +1,26 @@
-//! From SQL's definitions to the ledger's: tables, constraints, indexes, views, grants.
+//! DDL: translates SQL definitions (tables, constraints, indexes, views, grants) into ledger
+//! operations.
 //!
 //! ```text
-//! Statement ──plan──▶ Defined { tag, changes, notices } ──▶ `define` operations of a transaction
+//! Statement ──plan──▶ DdlPlan { tag, changes, notices } ──▶ `define` operations of a transaction
 //!               │
-//!               └── Names: the relations, as the session sees them
+//!               └── NameResolver: the relations, as the session sees them
 //! ```
-//! Nothing here reads or writes the ledger. What a statement means is decided from the names that
-//! the session gives, and the ledger checks it again; errors come from here all the same, with the
-//! names of columns and constraints in them.
+//! This module does not access the ledger. It plans against the session's view of the catalog, and
+//! the ledger validates the result again. Errors are still raised here, so that they can name the
+//! column or constraint.
 //!
-//! How PostgreSQL's words are taken:
-//! - A table has a primary key. It has no name of its own: it is `<table>_pkey`.
-//! - `numeric` alone is `numeric(38,9)`; `json` is `jsonb`; `char(n)` is refused.
-//! - `serial` is an identity column; a sequence does not exist beside it.
-//! - Constraints are checked at COMMIT, whatever DEFERRABLE says; the primary key at once.
-//! - ON DELETE NO ACTION is RESTRICT; ON UPDATE does nothing, since rows keep their primary keys.
-//! - A unique index is a unique constraint. Other indexes are known to planners only.
-//! - A schema is there as soon as a relation is in it.
-//! - A view is the text of its query: nothing keeps what it reads from being dropped.
+//! # Differences from PostgreSQL
+//! - Every table needs a primary key, which is always named `<table>_pkey`.
+//! - A bare `numeric` is `numeric(38,9)`, `json` is `jsonb`, and `char(n)` is rejected.
+//! - `serial` is an identity column, without a separate sequence.
+//! - The ledger checks constraints at COMMIT regardless of DEFERRABLE, and the primary key
+//!   immediately.
+//! - ON DELETE NO ACTION means RESTRICT. There are no ON UPDATE actions, since a row never changes
+//!   its primary key.
+//! - A unique index is a unique constraint. Other indexes matter only to query planners.
+//! - A schema exists implicitly while it contains a relation.
+//! - A view is stored as query text, so nothing prevents dropping the tables it reads.
 
 mod alter;
 mod constraint;
@@ -34,9 +37,9 @@ mod time;
 mod types;
 mod view;
 
-pub(crate) use alter::set_schema;
+pub(crate) use alter::parse_set_schema;
 pub(crate) use expression::default_value;
-pub(crate) use literal::{text_of, value_of};
+pub(crate) use literal::{format_value, parse_value};
 pub(crate) use names::{RESERVED_TABLES, primary_name};
 pub(crate) use text::{RESERVED, expression_text, quoted_name, quoted_text};
 pub(crate) use types::type_text;
@@ -47,22 +50,22 @@ use kanjo_types::relation::{RelationChange, RelationRecord};
 use kanjo_types::{Hash, RelationId, UserId};
 use std::sync::Arc;
 
-/// SQLSTATE codes of definitions, beside those of all statements.
+/// SQLSTATE codes that are specific to DDL.
 mod state {
-    pub(super) const BAD_TIME_FORM: &str = "22007";
-    pub(super) const TIME_RANGE: &str = "22008";
-    pub(super) const IN_USE: &str = "2BP01";
+    pub(super) const INVALID_DATETIME_FORMAT: &str = "22007";
+    pub(super) const DATETIME_FIELD_OVERFLOW: &str = "22008";
+    pub(super) const DEPENDENT_OBJECTS_EXIST: &str = "2BP01";
     pub(super) const NOT_PERMITTED: &str = "42501";
     pub(super) const DUPLICATE_COLUMN: &str = "42701";
     pub(super) const UNDEFINED: &str = "42704";
     pub(super) const DUPLICATE: &str = "42710";
-    pub(super) const WRONG_KIND: &str = "42809";
-    pub(super) const NOT_UNIQUE_TARGET: &str = "42830";
+    pub(super) const WRONG_OBJECT_TYPE: &str = "42809";
+    pub(super) const INVALID_FOREIGN_KEY: &str = "42830";
     pub(super) const CANNOT_CAST: &str = "42846";
     pub(super) const RESERVED: &str = "42939";
     pub(super) const RELATION_EXISTS: &str = "42P07";
-    pub(super) const BAD_DEFINITION: &str = "42P16";
-    pub(super) const TOO_LONG: &str = "54001";
+    pub(super) const INVALID_TABLE_DEFINITION: &str = "42P16";
+    pub(super) const STATEMENT_TOO_COMPLEX: &str = "54001";
     pub(super) const NAME_TOO_LONG: &str = "42622";
     pub(super) const TOO_MANY_COLUMNS: &str = "54011";
 }
@@ -71,51 +74,52 @@ mod state {
 #[derive(Debug, Clone)]
 pub(crate) struct Relation {
     pub record: RelationRecord,
-    /// Of the record before the session's transaction; zero when it was not there.
+    /// Hash of the record before the session's transaction; zero if the transaction created the
+    /// relation.
     pub hash: Hash,
 }
 
-/// What the definitions need to know. Names are folded already (unquoted to lower case).
-pub(crate) trait Names {
-    /// A relation that is not dropped.
+/// The catalog look-ups that DDL planning needs. Names are already case-folded.
+pub(crate) trait NameResolver {
+    /// Returns the named relation, unless it has been dropped.
     fn find(&self, schema: &str, name: &str) -> Option<Arc<Relation>>;
-    /// All relations that are not dropped.
+    /// Returns all relations that have not been dropped.
     fn all(&self) -> Vec<Arc<Relation>>;
-    /// The number that the next relation gets.
+    /// Returns the id that the next relation will get.
     fn next_number(&self) -> RelationId;
-    /// The user that a SQL role is bound to, or of a text `kju1…`.
+    /// Resolves an SQL role, or a user id in text form (`kju1…`), to a ledger user.
     fn user(&self, role: &str) -> Option<UserId>;
 }
 
-/// One `define` of the ledger. `relation: None` makes it.
+/// One `define` operation of the ledger. `relation: None` creates a relation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Change {
+pub(crate) struct DdlChange {
     pub relation: Option<RelationId>,
     pub change: RelationChange,
 }
 
-impl Change {
-    fn make(change: RelationChange) -> Self {
+impl DdlChange {
+    fn create(change: RelationChange) -> Self {
         Self { relation: None, change }
     }
 
-    fn of(relation: RelationId, change: RelationChange) -> Self {
+    fn alter(relation: RelationId, change: RelationChange) -> Self {
         Self { relation: Some(relation), change }
     }
 }
 
-/// What a statement of definitions does.
+/// The planned effect of a DDL statement.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Defined {
-    /// What the client is told when it is done.
+pub(crate) struct DdlPlan {
+    /// The command tag reported to the client.
     pub tag: &'static str,
-    /// In this order, in one transaction. None: there is nothing to do.
-    pub changes: Vec<Change>,
-    /// What the client is told beside it.
+    /// The changes to apply, in order and in one transaction. Empty if there is nothing to do.
+    pub changes: Vec<DdlChange>,
+    /// Notices for the client.
     pub notices: Vec<String>,
 }
 
-impl Defined {
+impl DdlPlan {
     fn new(tag: &'static str) -> Self {
         Self { tag, ..Self::default() }
     }
@@ -126,10 +130,13 @@ impl Defined {
     }
 }
 
-/// Is this statement one of definitions? Then what it does.
+/// Plans a DDL statement.
 ///
-/// `None` for all others; statements about roles are among them.
-pub(crate) fn plan(statement: &Statement, names: &dyn Names) -> Option<Result<Defined, SqlError>> {
+/// Returns `None` for any other statement, including those that manage roles.
+pub(crate) fn plan(
+    statement: &Statement,
+    names: &dyn NameResolver,
+) -> Option<Result<DdlPlan, SqlError>> {
     Some(match statement {
         Statement::CreateTable(create) => table::create(create, names),
         Statement::CreateIndex(create) => index::create(create, names),
@@ -142,16 +149,16 @@ pub(crate) fn plan(statement: &Statement, names: &dyn Names) -> Option<Result<De
         Statement::Grant(grant) => grant::grant(grant, names),
         Statement::Revoke(revoke) => grant::revoke(revoke, names),
         other => {
-            let (what, why) = refused(other)?;
+            let (what, why) = unsupported(other)?;
             Err(SqlError::not_supported(format!("{what} is not supported")).hint(why))
         }
     })
 }
 
-/// Definitions of PostgreSQL that are not here, and what to do instead.
-fn refused(statement: &Statement) -> Option<(&'static str, &'static str)> {
+/// Returns the name of an unsupported DDL statement, and a hint with an alternative.
+fn unsupported(statement: &Statement) -> Option<(&'static str, &'static str)> {
     Some(match statement {
-        Statement::Comment { .. } => ("COMMENT ON", "the ledger has no place for comments"),
+        Statement::Comment { .. } => ("COMMENT ON", "the ledger does not store comments"),
         Statement::AlterView { .. } => ("ALTER VIEW", "use CREATE OR REPLACE VIEW"),
         Statement::AlterIndex { .. } => ("ALTER INDEX", "drop the index and create another"),
         Statement::AlterSchema(_) => ("ALTER SCHEMA", "use ALTER TABLE … SET SCHEMA"),
@@ -159,7 +166,7 @@ fn refused(statement: &Statement) -> Option<(&'static str, &'static str)> {
             ("CREATE SEQUENCE", "use a column GENERATED BY DEFAULT AS IDENTITY")
         }
         Statement::CreateType { .. } | Statement::AlterType(_) => {
-            ("a type of one's own", "use text with CHECK (x IN (…))")
+            ("a user-defined type", "use text with CHECK (x IN (…))")
         }
         Statement::CreateDomain(_) | Statement::DropDomain(_) => {
             ("a domain", "use CHECK constraints")
@@ -168,33 +175,36 @@ fn refused(statement: &Statement) -> Option<(&'static str, &'static str)> {
         | Statement::AlterFunction(_)
         | Statement::DropFunction(_)
         | Statement::CreateProcedure { .. }
-        | Statement::DropProcedure { .. } => {
-            ("a function of one's own", "replicas run no SQL: compute in the application")
-        }
+        | Statement::DropProcedure { .. } => (
+            "a user-defined function",
+            "replicas do not run SQL: compute the value in the application",
+        ),
         Statement::CreateTrigger(_) | Statement::DropTrigger(_) => {
-            ("a trigger", "a transaction says all that it changes: put it there")
+            ("a trigger", "make the additional changes in the same transaction")
         }
         Statement::CreatePolicy(_) | Statement::AlterPolicy(_) | Statement::DropPolicy(_) => {
-            ("row level security", "grant rights on a view")
+            ("row level security", "grant privileges on a view instead")
         }
         Statement::CreateExtension(_) | Statement::DropExtension(_) => {
-            ("an extension", "there are none")
+            ("an extension", "no extensions are available")
         }
-        Statement::CreateDatabase { .. } => ("CREATE DATABASE", "a ledger is one database"),
+        Statement::CreateDatabase { .. } => ("CREATE DATABASE", "each ledger is a single database"),
         Statement::CreateCollation(_) | Statement::AlterCollation(_) => {
-            ("a collation", "texts are compared by their bytes")
+            ("a collation", "text is compared bytewise")
         }
         Statement::CreateOperator(_)
         | Statement::CreateOperatorClass(_)
         | Statement::CreateOperatorFamily(_)
         | Statement::DropOperator(_)
         | Statement::DropOperatorClass(_)
-        | Statement::DropOperatorFamily(_) => ("an operator of one's own", "there are none"),
+        | Statement::DropOperatorFamily(_) => {
+            ("a user-defined operator", "only built-in operators are available")
+        }
         _ => return None,
     })
 }
 
-/// A name as PostgreSQL takes it: small letters (of ASCII) where it was not quoted.
+/// Folds an unquoted identifier to ASCII lower case, as PostgreSQL does.
 fn fold(name: &Ident) -> String {
     match name.quote_style {
         Some(_) => name.value.clone(),
@@ -202,8 +212,8 @@ fn fold(name: &Ident) -> String {
     }
 }
 
-/// The beginning of a text, for messages.
-fn shown(text: &str) -> String {
+/// Truncates a text for use in a message.
+fn truncated(text: &str) -> String {
     const CHARACTERS_MAX: usize = 80;
     let mut characters = text.chars();
     let mut out: String = characters.by_ref().take(CHARACTERS_MAX).collect();

@@ -1,6 +1,7 @@
-//! Names: which relation one means, which are free, and those that PostgreSQL would make up.
+//! Name handling: resolution, reserved names, and the constraint names that PostgreSQL would
+//! generate.
 
-use super::{Names, Relation, fold, state};
+use super::{NameResolver, Relation, fold, state};
 use crate::error::{SqlError, code};
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use kanjo_types::RelationId;
@@ -9,10 +10,10 @@ use kanjo_types::relation::{
 };
 use std::sync::Arc;
 
-/// The schema of a name that has none.
-const SCHEMA: &str = "public";
+/// The schema of unqualified names.
+const DEFAULT_SCHEMA: &str = "public";
 
-/// Tables of the ledger's own, by the names that they have in `public`.
+/// Names of the built-in ledger tables in the schema `public`.
 pub(crate) const RESERVED_TABLES: &[&str] = &[
     "acts",
     "attributes",
@@ -42,21 +43,21 @@ pub(crate) const RESERVED_TABLES: &[&str] = &[
     "wallets",
 ];
 
-/// Schemas that are not for users' relations.
+/// Returns whether `schema` is closed to user relations.
 fn is_reserved_schema(schema: &str) -> bool {
     schema.starts_with("pg_")
         || matches!(schema, "information_schema" | "kanjo" | "kanjo_history" | "kanjo_log")
 }
 
-/// Is it a table of the ledger's own, or of the catalog?
+/// Returns whether the name belongs to a built-in ledger table or lies in a reserved schema.
 pub(super) fn is_reserved(schema: &str, name: &str) -> bool {
-    is_reserved_schema(schema) || (schema == SCHEMA && RESERVED_TABLES.contains(&name))
+    is_reserved_schema(schema) || (schema == DEFAULT_SCHEMA && RESERVED_TABLES.contains(&name))
 }
 
-/// The ledger's own table that a foreign key can reference.
+/// Returns the named built-in table, if a foreign key may reference it.
 pub(super) fn ledger_table(schema: &str, name: &str) -> Option<LedgerTable> {
     Some(match name {
-        _ if schema != SCHEMA && schema != "kanjo" => return None,
+        _ if schema != DEFAULT_SCHEMA && schema != "kanjo" => return None,
         "users" => LedgerTable::Users,
         "wallets" => LedgerTable::Wallets,
         "tokens" => LedgerTable::Tokens,
@@ -69,25 +70,27 @@ pub(super) fn ledger_table(schema: &str, name: &str) -> Option<LedgerTable> {
     })
 }
 
-/// A name that something new is to have.
+/// Folds and validates the name of a new object.
 pub(super) fn new_name(name: &Ident) -> Result<String, SqlError> {
     let name = fold(name);
     match check_relation_name(&name) {
         Ok(()) => Ok(name),
         Err(_) if name.len() > RELATION_NAME_MAX => {
-            let shown = super::shown(&name);
-            let message = format!("the name \"{shown}\" has more than {RELATION_NAME_MAX} bytes");
+            let shown = super::truncated(&name);
+            let message = format!("the name \"{shown}\" is longer than {RELATION_NAME_MAX} bytes");
             Err(SqlError::new(state::NAME_TOO_LONG, message))
         }
-        Err(_) => Err(SqlError::new("42602", "a name has 1 to 63 bytes, none a control character")),
+        Err(_) => {
+            Err(SqlError::new("42602", "a name must have 1 to 63 bytes and no control characters"))
+        }
     }
 }
 
-/// Schema and name.
+/// Splits a name into schema and name, and validates both.
 pub(super) fn split(name: &ObjectName) -> Result<(String, String), SqlError> {
     let parts: Option<Vec<&Ident>> = name.0.iter().map(|part| part.as_ident()).collect();
     match parts.as_deref() {
-        Some([name]) => Ok((SCHEMA.to_owned(), new_name(name)?)),
+        Some([name]) => Ok((DEFAULT_SCHEMA.to_owned(), new_name(name)?)),
         Some([schema, name]) => Ok((new_name(schema)?, new_name(name)?)),
         _ => {
             let message = format!("cross-database references are not implemented: \"{name}\"");
@@ -96,21 +99,21 @@ pub(super) fn split(name: &ObjectName) -> Result<(String, String), SqlError> {
     }
 }
 
-/// A name for messages: with its schema where that is not the usual one.
+/// Formats a name for messages, omitting the default schema.
 pub(super) fn shown(schema: &str, name: &str) -> String {
-    if schema == SCHEMA { name.to_owned() } else { format!("{schema}.{name}") }
+    if schema == DEFAULT_SCHEMA { name.to_owned() } else { format!("{schema}.{name}") }
 }
 
-/// The relation of a name, to be changed.
-pub(super) fn find(name: &ObjectName, names: &dyn Names) -> Result<Arc<Relation>, SqlError> {
+/// Resolves the name of a relation that is to be modified.
+pub(super) fn find(name: &ObjectName, names: &dyn NameResolver) -> Result<Arc<Relation>, SqlError> {
     let (schema, name) = split(name)?;
     if let Some(found) = names.find(&schema, &name) {
         return Ok(found);
     }
     if is_reserved(&schema, &name) {
-        let message = format!("permission denied: \"{name}\" is a table of the ledger");
+        let message = format!("permission denied: \"{name}\" is a built-in ledger table");
         return Err(SqlError::new(state::NOT_PERMITTED, message)
-            .hint("the ledger's own tables follow from its transactions"));
+            .hint("built-in tables change only through ledger transactions"));
     }
     Err(no_relation(&schema, &name))
 }
@@ -120,95 +123,96 @@ pub(super) fn no_relation(schema: &str, name: &str) -> SqlError {
     SqlError::new(code::NO_TABLE, format!("relation \"{shown}\" does not exist"))
 }
 
-/// The definition of a table; 42809 for a view.
+/// Returns the definition of a table, or error 42809 for a view.
 pub(super) fn table(relation: &Relation) -> Result<&Definition, SqlError> {
     relation.record.table().ok_or_else(|| {
         let message = format!("\"{}\" is not a table", relation.record.name);
-        SqlError::new(state::WRONG_KIND, message)
+        SqlError::new(state::WRONG_OBJECT_TYPE, message)
     })
 }
 
-/// May a new relation have this name? Whether one has it already is for the caller.
+/// Checks that a name is not reserved. The caller checks whether it is already in use.
 pub(super) fn check_permitted(schema: &str, name: &str) -> Result<(), SqlError> {
     if is_reserved_schema(schema) {
         let message = format!("schema \"{schema}\" is reserved");
         return Err(SqlError::new(state::RESERVED, message)
-            .hint("take another schema: it is there as soon as a table is in it"));
+            .hint("choose another schema; it is created implicitly with its first table"));
     }
     if is_reserved(schema, name) {
         return Err(SqlError::new(
             state::RELATION_EXISTS,
             format!("relation \"{name}\" already exists"),
         )
-        .hint("it is a table of the ledger; take another name, or another schema"));
+        .hint("it is a built-in ledger table; choose another name or schema"));
     }
     Ok(())
 }
 
-pub(super) fn exists(name: &str) -> SqlError {
+pub(super) fn already_exists(name: &str) -> SqlError {
     SqlError::new(state::RELATION_EXISTS, format!("relation \"{name}\" already exists"))
 }
 
-/// The name that the primary key of a table has.
+/// Returns the name of a table's primary key constraint.
 pub(crate) fn primary_name(table: &str) -> String {
-    joined(table, None, "pkey")
+    build_name(table, None, "pkey")
 }
 
-/// What a name of an index stands for.
-pub(super) enum Indexed {
+/// The kind of object that an index name denotes.
+pub(super) enum IndexKind {
     Index,
     Unique,
     Primary,
 }
 
-/// The table in a schema that has an index of a name, and what it is.
+/// Returns the table in `schema` that has the named index, and the kind of that index.
 pub(super) fn index_named(
     schema: &str,
     name: &str,
-    names: &dyn Names,
-) -> Option<(Arc<Relation>, Indexed)> {
-    let here = names.all().into_iter().filter(|relation| relation.record.schema == schema);
-    here.filter_map(|relation| Some((indexed(&relation, name)?, relation)))
+    names: &dyn NameResolver,
+) -> Option<(Arc<Relation>, IndexKind)> {
+    let in_schema = names.all().into_iter().filter(|relation| relation.record.schema == schema);
+    in_schema
+        .filter_map(|relation| Some((index_kind(&relation, name)?, relation)))
         .min_by_key(|(_, relation)| relation.record.number.0)
         .map(|(what, relation)| (relation, what))
 }
 
-fn indexed(relation: &Relation, name: &str) -> Option<Indexed> {
+fn index_kind(relation: &Relation, name: &str) -> Option<IndexKind> {
     let definition = relation.record.table()?;
     if relation.record.indexes.iter().any(|index| index.name == name) {
-        return Some(Indexed::Index);
+        return Some(IndexKind::Index);
     }
     if matches!(definition.constraint(name), Some(Constraint::Unique { .. })) {
-        return Some(Indexed::Unique);
+        return Some(IndexKind::Unique);
     }
-    (primary_name(&relation.record.name) == name).then_some(Indexed::Primary)
+    (primary_name(&relation.record.name) == name).then_some(IndexKind::Primary)
 }
 
-/// Is a name taken by a relation or an index in a schema?
-pub(super) fn is_taken(schema: &str, name: &str, names: &dyn Names) -> bool {
+/// Returns whether a relation or index in `schema` has this name.
+pub(super) fn is_taken(schema: &str, name: &str, names: &dyn NameResolver) -> bool {
     names.find(schema, name).is_some()
         || is_reserved(schema, name)
         || index_named(schema, name, names).is_some()
 }
 
-/// A name that PostgreSQL would make up: `table_columns_label`, the longer of the first two cut to
-/// fit, numbered when it is taken.
-pub(super) fn choose(
+/// Generates a name as PostgreSQL does: `table_columns_label`, truncating the longer of the first
+/// two parts to fit, with a numeric suffix if the name is taken.
+pub(super) fn generate(
     table: &str,
     columns: Option<&str>,
     label: &str,
     is_taken: impl Fn(&str) -> bool,
 ) -> String {
-    let first = joined(table, columns, label);
-    // More numbers than there are constraints, indexes and relations in a schema.
+    let first = build_name(table, columns, label);
+    // The bound exceeds the number of constraints, indexes and relations that a schema can hold.
     let numbered = (1..=1_000_000u32).map(|number| {
         let label = format!("{label}{number}");
-        joined(table, columns, &label)
+        build_name(table, columns, &label)
     });
     std::iter::once(first.clone()).chain(numbered).find(|name| !is_taken(name)).unwrap_or(first)
 }
 
-fn joined(table: &str, columns: Option<&str>, label: &str) -> String {
+fn build_name(table: &str, columns: Option<&str>, label: &str) -> String {
     let (mut table, mut columns) = (table.to_owned(), columns.map(str::to_owned));
     loop {
         let name = match &columns {
@@ -225,11 +229,12 @@ fn joined(table: &str, columns: Option<&str>, label: &str) -> String {
     }
 }
 
-/// A table, and the names of some of its foreign keys.
-pub(super) type Referencing = (Arc<Relation>, Vec<String>);
+/// A table with the names of some of its foreign keys.
+pub(super) type ReferencingTable = (Arc<Relation>, Vec<String>);
 
-/// Tables but one whose foreign keys reference it, with the constraints' names; by number.
-pub(super) fn referencing(number: RelationId, names: &dyn Names) -> Vec<Referencing> {
+/// Returns the other tables that reference relation `number`, sorted by id, with the names of those
+/// foreign keys.
+pub(super) fn referencing(number: RelationId, names: &dyn NameResolver) -> Vec<ReferencingTable> {
     let mut found: Vec<_> = names
         .all()
         .into_iter()
@@ -245,11 +250,13 @@ pub(super) fn referencing(number: RelationId, names: &dyn Names) -> Vec<Referenc
     found
 }
 
-/// The table that a foreign key references.
+/// Returns the user table that a foreign key references.
 pub(super) fn target(constraint: &Constraint) -> Option<RelationId> {
-    use kanjo_types::relation::Target;
+    use kanjo_types::relation::ForeignKeyTarget;
     match constraint {
-        Constraint::Foreign { target: Target::Rows { relation, .. }, .. } => Some(*relation),
+        Constraint::Foreign { target: ForeignKeyTarget::Rows { relation, .. }, .. } => {
+            Some(*relation)
+        }
         _ => None,
     }
 }

@@ -1,7 +1,7 @@
 //! DROP of tables, views, indexes and schemas.
 
-use super::names::{self, Indexed, Referencing};
-use super::{Change, Defined, Names, Relation, state, view};
+use super::names::{self, IndexKind, ReferencingTable};
+use super::{DdlChange, DdlPlan, NameResolver, Relation, state, view};
 use crate::error::{SqlError, code};
 use datafusion::sql::sqlparser::ast::{ObjectName, ObjectType};
 use kanjo_types::RelationId;
@@ -11,28 +11,29 @@ use std::sync::Arc;
 
 type Result<T> = std::result::Result<T, SqlError>;
 
-/// Relations that go, by number.
-type Going = BTreeMap<u32, Arc<Relation>>;
+/// The relations to drop, by id.
+type DropSet = BTreeMap<u32, Arc<Relation>>;
 
 pub(super) fn drop(
     what: ObjectType,
     of: &[ObjectName],
     if_exists: bool,
     cascade: bool,
-    names: &dyn Names,
-) -> Option<Result<Defined>> {
+    names: &dyn NameResolver,
+) -> Option<Result<DdlPlan>> {
     Some(match what {
         ObjectType::Table => relations("DROP TABLE", of, if_exists, cascade, names),
         ObjectType::View => relations("DROP VIEW", of, if_exists, cascade, names),
         ObjectType::Index => indexes(of, if_exists, cascade, names),
         ObjectType::Schema => schemas(of, cascade, names),
         ObjectType::Role | ObjectType::User => return None,
-        other => nothing_such(other, of, if_exists),
+        other => drop_unsupported(other, of, if_exists),
     })
 }
 
-/// What there can't be is not there: no error where the statement does not mind.
-fn nothing_such(what: ObjectType, of: &[ObjectName], if_exists: bool) -> Result<Defined> {
+/// Handles DROP for a kind of object that Kanjo does not have: an error, or a notice with IF
+/// EXISTS.
+fn drop_unsupported(what: ObjectType, of: &[ObjectName], if_exists: bool) -> Result<DdlPlan> {
     let word = what.to_string().to_lowercase();
     let missing = |name: &ObjectName| format!("{word} \"{name}\" does not exist");
     if if_exists {
@@ -44,10 +45,11 @@ fn nothing_such(what: ObjectType, of: &[ObjectName], if_exists: bool) -> Result<
             ObjectType::Collation => "DROP COLLATION",
             _ => "DROP",
         };
-        return Ok(Defined { tag, changes: vec![], notices });
+        return Ok(DdlPlan { tag, changes: vec![], notices });
     }
     let message = of.first().map(missing).unwrap_or_default();
-    Err(SqlError::new(state::UNDEFINED, message).hint(format!("there is no {word} at all")))
+    Err(SqlError::new(state::UNDEFINED, message)
+        .hint(format!("Kanjo has no objects of type {word}")))
 }
 
 fn relations(
@@ -55,10 +57,10 @@ fn relations(
     of: &[ObjectName],
     if_exists: bool,
     cascade: bool,
-    names: &dyn Names,
-) -> Result<Defined> {
+    names: &dyn NameResolver,
+) -> Result<DdlPlan> {
     let mut notices = Vec::new();
-    let mut going = Going::new();
+    let mut dropped = DropSet::new();
     for name in of {
         let found = match names::find(name, names) {
             Ok(found) => found,
@@ -79,66 +81,68 @@ fn relations(
                 (&found.record.name, if other == "view" { "table" } else { "view" });
             let message = format!("\"{name}\" is not a {wanted}");
             let hint = format!("Use {word} to remove a {other}.");
-            return Err(SqlError::new(state::WRONG_KIND, message).hint(hint));
+            return Err(SqlError::new(state::WRONG_OBJECT_TYPE, message).hint(hint));
         }
-        going.insert(found.record.number.0, found);
+        dropped.insert(found.record.number.0, found);
     }
-    let changes = changes(&going, cascade, &mut notices, names)?;
-    Ok(Defined { tag, changes, notices })
+    let changes = changes(&dropped, cascade, &mut notices, names)?;
+    Ok(DdlPlan { tag, changes, notices })
 }
 
-/// Drops relations: first the foreign keys of those that stay, then one after the other, those that
-/// reference before those that they reference.
+/// Plans dropping relations. First drops the foreign keys from surviving tables, then the
+/// relations, each before those that it references.
 fn changes(
-    going: &Going,
+    dropped: &DropSet,
     cascade: bool,
     notices: &mut Vec<String>,
-    names: &dyn Names,
-) -> Result<Vec<Change>> {
+    names: &dyn NameResolver,
+) -> Result<Vec<DdlChange>> {
     let mut changes = Vec::new();
-    // Who of those that go references whom.
-    let mut referencing: BTreeMap<u32, Vec<Referencing>> = BTreeMap::new();
-    for (number, relation) in going {
+    // References among the relations being dropped.
+    let mut referencing: BTreeMap<u32, Vec<ReferencingTable>> = BTreeMap::new();
+    for (number, relation) in dropped {
         let all = names::referencing(RelationId(*number), names);
         let (inside, outside) =
-            all.into_iter().partition(|(other, _)| going.contains_key(&other.record.number.0));
+            all.into_iter().partition(|(other, _)| dropped.contains_key(&other.record.number.0));
         referencing.insert(*number, inside);
         drop_keys(relation, outside, cascade, notices, &mut changes)?;
     }
-    let mut left: BTreeSet<u32> = going.keys().copied().collect();
-    while let Some(first) = left.first().copied() {
-        let is_held = |number: &u32| {
+    let mut remaining: BTreeSet<u32> = dropped.keys().copied().collect();
+    while let Some(first) = remaining.first().copied() {
+        let is_referenced = |number: &u32| {
             let others = referencing.get(number).into_iter().flatten();
-            others.clone().any(|(other, _)| left.contains(&other.record.number.0))
+            others.clone().any(|(other, _)| remaining.contains(&other.record.number.0))
         };
-        let free = left.iter().find(|number| !is_held(number)).copied();
-        // In a circle of references, the first one is let go by those that are left.
+        let free = remaining.iter().find(|number| !is_referenced(number)).copied();
+        // Break a reference cycle by dropping the remaining foreign keys to the first relation.
         let number = free.unwrap_or(first);
         if free.is_none() {
             for (other, keys) in referencing.get(&number).into_iter().flatten() {
-                if left.contains(&other.record.number.0) {
+                if remaining.contains(&other.record.number.0) {
                     changes.extend(keys.iter().map(|name| {
                         let name = name.clone();
-                        Change::of(other.record.number, RelationChange::DropConstraint { name })
+                        DdlChange::alter(
+                            other.record.number,
+                            RelationChange::DropConstraint { name },
+                        )
                     }));
                 }
             }
             referencing.remove(&number);
         }
-        changes.push(Change::of(RelationId(number), RelationChange::Drop));
-        left.remove(&number);
+        changes.push(DdlChange::alter(RelationId(number), RelationChange::Drop));
+        remaining.remove(&number);
     }
     Ok(changes)
 }
 
-/// Drops the foreign keys that reference a table which goes, of tables that stay; only with
-/// CASCADE.
+/// Drops the foreign keys from surviving tables to a dropped table. Fails without CASCADE.
 fn drop_keys(
     relation: &Relation,
-    outside: Vec<Referencing>,
+    outside: Vec<ReferencingTable>,
     cascade: bool,
     notices: &mut Vec<String>,
-    changes: &mut Vec<Change>,
+    changes: &mut Vec<DdlChange>,
 ) -> Result<()> {
     let table = &relation.record.name;
     for (other, keys) in outside {
@@ -147,13 +151,16 @@ fn drop_keys(
             if !cascade {
                 let message =
                     format!("cannot drop table {table} because other objects depend on it");
-                return Err(SqlError::new(state::IN_USE, message).hint(format!(
+                return Err(SqlError::new(state::DEPENDENT_OBJECTS_EXIST, message).hint(format!(
                     "{of} depends on table {table}; use DROP ... CASCADE to drop the dependent \
                      objects too"
                 )));
             }
             notices.push(format!("drop cascades to {of}"));
-            changes.push(Change::of(other.record.number, RelationChange::DropConstraint { name }));
+            changes.push(DdlChange::alter(
+                other.record.number,
+                RelationChange::DropConstraint { name },
+            ));
         }
     }
     Ok(())
@@ -163,9 +170,9 @@ fn indexes(
     of: &[ObjectName],
     if_exists: bool,
     cascade: bool,
-    names: &dyn Names,
-) -> Result<Defined> {
-    let mut defined = Defined::new("DROP INDEX");
+    names: &dyn NameResolver,
+) -> Result<DdlPlan> {
+    let mut defined = DdlPlan::new("DROP INDEX");
     for name in of {
         let (schema, name) = names::split(name)?;
         match names::index_named(&schema, &name, names) {
@@ -176,37 +183,36 @@ fn indexes(
                 let message = format!("index \"{name}\" does not exist");
                 return Err(SqlError::new(state::UNDEFINED, message));
             }
-            Some((table, Indexed::Index)) => {
+            Some((table, IndexKind::Index)) => {
                 let change = RelationChange::DropIndex { name };
-                defined.changes.push(Change::of(table.record.number, change));
+                defined.changes.push(DdlChange::alter(table.record.number, change));
             }
-            Some((table, Indexed::Unique)) => {
+            Some((table, IndexKind::Unique)) => {
                 let (mut changes, mut notices) = drop_constraint(&table, &name, cascade, names)?;
                 defined.changes.append(&mut changes);
                 defined.notices.append(&mut notices);
             }
-            Some((table, Indexed::Primary)) => {
+            Some((table, IndexKind::Primary)) => {
                 let table = &table.record.name;
                 let message = format!(
                     "cannot drop index {name} because constraint {name} on table {table} requires it"
                 );
-                return Err(
-                    SqlError::new(state::IN_USE, message).hint("a table keeps its primary key")
-                );
+                return Err(SqlError::new(state::DEPENDENT_OBJECTS_EXIST, message)
+                    .hint("a primary key cannot be dropped"));
             }
         }
     }
     Ok(defined)
 }
 
-/// Drops a constraint; with CASCADE also the foreign keys that need it.
+/// Drops a constraint and, with CASCADE, the foreign keys that depend on it.
 pub(super) fn drop_constraint(
     relation: &Relation,
     name: &str,
     cascade: bool,
-    names: &dyn Names,
-) -> Result<(Vec<Change>, Vec<String>)> {
-    use kanjo_types::relation::{Constraint, Target};
+    names: &dyn NameResolver,
+) -> Result<(Vec<DdlChange>, Vec<String>)> {
+    use kanjo_types::relation::{Constraint, ForeignKeyTarget};
     let record = &relation.record;
     let definition = names::table(relation)?;
     let (mut changes, mut notices) = (Vec::new(), Vec::new());
@@ -218,40 +224,42 @@ pub(super) fn drop_constraint(
         let is_other_key = definition.primary == *columns
             || definition.constraints.iter().any(|other| same(&other));
         let needs = |of: &&Constraint| match of {
-            Constraint::Foreign { target: Target::Rows { relation, columns: to }, .. } => {
-                *relation == record.number && to == columns && !is_other_key
-            }
+            Constraint::Foreign {
+                target: ForeignKeyTarget::Rows { relation, columns: to },
+                ..
+            } => *relation == record.number && to == columns && !is_other_key,
             _ => false,
         };
         let mut all = names.all();
         all.sort_by_key(|other| other.record.number.0);
         for other in &all {
-            let of_other = other.record.table().map(|of| &of.constraints[..]).unwrap_or_default();
-            for key in of_other.iter().filter(|key| needs(key)) {
+            let other_constraints =
+                other.record.table().map(|of| &of.constraints[..]).unwrap_or_default();
+            for key in other_constraints.iter().filter(|key| needs(key)) {
                 let of = format!("constraint {} on table {}", key.name(), other.record.name);
                 if !cascade {
                     let message = format!(
                         "cannot drop constraint {name} on table {} because other objects depend on it",
                         record.name
                     );
-                    return Err(SqlError::new(state::IN_USE, message).hint(format!(
+                    return Err(SqlError::new(state::DEPENDENT_OBJECTS_EXIST, message).hint(format!(
                         "{of} depends on it; use DROP ... CASCADE to drop the dependent objects too"
                     )));
                 }
                 notices.push(format!("drop cascades to {of}"));
                 let change = RelationChange::DropConstraint { name: key.name().to_owned() };
-                changes.push(Change::of(other.record.number, change));
+                changes.push(DdlChange::alter(other.record.number, change));
             }
         }
     }
     let change = RelationChange::DropConstraint { name: name.to_owned() };
-    changes.push(Change::of(record.number, change));
+    changes.push(DdlChange::alter(record.number, change));
     Ok((changes, notices))
 }
 
-fn schemas(of: &[ObjectName], cascade: bool, names: &dyn Names) -> Result<Defined> {
+fn schemas(of: &[ObjectName], cascade: bool, names: &dyn NameResolver) -> Result<DdlPlan> {
     let mut notices = Vec::new();
-    let mut going = Going::new();
+    let mut dropped = DropSet::new();
     for name in of {
         let schema = view::schema(name)?;
         names::check_permitted(&schema, "")?;
@@ -263,18 +271,18 @@ fn schemas(of: &[ObjectName], cascade: bool, names: &dyn Names) -> Result<Define
             continue;
         };
         if !cascade {
-            let (word, first) = (first.record.kind.word(), &first.record.name);
+            let (word, first) = (first.record.kind.label(), &first.record.name);
             let message = format!("cannot drop schema {schema} because other objects depend on it");
-            return Err(SqlError::new(state::IN_USE, message).hint(format!(
+            return Err(SqlError::new(state::DEPENDENT_OBJECTS_EXIST, message).hint(format!(
                 "{word} {first} is in it; use DROP ... CASCADE to drop the dependent objects too"
             )));
         }
         for relation in inside {
-            let (word, name) = (relation.record.kind.word(), &relation.record.name);
+            let (word, name) = (relation.record.kind.label(), &relation.record.name);
             notices.push(format!("drop cascades to {word} {name}"));
-            going.insert(relation.record.number.0, relation);
+            dropped.insert(relation.record.number.0, relation);
         }
     }
-    let changes = changes(&going, cascade, &mut notices, names)?;
-    Ok(Defined { tag: "DROP SCHEMA", changes, notices })
+    let changes = changes(&dropped, cascade, &mut notices, names)?;
+    Ok(DdlPlan { tag: "DROP SCHEMA", changes, notices })
 }

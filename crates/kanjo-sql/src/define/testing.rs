@@ -1,11 +1,12 @@
-//! What the tests of definitions share: types and values to choose from, relations to name.
+//! Shared helpers for DDL tests: strategies for types and values, and an in-memory catalog.
 
-use super::{Defined, Names, Relation, plan};
+use super::{DdlPlan, NameResolver, Relation, plan};
 use crate::error::SqlError;
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use kanjo_types::relation::{
-    ColumnType, Constraint, Definition, RelationChange, RelationKind, RelationRecord, Target,
+    ColumnType, Constraint, Definition, ForeignKeyTarget, RelationChange, RelationKind,
+    RelationRecord,
 };
 use kanjo_types::row::Value;
 use kanjo_types::standing::Links;
@@ -35,7 +36,7 @@ pub(super) fn any_type() -> impl Strategy<Value = ColumnType> {
     ]
 }
 
-/// A value of a type, or null.
+/// Generates a value of type `kind`, or null.
 pub(super) fn any_value(kind: ColumnType) -> BoxedStrategy<Value> {
     let text = |most: usize| {
         let letter = prop_oneof![any::<char>(), prop::sample::select(vec!['\'', '\\', 'a', ' '])];
@@ -66,16 +67,16 @@ pub(super) fn any_value(kind: ColumnType) -> BoxedStrategy<Value> {
     prop_oneof![9 => value, 1 => Just(Value::Null)].boxed()
 }
 
-/// A ledger's relations, changed as the ledger would.
+/// An in-memory catalog that applies changes as the ledger would.
 #[derive(Default)]
-pub(crate) struct World {
+pub(crate) struct TestCatalog {
     pub relations: Vec<RelationRecord>,
 }
 
 pub(crate) const OWNER: UserId = UserId([1; 16]);
 pub(crate) const CLERK: UserId = UserId([2; 16]);
 
-impl Names for World {
+impl NameResolver for TestCatalog {
     fn find(&self, schema: &str, name: &str) -> Option<Arc<Relation>> {
         self.all().into_iter().find(|of| of.record.schema == schema && of.record.name == name)
     }
@@ -98,16 +99,16 @@ impl Names for World {
     }
 }
 
-impl World {
-    pub(super) fn plan(&self, text: &str) -> Result<Defined, SqlError> {
+impl TestCatalog {
+    pub(super) fn plan(&self, text: &str) -> Result<DdlPlan, SqlError> {
         let statements = Parser::parse_sql(&PostgreSqlDialect {}, text)
             .unwrap_or_else(|error| panic!("{text}: {error}"));
-        let [statement] = &statements[..] else { panic!("{text}: one statement") };
-        plan(statement, self).unwrap_or_else(|| panic!("{text}: no definition"))
+        let [statement] = &statements[..] else { panic!("{text}: expected one statement") };
+        plan(statement, self).unwrap_or_else(|| panic!("{text}: not a DDL statement"))
     }
 
-    /// Plans a statement and does what it says.
-    pub(crate) fn run(&mut self, text: &str) -> Defined {
+    /// Plans a statement and applies its changes.
+    pub(crate) fn run(&mut self, text: &str) -> DdlPlan {
         let defined = self.plan(text).unwrap_or_else(|error| panic!("{text}: {error:?}"));
         for change in &defined.changes {
             self.apply(change.relation, change.change.clone());
@@ -115,7 +116,7 @@ impl World {
         defined
     }
 
-    pub(super) fn refusal(&self, text: &str) -> SqlError {
+    pub(super) fn error_of(&self, text: &str) -> SqlError {
         match self.plan(text) {
             Err(error) => error,
             Ok(defined) => panic!("{text}: {defined:?}"),
@@ -203,12 +204,13 @@ impl World {
     }
 }
 
-/// Gives references of a table to itself its number.
+/// Fills in the table's own id in self-referencing foreign keys.
 fn resolve(record: &mut RelationRecord) {
     let number = record.number;
     if let RelationKind::Table(definition) = &mut record.kind {
         for constraint in &mut definition.constraints {
-            if let Constraint::Foreign { target: Target::Rows { relation, .. }, .. } = constraint
+            if let Constraint::Foreign { target: ForeignKeyTarget::Rows { relation, .. }, .. } =
+                constraint
                 && relation.0 == 0
             {
                 *relation = number;

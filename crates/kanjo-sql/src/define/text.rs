@@ -1,116 +1,118 @@
-//! Expressions as SQL text, for `\d` and the catalog. Read again, the text gives the same steps.
+//! Prints compiled expressions as SQL, for `\d` and the catalog. Compiling the text again yields
+//! the same steps.
 
-use super::literal::{number, text_of};
+use super::literal::{format_value, number};
 use super::types::type_text;
 use kanjo_ledger::expression::arity;
 use kanjo_types::expression::{Expression, Step};
 use kanjo_types::relation::{ColumnType, Definition};
 use kanjo_types::row::Value;
 
-/// A part of the text.
-struct Piece {
+/// The text of a subexpression.
+struct Fragment {
     text: String,
-    /// How it is written with NOT before it, where that is nicer.
+    /// A more idiomatic text for its negation, such as `x NOT IN (…)`.
     negated: Option<String>,
-    form: Form,
+    binding: Binding,
 }
 
-/// What must stand around a piece that is an operand.
+/// The parentheses that a fragment needs as an operand.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Form {
-    /// Nothing.
-    Closed,
-    /// Nothing, but a sign or a cast would change what it is.
+enum Binding {
+    /// None.
+    Atomic,
+    /// Only under a sign or a cast, which would otherwise merge with the literal.
     Literal,
-    /// Parentheses.
-    Open,
+    /// Always.
+    Compound,
 }
 
-/// Expression of a DEFAULT or CHECK as SQL text, for `\d`.
+/// Formats a DEFAULT or CHECK expression as SQL.
 pub(crate) fn expression_text(expression: &Expression, definition: &Definition) -> String {
-    let mut stack: Vec<Piece> = Vec::new();
+    let mut stack: Vec<Fragment> = Vec::new();
     for step in &expression.0 {
         let count = arity(step);
-        let Some(start) = stack.len().checked_sub(count) else { return unsound() };
+        let Some(start) = stack.len().checked_sub(count) else { return malformed() };
         let operands = stack.split_off(start);
-        let Some(piece) = piece(step, &operands, definition) else { return unsound() };
-        stack.push(piece);
+        let Some(fragment) = fragment(step, &operands, definition) else { return malformed() };
+        stack.push(fragment);
     }
     match (stack.pop(), stack.is_empty()) {
-        (Some(piece), true) => piece.text,
-        _ => unsound(),
+        (Some(fragment), true) => fragment.text,
+        _ => malformed(),
     }
 }
 
-/// Stands for what the ledger never holds.
-fn unsound() -> String {
+/// Returns a placeholder for a malformed expression, which the ledger never stores.
+fn malformed() -> String {
     "NULL /* not sound */".to_owned()
 }
 
-fn closed(text: String) -> Piece {
-    Piece { text, negated: None, form: Form::Closed }
+fn atomic(text: String) -> Fragment {
+    Fragment { text, negated: None, binding: Binding::Atomic }
 }
 
-fn open(text: String) -> Piece {
-    Piece { text, negated: None, form: Form::Open }
+fn compound(text: String) -> Fragment {
+    Fragment { text, negated: None, binding: Binding::Compound }
 }
 
-/// A piece as an operand.
-fn operand(piece: &Piece) -> String {
-    match piece.form {
-        Form::Open => format!("({})", piece.text),
-        _ => piece.text.clone(),
+/// Formats a fragment as an operand.
+fn operand(fragment: &Fragment) -> String {
+    match fragment.binding {
+        Binding::Compound => format!("({})", fragment.text),
+        _ => fragment.text.clone(),
     }
 }
 
-/// A piece where a literal would be read as part of what stands beside it.
-fn apart(piece: &Piece) -> String {
-    match piece.form {
-        Form::Closed => piece.text.clone(),
-        _ => format!("({})", piece.text),
+/// Formats a fragment as the operand of a sign or a cast, parenthesising literals too.
+fn isolated(fragment: &Fragment) -> String {
+    match fragment.binding {
+        Binding::Atomic => fragment.text.clone(),
+        _ => format!("({})", fragment.text),
     }
 }
 
-fn listed(pieces: &[Piece]) -> String {
-    let texts: Vec<&str> = pieces.iter().map(|piece| &*piece.text).collect();
+fn comma_separated(fragments: &[Fragment]) -> String {
+    let texts: Vec<&str> = fragments.iter().map(|fragment| &*fragment.text).collect();
     texts.join(", ")
 }
 
-fn piece(step: &Step, operands: &[Piece], definition: &Definition) -> Option<Piece> {
-    let call = |name: &str| Some(closed(format!("{name}({})", listed(operands))));
+fn fragment(step: &Step, operands: &[Fragment], definition: &Definition) -> Option<Fragment> {
+    let call = |name: &str| Some(atomic(format!("{name}({})", comma_separated(operands))));
     if let Some(symbol) = symbol(step) {
         let [a, b] = operands else { return None };
-        return Some(open(format!("{} {symbol} {}", operand(a), operand(b))));
+        return Some(compound(format!("{} {symbol} {}", operand(a), operand(b))));
     }
     let predicate = |text: &dyn Fn(&str) -> String| {
-        Some(Piece { text: text(""), negated: Some(text("NOT ")), form: Form::Open })
+        Some(Fragment { text: text(""), negated: Some(text("NOT ")), binding: Binding::Compound })
     };
     match (step, operands) {
         (Step::Column(column), []) => {
             let column = definition.columns.get(usize::from(*column))?;
-            Some(closed(quoted_name(&column.name)))
+            Some(atomic(quoted_name(&column.name)))
         }
         (Step::Constant { kind, value }, []) => Some(constant(*kind, value)),
         (Step::Now, []) => call("now"),
         (Step::NewUuid, []) => call("gen_random_uuid"),
-        (Step::CurrentUser, []) => Some(closed("CURRENT_USER".to_owned())),
+        (Step::CurrentUser, []) => Some(atomic("CURRENT_USER".to_owned())),
         (Step::Cast(kind), [of]) => {
-            // A number keeps its own type before a cast, a text in quotes would not.
+            // A number keeps its type under a cast, but a string literal would adopt the target
+            // type.
             let is_number = of.text.starts_with(|first: char| first.is_ascii_digit());
-            let of = if is_number { operand(of) } else { apart(of) };
-            Some(closed(format!("{of}::{}", type_text(*kind))))
+            let of = if is_number { operand(of) } else { isolated(of) };
+            Some(atomic(format!("{of}::{}", type_text(*kind))))
         }
-        (Step::Negate, [of]) => Some(open(format!("-{}", apart(of)))),
+        (Step::Negate, [of]) => Some(compound(format!("-{}", isolated(of)))),
         (Step::Not, [of]) => Some(match &of.negated {
-            Some(text) => open(text.clone()),
-            None => open(format!("NOT {}", operand(of))),
+            Some(text) => compound(text.clone()),
+            None => compound(format!("NOT {}", operand(of))),
         }),
         (Step::IsNull, [of]) => predicate(&|not| format!("{} IS {not}NULL", operand(of))),
         (Step::Between, [of, low, high]) => predicate(&|not| {
             format!("{} {not}BETWEEN {} AND {}", operand(of), operand(low), operand(high))
         }),
         (Step::In(_), [of, list @ ..]) => {
-            predicate(&|not| format!("{} {not}IN ({})", operand(of), listed(list)))
+            predicate(&|not| format!("{} {not}IN ({})", operand(of), comma_separated(list)))
         }
         (Step::Like, [of, pattern]) => {
             predicate(&|not| format!("{} {not}LIKE {}", operand(of), operand(pattern)))
@@ -142,32 +144,32 @@ fn symbol(step: &Step) -> Option<&'static str> {
     })
 }
 
-/// A constant, with its type where its text alone would be read as another.
-fn constant(kind: ColumnType, value: &Value) -> Piece {
-    let typed = |text: String| closed(format!("{text}::{}", type_text(kind)));
-    let literal = |text: String, form| Piece { text, negated: None, form };
-    let Some(text) = text_of(value, kind) else { return typed("NULL".to_owned()) };
+/// Formats a constant, with a cast if its text alone would parse as another type.
+fn constant(kind: ColumnType, value: &Value) -> Fragment {
+    let typed = |text: String| atomic(format!("{text}::{}", type_text(kind)));
+    let literal = |text: String, binding| Fragment { text, negated: None, binding };
+    let Some(text) = format_value(value, kind) else { return typed("NULL".to_owned()) };
     match value {
-        Value::Boolean(value) => closed(value.to_string()),
+        Value::Boolean(value) => atomic(value.to_string()),
         Value::Text(_) if kind == ColumnType::Text(None) => {
-            literal(quoted_text(&text), Form::Literal)
+            literal(quoted_text(&text), Binding::Literal)
         }
         Value::Integer(_) | Value::Numeric(_)
             if number(&text).is_ok_and(|(of, read)| of == kind && read == *value) =>
         {
-            let form = if text.starts_with('-') { Form::Open } else { Form::Literal };
-            literal(text, form)
+            let binding = if text.starts_with('-') { Binding::Compound } else { Binding::Literal };
+            literal(text, binding)
         }
         _ => typed(quoted_text(&text)),
     }
 }
 
-/// A text in quotes.
+/// Quotes a string literal.
 pub(crate) fn quoted_text(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
-/// A name, in quotes where it would be read as something else without them.
+/// Quotes an identifier if necessary.
 pub(crate) fn quoted_name(name: &str) -> String {
     let mut characters = name.chars();
     let first = characters.next().is_some_and(|first| first.is_ascii_lowercase() || first == '_');
@@ -178,9 +180,8 @@ pub(crate) fn quoted_name(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// The words of PostgreSQL that are no names without quotes, or mean a function or a type where an
-/// expression begins (its appendix C: reserved, and those that cannot be functions or types), and
-/// those that our parser takes for one.
+/// Keywords that must be quoted as identifiers: those that PostgreSQL's appendix C lists as
+/// reserved or as "cannot be function or type", and those that our parser treats specially.
 pub(crate) const RESERVED: &[&str] = &[
     "all",
     "analyse",

@@ -1,4 +1,4 @@
-//! Types of columns by the names that PostgreSQL has for them.
+//! Mapping between PostgreSQL type names and the ledger's column types.
 
 use super::{fold, state};
 use crate::error::{SqlError, code};
@@ -7,11 +7,11 @@ use datafusion::sql::sqlparser::ast::{
 };
 use kanjo_types::relation::{CHARACTERS_MAX, ColumnType, PRECISION_MAX};
 
-/// What `numeric` without a precision is here. PostgreSQL's has no bounds; ours has 38 digits, of
-/// which 9 behind the point leave 29 before it.
+/// The type of a `numeric` without a precision. PostgreSQL's is unbounded; ours has 38 digits, 29
+/// before the decimal point and 9 after it.
 pub(crate) const NUMERIC: ColumnType = ColumnType::Numeric { precision: PRECISION_MAX, scale: 9 };
 
-/// PostgreSQL's name of a type.
+/// Returns PostgreSQL's name for a type.
 pub(crate) fn type_text(kind: ColumnType) -> String {
     match kind {
         ColumnType::Boolean => "boolean".to_owned(),
@@ -29,12 +29,12 @@ pub(crate) fn type_text(kind: ColumnType) -> String {
     }
 }
 
-/// The type that a name stands for. `json` is `jsonb`, which is kept as it was written; `varchar`
-/// without a length is `text`; `numeric` alone is [`NUMERIC`].
+/// Resolves an SQL type. `json` is `jsonb`, which is stored as written; `varchar` without a length
+/// is `text`; a bare `numeric` is [`NUMERIC`].
 ///
 /// # Errors
-/// 0A000 for types of PostgreSQL that are not here, with the reason; 42704 for unknown ones; 22023
-/// for a precision, scale or length outside of its bounds.
+/// 0A000 for unsupported PostgreSQL types, 42704 for unknown types, and 22023 for a precision,
+/// scale or length out of range.
 pub(crate) fn column_type(of: &DataType) -> Result<ColumnType, SqlError> {
     Ok(match of {
         DataType::Bool | DataType::Boolean => ColumnType::Boolean,
@@ -45,23 +45,24 @@ pub(crate) fn column_type(of: &DataType) -> Result<ColumnType, SqlError> {
         DataType::Text => ColumnType::Text(None),
         DataType::Varchar(length)
         | DataType::CharacterVarying(length)
-        | DataType::CharVarying(length) => ColumnType::Text(characters(length.as_ref())?),
+        | DataType::CharVarying(length) => ColumnType::Text(varchar_length(length.as_ref())?),
         DataType::Bytea => ColumnType::Bytea,
         DataType::Uuid => ColumnType::Uuid,
         DataType::Date => ColumnType::Date,
         DataType::Timestamp(digits, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => {
             if digits.is_some_and(|digits| digits != 6) {
-                let message = format!("{of} is not supported: times have six digits of a second");
+                let message =
+                    format!("{of} is not supported: timestamps always have six fractional digits");
                 return Err(SqlError::not_supported(message).hint("use timestamptz"));
             }
             ColumnType::Timestamptz
         }
         DataType::JSON | DataType::JSONB => ColumnType::Jsonb,
-        other => return Err(refused(other)),
+        other => return Err(unsupported(other)),
     })
 }
 
-/// The integer type of a `serial`, whose rows planners number.
+/// Returns the integer type behind a `serial` type, which declares an identity column.
 pub(super) fn serial(of: &DataType) -> Option<ColumnType> {
     let DataType::Custom(name, arguments) = of else { return None };
     let [ObjectNamePart::Identifier(name)] = &name.0[..] else { return None };
@@ -74,7 +75,7 @@ pub(super) fn serial(of: &DataType) -> Option<ColumnType> {
     }
 }
 
-/// Is it `numeric` without a precision?
+/// Returns whether the type is `numeric` without a precision.
 pub(super) fn is_plain_numeric(of: &DataType) -> bool {
     matches!(
         of,
@@ -94,15 +95,16 @@ fn numeric(info: &ExactNumberInfo) -> Result<ColumnType, SqlError> {
         (Ok(precision), Ok(scale)) => Some(ColumnType::Numeric { precision, scale }),
         _ => None,
     };
-    kind.filter(|kind| kind.is_sound()).ok_or_else(|| {
-        let message = format!("numeric({precision},{scale}) is outside of what there is");
+    kind.filter(|kind| kind.is_valid()).ok_or_else(|| {
+        let message = format!("numeric({precision},{scale}) is out of range");
         SqlError::new(code::BAD_VALUE, message).hint(format!(
-            "the precision is between 1 and {PRECISION_MAX}, the scale between 0 and the precision"
+            "the precision must be between 1 and {PRECISION_MAX}, and the scale between 0 \
+                and the precision"
         ))
     })
 }
 
-fn characters(length: Option<&CharacterLength>) -> Result<Option<u32>, SqlError> {
+fn varchar_length(length: Option<&CharacterLength>) -> Result<Option<u32>, SqlError> {
     let most = match length {
         None | Some(CharacterLength::Max) => return Ok(None),
         Some(CharacterLength::IntegerLength { length, .. }) => *length,
@@ -110,12 +112,12 @@ fn characters(length: Option<&CharacterLength>) -> Result<Option<u32>, SqlError>
     let most = u32::try_from(most).ok().filter(|most| (1..=CHARACTERS_MAX).contains(most));
     most.map(Some).ok_or_else(|| {
         let message = format!("length for type varchar must be between 1 and {CHARACTERS_MAX}");
-        SqlError::new(code::BAD_VALUE, message).hint("text has no length to declare")
+        SqlError::new(code::BAD_VALUE, message).hint("use text, which needs no length")
     })
 }
 
-/// Says which type is not here, why, and what to take.
-fn refused(of: &DataType) -> SqlError {
+/// Builds the error for an unsupported type, with the reason and an alternative.
+fn unsupported(of: &DataType) -> SqlError {
     let (why, hint) = match of {
         DataType::Real
         | DataType::Float(_)
@@ -123,24 +125,28 @@ fn refused(of: &DataType) -> SqlError {
         | DataType::Float8
         | DataType::Double(_)
         | DataType::DoublePrecision => {
-            ("replicas must agree in every digit, floating point does not promise it", "numeric")
+            ("floating-point results may differ between replicas", "numeric")
         }
         DataType::Char(_) | DataType::Character(_) => {
-            ("its blanks would make equal texts of different bytes", "varchar(n) or text")
+            ("blank padding would let equal values have different bytes", "varchar(n) or text")
         }
         DataType::Timestamp(..) | DataType::Datetime(_) => {
-            ("a time without a zone is no moment", "timestamptz, which is in UTC")
+            ("a timestamp without a time zone is ambiguous", "timestamptz, which is in UTC")
         }
-        DataType::Time(..) => ("there are only dates and moments", "timestamptz, text or integer"),
-        DataType::Interval { .. } => ("its months have no length", "an integer of days or seconds"),
-        DataType::Array(_) => ("a column has one value", "a table of its own, or jsonb"),
+        DataType::Time(..) => {
+            ("only dates and timestamps are available", "timestamptz, text or integer")
+        }
+        DataType::Interval { .. } => {
+            ("months have no fixed length", "an integer number of days or seconds")
+        }
+        DataType::Array(_) => ("a column holds a single value", "a separate table, or jsonb"),
         DataType::Bit(_) | DataType::BitVarying(_) | DataType::VarBit(_) => {
             ("there are no bit strings", "bytea or boolean")
         }
         DataType::TsVector | DataType::TsQuery => ("there is no text search", "text"),
         DataType::GeometricType(_) => ("there is no geometry", "numeric columns, or jsonb"),
-        DataType::Regclass => ("the catalog's numbers are the node's own", "text"),
-        DataType::Custom(name, _) => return custom(&name.to_string().to_lowercase()),
+        DataType::Regclass => ("catalog OIDs are not part of the ledger", "text"),
+        DataType::Custom(name, _) => return unsupported_custom(&name.to_string().to_lowercase()),
         other => return unknown(&other.to_string().to_lowercase()),
     };
     let name = of.to_string().to_lowercase();
@@ -148,15 +154,15 @@ fn refused(of: &DataType) -> SqlError {
         .hint(format!("use {hint}"))
 }
 
-fn custom(name: &str) -> SqlError {
+fn unsupported_custom(name: &str) -> SqlError {
     let (why, hint) = match name.trim_start_matches("pg_catalog.") {
-        "money" => ("its form depends on the locale", "numeric(19,2)"),
+        "money" => ("its format depends on the locale", "numeric(19,2)"),
         "inet" | "cidr" | "macaddr" | "macaddr8" => ("there are no network addresses", "text"),
         "xml" => ("there is no XML", "text"),
-        "bpchar" | "\"char\"" | "name" => ("it is a kind of fixed text", "text"),
-        "citext" => ("texts are compared by their bytes", "text, and CHECK (x = lower(x))"),
+        "bpchar" | "\"char\"" | "name" => ("it is a fixed-length text type", "text"),
+        "citext" => ("text is compared bytewise", "text, and CHECK (x = lower(x))"),
         "hstore" => ("it is an extension", "jsonb"),
-        "oid" | "xid" | "regtype" => ("the catalog's numbers are the node's own", "bigint"),
+        "oid" | "xid" | "regtype" => ("catalog OIDs are not part of the ledger", "bigint"),
         _ => return unknown(name),
     };
     SqlError::not_supported(format!("type {name} is not supported: {why}"))

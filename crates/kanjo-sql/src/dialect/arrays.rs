@@ -1,4 +1,4 @@
-//! Arrays as PostgreSQL writes them: `{1,2,NULL,"a b"}`, and their binary form. One dimension.
+//! One-dimensional arrays in PostgreSQL's text format (`{1,2,NULL,"a b"}`) and binary format.
 
 use crate::error::{SqlError, code};
 use crate::params;
@@ -8,10 +8,10 @@ use datafusion::common::ScalarValue;
 use pgwire::api::Type;
 use postgres_types::Kind;
 
-/// Most elements of an array that a client sends.
+/// Maximum number of elements in an array sent by a client.
 const ELEMENTS_MAX: usize = 1 << 17;
 
-/// The type of an array's elements; nothing when it is no array.
+/// Returns the element type, or `None` if the type is not an array.
 pub(crate) fn element_of(of: &Type) -> Option<&Type> {
     match of.kind() {
         Kind::Array(element) => Some(element),
@@ -19,7 +19,7 @@ pub(crate) fn element_of(of: &Type) -> Option<&Type> {
     }
 }
 
-/// The type of arrays of these elements.
+/// Returns the array type for an element type.
 pub(crate) fn array_of(element: &Type) -> Type {
     match *element {
         Type::BOOL => Type::BOOL_ARRAY,
@@ -49,7 +49,7 @@ fn too_many() -> SqlError {
     SqlError::new(code::LIMIT_EXCEEDED, message)
 }
 
-/// The elements of an array's text; nothing stands for null.
+/// Parses an array literal into its elements; `None` is NULL.
 pub(crate) fn elements(text: &str) -> Result<Vec<Option<String>>, SqlError> {
     let wrong = || malformed(text);
     let inner = text.trim().strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
@@ -60,24 +60,24 @@ pub(crate) fn elements(text: &str) -> Result<Vec<Option<String>>, SqlError> {
     }
     let mut rest = inner.chars().peekable();
     loop {
-        while rest.next_if(|letter| letter.is_whitespace()).is_some() {}
+        while rest.next_if(|ch| ch.is_whitespace()).is_some() {}
         let mut element = String::new();
         let quoted = rest.next_if_eq(&'"').is_some();
         loop {
-            match rest.next_if(|letter| quoted || *letter != ',') {
+            match rest.next_if(|ch| quoted || *ch != ',') {
                 Some('\\') => element.push(rest.next().ok_or_else(wrong)?),
                 Some('"') if quoted => break,
                 Some('{' | '}' | '"') if !quoted => {
                     let error = wrong();
-                    return Err(error.hint("arrays have one dimension here"));
+                    return Err(error.hint("only one-dimensional arrays are supported"));
                 }
-                Some(letter) => element.push(letter),
+                Some(ch) => element.push(ch),
                 None if quoted => return Err(wrong()),
                 None => break,
             }
         }
         if quoted {
-            while rest.next_if(|letter| letter.is_whitespace()).is_some() {}
+            while rest.next_if(|ch| ch.is_whitespace()).is_some() {}
             found.push(Some(element));
         } else {
             let element = element.trim_end();
@@ -97,31 +97,30 @@ pub(crate) fn elements(text: &str) -> Result<Vec<Option<String>>, SqlError> {
     }
 }
 
-/// Writes an element, in quotes where it would be read as something else.
+/// Appends an element, quoted if necessary.
 pub(crate) fn push(text: &mut String, element: Option<&str>) {
     let Some(element) = element else { return text.push_str("NULL") };
-    let special =
-        |letter: char| matches!(letter, '{' | '}' | ',' | '"' | '\\') || letter.is_whitespace();
+    let special = |ch: char| matches!(ch, '{' | '}' | ',' | '"' | '\\') || ch.is_whitespace();
     if !element.is_empty() && !element.eq_ignore_ascii_case("null") && !element.contains(special) {
         return text.push_str(element);
     }
     text.push('"');
-    for letter in element.chars() {
-        if matches!(letter, '"' | '\\') {
+    for ch in element.chars() {
+        if matches!(ch, '"' | '\\') {
             text.push('\\');
         }
-        text.push(letter);
+        text.push(ch);
     }
     text.push('"');
 }
 
-/// The value of an array that a client sends.
+/// Decodes an array parameter.
 pub(crate) fn value(element: &Type, bytes: &[u8], binary: bool) -> Result<ScalarValue, SqlError> {
     let values = match binary {
         true => from_binary(element, bytes)?,
         false => {
             let text = std::str::from_utf8(bytes)
-                .map_err(|_| SqlError::new("22021", "a parameter is not UTF-8"))?;
+                .map_err(|_| SqlError::new("22021", "parameter is not valid UTF-8"))?;
             let texts = elements(text)?.into_iter();
             let value = |text: Option<String>| {
                 params::value(element, text.as_deref().map(str::as_bytes), false)
@@ -132,12 +131,12 @@ pub(crate) fn value(element: &Type, bytes: &[u8], binary: bool) -> Result<Scalar
     list(&values, element)
 }
 
-/// No array: null.
+/// Returns a NULL array.
 pub(crate) fn null(element: &Type) -> ScalarValue {
     ScalarValue::new_null_list(data_type(element), true, 1)
 }
 
-/// The engine's type for elements that a client sends, as `params::value` makes them.
+/// Returns the Arrow type that `params::value` produces for an element type.
 fn data_type(element: &Type) -> DataType {
     match params::value(element, None, false).map(|null| null.data_type()) {
         Ok(DataType::Null) | Err(_) => DataType::Utf8,
@@ -146,7 +145,7 @@ fn data_type(element: &Type) -> DataType {
 }
 
 fn list(values: &[ScalarValue], element: &Type) -> Result<ScalarValue, SqlError> {
-    // Decimals come with as many places as each has.
+    // Each decimal arrives with its own scale.
     let found = values.iter().filter(|value| !value.is_null()).map(ScalarValue::data_type);
     let common = found.reduce(|one, other| match (&one, &other) {
         (DataType::Decimal128(_, a), DataType::Decimal128(_, b)) => {
@@ -160,9 +159,10 @@ fn list(values: &[ScalarValue], element: &Type) -> Result<ScalarValue, SqlError>
     Ok(ScalarValue::List(ScalarValue::new_list(&values, &common, true)))
 }
 
-/// PostgreSQL's binary form: dimensions, is there a null, type; length and lower bound; elements.
+/// Decodes the binary format: dimension count, has-null flag, element type, length, lower bound,
+/// elements.
 fn from_binary(element: &Type, bytes: &[u8]) -> Result<Vec<ScalarValue>, SqlError> {
-    let wrong = || SqlError::new("22P03", "an array parameter is not well formed");
+    let wrong = || SqlError::new("22P03", "malformed array parameter");
     let mut rest = bytes;
     let mut word = || {
         let (word, left) = rest.split_first_chunk::<4>()?;
@@ -175,7 +175,7 @@ fn from_binary(element: &Type, bytes: &[u8]) -> Result<Vec<ScalarValue>, SqlErro
         return Ok(Vec::new());
     }
     if dimensions != 1 {
-        return Err(SqlError::not_supported("arrays of several dimensions are not taken"));
+        return Err(SqlError::not_supported("multidimensional arrays are not supported"));
     }
     let count = usize::try_from(word().ok_or_else(wrong)?).map_err(|_| wrong())?;
     let _lower_bound = word().ok_or_else(wrong)?;
@@ -197,13 +197,13 @@ fn from_binary(element: &Type, bytes: &[u8]) -> Result<Vec<ScalarValue>, SqlErro
     if rest.is_empty() { Ok(values) } else { Err(wrong()) }
 }
 
-/// Begins an array of so many elements in binary.
-pub(crate) fn begin(out: &mut BytesMut, element: &Type, count: usize, nulls: bool) {
+/// Writes the binary header of an array with `count` elements.
+pub(crate) fn write_binary_header(out: &mut BytesMut, element: &Type, count: usize, nulls: bool) {
     out.put_i32(i32::from(count > 0));
     out.put_i32(i32::from(nulls));
     out.put_u32(element.oid());
     if count > 0 {
-        // What a batch holds has fewer elements than that.
+        // A batch never holds `i32::MAX` elements.
         out.put_i32(i32::try_from(count).unwrap_or(i32::MAX));
         out.put_i32(1);
     }
@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_array_is_read_as_it_was_written() {
+    fn array_literals_round_trip() {
         let texts = ["{}", "{1,2,NULL}", "{\"a b\",\"NULL\",\"\",\"q\\\"\\\\\"}", "{x,\"{y}\"}"];
         for text in texts {
             let elements = elements(text).unwrap();
@@ -235,9 +235,9 @@ mod tests {
     }
 
     #[test]
-    fn arrays_that_are_not_whole_are_refused() {
+    fn truncated_arrays_are_refused() {
         let mut out = BytesMut::new();
-        begin(&mut out, &Type::INT4, 2, false);
+        write_binary_header(&mut out, &Type::INT4, 2, false);
         for number in [7i32, 8] {
             out.put_i32(4);
             out.put_i32(number);
@@ -248,7 +248,7 @@ mod tests {
             assert_eq!(value(&Type::INT4, &out[..length], true).unwrap_err().code, "22P03");
         }
         let mut huge = BytesMut::new();
-        begin(&mut huge, &Type::INT4, usize::MAX, false);
+        write_binary_header(&mut huge, &Type::INT4, usize::MAX, false);
         assert_eq!(value(&Type::INT4, &huge, true).unwrap_err().code, code::LIMIT_EXCEEDED);
     }
 }

@@ -1,14 +1,14 @@
-//! Casts as PostgreSQL does them.
+//! Casts with PostgreSQL's semantics.
 //!
-//! - Numbers are rounded to whole ones, not cut off.
-//! - Texts that are written down become times, dates, arrays and so on as PostgreSQL reads them.
-//! - `numeric` alone keeps the places that a number has.
-//! - A quotient of decimals has 16 places.
+//! - Casting to an integer rounds rather than truncates.
+//! - String literals are parsed into timestamps, dates, arrays and so on by PostgreSQL's rules.
+//! - An unconstrained `numeric` preserves the scale of its input.
+//! - Decimal division yields 16 decimal places.
 
 use super::arrays;
 use super::functions::named;
-use super::types::{Functions, JSONB, NUMERIC, UUID, call, marks};
-use crate::define::value_of;
+use super::types::{Functions, JSONB, NUMERIC, UUID, call, has_wire_type};
+use crate::define::parse_value;
 use crate::error::SqlError;
 use crate::{encode, params};
 use datafusion::arrow::datatypes::{DataType, FieldRef, TimeUnit};
@@ -22,7 +22,7 @@ use kanjo_types::relation::ColumnType;
 use kanjo_types::row::Value;
 use pgwire::api::Type;
 
-/// A cast, or what does it in the engine's place.
+/// Rewrites a cast where DataFusion's behaviour differs from PostgreSQL's.
 pub(super) fn cast(
     functions: &Functions,
     expr: Expr,
@@ -30,7 +30,7 @@ pub(super) fn cast(
     schema: &DFSchema,
 ) -> Result<Transformed<Expr>> {
     if let Expr::Literal(ScalarValue::Utf8(Some(text)), _) = &expr
-        && let Some(value) = read(text, &field)?
+        && let Some(value) = parse_literal(text, &field)?
     {
         return Ok(Transformed::yes(Expr::Literal(value, None)));
     }
@@ -39,13 +39,13 @@ pub(super) fn cast(
     if of.is_null() {
         return Ok(Transformed::no(same(expr, field)));
     }
-    if marks(&field, UUID) {
+    if has_wire_type(&field, UUID) {
         return Ok(Transformed::yes(call(functions, named::UUID, vec![expr])?));
     }
-    if marks(&field, JSONB) {
+    if has_wire_type(&field, JSONB) {
         return Ok(Transformed::yes(call(functions, named::JSONB, vec![expr])?));
     }
-    if marks(&field, NUMERIC) {
+    if has_wire_type(&field, NUMERIC) {
         return Ok(match of {
             _ if is_decimal(&of) => Transformed::yes(expr),
             _ if of.is_integer() => {
@@ -55,7 +55,7 @@ pub(super) fn cast(
             _ => Transformed::no(same(expr, field)),
         });
     }
-    if field.data_type().is_integer() && (places(&of) > 0 || of.is_floating()) && !is_round(&expr) {
+    if field.data_type().is_integer() && (scale(&of) > 0 || of.is_floating()) && !is_round(&expr) {
         return Ok(Transformed::yes(same(math::round().call(vec![expr]), field)));
     }
     Ok(Transformed::no(same(expr, field)))
@@ -69,23 +69,24 @@ fn is_decimal(of: &DataType) -> bool {
     matches!(of, DataType::Decimal128(..) | DataType::Decimal256(..))
 }
 
-/// Places behind the point of a decimal.
-fn places(of: &DataType) -> i8 {
+/// Returns the scale of a decimal type, or 0 for other types.
+fn scale(of: &DataType) -> i8 {
     match of {
-        DataType::Decimal128(_, places) | DataType::Decimal256(_, places) => *places,
+        DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => *scale,
         _ => 0,
     }
 }
 
-/// The value that a text stands for in a type; `None`: the engine reads it as PostgreSQL does.
-fn read(text: &str, field: &FieldRef) -> Result<Option<ScalarValue>, SqlError> {
+/// Parses a string literal as a value of the field's type. Returns `None` if DataFusion already
+/// parses it as PostgreSQL does.
+fn parse_literal(text: &str, field: &FieldRef) -> Result<Option<ScalarValue>, SqlError> {
     let of = field.data_type();
     let kind = match of {
         DataType::List(element) => {
             let values = arrays::value(&encode::field_type(element), text.as_bytes(), false)?;
             return Ok(Some(values.cast_to(of)?));
         }
-        _ if marks(field, NUMERIC) => {
+        _ if has_wire_type(field, NUMERIC) => {
             return params::value(&Type::NUMERIC, Some(text.as_bytes()), false).map(Some);
         }
         DataType::Timestamp(..) => ColumnType::Timestamptz,
@@ -94,7 +95,7 @@ fn read(text: &str, field: &FieldRef) -> Result<Option<ScalarValue>, SqlError> {
         DataType::Boolean => ColumnType::Boolean,
         _ => return Ok(None),
     };
-    let value = match (value_of(kind, text)?, of) {
+    let value = match (parse_value(kind, text)?, of) {
         (Value::Timestamp(time), DataType::Timestamp(_, zone)) => {
             ScalarValue::TimestampMicrosecond(Some(time), zone.clone()).cast_to(of)?
         }
@@ -106,39 +107,45 @@ fn read(text: &str, field: &FieldRef) -> Result<Option<ScalarValue>, SqlError> {
     Ok(Some(value))
 }
 
-/// Places that a dividend needs for a quotient of 16.
-const DIVIDEND_PLACES: i8 = 12;
+/// The scale that a dividend needs for the quotient to have 16 decimal places.
+const DIVIDEND_SCALE: i8 = 12;
 
-/// The left operand in the type that gives what PostgreSQL gives.
-pub(super) fn operand(op: &BinaryOperator, left: Expr, right: &Expr, schema: &DFSchema) -> Expr {
-    let (Ok(of_left), Ok(of_right)) = (left.get_type(schema), right.get_type(schema)) else {
+/// Casts the left operand so that the operator gives the same result as in PostgreSQL.
+pub(super) fn coerce_left_operand(
+    op: &BinaryOperator,
+    left: Expr,
+    right: &Expr,
+    schema: &DFSchema,
+) -> Expr {
+    let (Ok(left_type), Ok(right_type)) = (left.get_type(schema), right.get_type(schema)) else {
         return left;
     };
     let to = match op {
-        // A date and some hours are a time.
+        // A date plus an interval is a timestamp.
         BinaryOperator::Plus | BinaryOperator::Minus
-            if of_left == DataType::Date32 && matches!(of_right, DataType::Interval(_)) =>
+            if left_type == DataType::Date32 && matches!(right_type, DataType::Interval(_)) =>
         {
             DataType::Timestamp(TimeUnit::Microsecond, None)
         }
         BinaryOperator::Divide
-            if is_decimal(&of_left) && (is_decimal(&of_right) || of_right.is_integer())
-                || of_left.is_integer() && is_decimal(&of_right) =>
+            if is_decimal(&left_type) && (is_decimal(&right_type) || right_type.is_integer())
+                || left_type.is_integer() && is_decimal(&right_type) =>
         {
-            let (digits, places) = match of_left {
-                DataType::Decimal128(digits, places) | DataType::Decimal256(digits, places) => {
-                    (digits, places)
+            let (digits, scale) = match left_type {
+                DataType::Decimal128(digits, scale) | DataType::Decimal256(digits, scale) => {
+                    (digits, scale)
                 }
                 _ => (20, 0),
             };
-            if places >= DIVIDEND_PLACES {
+            if scale >= DIVIDEND_SCALE {
                 return left;
             }
-            let more = DIVIDEND_PLACES.saturating_sub(places).unsigned_abs();
+            let more = DIVIDEND_SCALE.saturating_sub(scale).unsigned_abs();
             match digits.saturating_add(more) {
-                // The wider one would give every product with it as many places again.
-                digits @ ..=38 => DataType::Decimal128(digits, DIVIDEND_PLACES),
-                digits => DataType::Decimal256(digits.min(76), DIVIDEND_PLACES),
+                // Prefer 128 bits: with the wider type, every product would gain as many places
+                // again.
+                digits @ ..=38 => DataType::Decimal128(digits, DIVIDEND_SCALE),
+                digits => DataType::Decimal256(digits.min(76), DIVIDEND_SCALE),
             }
         }
         _ => return left,

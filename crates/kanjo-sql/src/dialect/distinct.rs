@@ -1,58 +1,58 @@
-//! `a IS DISTINCT FROM b AND c`: the parser takes everything behind FROM for the operand, as if it
-//! said `(b AND c)`. Here AND, OR and NOT get back what belongs to them.
+//! Fixes the precedence of `IS DISTINCT FROM`. The parser reads `a IS DISTINCT FROM b AND c` as `a
+//! IS DISTINCT FROM (b AND c)`; this pass reassociates AND, OR and NOT correctly.
 
 use crate::walk::Walk as _;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Statement, UnaryOperator, VisitorMut};
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
-/// Puts the operands of a statement right. Done twice it changes nothing.
-pub(super) fn mend(statement: &mut Statement) {
-    struct Mend;
-    impl VisitorMut for Mend {
+/// Reassociates the affected expressions of a statement. Idempotent.
+pub(super) fn fix_precedence(statement: &mut Statement) {
+    struct FixPrecedence;
+    impl VisitorMut for FixPrecedence {
         type Break = ();
-        // From outside to inside: what is put right here has no such operand any more.
+        // Pre-order: a rebuilt expression has no misparsed operand left.
         fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-            if reaches_too_far(expr) {
+            if is_misparsed(expr) {
                 let mut parts = VecDeque::new();
                 split(std::mem::replace(expr, Expr::Tuple(Vec::new())), &mut parts);
-                if let Some(whole) = join(&mut parts, Binds::Or) {
+                if let Some(whole) = join(&mut parts, Precedence::Or) {
                     *expr = whole;
                 }
             }
             ControlFlow::Continue(())
         }
     }
-    let _ = statement.rework(&mut Mend);
+    let _ = statement.walk_mut(&mut FixPrecedence);
 }
 
-/// How tightly an operator binds.
+/// The precedence of a logical operator, lowest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Binds {
+enum Precedence {
     Or,
     And,
     Not,
 }
 
-/// What stands in a condition, from left to right.
+/// An element of a flattened condition.
 enum Part {
     Operand(Expr),
-    Operator(Binds),
+    Operator(Precedence),
 }
 
 fn is_logical(expr: &Expr) -> bool {
     matches!(expr, Expr::BinaryOp { op: BinaryOperator::And | BinaryOperator::Or, .. })
 }
 
-/// Is there, at the right end of an operand, one that has taken in an AND or OR?
-fn reaches_too_far(expr: &Expr) -> bool {
+/// Returns whether an `IS [NOT] DISTINCT FROM` has absorbed an AND or OR into its right operand.
+fn is_misparsed(expr: &Expr) -> bool {
     match expr {
         Expr::BinaryOp { left, op: BinaryOperator::And | BinaryOperator::Or, right } => {
-            reaches_too_far(left) || reaches_too_far(right)
+            is_misparsed(left) || is_misparsed(right)
         }
-        Expr::UnaryOp { op: UnaryOperator::Not, expr } => reaches_too_far(expr),
+        Expr::UnaryOp { op: UnaryOperator::Not, expr } => is_misparsed(expr),
         Expr::IsDistinctFrom(_, right) | Expr::IsNotDistinctFrom(_, right) => {
-            is_logical(right) || reaches_too_far(right)
+            is_logical(right) || is_misparsed(right)
         }
         _ => false,
     }
@@ -62,67 +62,68 @@ fn split(expr: Expr, parts: &mut VecDeque<Part>) {
     match expr {
         Expr::BinaryOp { left, op: op @ (BinaryOperator::And | BinaryOperator::Or), right } => {
             split(*left, parts);
-            let binds = if op == BinaryOperator::And { Binds::And } else { Binds::Or };
-            parts.push_back(Part::Operator(binds));
+            let precedence =
+                if op == BinaryOperator::And { Precedence::And } else { Precedence::Or };
+            parts.push_back(Part::Operator(precedence));
             split(*right, parts);
         }
         Expr::UnaryOp { op: UnaryOperator::Not, expr } => {
-            parts.push_back(Part::Operator(Binds::Not));
+            parts.push_back(Part::Operator(Precedence::Not));
             split(*expr, parts);
         }
         Expr::IsDistinctFrom(left, right) => {
-            compared(left, *right, parts, Expr::IsDistinctFrom);
+            split_comparison(left, *right, parts, Expr::IsDistinctFrom);
         }
         Expr::IsNotDistinctFrom(left, right) => {
-            compared(left, *right, parts, Expr::IsNotDistinctFrom);
+            split_comparison(left, *right, parts, Expr::IsNotDistinctFrom);
         }
         other => parts.push_back(Part::Operand(other)),
     }
 }
 
-/// The first operand behind FROM is the one that is compared; the rest goes on behind it.
-fn compared(
+/// Compares with the first operand after FROM only, and appends the rest to `parts`.
+fn split_comparison(
     left: Box<Expr>,
     right: Expr,
     parts: &mut VecDeque<Part>,
     make: fn(Box<Expr>, Box<Expr>) -> Expr,
 ) {
-    let mut behind = VecDeque::new();
-    split(right, &mut behind);
-    match behind.pop_front() {
+    let mut rest = VecDeque::new();
+    split(right, &mut rest);
+    match rest.pop_front() {
         Some(Part::Operand(first)) => {
             parts.push_back(Part::Operand(make(left, Box::new(first))));
-            parts.append(&mut behind);
+            parts.append(&mut rest);
         }
-        // NOT behind FROM: all of it is meant.
+        // NOT directly after FROM: the whole expression is the operand.
         first => {
-            behind.extend(first);
-            behind.rotate_right(1);
-            if let Some(right) = join(&mut behind, Binds::Or) {
+            rest.extend(first);
+            rest.rotate_right(1);
+            if let Some(right) = join(&mut rest, Precedence::Or) {
                 parts.push_back(Part::Operand(make(left, Box::new(right))));
             }
         }
     }
 }
 
-/// An expression of what binds at least as tightly as `least`.
-fn join(parts: &mut VecDeque<Part>, least: Binds) -> Option<Expr> {
+/// Rebuilds an expression by precedence climbing, from operators of at least `min_precedence`.
+fn join(parts: &mut VecDeque<Part>, min_precedence: Precedence) -> Option<Expr> {
     let mut whole = match parts.pop_front()? {
         Part::Operand(expr) => expr,
         Part::Operator(_) => {
-            let expr = Box::new(join(parts, Binds::Not)?);
+            let expr = Box::new(join(parts, Precedence::Not)?);
             Expr::UnaryOp { op: UnaryOperator::Not, expr }
         }
     };
-    while let Some(Part::Operator(binds)) = parts.front() {
-        let binds = *binds;
-        if binds < least || binds == Binds::Not {
+    while let Some(Part::Operator(precedence)) = parts.front() {
+        let precedence = *precedence;
+        if precedence < min_precedence || precedence == Precedence::Not {
             break;
         }
         parts.pop_front();
-        let (op, next) = match binds {
-            Binds::Or => (BinaryOperator::Or, Binds::And),
-            _ => (BinaryOperator::And, Binds::Not),
+        let (op, next) = match precedence {
+            Precedence::Or => (BinaryOperator::Or, Precedence::And),
+            _ => (BinaryOperator::And, Precedence::Not),
         };
         let right = Box::new(join(parts, next)?);
         whole = Expr::BinaryOp { left: Box::new(whole), op, right };
@@ -150,20 +151,24 @@ mod tests {
             ("a IS DISTINCT FROM (b AND c)", "a IS DISTINCT FROM (b AND c)"),
             ("a IS DISTINCT FROM b + d AND c", "(a IS DISTINCT FROM b + d) AND c"),
         ];
-        for (written, meant) in cases {
+        for (written, expected) in cases {
             let of = |text: &str| {
                 let mut parsed = statement(&format!("SELECT {text}")).unwrap();
-                mend(&mut parsed);
+                fix_precedence(&mut parsed);
                 parsed
             };
-            assert_eq!(bare(of(written)), bare(of(meant)), "{written}");
+            assert_eq!(
+                strip_parentheses(of(written)),
+                strip_parentheses(of(expected)),
+                "{written}"
+            );
         }
     }
 
-    /// A statement without its parentheses: its structure says what they said.
-    fn bare(mut statement: Statement) -> Statement {
-        struct Bare;
-        impl VisitorMut for Bare {
+    /// Removes the parentheses from a statement; the tree already encodes the grouping.
+    fn strip_parentheses(mut statement: Statement) -> Statement {
+        struct StripParentheses;
+        impl VisitorMut for StripParentheses {
             type Break = ();
             fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
                 if let Expr::Nested(inner) = expr {
@@ -172,7 +177,7 @@ mod tests {
                 ControlFlow::Continue(())
             }
         }
-        let _ = statement.rework(&mut Bare);
+        let _ = statement.walk_mut(&mut StripParentheses);
         statement
     }
 }

@@ -1,13 +1,13 @@
-//! Forms of statements that the engine has not got, as others that it has.
+//! Syntax rewrites: expresses constructs that DataFusion lacks in terms of ones that it supports.
 //!
-//! - `FETCH FIRST n ROWS ONLY` is `LIMIT n`.
-//! - `EXISTS (…)` in a result is a count that is above zero.
-//! - `generate_series(1, 3) AS n` has a column `n`.
-//! - Functions that give several rows are arrays that are taken apart.
+//! - `FETCH FIRST n ROWS ONLY` becomes `LIMIT n`.
+//! - `EXISTS (…)` in a select list becomes `count(*) > 0`.
+//! - `generate_series(1, 3) AS n` gets a column named `n`.
+//! - Set-returning functions become `unnest` of an array.
 
 use super::functions::named;
 use super::names::is_grouped;
-use crate::change::{folded, parsed};
+use crate::change::{fold_ident, parse_select};
 use crate::walk::Walk as _;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CastKind, DataType, Expr, Fetch, Function, FunctionArg, FunctionArgExpr,
@@ -17,7 +17,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use std::ops::ControlFlow;
 
-/// Rewrites what the engine has not got.
+/// Applies all syntax rewrites to a statement.
 pub(super) fn rewrite(statement: &mut Statement) {
     struct Rewrite;
     impl VisitorMut for Rewrite {
@@ -30,7 +30,7 @@ pub(super) fn rewrite(statement: &mut Statement) {
             for item in &mut select.projection {
                 if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item
                 {
-                    let _ = expr.rework(&mut Results(0));
+                    let _ = expr.walk_mut(&mut SelectListRewriter(0));
                 }
             }
             ControlFlow::Continue(())
@@ -44,10 +44,10 @@ pub(super) fn rewrite(statement: &mut Statement) {
             ControlFlow::Continue(())
         }
     }
-    let _ = statement.rework(&mut Rewrite);
+    let _ = statement.walk_mut(&mut Rewrite);
 }
 
-/// `FETCH FIRST` as `LIMIT`. What says more is left for the engine to refuse.
+/// Rewrites `FETCH FIRST` as `LIMIT`. `WITH TIES` and `PERCENT` are left for DataFusion to reject.
 fn fetch(query: &mut Query) {
     let (offset, limit_by) = match &query.limit_clause {
         None => (None, Vec::new()),
@@ -64,10 +64,11 @@ fn fetch(query: &mut Query) {
     }
 }
 
-/// Looks at the expressions of a result, not into their sub-queries: so many deep.
-struct Results(usize);
+/// Rewrites the expressions of a select list, but not those in its subqueries. Holds the subquery
+/// depth.
+struct SelectListRewriter(usize);
 
-impl VisitorMut for Results {
+impl VisitorMut for SelectListRewriter {
     type Break = ();
 
     fn pre_visit_query(&mut self, _: &mut Query) -> ControlFlow<()> {
@@ -101,7 +102,7 @@ impl VisitorMut for Results {
                 };
                 if let Some(array) = array {
                     let mut array_of = function.clone();
-                    array_of.name = named_as(array);
+                    array_of.name = object_name(array);
                     *expr = call("unnest", vec![Expr::Function(array_of)]);
                 }
             }
@@ -111,9 +112,9 @@ impl VisitorMut for Results {
     }
 }
 
-/// Is there a row? As a query for one value.
+/// Converts the subquery of an EXISTS into a scalar Boolean query.
 fn counted(query: &Query) -> Option<Query> {
-    // Any limit but none leaves a row where there is one.
+    // A non-zero limit does not change whether a row exists.
     let is_limited = match &query.limit_clause {
         None => false,
         Some(LimitClause::LimitOffset {
@@ -124,9 +125,9 @@ fn counted(query: &Query) -> Option<Query> {
     let is_plain = query.with.is_none() && !is_limited && query.fetch.is_none();
     let mut counted = query.clone();
     counted.order_by = None;
-    let template = |text: &str| parsed(text).ok();
+    let template = |text: &str| parse_select(text).ok();
     match counted.body.as_mut() {
-        SetExpr::Select(select) if is_plain && gives_its_rows(select) => {
+        SetExpr::Select(select) if is_plain && preserves_row_count(select) => {
             select.projection = template("SELECT count(*) > 0")?.projection;
             select.distinct = None;
             counted.limit_clause = None;
@@ -145,8 +146,8 @@ fn counted(query: &Query) -> Option<Query> {
     Some(counted)
 }
 
-/// Does a SELECT give a row for each that it reads? Not if it adds them up.
-fn gives_its_rows(select: &Select) -> bool {
+/// Returns whether a SELECT certainly yields one row per input row, that is, does not aggregate.
+fn preserves_row_count(select: &Select) -> bool {
     let is_plain = |item: &SelectItem| match item {
         SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => {
             matches!(expr, Expr::Value(_) | Expr::Identifier(_) | Expr::CompoundIdentifier(_))
@@ -156,7 +157,7 @@ fn gives_its_rows(select: &Select) -> bool {
     !is_grouped(select) && select.having.is_none() && select.projection.iter().all(is_plain)
 }
 
-/// The function that gives as an array what another one gives as rows.
+/// Returns the array-returning equivalent of a set-returning function.
 fn elements(name: &str) -> Option<&'static str> {
     Some(match name {
         "jsonb_array_elements" | "json_array_elements" => named::ELEMENTS,
@@ -167,7 +168,7 @@ fn elements(name: &str) -> Option<&'static str> {
     })
 }
 
-/// Functions in FROM: their column is called as PostgreSQL calls it.
+/// Rewrites a function in FROM, and names its column as PostgreSQL does.
 fn table_function(factor: &mut TableFactor) {
     let with_column = |alias: &mut Option<TableAlias>, name: &str| {
         let ident = Ident::with_quote('"', name);
@@ -200,7 +201,7 @@ fn table_function(factor: &mut TableFactor) {
                 }
                 None if name == "generate_series" => {
                     with_column(alias, &name);
-                    series_of_times(&mut args.args);
+                    cast_series_bounds(&mut args.args);
                 }
                 None => {}
             }
@@ -214,24 +215,24 @@ fn table_function(factor: &mut TableFactor) {
     }
 }
 
-/// Expressions and functions that the engine has under other names or in parts.
+/// Rewrites expressions and functions that DataFusion names differently or must compose.
 fn replace(expr: &mut Expr) {
     match expr {
-        // Texts are compared by their bytes, which is what these say.
+        // Strings are always compared bytewise, which is what these collations specify.
         Expr::Collate { expr: inner, collation }
             if matches!(name_of(collation).as_str(), "C" | "POSIX" | "ucs_basic") =>
         {
             *expr = inner.as_ref().clone();
         }
         Expr::Function(function) => match name_of(&function.name).as_str() {
-            // Values gathered in an array, and that as JSON.
+            // Aggregate into an array, then convert that to JSON.
             "json_agg" | "jsonb_agg" => {
-                let mut gathered = function.clone();
-                gathered.name = named_as("array_agg");
-                *expr = call(named::ARRAY, vec![Expr::Function(gathered)]);
+                let mut aggregated = function.clone();
+                aggregated.name = object_name("array_agg");
+                *expr = call(named::ARRAY, vec![Expr::Function(aggregated)]);
             }
-            "every" => function.name = named_as("bool_and"),
-            "ceiling" => function.name = named_as("ceil"),
+            "every" => function.name = object_name("bool_and"),
+            "ceiling" => function.name = object_name("ceil"),
             "mod" => {
                 if let Some([left, right]) = arguments(function) {
                     let (left, right) = (nested(left), nested(right));
@@ -242,13 +243,14 @@ fn replace(expr: &mut Expr) {
                     }));
                 }
             }
-            // In microseconds, as columns are: the engine's own has no year 9999.
+            // Cast to microseconds, like timestamp columns: DataFusion's nanoseconds cannot
+            // represent the year 9999.
             "now"
             | "current_timestamp"
             | "transaction_timestamp"
             | "statement_timestamp"
             | "clock_timestamp" => {
-                function.name = named_as("now");
+                function.name = object_name("now");
                 let data_type = DataType::Timestamp(None, TimezoneInfo::Tz);
                 *expr = Expr::Cast {
                     kind: CastKind::DoubleColon,
@@ -264,8 +266,9 @@ fn replace(expr: &mut Expr) {
     }
 }
 
-/// A series with an interval as its step: the engine makes it of times in nanoseconds.
-fn series_of_times(args: &mut [FunctionArg]) {
+/// Casts the bounds of a series with an interval step to nanosecond timestamps, which DataFusion
+/// requires.
+fn cast_series_bounds(args: &mut [FunctionArg]) {
     let [FunctionArg::Unnamed(from), FunctionArg::Unnamed(to), FunctionArg::Unnamed(step)] = args
     else {
         return;
@@ -288,7 +291,7 @@ fn series_of_times(args: &mut [FunctionArg]) {
     }
 }
 
-/// The two arguments of a function.
+/// Returns the arguments of a function that has exactly two.
 fn arguments(function: &Function) -> Option<[Expr; 2]> {
     let FunctionArguments::List(list) = &function.args else { return None };
     match list.args.as_slice() {
@@ -305,10 +308,10 @@ fn nested(expr: Expr) -> Box<Expr> {
 }
 
 fn name_of(name: &ObjectName) -> String {
-    name.0.last().and_then(ObjectNamePart::as_ident).map(folded).unwrap_or_default()
+    name.0.last().and_then(ObjectNamePart::as_ident).map(fold_ident).unwrap_or_default()
 }
 
-fn named_as(name: &str) -> ObjectName {
+fn object_name(name: &str) -> ObjectName {
     ObjectName(vec![ObjectNamePart::Identifier(Ident::new(name))])
 }
 
@@ -319,7 +322,7 @@ fn call(name: &str, args: Vec<Expr>) -> Expr {
 
 fn function(name: &str, args: Vec<FunctionArg>) -> Expr {
     Expr::Function(Function {
-        name: named_as(name),
+        name: object_name(name),
         uses_odbc_syntax: false,
         parameters: FunctionArguments::None,
         args: FunctionArguments::List(FunctionArgumentList {

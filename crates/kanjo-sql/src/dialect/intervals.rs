@@ -1,4 +1,4 @@
-//! Spans of time as PostgreSQL writes them: `1 mon 3 days 04:05:06`.
+//! Encodes intervals as PostgreSQL does: `1 mon 3 days 04:05:06`.
 
 use crate::error::{SqlError, code};
 use bytes::{BufMut as _, BytesMut};
@@ -13,8 +13,9 @@ use std::sync::Arc;
 
 const DAY_NS: i64 = 86_400_000_000_000;
 
-/// All kinds of spans as one. What lies between two times has days of 24 hours.
-pub(crate) fn ready(array: &ArrayRef) -> Result<ArrayRef, SqlError> {
+/// Converts any interval or duration array to month-day-nanosecond intervals. Durations are split
+/// into days of 24 hours.
+pub(crate) fn normalize(array: &ArrayRef) -> Result<ArrayRef, SqlError> {
     if matches!(array.data_type(), DataType::Duration(_)) {
         let spans = cast(array, &DataType::Duration(TimeUnit::Nanosecond))?;
         let spans = spans.as_primitive::<DurationNanosecondType>().iter().map(|span| {
@@ -33,7 +34,7 @@ pub(crate) fn ready(array: &ArrayRef) -> Result<ArrayRef, SqlError> {
 fn value(array: &ArrayRef, row: usize) -> Result<IntervalMonthDayNano, SqlError> {
     let spans = array.as_primitive_opt::<IntervalMonthDayNanoType>();
     let spans = spans.filter(|spans| row < spans.len());
-    let spans = spans.ok_or_else(|| SqlError::new(code::INTERNAL, "an interval that is none"))?;
+    let spans = spans.ok_or_else(|| SqlError::new(code::INTERNAL, "expected an interval array"))?;
     Ok(spans.value(row))
 }
 
@@ -51,17 +52,17 @@ pub(crate) fn binary(array: &ArrayRef, row: usize, out: &mut BytesMut) -> Result
 }
 
 fn push(span: IntervalMonthDayNano, out: &mut String) {
-    // Behind a part below zero, one above it has its sign.
-    let (mut is_first, mut is_below) = (true, false);
+    // A positive part that follows a negative one gets an explicit sign.
+    let (mut is_first, mut is_negative) = (true, false);
     for (count, unit) in [(span.months / 12, "year"), (span.months % 12, "mon"), (span.days, "day")]
     {
         if count != 0 {
             let space = if is_first { "" } else { " " };
-            let plus = if is_below && count > 0 { "+" } else { "" };
-            let many = if count == 1 { "" } else { "s" };
-            // Writing into a string can't fail.
-            let _ = write!(out, "{space}{plus}{count} {unit}{many}");
-            (is_first, is_below) = (false, count < 0);
+            let plus = if is_negative && count > 0 { "+" } else { "" };
+            let plural = if count == 1 { "" } else { "s" };
+            // Writing to a `String` cannot fail.
+            let _ = write!(out, "{space}{plus}{count} {unit}{plural}");
+            (is_first, is_negative) = (false, count < 0);
         }
     }
     let time_us = span.nanoseconds / 1_000;
@@ -69,7 +70,7 @@ fn push(span: IntervalMonthDayNano, out: &mut String) {
         return;
     }
     let space = if is_first { "" } else { " " };
-    let sign = match (time_us < 0, is_below) {
+    let sign = match (time_us < 0, is_negative) {
         (true, _) => "-",
         (false, true) => "+",
         _ => "",
@@ -88,9 +89,9 @@ fn push(span: IntervalMonthDayNano, out: &mut String) {
 mod tests {
     use super::*;
 
-    /// What PostgreSQL 15 says.
+    /// The expected values are from PostgreSQL 15.
     #[test]
-    fn spans_are_written_as_postgresql_does() {
+    fn intervals_are_formatted_as_in_postgresql() {
         let of = |months, days, seconds: i64, us: i64| {
             let mut text = String::new();
             let ns = (seconds * 1_000_000 + us) * 1_000;

@@ -1,17 +1,16 @@
-//! Looks into JSON texts. Values are pieces of the text as it was written, so that no digit of a
-//! number is lost.
+//! Zero-copy JSON access. Values are slices of the original text, so numbers never lose precision.
 
 use crate::error::{SqlError, code};
 use kanjo_types::json::is_well_formed;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// A well-formed JSON value, nested no deeper than the ledger allows; no space around it.
+/// A well-formed JSON value without surrounding whitespace, within the ledger's nesting limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Json<'a>(&'a str);
 
 impl<'a> Json<'a> {
-    pub(super) fn of(text: &'a str) -> Result<Self, SqlError> {
+    pub(super) fn parse(text: &'a str) -> Result<Self, SqlError> {
         if is_well_formed(text) {
             return Ok(Self(text.trim()));
         }
@@ -20,12 +19,12 @@ impl<'a> Json<'a> {
         Err(SqlError::new(code::BAD_TEXT, message))
     }
 
-    /// As it was written.
-    pub(super) fn written(self) -> &'a str {
+    /// Returns the original text.
+    pub(super) fn raw(self) -> &'a str {
         self.0
     }
 
-    /// What `jsonb_typeof` says.
+    /// Returns the type name, as `jsonb_typeof` does.
     pub(super) fn kind(self) -> &'static str {
         match self.0.as_bytes().first() {
             Some(b'{') => "object",
@@ -37,7 +36,7 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// A text without its quotes, anything else as it is written, nothing for null.
+    /// Returns the contents of a string, `None` for null, and the original text for other values.
     pub(super) fn text(self) -> Option<Cow<'a, str>> {
         match self.kind() {
             "null" => None,
@@ -46,13 +45,13 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// What stands between the brackets, cut at commas outside of anything else.
+    /// Splits the contents of the outer brackets at top-level commas.
     fn parts(self, open: char, close: char) -> Vec<&'a str> {
         let inner = self.0.strip_prefix(open).and_then(|rest| rest.strip_suffix(close));
         let Some(inner) = inner else { return Vec::new() };
         let mut parts = Vec::new();
         let mut rest = inner;
-        while let Some(end) = end_of(rest, b',') {
+        while let Some(end) = find_top_level(rest, b',') {
             let (part, more) = rest.split_at(end);
             parts.push(part.trim());
             rest = more.get(1..).unwrap_or_default();
@@ -63,15 +62,15 @@ impl<'a> Json<'a> {
         parts
     }
 
-    /// The elements of an array; none for other values.
+    /// Returns the elements of an array, or an empty list for other values.
     pub(super) fn elements(self) -> Vec<Self> {
         self.parts('[', ']').into_iter().map(Self).collect()
     }
 
-    /// The members of an object in their order; of a key that comes twice, the last one counts.
+    /// Returns the members of an object in order. For duplicate keys, the last one wins.
     pub(super) fn members(self) -> Vec<(Cow<'a, str>, Self)> {
         let parts = self.parts('{', '}').into_iter().filter_map(|part| {
-            let (key, value) = part.split_at(end_of(part, b':')?);
+            let (key, value) = part.split_at(find_top_level(part, b':')?);
             Some((unquoted(key.trim()), Self(value.get(1..)?.trim())))
         });
         let mut members: Vec<(Cow<'a, str>, Self)> = parts.collect();
@@ -86,14 +85,14 @@ impl<'a> Json<'a> {
         self.members().into_iter().find_map(|(of, value)| (of == key).then_some(value))
     }
 
-    /// The element at a place; below 0, counted from the end.
+    /// Returns the element at an index. Negative indexes count from the end.
     pub(super) fn element(self, at: i64) -> Option<Self> {
         let elements = self.elements();
         let at = if at < 0 { at.checked_add(i64::try_from(elements.len()).ok()?)? } else { at };
         elements.get(usize::try_from(at).ok()?).copied()
     }
 
-    /// What a path leads to: keys, and places in arrays.
+    /// Follows a path of object keys and array indexes.
     pub(super) fn at<'k>(self, path: impl IntoIterator<Item = &'k str>) -> Option<Self> {
         path.into_iter().try_fold(self, |value, step| match value.kind() {
             "array" => value.element(step.trim().parse().ok()?),
@@ -101,7 +100,7 @@ impl<'a> Json<'a> {
         })
     }
 
-    /// Is all of `other` in this one, as `@>` has it?
+    /// Returns whether this value contains `other`, as defined by `@>`.
     pub(super) fn contains(self, other: Self) -> bool {
         match (self.kind(), other.kind()) {
             ("object", "object") => {
@@ -109,7 +108,7 @@ impl<'a> Json<'a> {
                 let mut wanted = other.members().into_iter();
                 wanted.all(|(key, value)| {
                     mine.get(&key).is_some_and(|mine| {
-                        // An array holds a plain value only at the top.
+                        // An array contains a bare scalar only at the top level.
                         mine.kind() == value.kind() && mine.contains(value)
                     })
                 })
@@ -122,23 +121,23 @@ impl<'a> Json<'a> {
                 })
             }
             ("array", "object") => false,
-            ("array", _) => self.elements().into_iter().any(|mine| mine.same(other)),
-            _ => self.same(other),
+            ("array", _) => self.elements().into_iter().any(|mine| mine.equivalent(other)),
+            _ => self.equivalent(other),
         }
     }
 
-    pub(super) fn same(self, other: Self) -> bool {
-        self.kind() == other.kind() && self.plain() == other.plain()
+    pub(super) fn equivalent(self, other: Self) -> bool {
+        self.kind() == other.kind() && self.canonical() == other.canonical()
     }
 
-    /// A text that is the same for equal values, however they were written.
-    pub(super) fn plain(self) -> String {
+    /// Returns a canonical text that is identical for equal values.
+    pub(super) fn canonical(self) -> String {
         let mut out = String::with_capacity(self.0.len());
-        self.push_plain(&mut out);
+        self.push_canonical(&mut out);
         out
     }
 
-    fn push_plain(self, out: &mut String) {
+    fn push_canonical(self, out: &mut String) {
         match self.kind() {
             "object" => {
                 out.push('{');
@@ -146,7 +145,7 @@ impl<'a> Json<'a> {
                 for (key, value) in members {
                     out.push_str(&quoted(&key));
                     out.push(':');
-                    value.push_plain(out);
+                    value.push_canonical(out);
                     out.push(',');
                 }
                 out.push('}');
@@ -154,7 +153,7 @@ impl<'a> Json<'a> {
             "array" => {
                 out.push('[');
                 for value in self.elements() {
-                    value.push_plain(out);
+                    value.push_canonical(out);
                     out.push(',');
                 }
                 out.push(']');
@@ -166,42 +165,42 @@ impl<'a> Json<'a> {
     }
 }
 
-/// Where `byte` stands outside of texts and brackets.
-fn end_of(text: &str, byte: u8) -> Option<usize> {
-    let (mut deep, mut in_text, mut escaped) = (0usize, false, false);
+/// Returns the offset of the first `byte` outside strings and brackets.
+fn find_top_level(text: &str, byte: u8) -> Option<usize> {
+    let (mut depth, mut in_string, mut escaped) = (0usize, false, false);
     text.bytes().position(|next| {
-        if in_text {
+        if in_string {
             let ends = next == b'"' && !escaped;
             escaped = next == b'\\' && !escaped;
-            in_text = !ends;
+            in_string = !ends;
             return false;
         }
         match next {
-            b'"' => in_text = true,
-            b'{' | b'[' => deep += 1,
-            b'}' | b']' => deep = deep.saturating_sub(1),
-            _ => return next == byte && deep == 0,
+            b'"' => in_string = true,
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' => depth = depth.saturating_sub(1),
+            _ => return next == byte && depth == 0,
         }
         false
     })
 }
 
-/// The text that a JSON string stands for.
+/// Decodes a JSON string literal.
 fn unquoted(string: &str) -> Cow<'_, str> {
     let inner = string.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     match inner {
         Some(inner) if !inner.contains('\\') => Cow::Borrowed(inner),
-        // Half of a pair of surrogates is well-formed and stands for no character.
+        // A lone surrogate is well-formed JSON but encodes no character.
         _ => serde_json::from_str(string).map_or(Cow::Borrowed(string), Cow::Owned),
     }
 }
 
-/// A text as a JSON string.
+/// Encodes text as a JSON string literal.
 pub(super) fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// A number without what makes no difference: `1.50e1` is `15`.
+/// Appends a number in canonical form, so that `1.50e1` equals `15`.
 fn push_number(text: &str, out: &mut String) {
     let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (sign, number) = match number.strip_prefix('-') {
@@ -219,7 +218,7 @@ fn push_number(text: &str, out: &mut String) {
     match (kept.is_empty(), exponent) {
         (true, _) => out.push('0'),
         (false, Some(exponent)) => out.push_str(&format!("{sign}{kept}e{exponent}")),
-        // An exponent beyond counting: as it was written.
+        // The exponent overflows: keep the original text.
         (false, None) => out.push_str(text),
     }
 }
@@ -232,10 +231,10 @@ mod tests {
         {"sku": "c"}], "paid": null, "id": 8} "#;
 
     #[test]
-    fn what_is_found_is_what_was_written() {
-        let order = Json::of(ORDER).unwrap();
-        let at = |path: &[&str]| order.at(path.iter().copied()).map(Json::written);
-        assert_eq!(at(&["id"]), Some("8"), "the last one counts");
+    fn extracted_values_keep_their_original_text() {
+        let order = Json::parse(ORDER).unwrap();
+        let at = |path: &[&str]| order.at(path.iter().copied()).map(Json::raw);
+        assert_eq!(at(&["id"]), Some("8"), "the last duplicate wins");
         assert_eq!(at(&["lines", "0", "price"]), Some("12345678901234567890.10"));
         assert_eq!(at(&["lines", "-1", "sku"]), Some("\"c\""));
         assert_eq!(at(&["lines", "2"]), None);
@@ -244,13 +243,13 @@ mod tests {
         assert_eq!(sku.text().as_deref(), Some("a,\"b"));
         assert_eq!(order.member("paid").unwrap().text(), None);
         assert_eq!(order.members().len(), 3);
-        assert_eq!(Json::of("[]").unwrap().elements(), []);
-        assert_eq!(Json::of("{\"a\" 1}").unwrap_err().code, code::BAD_TEXT);
+        assert_eq!(Json::parse("[]").unwrap().elements(), []);
+        assert_eq!(Json::parse("{\"a\" 1}").unwrap_err().code, code::BAD_TEXT);
     }
 
-    /// What PostgreSQL 15 says.
+    /// The expected values are from PostgreSQL 15.
     #[test]
-    fn containment_and_equality_go_by_what_is_meant() {
+    fn containment_and_equality_ignore_formatting() {
         let contains = [
             (r#"{"a": 1, "b": 2}"#, r#"{"b": 2.0}"#, true),
             (r#"{"a": {"b": 1, "c": 2}}"#, r#"{"a": {"c": 2}}"#, true),
@@ -265,12 +264,13 @@ mod tests {
             (r#"[{"a": 1}]"#, r#"{"a": 1}"#, false),
         ];
         for (one, other, expected) in contains {
-            let (one, other) = (Json::of(one).unwrap(), Json::of(other).unwrap());
+            let (one, other) = (Json::parse(one).unwrap(), Json::parse(other).unwrap());
             assert_eq!(one.contains(other), expected, "{one:?} @> {other:?}");
         }
-        let same = |one, other| Json::of(one).unwrap().same(Json::of(other).unwrap());
-        assert!(same(r#"{"b":[1e2,-0],"a":"\u0041"}"#, r#"{ "a": "A", "b": [100.0, 0] }"#));
-        assert!(!same("[1, 2]", "[2, 1]"));
-        assert!(!same("1", "\"1\""));
+        let equivalent =
+            |one, other| Json::parse(one).unwrap().equivalent(Json::parse(other).unwrap());
+        assert!(equivalent(r#"{"b":[1e2,-0],"a":"\u0041"}"#, r#"{ "a": "A", "b": [100.0, 0] }"#));
+        assert!(!equivalent("[1, 2]", "[2, 1]"));
+        assert!(!equivalent("1", "\"1\""));
     }
 }

@@ -1,12 +1,13 @@
-//! PostgreSQL's dialect where the engine speaks another one.
+//! PostgreSQL compatibility layer for the places where DataFusion's dialect differs.
 //!
 //! ```text
-//!  statement ─▶ mend: names, IS DISTINCT FROM, forms ─▶ the engine's planner ─▶ plan
-//!                                                          │ types, operators      │ values
-//!                                                          └─ functions ◀──────────┘
+//!  statement ─▶ normalize: names, IS DISTINCT FROM, rewrites ─▶ DataFusion planner ─▶ plan
+//!                                                                 │ types, operators    │ values
+//!                                                                 └─ functions ◀────────┘
 //! ```
-//! A statement is rewritten as it was parsed, before the engine plans it; what depends on types is
-//! done while it is planned and after. What can't be had is refused by the engine, by name.
+//! The syntax tree is rewritten before DataFusion plans it. Rewrites that depend on types happen
+//! during and after planning. DataFusion rejects the remaining unsupported features with an error
+//! that names them.
 
 pub(crate) mod arrays;
 mod casts;
@@ -32,36 +33,36 @@ use datafusion::prelude::SessionContext;
 use datafusion::sql::sqlparser::ast::Statement;
 use std::sync::Arc;
 
-/// Brings a statement into a form that the engine plans as PostgreSQL would. Once for each
-/// statement.
-pub(crate) fn mend(statement: &mut Statement) {
+/// Rewrites a statement so that DataFusion plans it as PostgreSQL would. Call once per statement.
+pub(crate) fn normalize(statement: &mut Statement) {
     name(statement);
     rewrite(statement);
 }
 
-/// The same for the query of a view, whose columns others name.
-pub(crate) fn mend_view(statement: &mut Statement) {
+/// Like `normalize`, for the query of a view, whose columns other queries refer to by name.
+pub(crate) fn normalize_view(statement: &mut Statement) {
     names::name_all(statement, false);
     rewrite(statement);
 }
 
 fn rewrite(statement: &mut Statement) {
     unnamed::name(statement);
-    distinct::mend(statement);
+    distinct::fix_precedence(statement);
     forms::rewrite(statement);
 }
 
-/// Types, and what is done with values of theirs: before the engine finds common types, and with
-/// the casts that it puts in.
-pub(crate) fn planned(builder: SessionStateBuilder) -> SessionStateBuilder {
-    let forms: Arc<dyn AnalyzerRule + Send + Sync> = Arc::new(types::Forms(functions::all()));
+/// Installs the type planner and the value normalization rule. The rule runs before DataFusion's
+/// type coercion, and again afterwards for the casts that coercion inserts.
+pub(crate) fn configure(builder: SessionStateBuilder) -> SessionStateBuilder {
+    let forms: Arc<dyn AnalyzerRule + Send + Sync> =
+        Arc::new(types::NormalizeValues(functions::all()));
     let mut rules = Analyzer::new().rules;
     rules.insert(0, Arc::clone(&forms));
     rules.push(forms);
-    builder.with_type_planner(Arc::new(types::Types)).with_analyzer_rules(rules)
+    builder.with_type_planner(Arc::new(types::PgTypePlanner)).with_analyzer_rules(rules)
 }
 
-/// Functions and operators.
+/// Registers the functions and operators.
 pub(crate) fn register(context: &SessionContext) -> Result<()> {
     let functions = functions::all();
     for function in functions.values() {
@@ -69,6 +70,6 @@ pub(crate) fn register(context: &SessionContext) -> Result<()> {
     }
     patterns::register(context)?;
     let state = context.state_ref();
-    state.write().register_expr_planner(Arc::new(types::Operators(functions)))?;
+    state.write().register_expr_planner(Arc::new(types::PgOperatorPlanner(functions)))?;
     Ok(())
 }

@@ -1,11 +1,10 @@
-//! Names of result columns as PostgreSQL gives them: `count` for `count(*)`, `?column?` for `1 +
-//! 1`.
+//! Names result columns as PostgreSQL does: `count` for `count(*)`, `?column?` for `1 + 1`.
 //!
-//! The engine wants the names of a result to differ, PostgreSQL doesn't. Where a name comes twice,
-//! or would be taken for something else inside of its own query, a column gets a name that nobody
-//! can write: a mark, a number, the mark, and the name that is shown.
+//! DataFusion requires unique column names; PostgreSQL does not. A column whose name is a
+//! duplicate, or would shadow another name in its own query, gets an internal alias that users
+//! cannot write: a marker, a number, the marker again, and the display name.
 
-use crate::change::folded;
+use crate::change::fold_ident;
 use crate::walk::Walk as _;
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, CastKind, DataType, Expr, GroupByExpr, Ident, ObjectName, OrderBy, OrderByKind,
@@ -15,29 +14,30 @@ use datafusion::sql::sqlparser::ast::{
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-/// No name that a statement brings has this character.
+/// The marker in internal aliases. It occurs in no user-supplied name.
 const MARK: char = '\u{1}';
 
-/// What PostgreSQL calls a column without a name.
+/// PostgreSQL's name for an unnamed column.
 const NAMELESS: &str = "?column?";
 
-/// The name of a column as it is shown.
+/// Returns the display name of a column.
 pub(crate) fn shown(name: &str) -> &str {
     let marked = name.strip_prefix(MARK).and_then(|rest| rest.split_once(MARK));
     marked.map_or(name, |(_, name)| name)
 }
 
-/// Gives the columns of all queries of a statement their names. Done twice it changes nothing.
+/// Names the result columns of all queries in a statement. Idempotent.
 pub(crate) fn name(statement: &mut Statement) {
     let explains = matches!(statement, Statement::Explain { .. });
     name_all(statement, !explains);
 }
 
-/// The same; `hides` says that nobody names the columns of the outermost query.
-pub(super) fn name_all(statement: &mut Statement, hides: bool) {
-    /// How many queries deep, and what is said of the outermost one.
-    struct Names(usize, bool);
-    impl VisitorMut for Names {
+/// Like `name`. `hide_outermost` means that nothing refers to the outermost query's columns by
+/// name.
+pub(super) fn name_all(statement: &mut Statement, hide_outermost: bool) {
+    /// Holds the query depth and `hide_outermost`.
+    struct NameColumns(usize, bool);
+    impl VisitorMut for NameColumns {
         type Break = ();
         fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
             name_query(query, self.0 == 0 && self.1);
@@ -49,7 +49,7 @@ pub(super) fn name_all(statement: &mut Statement, hides: bool) {
             ControlFlow::Continue(())
         }
     }
-    let _ = statement.rework(&mut Names(0, hides));
+    let _ = statement.walk_mut(&mut NameColumns(0, hide_outermost));
 }
 
 fn name_query(query: &mut Query, is_outermost: bool) {
@@ -58,14 +58,14 @@ fn name_query(query: &mut Query, is_outermost: bool) {
     let mut order_by = order_by.as_mut();
     for select in selects(body) {
         let renamed = name_select(select, is_outermost, &referenced);
-        // The names of the first one are those of the result.
+        // The first SELECT determines the column names of the result.
         if let Some(order_by) = order_by.take() {
-            follow(order_by, &renamed);
+            rewrite_order_by(order_by, &renamed);
         }
     }
 }
 
-/// The SELECTs that make up a result, the first one first.
+/// Returns the SELECTs of a set operation, from left to right.
 fn selects(body: &mut SetExpr) -> Vec<&mut Select> {
     let mut found = Vec::new();
     let mut left = vec![body];
@@ -76,42 +76,42 @@ fn selects(body: &mut SetExpr) -> Vec<&mut Select> {
                 left.push(second);
                 left.push(first);
             }
-            // A query in parentheses is visited by itself.
+            // A parenthesized query is visited separately.
             _ => {}
         }
     }
     found
 }
 
-/// Names that HAVING, QUALIFY and expressions of ORDER BY speak of: the engine would look for them
-/// among the columns of the result first, PostgreSQL does not.
+/// Returns the names used in HAVING, QUALIFY and ORDER BY expressions. DataFusion resolves these
+/// against the result columns first, whereas PostgreSQL does not.
 fn referenced(query: &Query) -> BTreeSet<String> {
-    struct Found(BTreeSet<String>);
-    impl Visitor for Found {
+    struct Identifiers(BTreeSet<String>);
+    impl Visitor for Identifiers {
         type Break = ();
         fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
             if let Expr::Identifier(ident) = expr {
-                self.0.insert(folded(ident));
+                self.0.insert(fold_ident(ident));
             }
             ControlFlow::Continue(())
         }
     }
-    let mut found = Found(BTreeSet::new());
+    let mut found = Identifiers(BTreeSet::new());
     if let SetExpr::Select(select) = query.body.as_ref() {
-        let _ = select.having.show(&mut found);
-        let _ = select.qualify.show(&mut found);
+        let _ = select.having.walk(&mut found);
+        let _ = select.qualify.walk(&mut found);
     }
     if let Some(OrderBy { kind: OrderByKind::Expressions(exprs), .. }) = &query.order_by {
         let deep = exprs.iter().filter(|by| !matches!(by.expr, Expr::Identifier(_)));
         deep.for_each(|by| {
-            let _ = by.expr.show(&mut found);
+            let _ = by.expr.walk(&mut found);
         });
     }
     found.0
 }
 
-/// A column that got a name: what it says, how it is shown, its new name.
-struct Renamed {
+/// A column that was given an alias: its expression, display name and alias.
+struct RenamedColumn {
     expr: Expr,
     shown: String,
     alias: Ident,
@@ -121,10 +121,10 @@ fn name_select(
     select: &mut Select,
     is_outermost: bool,
     referenced: &BTreeSet<String>,
-) -> Vec<Renamed> {
+) -> Vec<RenamedColumn> {
     let name_of = |item: &SelectItem| match item {
         SelectItem::UnnamedExpr(expr) => Some(of(expr)),
-        SelectItem::ExprWithAlias { alias, .. } => Some(folded(alias)),
+        SelectItem::ExprWithAlias { alias, .. } => Some(fold_ident(alias)),
         _ => None,
     };
     let names: Vec<Option<String>> = select.projection.iter().map(name_of).collect();
@@ -136,34 +136,34 @@ fn name_select(
             item,
             SelectItem::UnnamedExpr(Expr::Identifier(_) | Expr::CompoundIdentifier(_))
         );
-        let comes_twice = names.iter().flatten().filter(|other| *other == name).count() > 1
+        let is_duplicate = names.iter().flatten().filter(|other| *other == name).count() > 1
             || is_outermost && has_wildcard && is_plain;
         let hidden = || Ident::with_quote('"', format!("{MARK}{at}{MARK}{}", shown(name)));
         match item {
-            SelectItem::UnnamedExpr(_) if is_plain && !comes_twice => {}
+            SelectItem::UnnamedExpr(_) if is_plain && !is_duplicate => {}
             SelectItem::UnnamedExpr(expr) => {
-                let alias = match comes_twice || is_outermost || referenced.contains(name) {
+                let alias = match is_duplicate || is_outermost || referenced.contains(name) {
                     true => hidden(),
                     false => Ident::with_quote('"', name),
                 };
                 let shown = name.clone();
-                renamed.push(Renamed { expr: expr.clone(), shown, alias: alias.clone() });
+                renamed.push(RenamedColumn { expr: expr.clone(), shown, alias: alias.clone() });
                 *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias };
             }
-            SelectItem::ExprWithAlias { alias, .. } if comes_twice => *alias = hidden(),
+            SelectItem::ExprWithAlias { alias, .. } if is_duplicate => *alias = hidden(),
             _ => {}
         }
     }
     renamed
 }
 
-/// ORDER BY names columns of the result by their names, or by saying the same again.
-fn follow(order_by: &mut OrderBy, renamed: &[Renamed]) {
+/// Points ORDER BY items at the new aliases, matching by column name or by identical expression.
+fn rewrite_order_by(order_by: &mut OrderBy, renamed: &[RenamedColumn]) {
     let OrderByKind::Expressions(exprs) = &mut order_by.kind else { return };
     for by in exprs {
         let named = match &by.expr {
             Expr::Identifier(ident) => {
-                let name = folded(ident);
+                let name = fold_ident(ident);
                 renamed.iter().find(|column| column.shown == name)
             }
             expr => renamed.iter().find(|column| column.expr == *expr),
@@ -174,25 +174,26 @@ fn follow(order_by: &mut OrderBy, renamed: &[Renamed]) {
     }
 }
 
-/// The name of a column.
+/// Returns the column name for an expression.
 fn of(expr: &Expr) -> String {
-    figured(expr).map_or_else(|| NAMELESS.to_owned(), |(name, _)| name)
+    infer_name(expr).map_or_else(|| NAMELESS.to_owned(), |(name, _)| name)
 }
 
-/// The name that an expression gives to its column, and whether a cast or CASE around it keeps it.
-fn figured(expr: &Expr) -> Option<(String, bool)> {
+/// Returns the name that an expression gives its column, and whether it survives an enclosing cast
+/// or CASE.
+fn infer_name(expr: &Expr) -> Option<(String, bool)> {
     let strong = |name: &str| Some((name.to_owned(), true));
     match expr {
-        Expr::Identifier(ident) => Some((folded(ident), true)),
-        Expr::CompoundIdentifier(parts) => parts.last().map(|ident| (folded(ident), true)),
+        Expr::Identifier(ident) => Some((fold_ident(ident), true)),
+        Expr::CompoundIdentifier(parts) => parts.last().map(|ident| (fold_ident(ident), true)),
         Expr::CompoundFieldAccess { root, access_chain } => match access_chain.last() {
-            Some(AccessExpr::Dot(Expr::Identifier(ident))) => Some((folded(ident), true)),
-            _ => figured(root),
+            Some(AccessExpr::Dot(Expr::Identifier(ident))) => Some((fold_ident(ident), true)),
+            _ => infer_name(root),
         },
-        Expr::Nested(inner) | Expr::Collate { expr: inner, .. } => figured(inner),
+        Expr::Nested(inner) | Expr::Collate { expr: inner, .. } => infer_name(inner),
         Expr::Function(function) => last(&function.name).map(|name| (name, true)),
         Expr::Cast { expr, data_type, kind: CastKind::Cast | CastKind::DoubleColon, .. } => {
-            match figured(expr) {
+            match infer_name(expr) {
                 Some((name, true)) => Some((name, true)),
                 _ => Some((type_name(data_type), false)),
             }
@@ -200,11 +201,11 @@ fn figured(expr: &Expr) -> Option<(String, bool)> {
         Expr::TypedString(TypedString { data_type, .. }) => Some((type_name(data_type), false)),
         Expr::Interval(_) => Some(("interval".to_owned(), false)),
         Expr::Case { else_result, .. } => {
-            let inner = else_result.as_ref().and_then(|result| figured(result));
+            let inner = else_result.as_ref().and_then(|result| infer_name(result));
             inner.filter(|(_, keeps)| *keeps).or_else(|| Some(("case".to_owned(), false)))
         }
         Expr::Exists { negated: false, .. } => strong("exists"),
-        Expr::Subquery(query) => first_of(query).map(|name| (name, true)),
+        Expr::Subquery(query) => first_column_name(query).map(|name| (name, true)),
         Expr::Array(_) => strong("array"),
         Expr::Tuple(_) => strong("row"),
         Expr::Extract { .. } => strong("extract"),
@@ -221,18 +222,18 @@ fn figured(expr: &Expr) -> Option<(String, bool)> {
             Some(TrimWhereField::Trailing) => "rtrim",
             _ => "btrim",
         }),
-        // The parser takes it for a word of its own.
+        // PostgreSQL's parser treats a Boolean literal as a keyword, not as a name.
         Expr::Value(value) if matches!(&value.value, Value::Boolean(_)) => None,
         _ => None,
     }
 }
 
 fn last(name: &ObjectName) -> Option<String> {
-    name.0.last().and_then(|part| part.as_ident()).map(folded)
+    name.0.last().and_then(|part| part.as_ident()).map(fold_ident)
 }
 
-/// The name of a sub-query's one column.
-fn first_of(query: &Query) -> Option<String> {
+/// Returns the name of a subquery's first column.
+fn first_column_name(query: &Query) -> Option<String> {
     let mut body = query.body.as_ref();
     loop {
         match body {
@@ -242,7 +243,7 @@ fn first_of(query: &Query) -> Option<String> {
                 return match select.projection.first()? {
                     SelectItem::UnnamedExpr(expr) => Some(of(expr)),
                     SelectItem::ExprWithAlias { alias, .. } => {
-                        Some(shown(&folded(alias)).to_owned())
+                        Some(shown(&fold_ident(alias)).to_owned())
                     }
                     _ => None,
                 };
@@ -252,7 +253,7 @@ fn first_of(query: &Query) -> Option<String> {
     }
 }
 
-/// PostgreSQL's own name of a type.
+/// Returns PostgreSQL's internal name for a type.
 fn type_name(of: &DataType) -> String {
     let name = match of {
         DataType::Boolean | DataType::Bool => "bool",
@@ -285,7 +286,7 @@ fn type_name(of: &DataType) -> String {
     name.to_owned()
 }
 
-/// Is there anything that the rows of a SELECT are grouped by?
+/// Returns whether a SELECT has a GROUP BY clause.
 pub(super) fn is_grouped(select: &Select) -> bool {
     match &select.group_by {
         GroupByExpr::All(_) => true,
@@ -298,14 +299,14 @@ mod tests {
     use super::*;
     use crate::change::statement;
 
-    /// Names of the columns of a query, as shown.
+    /// Returns the display names of a query's columns.
     fn names(sql: &str) -> String {
         let mut parsed = statement(sql).unwrap();
         name(&mut parsed);
         let once = parsed.clone();
         name(&mut parsed);
-        assert_eq!(once, parsed, "twice is once");
-        let Statement::Query(mut query) = parsed else { panic!("no query") };
+        assert_eq!(once, parsed, "naming is idempotent");
+        let Statement::Query(mut query) = parsed else { panic!("not a query") };
         let select = selects(&mut query.body).remove(0);
         let names = select.projection.iter().map(|item| match item {
             SelectItem::UnnamedExpr(expr) => of(expr),
@@ -315,7 +316,7 @@ mod tests {
         names.collect::<Vec<String>>().join(" ")
     }
 
-    /// What PostgreSQL 15 says.
+    /// The expected values are from PostgreSQL 15.
     #[test]
     fn columns_have_the_names_that_postgresql_gives_them() {
         let cases = [
@@ -358,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_column_is_not_hidden_from_who_names_it() {
+    fn referenced_columns_keep_their_names() {
         let named = |sql: &str| {
             let mut parsed = statement(sql).unwrap();
             name(&mut parsed);

@@ -1,4 +1,5 @@
-//! Patterns of dates and times: `YYYY-MM-DD`, which the engine wants as `%Y-%m-%d`.
+//! Translates PostgreSQL's date and time format patterns (`YYYY-MM-DD`) to DataFusion's
+//! (`%Y-%m-%d`).
 
 use crate::error::SqlError;
 use datafusion::arrow::array::{AsArray as _, StringArray};
@@ -12,8 +13,8 @@ use datafusion::logical_expr::{
 use datafusion::prelude::SessionContext;
 use std::sync::Arc;
 
-/// PostgreSQL's patterns and the engine's, longer ones before those that they begin with. Without
-/// the engine's: there is none.
+/// PostgreSQL's patterns with their DataFusion equivalents, or `None` if unsupported. A pattern
+/// comes before any of its prefixes.
 const PATTERNS: &[(&str, Option<&str>)] = &[
     ("FMMonth", Some("%B")),
     ("FMDay", Some("%A")),
@@ -94,50 +95,50 @@ const PATTERNS: &[(&str, Option<&str>)] = &[
     ("D", None),
 ];
 
-/// The engine's pattern for one of PostgreSQL's.
-fn translated(pattern: &str) -> Result<String, SqlError> {
+/// Translates a PostgreSQL format string to a DataFusion one.
+fn translate(pattern: &str) -> Result<String, SqlError> {
     let mut out = String::with_capacity(pattern.len() + 8);
     let mut rest = pattern;
-    while let Some(letter) = rest.chars().next() {
+    while let Some(ch) = rest.chars().next() {
         if let Some(quoted) = rest.strip_prefix('"') {
-            let (text, behind) = quoted.split_once('"').unwrap_or((quoted, ""));
+            let (text, tail) = quoted.split_once('"').unwrap_or((quoted, ""));
             out.push_str(&text.replace('%', "%%"));
-            rest = behind;
+            rest = tail;
             continue;
         }
         match PATTERNS.iter().find(|(of, _)| rest.starts_with(of)) {
-            Some((of, Some(engines))) => {
-                out.push_str(engines);
+            Some((of, Some(specifier))) => {
+                out.push_str(specifier);
                 rest = rest.get(of.len()..).unwrap_or_default();
             }
             Some((of, None)) => {
-                let message = format!("the pattern \"{of}\" of dates and times is not supported");
-                let hint =
-                    "months and days in words: FMMonth, Mon, FMDay, Dy; text in double quotes";
+                let message = format!("date/time format pattern \"{of}\" is not supported");
+                let hint = "for month and day names use FMMonth, Mon, FMDay or Dy; put literal \
+                        text in double quotes";
                 return Err(SqlError::not_supported(message).hint(hint));
             }
             None => {
-                if letter == '%' {
+                if ch == '%' {
                     out.push('%');
                 }
-                out.push(letter);
-                rest = rest.get(letter.len_utf8()..).unwrap_or_default();
+                out.push(ch);
+                rest = rest.get(ch.len_utf8()..).unwrap_or_default();
             }
         }
     }
     Ok(out)
 }
 
-/// One of the engine's functions, with PostgreSQL's patterns behind its first argument.
+/// Wraps a DataFusion function so that all arguments after the first are PostgreSQL patterns.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Patterned(Arc<ScalarUDF>);
+struct PatternFunction(Arc<ScalarUDF>);
 
-impl ScalarUDFImpl for Patterned {
+impl ScalarUDFImpl for PatternFunction {
     fn name(&self) -> &str {
         self.0.name()
     }
 
-    /// The same ones: the engine's own would else come back under them.
+    /// Claims the aliases too; otherwise they would still resolve to DataFusion's function.
     fn aliases(&self) -> &[String] {
         self.0.aliases()
     }
@@ -162,13 +163,13 @@ impl ScalarUDFImpl for Patterned {
         for pattern in args.args.iter_mut().skip(1) {
             *pattern = match &*pattern {
                 ColumnarValue::Scalar(value) => {
-                    let text = value.try_as_str().flatten().map(translated).transpose()?;
+                    let text = value.try_as_str().flatten().map(translate).transpose()?;
                     ColumnarValue::Scalar(ScalarValue::Utf8(text))
                 }
                 ColumnarValue::Array(array) => {
                     let texts = cast(array, &DataType::Utf8)?;
                     let texts = texts.as_string::<i32>();
-                    let texts = texts.iter().map(|text| text.map(translated).transpose());
+                    let texts = texts.iter().map(|text| text.map(translate).transpose());
                     ColumnarValue::Array(Arc::new(texts.collect::<Result<StringArray, _>>()?))
                 }
             };
@@ -177,12 +178,12 @@ impl ScalarUDFImpl for Patterned {
     }
 }
 
-/// Puts the functions with patterns in the place of the engine's.
+/// Replaces DataFusion's formatting functions with ones that take PostgreSQL patterns.
 pub(super) fn register(context: &SessionContext) -> Result<()> {
     for name in ["to_char", "to_date", "to_timestamp"] {
         let function = context.state().scalar_functions().get(name).cloned();
         if let Some(function) = function {
-            context.register_udf(ScalarUDF::from(Patterned(function)));
+            context.register_udf(ScalarUDF::from(PatternFunction(function)));
         }
     }
     Ok(())
@@ -200,10 +201,10 @@ mod tests {
             ("DD Mon YY, 100%", "%d %b %y, 100%%"),
             ("FMMonth FMDD, IYYY-IW", "%B %-d, %G-%V"),
         ] {
-            assert_eq!(translated(pattern).unwrap(), expected, "{pattern}");
+            assert_eq!(translate(pattern).unwrap(), expected, "{pattern}");
         }
         for pattern in ["Month", "MON", "J", "DDth"] {
-            assert_eq!(translated(pattern).unwrap_err().code, "0A000", "{pattern}");
+            assert_eq!(translate(pattern).unwrap_err().code, "0A000", "{pattern}");
         }
     }
 }

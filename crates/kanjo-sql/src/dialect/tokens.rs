@@ -1,10 +1,11 @@
-//! `x>-1`: PostgreSQL reads an operator and a sign, the parser one operator of its own. An operator
-//! of several characters ends in `+` or `-` only if it has one of `~!@#%^&|` and so on in it.
+//! Tokenizer fix for `x>-1`, which PostgreSQL reads as an operator and a sign, but the parser as
+//! one custom operator. In PostgreSQL, a multi-character operator can end in `+` or `-` only if it
+//! contains a special character such as one of `~!@#%^&|`.
 
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, TokenizerError};
 
-/// The tokens of a text.
+/// Tokenizes SQL text.
 pub(crate) fn tokens(text: &str) -> Result<Vec<TokenWithSpan>, TokenizerError> {
     let tokens = Tokenizer::new(&PostgreSqlDialect {}, text).tokenize_with_location()?;
     let mut split = Vec::with_capacity(tokens.len());
@@ -21,14 +22,14 @@ pub(crate) fn tokens(text: &str) -> Result<Vec<TokenWithSpan>, TokenizerError> {
     Ok(split)
 }
 
-/// An operator and the signs behind it.
+/// Splits trailing signs off an operator.
 fn parts(operator: &str) -> Vec<Token> {
-    let may_end_in_sign = operator.contains(|letter| "~!@#%^&|`?".contains(letter));
+    let may_end_in_sign = operator.contains(|ch| "~!@#%^&|`?".contains(ch));
     let whole = match may_end_in_sign {
         true => operator,
         false => operator.trim_end_matches(['+', '-']),
     };
-    // All signs: the first one is the operator.
+    // If it consists only of signs, the first one is the operator.
     let whole = if whole.is_empty() { operator.get(..1).unwrap_or_default() } else { whole };
     let first = match whole {
         "+" => Token::Plus,
@@ -55,8 +56,8 @@ mod tests {
     use crate::change::statement;
 
     #[test]
-    fn a_sign_behind_an_operator_is_a_sign() {
-        for (written, meant) in [
+    fn a_sign_after_an_operator_is_a_separate_token() {
+        for (written, expected) in [
             ("a>-b", "a > - b"),
             ("a<=-b AND c<>-b", "a <= - b AND c <> - b"),
             ("a*-b+c", "a * - b + c"),
@@ -65,7 +66,7 @@ mod tests {
             ("a=-b", "a = - b"),
         ] {
             let of = |text: &str| statement(&format!("SELECT {text}")).unwrap().to_string();
-            assert_eq!(of(written), of(meant), "{written}");
+            assert_eq!(of(written), of(expected), "{written}");
         }
     }
 }

@@ -1,13 +1,15 @@
-//! `uuid` and `jsonb`: the engine keeps both as texts, with a mark on the field that says which.
+//! The `uuid` and `jsonb` types. DataFusion holds both as strings, with the real type in the
+//! field's metadata.
 //!
-//! - A cast to one of them checks the text; a uuid gets its usual form, a jsonb stays as written.
-//! - What a uuid is compared with is brought to that form: `'{A0EE…}'` is the same as `'a0ee…'`.
-//! - Two jsonb are equal when they mean the same.
-//! - A text in quotes that is cast to an array is read as PostgreSQL reads it.
+//! - A cast to either type validates the text. A uuid is normalized; a jsonb keeps its original
+//!   text.
+//! - A value that is compared with a uuid is normalized too, so `'{A0EE…}'` equals `'a0ee…'`.
+//! - Two jsonb values are compared by content, not by text.
+//! - A string literal that is cast to an array is parsed by PostgreSQL's rules.
 
 use super::casts;
 use super::functions::named;
-use crate::define::{text_of, value_of};
+use crate::define::{format_value, parse_value};
 use crate::error::{SqlError, code};
 use crate::tables::cells::WIRE_TYPE;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
@@ -34,54 +36,55 @@ pub(super) type Functions = BTreeMap<String, Arc<ScalarUDF>>;
 
 pub(crate) const UUID: &str = "uuid";
 pub(crate) const JSONB: &str = "jsonb";
-/// A cast to `numeric` without digits and places.
+/// Marks a cast to `numeric` without precision and scale.
 pub(super) const NUMERIC: &str = "numeric";
 
-/// A field with a type that only the wire knows.
-pub(super) fn marked(field: Field, mark: &str) -> Field {
+/// Tags a field with a wire type that DataFusion does not know.
+pub(super) fn with_wire_type(field: Field, mark: &str) -> Field {
     field.with_metadata([(WIRE_TYPE.to_owned(), mark.to_owned())].into())
 }
 
-/// Is a field of that type?
-pub(super) fn marks(field: &Field, mark: &str) -> bool {
+/// Returns whether a field is tagged with the given wire type.
+pub(super) fn has_wire_type(field: &Field, mark: &str) -> bool {
     field.metadata().get(WIRE_TYPE).is_some_and(|of| of == mark)
 }
 
-/// A uuid in its usual form.
+/// Normalizes a uuid to its canonical text form.
 pub(super) fn uuid(text: &str) -> Result<String, SqlError> {
-    let value = value_of(ColumnType::Uuid, text)?;
-    text_of(&value, ColumnType::Uuid).ok_or_else(|| SqlError::new(code::INTERNAL, "a uuid is none"))
+    let value = parse_value(ColumnType::Uuid, text)?;
+    format_value(&value, ColumnType::Uuid)
+        .ok_or_else(|| SqlError::new(code::INTERNAL, "cannot format a uuid"))
 }
 
-/// A random uuid: RFC 9562, version 4.
+/// Generates a random uuid (RFC 9562, version 4).
 pub(super) fn new_uuid() -> Result<String, SqlError> {
     let bytes = crate::change::random_uuid()?;
-    let text = text_of(&Value::Uuid(bytes), ColumnType::Uuid);
-    text.ok_or_else(|| SqlError::new(code::INTERNAL, "a uuid is none"))
+    let text = format_value(&Value::Uuid(bytes), ColumnType::Uuid);
+    text.ok_or_else(|| SqlError::new(code::INTERNAL, "cannot format a uuid"))
 }
 
-/// Types that the engine has not got, or has otherwise.
+/// Plans the types that DataFusion lacks or defines differently.
 #[derive(Debug)]
-pub(super) struct Types;
+pub(super) struct PgTypePlanner;
 
-impl TypePlanner for Types {
+impl TypePlanner for PgTypePlanner {
     fn plan_type_field(&self, of: &SqlType) -> Result<Option<FieldRef>> {
         let plain = |data_type| Field::new("", data_type, true);
         let field = match of {
-            SqlType::Uuid => marked(plain(DataType::Utf8), UUID),
-            SqlType::JSONB | SqlType::JSON => marked(plain(DataType::Utf8), JSONB),
+            SqlType::Uuid => with_wire_type(plain(DataType::Utf8), UUID),
+            SqlType::JSONB | SqlType::JSON => with_wire_type(plain(DataType::Utf8), JSONB),
             SqlType::CharacterVarying(_) | SqlType::CharVarying(_) => plain(DataType::Utf8),
-            // As columns are: no more than PostgreSQL has, and no less.
+            // Microsecond precision, as in table columns and in PostgreSQL.
             SqlType::Timestamp(None | Some(6), zone) => {
                 let zoned = matches!(zone, TimezoneInfo::Tz | TimezoneInfo::WithTimeZone);
                 plain(DataType::Timestamp(TimeUnit::Microsecond, zoned.then(|| "UTC".into())))
             }
             SqlType::Float(ExactNumberInfo::None) => plain(DataType::Float64),
-            // With as many places as the number has.
+            // Marked so that the cast preserves the scale of its input.
             SqlType::Numeric(ExactNumberInfo::None)
             | SqlType::Decimal(ExactNumberInfo::None)
             | SqlType::Dec(ExactNumberInfo::None) => {
-                marked(plain(DataType::Decimal128(38, 10)), NUMERIC)
+                with_wire_type(plain(DataType::Decimal128(38, 10)), NUMERIC)
             }
             _ => return Ok(None),
         };
@@ -89,11 +92,11 @@ impl TypePlanner for Types {
     }
 }
 
-/// Operators on `jsonb`, and those that the engine does otherwise.
+/// Plans the `jsonb` operators, and the operators whose semantics differ in DataFusion.
 #[derive(Debug)]
-pub(super) struct Operators(pub Functions);
+pub(super) struct PgOperatorPlanner(pub Functions);
 
-impl Operators {
+impl PgOperatorPlanner {
     fn call(&self, name: &str, args: Vec<Expr>) -> Result<Expr> {
         call(&self.0, name, args)
     }
@@ -101,11 +104,13 @@ impl Operators {
 
 pub(super) fn call(functions: &Functions, name: &str, args: Vec<Expr>) -> Result<Expr> {
     let function = functions.get(name);
-    let function = function.ok_or_else(|| SqlError::new(code::INTERNAL, format!("no {name}")))?;
+    let function = function.ok_or_else(|| {
+        SqlError::new(code::INTERNAL, format!("function {name} is not registered"))
+    })?;
     Ok(function.call(args))
 }
 
-impl ExprPlanner for Operators {
+impl ExprPlanner for PgOperatorPlanner {
     fn plan_binary_op(
         &self,
         expr: RawBinaryExpr,
@@ -115,12 +120,13 @@ impl ExprPlanner for Operators {
             Arrow, ArrowAt, AtArrow, HashArrow, HashLongArrow, LongArrow, Question, StringConcat,
         };
         let RawBinaryExpr { op, left, right } = expr;
-        let is_place = || right.get_type(schema).is_ok_and(|of| of.is_integer());
-        let is_json = |expr: &Expr| expr.to_field(schema).is_ok_and(|(_, of)| marks(&of, JSONB));
+        let is_index = || right.get_type(schema).is_ok_and(|of| of.is_integer());
+        let is_json =
+            |expr: &Expr| expr.to_field(schema).is_ok_and(|(_, of)| has_wire_type(&of, JSONB));
         let name = match op {
-            Arrow if is_place() => named::ELEMENT,
+            Arrow if is_index() => named::ELEMENT,
             Arrow => named::GET,
-            LongArrow if is_place() => named::ELEMENT_TEXT,
+            LongArrow if is_index() => named::ELEMENT_TEXT,
             LongArrow => named::GET_TEXT,
             HashArrow => named::PATH,
             HashLongArrow => named::PATH_TEXT,
@@ -131,7 +137,7 @@ impl ExprPlanner for Operators {
             Question => named::EXISTS,
             StringConcat if is_json(&left) || is_json(&right) => named::CONCAT,
             _ => {
-                let left = casts::operand(&op, left, &right, schema);
+                let left = casts::coerce_left_operand(&op, left, &right, schema);
                 return Ok(PlannerResult::Original(RawBinaryExpr { op, left, right }));
             }
         };
@@ -139,11 +145,11 @@ impl ExprPlanner for Operators {
     }
 }
 
-/// Brings values to the form in which the engine may compare them.
+/// An analyzer rule that normalizes values so that DataFusion compares them correctly.
 #[derive(Debug)]
-pub(super) struct Forms(pub Functions);
+pub(super) struct NormalizeValues(pub Functions);
 
-impl AnalyzerRule for Forms {
+impl AnalyzerRule for NormalizeValues {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         Ok(plan.transform_up_with_subqueries(|plan| self.rewrite(plan))?.data)
     }
@@ -153,13 +159,13 @@ impl AnalyzerRule for Forms {
     }
 }
 
-impl Forms {
+impl NormalizeValues {
     fn rewrite(&self, plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
-        let schema = schema_below(&plan);
+        let schema = input_schema(&plan);
         let names = NamePreserver::new(&plan);
         let rewritten = plan.map_expressions(|expr| {
             let name = names.save(&expr);
-            let rewritten = expr.transform_up(|expr| self.formed(expr, &schema))?;
+            let rewritten = expr.transform_up(|expr| self.normalize_expr(expr, &schema))?;
             Ok(rewritten.update_data(|expr| name.restore(expr)))
         })?;
         if rewritten.transformed {
@@ -168,11 +174,12 @@ impl Forms {
         Ok(rewritten)
     }
 
-    fn formed(&self, expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
-        let is = |expr: &Expr, mark| expr.to_field(schema).is_ok_and(|(_, of)| marks(&of, mark));
+    fn normalize_expr(&self, expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+        let is =
+            |expr: &Expr, mark| expr.to_field(schema).is_ok_and(|(_, of)| has_wire_type(&of, mark));
         match expr {
             Expr::Cast(Cast { expr, field }) => casts::cast(&self.0, *expr, field, schema),
-            Expr::BinaryExpr(BinaryExpr { left, op, right }) if compares(op) => {
+            Expr::BinaryExpr(BinaryExpr { left, op, right }) if is_comparison(op) => {
                 let (uuid, json) =
                     ((is(&left, UUID), is(&right, UUID)), is(&left, JSONB) || is(&right, JSONB));
                 let (left, right) = match uuid {
@@ -199,12 +206,12 @@ impl Forms {
         }
     }
 
-    /// The usual form of a uuid: at once where it is written down.
+    /// Normalizes a uuid expression; literals are normalized at planning time.
     fn uuid(&self, expr: Expr) -> Result<Expr> {
         match &expr {
             Expr::Literal(value, _) if value.is_null() => Ok(expr),
-            Expr::Literal(ScalarValue::Utf8(Some(text)), about) => {
-                Ok(Expr::Literal(ScalarValue::Utf8(Some(uuid(text)?)), about.clone()))
+            Expr::Literal(ScalarValue::Utf8(Some(text)), metadata) => {
+                Ok(Expr::Literal(ScalarValue::Utf8(Some(uuid(text)?)), metadata.clone()))
             }
             _ => call(&self.0, named::UUID, vec![expr]),
         }
@@ -222,13 +229,13 @@ fn binary(left: Expr, op: Operator, right: Expr) -> Expr {
     Expr::BinaryExpr(BinaryExpr { left: Box::new(left), op, right: Box::new(right) })
 }
 
-fn compares(op: Operator) -> bool {
+fn is_comparison(op: Operator) -> bool {
     use Operator::{Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq};
     matches!(op, Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom)
 }
 
-/// What the expressions of a step see.
-fn schema_below(plan: &LogicalPlan) -> DFSchema {
+/// Returns the columns visible to the expressions of a plan node.
+fn input_schema(plan: &LogicalPlan) -> DFSchema {
     let mut schema = DFSchema::empty();
     plan.inputs().iter().for_each(|input| schema.merge(input.schema()));
     if let LogicalPlan::TableScan(scan) = plan {
@@ -237,20 +244,20 @@ fn schema_below(plan: &LogicalPlan) -> DFSchema {
     schema
 }
 
-/// Types of parameters that the engine does not find out: `$1::int`, `x = ANY($1)`.
+/// Infers the parameter types that DataFusion misses: `$1::int`, `x = ANY($1)`.
 pub(crate) fn parameters(plan: &LogicalPlan) -> Result<BTreeMap<String, FieldRef>> {
     let mut found = BTreeMap::new();
-    let mut note = |expr: &Expr, field: FieldRef| {
+    let mut infer = |expr: &Expr, field: FieldRef| {
         if let Expr::Placeholder(Placeholder { id, .. }) = expr {
             found.entry(id.clone()).or_insert(field);
         }
     };
     plan.apply_with_subqueries(|plan| {
-        let schema = schema_below(plan);
+        let schema = input_schema(plan);
         plan.apply_expressions(|expr| {
             expr.apply(|expr| {
                 match expr {
-                    Expr::Cast(Cast { expr, field }) => note(expr, Arc::clone(field)),
+                    Expr::Cast(Cast { expr, field }) => infer(expr, Arc::clone(field)),
                     Expr::ScalarFunction(ScalarFunction { func, args })
                         if func.name() == "array_has" =>
                     {
@@ -259,7 +266,7 @@ pub(crate) fn parameters(plan: &LogicalPlan) -> Result<BTreeMap<String, FieldRef
                         {
                             let element = of.as_ref().clone().with_name("item");
                             let list_of = DataType::List(Arc::new(element.with_nullable(true)));
-                            note(list, Arc::new(Field::new("", list_of, true)));
+                            infer(list, Arc::new(Field::new("", list_of, true)));
                         }
                     }
                     _ => {}

@@ -1,22 +1,22 @@
-//! Sub-queries in FROM get a name, each its own. Without one, the engine's optimizer takes
-//! `SELECT a + 1 AS a FROM (SELECT a + 1 AS a FROM t)` for the same thing done two times, and adds
-//! once: release 55 has this error.
+//! Gives each subquery in FROM a unique alias, to work around a bug in DataFusion 55. Without
+//! aliases, its optimizer treats the two projections in `SELECT a + 1 AS a FROM (SELECT a + 1 AS a
+//! FROM t)` as duplicates and adds only once.
 
 use crate::walk::Walk as _;
 use datafusion::sql::sqlparser::ast::{Ident, Statement, TableAlias, TableFactor, VisitorMut};
 use std::ops::ControlFlow;
 
-/// Names given.
+/// Holds the number of aliases assigned so far.
 #[derive(Default)]
-struct Unnamed(usize);
+struct AliasSubqueries(usize);
 
-impl VisitorMut for Unnamed {
+impl VisitorMut for AliasSubqueries {
     type Break = ();
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
         if let TableFactor::Derived { alias: alias @ None, .. } = factor {
             self.0 += 1;
-            // With a space: nobody's own table.
+            // The space avoids clashes with user tables.
             let name = Ident::with_quote('"', format!("sub-query {}", self.0));
             *alias = Some(TableAlias { explicit: true, name, columns: Vec::new(), at: None });
         }
@@ -25,7 +25,7 @@ impl VisitorMut for Unnamed {
 }
 
 pub(super) fn name(statement: &mut Statement) {
-    let _ = statement.rework(&mut Unnamed::default());
+    let _ = statement.walk_mut(&mut AliasSubqueries::default());
 }
 
 #[cfg(test)]
@@ -38,7 +38,7 @@ mod tests {
     use datafusion::sql::parser;
 
     #[tokio::test]
-    async fn a_sum_in_a_sum_of_the_same_words_is_added_both_times() {
+    async fn identical_nested_projections_are_both_applied() {
         let sql = "SELECT a + 1 AS a FROM (SELECT a + 1 AS a FROM (SELECT column1 AS a FROM (VALUES (1))))";
         let context = SessionContext::new();
         let state = context.state();

@@ -1,4 +1,4 @@
-//! Blocks that were read lately, and the relations of past heights.
+//! LRU caches of decoded blocks and historical catalogs, for temporal queries.
 
 use crate::catalog::Catalog;
 use kanjo_types::stored::Block;
@@ -7,76 +7,78 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Memory for decoded blocks, about.
+/// Approximate memory limit for decoded blocks.
 const BYTES_MAX: usize = 64 << 20;
-/// Most blocks that are kept.
+/// Maximum number of cached blocks.
 const BLOCKS_MAX: usize = 512;
-/// Heights whose relations are kept.
+/// Maximum number of cached catalogs.
 const CATALOGS_MAX: usize = 8;
 
-/// Things by height; those used longest ago go first.
-struct Recent<T> {
-    kept: BTreeMap<u64, Kept<T>>,
+/// A least-recently-used cache keyed by height.
+struct LruCache<T> {
+    by_height: BTreeMap<u64, CacheEntry<T>>,
     bytes: usize,
-    uses: u64,
+    clock: u64,
 }
 
-struct Kept<T> {
+struct CacheEntry<T> {
     value: Arc<T>,
     bytes: usize,
-    used: u64,
+    last_used: u64,
 }
 
-impl<T> Default for Recent<T> {
+impl<T> Default for LruCache<T> {
     fn default() -> Self {
-        Self { kept: BTreeMap::new(), bytes: 0, uses: 0 }
+        Self { by_height: BTreeMap::new(), bytes: 0, clock: 0 }
     }
 }
 
-impl<T> Recent<T> {
+impl<T> LruCache<T> {
     fn get(&mut self, height: u64) -> Option<Arc<T>> {
-        self.uses += 1;
-        let kept = self.kept.get_mut(&height)?;
-        kept.used = self.uses;
+        self.clock += 1;
+        let kept = self.by_height.get_mut(&height)?;
+        kept.last_used = self.clock;
         Some(Arc::clone(&kept.value))
     }
 
     fn put(&mut self, height: u64, value: Arc<T>, bytes: usize, count_max: usize) {
-        // One that would push out most of the others is not worth it.
+        // Do not cache an entry so large that it would evict many others.
         if bytes > BYTES_MAX / 4 {
             return;
         }
-        self.uses += 1;
-        let replaced = self.kept.insert(height, Kept { value, bytes, used: self.uses });
+        self.clock += 1;
+        let replaced =
+            self.by_height.insert(height, CacheEntry { value, bytes, last_used: self.clock });
         self.bytes = self.bytes + bytes - replaced.map_or(0, |replaced| replaced.bytes);
-        while self.bytes > BYTES_MAX || self.kept.len() > count_max {
-            let oldest = self.kept.iter().min_by_key(|(_, kept)| kept.used);
+        while self.bytes > BYTES_MAX || self.by_height.len() > count_max {
+            let oldest = self.by_height.iter().min_by_key(|(_, kept)| kept.last_used);
             let Some(oldest) = oldest.map(|(height, _)| *height) else { break };
-            let gone = self.kept.remove(&oldest);
-            self.bytes -= gone.map_or(0, |gone| gone.bytes);
+            let evicted = self.by_height.remove(&oldest);
+            self.bytes -= evicted.map_or(0, |evicted| evicted.bytes);
         }
     }
 }
 
-/// The log for readers of the past. What it holds is final and stays true for ever.
-pub(crate) struct Past {
+/// The block log with caches for temporal queries. It holds only final data, so entries never need
+/// invalidation.
+pub(crate) struct CachedLog {
     log: Arc<dyn LogSource>,
-    blocks: Mutex<Recent<Block>>,
-    catalogs: Mutex<Recent<Catalog>>,
+    blocks: Mutex<LruCache<Block>>,
+    catalogs: Mutex<LruCache<Catalog>>,
 }
 
-impl Past {
+impl CachedLog {
     pub(crate) fn new(log: Arc<dyn LogSource>) -> Self {
         Self { log, blocks: Mutex::default(), catalogs: Mutex::default() }
     }
 
-    /// A final block. Its certificate may be older than the newest one for it.
+    /// Returns a final block. A cached block may carry an older certificate than the log does.
     pub(crate) fn block(&self, height: u64) -> Result<Arc<Block>, LogError> {
         if let Some(block) = self.blocks.lock().get(height) {
             return Ok(block);
         }
         let block = self.log.block(height)?;
-        self.blocks.lock().put(height, Arc::clone(&block), weight(&block), BLOCKS_MAX);
+        self.blocks.lock().put(height, Arc::clone(&block), estimated_bytes(&block), BLOCKS_MAX);
         Ok(block)
     }
 
@@ -84,18 +86,18 @@ impl Past {
         self.log.time_ms(height)
     }
 
-    /// The relations of a height, if they were read before.
-    pub(crate) fn known_catalog(&self, height: u64) -> Option<Arc<Catalog>> {
+    /// Returns the catalog at a height, if it is cached.
+    pub(crate) fn cached_catalog(&self, height: u64) -> Option<Arc<Catalog>> {
         self.catalogs.lock().get(height)
     }
 
-    pub(crate) fn keep_catalog(&self, height: u64, catalog: &Arc<Catalog>) {
+    pub(crate) fn cache_catalog(&self, height: u64, catalog: &Arc<Catalog>) {
         self.catalogs.lock().put(height, Arc::clone(catalog), 0, CATALOGS_MAX);
     }
 }
 
-/// Memory that a decoded block takes, about.
-fn weight(block: &Block) -> usize {
+/// Estimates the memory that a decoded block uses.
+fn estimated_bytes(block: &Block) -> usize {
     let entries = block.entries.iter().map(|entry| 2 * entry.raw.len() + 400 * entry.rows.len());
     entries.sum::<usize>() + 400 * (block.entries.len() + block.genesis_rows.len())
 }
@@ -105,26 +107,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_used_longest_ago_goes_first() {
-        let mut recent = Recent::default();
+    fn the_least_recently_used_entry_is_evicted() {
+        let mut cache = LruCache::default();
         for height in 0..3 {
-            recent.put(height, Arc::new(height), 10, 3);
+            cache.put(height, Arc::new(height), 10, 3);
         }
-        assert_eq!(recent.get(0).as_deref(), Some(&0));
-        recent.put(3, Arc::new(3), 10, 3);
-        assert_eq!(recent.get(1), None);
-        assert_eq!(recent.get(0).as_deref(), Some(&0));
-        assert_eq!(recent.bytes, 30);
+        assert_eq!(cache.get(0).as_deref(), Some(&0));
+        cache.put(3, Arc::new(3), 10, 3);
+        assert_eq!(cache.get(1), None);
+        assert_eq!(cache.get(0).as_deref(), Some(&0));
+        assert_eq!(cache.bytes, 30);
     }
 
     #[test]
     fn memory_is_bounded() {
-        let mut recent = Recent::default();
+        let mut cache = LruCache::default();
         for height in 0..100 {
-            recent.put(height, Arc::new(height), BYTES_MAX / 10, BLOCKS_MAX);
+            cache.put(height, Arc::new(height), BYTES_MAX / 10, BLOCKS_MAX);
         }
-        assert!(recent.bytes <= BYTES_MAX && recent.kept.len() == 10);
-        recent.put(200, Arc::new(200), BYTES_MAX, BLOCKS_MAX);
-        assert_eq!(recent.get(200), None);
+        assert!(cache.bytes <= BYTES_MAX && cache.by_height.len() == 10);
+        cache.put(200, Arc::new(200), BYTES_MAX, BLOCKS_MAX);
+        assert_eq!(cache.get(200), None);
     }
 }

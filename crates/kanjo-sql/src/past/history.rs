@@ -1,21 +1,21 @@
-//! `kanjo_history`: for each table of rows a table with every version.
+//! The `kanjo_history` schema, which has a table of all row versions for each table.
 //!
-//! Where conditions leave few rows, these are followed back from the newest version; otherwise the
-//! log is read once, from the first wanted block to the last.
+//! If the filters select few keys, their version chains are followed back from the newest version.
+//! Otherwise the block log is scanned once over the requested heights.
 
-use super::present;
-use super::versions::{Gathering, Shown};
-use super::walk::{Due, Interest, Walk, rows_of};
-use crate::catalog::permit;
+use super::current_relation;
+use super::versions::{HistoryBatchBuilder, HistoryTable};
+use super::walk::{Cancellation, ChainWalker, PendingVersion, rows_of};
+use crate::catalog::check_privilege;
 use crate::define::Relation;
 use crate::error::{SqlError, code};
 use crate::tables::keys::{self, Range};
-use crate::tables::names::Source;
-use crate::tables::read_log::{heights, is_about_height};
+use crate::tables::names::ScopeSource;
+use crate::tables::read_log::{heights, is_height_filter};
 use crate::tables::read_rows::{projected, scope};
 use crate::tables::relation_keys;
 use crate::tables::rows;
-use crate::tables::scan::{Part, Reader, ScanExec, Scope, scans_at_once};
+use crate::tables::scan::{BatchReader, ScanExec, ScanPartition, Scope, scans_at_once};
 use async_trait::async_trait;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -31,26 +31,27 @@ use std::fmt;
 use std::ops::Bound;
 use std::sync::{Arc, Weak};
 
-/// The schema of these tables.
+/// The name of the schema.
 pub(crate) const HISTORY: &str = "kanjo_history";
 
-/// Most rows that are followed one by one; beyond, the log is read from end to end.
+/// Maximum number of rows whose version chains are followed. Above it, the log is scanned.
 const KEYS_MAX: usize = 1 << 14;
-/// A batch ends with the transaction or the block in which it reaches this many versions.
+/// A batch ends after the transaction or block in which it reaches this many versions.
 const BATCH_ROWS: usize = 1_024;
 
-/// The schema.
-pub(crate) struct History {
-    pub source: Arc<dyn Source>,
+/// The schema provider for `kanjo_history`.
+pub(crate) struct HistorySchema {
+    pub source: Arc<dyn ScopeSource>,
 }
 
-impl fmt::Debug for History {
+impl fmt::Debug for HistorySchema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("History")
     }
 }
 
-/// The name of a relation's history: with its schema where that is not the usual one.
+/// Returns the name of a relation's history table. It includes the schema unless that is `public`
+/// and the name has no dot.
 fn name_of(relation: &Relation) -> String {
     let record = &relation.record;
     match record.schema == "public" && !record.name.contains('.') {
@@ -60,7 +61,7 @@ fn name_of(relation: &Relation) -> String {
 }
 
 #[async_trait]
-impl SchemaProvider for History {
+impl SchemaProvider for HistorySchema {
     fn table_names(&self) -> Vec<String> {
         let mut names: Vec<String> =
             rows::tables().iter().map(|table| table.name.to_owned()).collect();
@@ -73,21 +74,24 @@ impl SchemaProvider for History {
 
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
         let scope = self.source.scope()?;
-        let shown = match rows::tables().into_iter().find(|table| table.name == name) {
-            Some(table) => Shown::ledger(table),
+        let history_table = match rows::tables().into_iter().find(|table| table.name == name) {
+            Some(table) => HistoryTable::ledger(table),
             None => {
                 let relation = scope.catalog.all().find(|relation| name_of(relation) == name);
                 let Some(relation) = relation else { return Ok(None) };
-                if scope.enforce {
-                    let present = present(&scope, relation)?;
-                    permit(&present.record, scope.user, RIGHT_SELECT)?;
-                    scope.note(relation);
+                if scope.enforce_privileges {
+                    let present = current_relation(&scope, relation)?;
+                    check_privilege(&present.record, scope.user, RIGHT_SELECT)?;
+                    scope.record_relation(relation);
                 }
-                let Some(shown) = Shown::relation(relation) else { return Ok(None) };
-                shown
+                let Some(history_table) = HistoryTable::relation(relation) else { return Ok(None) };
+                history_table
             }
         };
-        Ok(Some(Arc::new(HistoryProvider { shown: Arc::new(shown), as_of: scope.as_of })))
+        Ok(Some(Arc::new(HistoryProvider {
+            history_table: Arc::new(history_table),
+            as_of: scope.as_of,
+        })))
     }
 
     fn table_exist(&self, name: &str) -> bool {
@@ -96,19 +100,19 @@ impl SchemaProvider for History {
 }
 
 struct HistoryProvider {
-    shown: Arc<Shown>,
+    history_table: Arc<HistoryTable>,
     as_of: Option<u64>,
 }
 
 impl fmt::Debug for HistoryProvider {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "HistoryProvider({:?})", self.shown)
+        write!(f, "HistoryProvider({:?})", self.history_table)
     }
 }
 
 impl TableProvider for HistoryProvider {
     fn schema(&self) -> SchemaRef {
-        Arc::clone(&self.shown.schema)
+        Arc::clone(&self.history_table.schema)
     }
 
     fn table_type(&self) -> TableType {
@@ -120,13 +124,13 @@ impl TableProvider for HistoryProvider {
         filters: &[&Expr],
     ) -> Result<Vec<TableProviderFilterPushDown>> {
         let of = |filter: &&Expr| {
-            let narrows = self.shown.has_height && is_about_height(filter)
-                || match &self.shown.relation {
+            let narrows = self.history_table.has_height && is_height_filter(filter)
+                || match &self.history_table.relation {
                     Some(relation) => relation
                         .record
                         .table()
-                        .is_some_and(|table| relation_keys::is_about_key(filter, table)),
-                    None => keys::ranges(&[*filter], self.shown.key).settled == [true],
+                        .is_some_and(|table| relation_keys::is_key_filter(filter, table)),
+                    None => keys::ranges(&[*filter], self.history_table.key).exact == [true],
                 };
             match narrows {
                 true => TableProviderFilterPushDown::Inexact,
@@ -148,37 +152,43 @@ impl HistoryProvider {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let scope = scope(state)?;
-        let (schema, columns) = projected(&self.shown.schema, projection)?;
-        let ranges = match &self.shown.relation {
+        let (schema, columns) = projected(&self.history_table.schema, projection)?;
+        let ranges = match &self.history_table.relation {
             Some(relation) => {
                 let table = relation.record.table();
-                let table = table.ok_or_else(|| SqlError::new(code::INTERNAL, "no table"))?;
+                let table = table
+                    .ok_or_else(|| SqlError::new(code::INTERNAL, "relation is not a table"))?;
                 relation_keys::ranges(relation.record.number, table, filters)
             }
-            None => keys::ranges(&filters.iter().collect::<Vec<_>>(), self.shown.key).ranges,
+            None => {
+                keys::ranges(&filters.iter().collect::<Vec<_>>(), self.history_table.key).ranges
+            }
         };
         if let (Some(reads), Some(relation), None) =
-            (&scope.reads, &self.shown.relation, self.as_of)
+            (&scope.reads, &self.history_table.relation, self.as_of)
         {
             let (number, mut reads) = (relation.record.number, reads.lock());
             ranges.iter().for_each(|(from, to)| reads.range(number, *from, *to));
         }
         let newest = self.as_of.unwrap_or_else(|| scope.snapshot.height());
-        let (from, to) = match self.shown.has_height {
+        let (from, to) = match self.history_table.has_height {
             true => heights(filters, newest),
             false => (0, newest),
         };
-        let is_whole = ranges == [self.shown.whole()];
-        let rows =
-            Precision::Inexact(if is_whole { scope.snapshot.rows(self.shown.table) } else { 1 });
-        let shown = Arc::clone(&self.shown);
+        let is_full_scan = ranges == [self.history_table.full_range()];
+        let rows = Precision::Inexact(if is_full_scan {
+            scope.snapshot.rows(self.history_table.table)
+        } else {
+            1
+        });
+        let history_table = Arc::clone(&self.history_table);
         let part = HistoryPart {
-            shown,
+            history_table,
             schema: Arc::clone(&schema),
             columns,
             scope,
             ranges,
-            is_whole,
+            is_full_scan,
             from,
             to,
         };
@@ -188,89 +198,94 @@ impl HistoryProvider {
 
 #[derive(Clone)]
 struct HistoryPart {
-    shown: Arc<Shown>,
+    history_table: Arc<HistoryTable>,
     schema: SchemaRef,
     columns: Vec<usize>,
     scope: Arc<Scope>,
-    /// Ascending, without overlap.
+    /// Sorted and non-overlapping.
     ranges: Vec<Range>,
-    is_whole: bool,
-    /// First and last height.
+    is_full_scan: bool,
+    /// The first and last height, inclusive.
     from: u64,
     to: u64,
 }
 
 impl fmt::Debug for HistoryPart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { shown, ranges, from, to, .. } = self;
-        write!(f, "HistoryPart({shown:?}, {} ranges, {from} to {to})", ranges.len())
+        let Self { history_table, ranges, from, to, .. } = self;
+        write!(f, "HistoryPart({history_table:?}, {} ranges, {from} to {to})", ranges.len())
     }
 }
 
-impl Part for HistoryPart {
-    fn open(&self) -> Box<dyn Reader> {
-        Box::new(HistoryReader { part: self.clone(), way: None, interest: Interest::default() })
+impl ScanPartition for HistoryPart {
+    fn open(&self) -> Box<dyn BatchReader> {
+        Box::new(HistoryReader {
+            part: self.clone(),
+            strategy: None,
+            cancellation: Cancellation::default(),
+        })
     }
 
-    fn blocks(&self) -> bool {
+    fn is_blocking(&self) -> bool {
         true
     }
 }
 
-/// How versions are found.
-enum Way {
-    /// Back from the newest ones.
-    Keys(Walk),
-    /// In the log, from this height on.
+/// The strategy for finding versions.
+enum ScanStrategy {
+    /// Follow the version chains back from the newest versions.
+    Keys(ChainWalker),
+    /// Scan the log, continuing at this height.
     Log(u64),
 }
 
 struct HistoryReader {
     part: HistoryPart,
-    way: Option<Way>,
-    interest: Interest,
+    strategy: Option<ScanStrategy>,
+    cancellation: Cancellation,
 }
 
 impl HistoryPart {
-    fn way(&self) -> std::result::Result<Way, SqlError> {
-        if self.is_whole {
-            return Ok(Way::Log(self.from));
+    fn strategy(&self) -> std::result::Result<ScanStrategy, SqlError> {
+        if self.is_full_scan {
+            return Ok(ScanStrategy::Log(self.from));
         }
-        let table = self.shown.table;
-        let mut walk = Walk::new(&self.scope.past, table);
+        let table = self.history_table.table;
+        let mut walk = ChainWalker::new(&self.scope.past, table);
         let mut count = 0;
         for (low, high) in &self.ranges {
             let left = KEYS_MAX - count;
             let found = self.scope.snapshot.scan(table, Bound::Included(*low), *high, left);
             let (rows, more) = found?;
             if more.is_some() {
-                return Ok(Way::Log(self.from));
+                return Ok(ScanStrategy::Log(self.from));
             }
             count += rows.len();
             for (key, version) in rows {
-                walk.add(version.at(), Due { key, hash: version.hash, number: 0 });
+                walk.add(version.at(), PendingVersion { key, hash: version.hash, number: 0 });
             }
         }
-        Ok(Way::Keys(walk))
+        Ok(ScanStrategy::Keys(walk))
     }
 
-    fn has(&self, table: Table, key: RowKey) -> bool {
+    fn contains(&self, table: Table, key: RowKey) -> bool {
         let at = self.ranges.partition_point(|(_, high)| *high < key);
-        table == self.shown.table && self.ranges.get(at).is_some_and(|(low, _)| *low <= key)
+        table == self.history_table.table && self.ranges.get(at).is_some_and(|(low, _)| *low <= key)
     }
 
-    /// All versions that a block made.
-    fn block(
+    /// Adds the matching versions that a block wrote.
+    fn scan_block(
         &self,
         block: &Block,
-        gathering: &mut Gathering<'_>,
+        builder: &mut HistoryBatchBuilder<'_>,
     ) -> std::result::Result<(), SqlError> {
         let height = block.header.height;
         let positions = if height == 0 { 1 } else { block.header.transactions };
         for position in 0..positions {
             for row in rows_of(block, position) {
-                if row.record.place().is_some_and(|(table, key)| self.has(table, key)) {
-                    gathering.push(block, Location { height, position }, row)?;
+                if row.record.table_and_key().is_some_and(|(table, key)| self.contains(table, key))
+                {
+                    builder.push(block, Location { height, position }, row)?;
                 }
             }
         }
@@ -278,45 +293,45 @@ impl HistoryPart {
     }
 }
 
-impl Reader for HistoryReader {
+impl BatchReader for HistoryReader {
     fn next(&mut self) -> std::result::Result<Option<RecordBatch>, SqlError> {
-        let Self { part, way, interest } = self;
-        let way = match way {
-            Some(way) => way,
-            None => way.insert(part.way()?),
+        let Self { part, strategy, cancellation } = self;
+        let strategy = match strategy {
+            Some(strategy) => strategy,
+            None => strategy.insert(part.strategy()?),
         };
-        let mut gathering = Gathering::new(&part.shown, &part.columns, &part.scope);
-        while gathering.rows < BATCH_ROWS {
-            interest.check()?;
-            match way {
-                Way::Log(next) if *next > part.to => break,
-                Way::Log(next) => {
+        let mut builder = HistoryBatchBuilder::new(&part.history_table, &part.columns, &part.scope);
+        while builder.rows < BATCH_ROWS {
+            cancellation.check()?;
+            match strategy {
+                ScanStrategy::Log(next) if *next > part.to => break,
+                ScanStrategy::Log(next) => {
                     let block = part.scope.past.block(*next)?;
-                    part.block(&block, &mut gathering)?;
+                    part.scan_block(&block, &mut builder)?;
                     *next += 1;
                 }
-                Way::Keys(walk) => {
+                ScanStrategy::Keys(walk) => {
                     let Some(found) = walk.next()? else { break };
                     let rows = rows_of(&found.block, found.at.position);
-                    for (due, place) in found.versions {
-                        let Some(row) = rows.get(place) else { continue };
+                    for (pending, row_index) in found.versions {
+                        let Some(row) = rows.get(row_index) else { continue };
                         if (part.from..=part.to).contains(&found.at.height) {
-                            gathering.push(&found.block, found.at, row)?;
+                            builder.push(&found.block, found.at, row)?;
                         }
                         if found.at.height >= part.from {
-                            walk.before(due, row);
+                            walk.add_previous(pending, row);
                         }
                     }
                 }
             }
         }
-        match gathering.rows {
+        match builder.rows {
             0 => Ok(None),
-            _ => gathering.finish(&part.schema).map(Some),
+            _ => builder.finish(&part.schema).map(Some),
         }
     }
 
-    fn watch(&mut self, waiting: Weak<()>) {
-        self.interest = Interest::new(waiting);
+    fn set_consumer(&mut self, waiting: Weak<()>) {
+        self.cancellation = Cancellation::new(waiting);
     }
 }

@@ -1,18 +1,18 @@
-//! The past of the ledger in SQL: `FOR SYSTEM_TIME AS OF`, `SET kanjo.as_of`, `kanjo_history`.
+//! Temporal queries: `FOR SYSTEM_TIME AS OF`, `SET kanjo.as_of` and `kanjo_history`.
 //!
 //! ```text
-//!  rows of now ──▶ made at or below the height? ── yes ──▶ the row
-//!  (snapshot)              │ no
-//!                          ▼
-//!                 block that made it ──▶ place of the version before ──▶ … until it is
+//!  current rows ──▶ written at or below the height? ── yes ──▶ the row
+//!  (snapshot)               │ no
+//!                           ▼
+//!                  block that wrote it ──▶ location of the previous version ──▶ repeat
 //! ```
-//! The view keeps what open snapshots see, and no more; the log has every version, and each names
-//! where the one before it was made. Rows are followed together, newest block first, so that a
-//! block is read once however many rows it has changed ([`walk`]). Keys never go away: a row that
-//! is deleted has a version without values.
+//! The MVCC store keeps only the versions that open snapshots can see. The block log has all
+//! versions, and each points to the location of its predecessor. Rows are followed back together,
+//! newest block first, so that each block is read once however many rows it changed ([`walk`]).
+//! Keys are never removed: a deleted row has a tombstone, a version without values.
 //!
-//! What is read of the past can't change any more, so it is no condition of a transaction. Rights
-//! are those of now: who has lost SELECT on a table has lost its past, too.
+//! Historical data is immutable, so reading it adds no precondition to a transaction. Current
+//! privileges apply: a user who has lost SELECT on a table cannot read its history either.
 
 mod blocks;
 mod height;
@@ -24,11 +24,11 @@ mod tables;
 mod versions;
 mod walk;
 
-pub(crate) use blocks::Past;
-use height::{Moment, of_moment};
-pub(crate) use history::{HISTORY, History};
-pub(crate) use relation::PastRelation;
+pub(crate) use blocks::CachedLog;
+use height::{PointInTime, resolve_height};
+pub(crate) use history::{HISTORY, HistorySchema};
+pub(crate) use relation::AsOfRelation;
 pub(crate) use setting::{refuse_changes, set, setting};
-pub(crate) use syntax::{Times, is_dated, parse, refuse_targets, times};
-pub(crate) use tables::{at, dated, present, resolve};
-pub(crate) use walk::{Interest, chunk_rows, rows_at};
+pub(crate) use syntax::{AsOfUsage, may_have_as_of, parse, refuse_targets, times};
+pub(crate) use tables::{at, current_relation, provider_as_of, resolve};
+pub(crate) use walk::{Cancellation, chunk_rows, rows_at};

@@ -1,10 +1,10 @@
-//! Tables of users as they were at a height.
+//! Scans of user tables as of a past height.
 
-use super::walk::{Interest, chunk_rows, rows_at};
+use super::walk::{Cancellation, chunk_rows, rows_at};
 use crate::define::Relation;
 use crate::error::SqlError;
-use crate::tables::relation::{RelationPart, RelationProvider, batch, definition, live};
-use crate::tables::scan::{Part, Reader, ScanExec, scans_at_once};
+use crate::tables::relation::{RelationPart, RelationProvider, batch, definition, live_values};
+use crate::tables::scan::{BatchReader, ScanExec, ScanPartition, scans_at_once};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
@@ -16,27 +16,27 @@ use std::fmt;
 use std::ops::Bound;
 use std::sync::{Arc, Weak};
 
-/// A table of users with the definition and the rows of a height. A type of its own: nothing that
-/// holds for rows of now (proofs, the way past the planner) may be taken to hold for it.
-pub(crate) struct PastRelation {
+/// A user table with the definition and rows that it had at a height. It is a separate type so that
+/// code which assumes current rows (proofs, point lookups) cannot apply to it.
+pub(crate) struct AsOfRelation {
     table: RelationProvider,
     height: u64,
 }
 
-impl PastRelation {
-    /// `None` for a view.
+impl AsOfRelation {
+    /// Returns `None` for a view.
     pub(crate) fn new(relation: Arc<Relation>, height: u64) -> Option<Self> {
         RelationProvider::new(relation).map(|table| Self { table, height })
     }
 }
 
-impl fmt::Debug for PastRelation {
+impl fmt::Debug for AsOfRelation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "PastRelation({} at {})", self.table.relation.record.name, self.height)
+        write!(f, "AsOfRelation({} at {})", self.table.relation.record.name, self.height)
     }
 }
 
-impl TableProvider for PastRelation {
+impl TableProvider for AsOfRelation {
     fn schema(&self) -> SchemaRef {
         self.table.schema()
     }
@@ -59,7 +59,7 @@ impl TableProvider for PastRelation {
     scans_at_once!();
 }
 
-impl PastRelation {
+impl AsOfRelation {
     fn plan_scan(
         &self,
         state: &dyn Session,
@@ -69,44 +69,44 @@ impl PastRelation {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let part = self.table.part(state, projection, filters)?;
         let (schema, rows) = (Arc::clone(&part.schema), part.rows());
-        let part = Arc::new(PastPart { of: part, height: self.height });
+        let part = Arc::new(AsOfPart { of: part, height: self.height });
         Ok(Arc::new(ScanExec::new("past relation", schema, vec![part], limit, rows)))
     }
 }
 
 #[derive(Clone)]
-struct PastPart {
+struct AsOfPart {
     of: RelationPart,
     height: u64,
 }
 
-impl fmt::Debug for PastPart {
+impl fmt::Debug for AsOfPart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "PastPart({:?} at {})", self.of, self.height)
+        write!(f, "AsOfPart({:?} at {})", self.of, self.height)
     }
 }
 
-impl Part for PastPart {
-    fn open(&self) -> Box<dyn Reader> {
+impl ScanPartition for AsOfPart {
+    fn open(&self) -> Box<dyn BatchReader> {
         let mut part = self.clone();
         part.of.ranges.reverse();
-        Box::new(PastReader { part, from: None, interest: Interest::default() })
+        Box::new(AsOfReader { part, from: None, cancellation: Cancellation::default() })
     }
 
-    fn blocks(&self) -> bool {
+    fn is_blocking(&self) -> bool {
         true
     }
 }
 
-struct PastReader {
-    /// Its ranges are still to be read, the next one last.
-    part: PastPart,
-    /// Where to go on in the next one.
+struct AsOfReader {
+    /// Holds the remaining ranges, in reverse order.
+    part: AsOfPart,
+    /// The position at which to resume in the current range.
     from: Option<Bound<RowKey>>,
-    interest: Interest,
+    cancellation: Cancellation,
 }
 
-impl Reader for PastReader {
+impl BatchReader for AsOfReader {
     fn next(&mut self) -> std::result::Result<Option<RecordBatch>, SqlError> {
         let chunk = chunk_rows(Table::Rows);
         let mut rows = Vec::new();
@@ -124,11 +124,12 @@ impl Reader for PastReader {
             }
             let rows = std::mem::take(&mut rows);
             let (past, height) = (&self.part.of.scope.past, self.part.height);
-            let then = rows_at(past, Table::Rows, height, rows, &self.interest)?;
-            let then: Vec<_> = then.iter().filter_map(|(_, row)| live(&row.content)).collect();
-            if !then.is_empty() {
+            let rows_as_of = rows_at(past, Table::Rows, height, rows, &self.cancellation)?;
+            let rows_as_of: Vec<_> =
+                rows_as_of.iter().filter_map(|(_, row)| live_values(&row.content)).collect();
+            if !rows_as_of.is_empty() {
                 let definition = definition(&self.part.of.relation)?;
-                let values = then.iter().map(|values| values.as_slice());
+                let values = rows_as_of.iter().map(|values| values.as_slice());
                 let RelationPart { schema, columns, .. } = &self.part.of;
                 return batch(schema, definition, columns, values).map(Some);
             }
@@ -136,7 +137,7 @@ impl Reader for PastReader {
         Ok(None)
     }
 
-    fn watch(&mut self, waiting: Weak<()>) {
-        self.interest = Interest::new(waiting);
+    fn set_consumer(&mut self, waiting: Weak<()>) {
+        self.cancellation = Cancellation::new(waiting);
     }
 }

@@ -1,44 +1,44 @@
-//! `SET kanjo.as_of`: all statements of a session, or of a transaction, read one height.
+//! `SET kanjo.as_of`: pins all statements of a session or transaction to one height.
 
-use super::{Moment, of_moment};
+use super::{PointInTime, resolve_height};
 use crate::engine::Engine;
 use crate::error::{SqlError, code};
 use crate::session::Session;
-use crate::statement::Ask;
+use crate::statement::Command;
 use datafusion::sql::sqlparser::ast::{
     ContextModifier, Expr, ObjectName, Reset, ResetStatement, Set, Statement, Value,
 };
 
-/// The setting's name.
+/// The name of the setting.
 const NAME: &str = "kanjo.as_of";
 
-fn is_it(name: &ObjectName) -> bool {
+fn is_as_of(name: &ObjectName) -> bool {
     name.to_string().eq_ignore_ascii_case(NAME)
 }
 
-/// What SET and RESET say about it. `None`: they are about something else.
-pub(crate) fn setting(statement: &Statement) -> Result<Option<Ask>, SqlError> {
+/// Parses a SET or RESET that affects `kanjo.as_of`. Returns `None` for other statements.
+pub(crate) fn setting(statement: &Statement) -> Result<Option<Command>, SqlError> {
     match statement {
         Statement::Set(Set::SingleAssignment { scope, variable, values, .. })
-            if is_it(variable) =>
+            if is_as_of(variable) =>
         {
-            let [value] = values.as_slice() else { return Err(unclear()) };
+            let [value] = values.as_slice() else { return Err(invalid_value()) };
             let text = match value {
                 Expr::Identifier(word) if word.value.eq_ignore_ascii_case("default") => None,
                 Expr::Value(value) => match &value.value {
                     Value::SingleQuotedString(text) | Value::Number(text, _) => Some(text.clone()),
-                    _ => return Err(unclear()),
+                    _ => return Err(invalid_value()),
                 },
-                _ => return Err(unclear()),
+                _ => return Err(invalid_value()),
             };
             let text = text.filter(|text| !text.trim().is_empty());
             let local = matches!(scope, Some(ContextModifier::Local));
-            Ok(Some(Ask::AsOf { text, local }))
+            Ok(Some(Command::AsOf { text, local }))
         }
         Statement::Reset(ResetStatement { reset }) => Ok(match reset {
-            Reset::ALL => Some(Ask::Discard("RESET")),
-            Reset::ConfigurationParameter(name) if is_it(name) => {
-                Some(Ask::AsOf { text: None, local: false })
+            Reset::ALL => Some(Command::Discard("RESET")),
+            Reset::ConfigurationParameter(name) if is_as_of(name) => {
+                Some(Command::AsOf { text: None, local: false })
             }
             Reset::ConfigurationParameter(_) => None,
         }),
@@ -46,12 +46,12 @@ pub(crate) fn setting(statement: &Statement) -> Result<Option<Ask>, SqlError> {
     }
 }
 
-fn unclear() -> SqlError {
-    SqlError::new(code::BAD_VALUE, "kanjo.as_of is a height or a time in quotes")
+fn invalid_value() -> SqlError {
+    SqlError::new(code::BAD_VALUE, "kanjo.as_of must be a block height or a quoted timestamp")
         .hint("SET kanjo.as_of = '2026-01-31 12:00:00+00', or DEFAULT for the newest block")
 }
 
-/// Sets it, for the open transaction only when `local`.
+/// Applies the setting to the session, or only to the open transaction if `local` is set.
 pub(crate) async fn set(
     engine: &Engine,
     session: &Session,
@@ -61,7 +61,7 @@ pub(crate) async fn set(
     let height = match text {
         Some(text) => {
             let newest = session.snapshot(engine).await?.height();
-            Some(of_moment(&engine.past, Moment::of_text(text)?, newest).await?)
+            Some(resolve_height(&engine.past, PointInTime::parse(text)?, newest).await?)
         }
         None => None,
     };
@@ -79,11 +79,11 @@ pub(crate) async fn set(
     Ok(())
 }
 
-/// Refuses to change anything while the session reads the past.
+/// Fails if the session is pinned to a past height, where writes are not allowed.
 pub(crate) fn refuse_changes(session: &Session) -> Result<(), SqlError> {
     match session.as_of() {
         Some(height) => {
-            let message = format!("the session reads the past, block {height}: nothing can change");
+            let message = format!("cannot write while the session reads as of block {height}");
             Err(SqlError::new("25006", message).hint("SET kanjo.as_of = DEFAULT"))
         }
         None => Ok(()),

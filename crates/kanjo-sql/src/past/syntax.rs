@@ -1,7 +1,8 @@
-//! `FOR SYSTEM_TIME AS OF …` behind the name of a table.
+//! Parsing of `FOR SYSTEM_TIME AS OF …` after a table name.
 //!
-//! The parser takes it in dialects that read other things differently from PostgreSQL's. So it is
-//! cut out of the tokens, the name before it is marked, and put where the parser would have put it.
+//! The parser supports this clause only in dialects that differ from PostgreSQL in other ways. So
+//! the clause is removed from the token stream, the preceding name is marked, and after parsing the
+//! clause is attached where the parser would have put it.
 
 use crate::error::{SqlError, code};
 use crate::walk::Walk as _;
@@ -15,42 +16,44 @@ use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 use std::ops::ControlFlow;
 
-/// Most tables with a time of their own in one text.
-const VERSIONS_MAX: usize = 64;
-/// Longest expression for a time, in tokens: so much is copied for each.
+/// Maximum number of AS OF clauses in one query string.
+const CLAUSES_MAX: usize = 64;
+/// Maximum length of an AS OF expression, in tokens. This many tokens are copied for each clause.
 const TIME_TOKENS_MAX: usize = 1_000;
-/// Stands between a name and the number of its time. Names of tables have no control characters.
+/// Separates a table name from the index of its clause. Table names contain no control characters.
 const MARK: char = '\u{1}';
 const CLAUSE: [&str; 4] = ["for", "system_time", "as", "of"];
 
-/// Can the text have tables with a time of their own?
-pub(crate) fn is_dated(text: &str) -> bool {
+/// Returns whether the text might contain an AS OF clause.
+pub(crate) fn may_have_as_of(text: &str) -> bool {
     text.as_bytes().windows(11).any(|part| part.eq_ignore_ascii_case(b"system_time"))
 }
 
-fn wrong(message: impl Into<String>) -> ParserError {
+fn parser_error(message: impl Into<String>) -> ParserError {
     ParserError::ParserError(message.into())
 }
 
-/// Parses statements that may have tables with a time of their own.
+/// Parses statements that may contain AS OF clauses.
 pub(crate) fn parse(text: &str, nesting_max: usize) -> Result<Vec<Statement>, ParserError> {
     let dialect = PostgreSqlDialect {};
     let tokens = crate::dialect::tokens(text)?;
-    let (tokens, times) = cut(tokens, nesting_max)?;
+    let (tokens, times) = extract_clauses(tokens, nesting_max)?;
     let parser = Parser::new(&dialect).with_recursion_limit(nesting_max);
     let mut statements = parser.with_tokens_with_locations(tokens).parse_statements()?;
-    let mut put = Put { times: times.into_iter().map(Some).collect() };
+    let mut attach = AttachClauses { times: times.into_iter().map(Some).collect() };
     for statement in &mut statements {
-        let _ = statement.rework(&mut put);
+        let _ = statement.walk_mut(&mut attach);
     }
-    if put.times.iter().any(Option::is_some) {
-        return Err(wrong("FOR SYSTEM_TIME AS OF stands behind the name of a table that is read"));
+    if attach.times.iter().any(Option::is_some) {
+        return Err(parser_error(
+            "FOR SYSTEM_TIME AS OF must follow the name of a table that is read",
+        ));
     }
     Ok(statements)
 }
 
-/// Where the clause ends that begins at a token.
-fn clause(tokens: &[TokenWithSpan], mut at: usize) -> Option<usize> {
+/// If `FOR SYSTEM_TIME AS OF` starts at token `at`, returns the index after it.
+fn clause_end(tokens: &[TokenWithSpan], mut at: usize) -> Option<usize> {
     for word in CLAUSE {
         while matches!(tokens.get(at)?.token, Token::Whitespace(_)) {
             at += 1;
@@ -65,8 +68,8 @@ fn clause(tokens: &[TokenWithSpan], mut at: usize) -> Option<usize> {
     Some(at)
 }
 
-/// Takes the clauses out, and marks the names before them.
-fn cut(
+/// Removes the AS OF clauses from the tokens, and marks the table names before them.
+fn extract_clauses(
     tokens: Vec<TokenWithSpan>,
     nesting_max: usize,
 ) -> Result<(Vec<TokenWithSpan>, Vec<Expr>), ParserError> {
@@ -75,7 +78,7 @@ fn cut(
     let mut at = 0;
     while let Some(token) = tokens.get(at) {
         let end = match &token.token {
-            Token::Word(word) if word.keyword == Keyword::FOR => clause(&tokens, at),
+            Token::Word(word) if word.keyword == Keyword::FOR => clause_end(&tokens, at),
             _ => None,
         };
         let Some(end) = end else {
@@ -83,12 +86,14 @@ fn cut(
             at += 1;
             continue;
         };
-        if times.len() >= VERSIONS_MAX {
-            return Err(wrong(format!("more than {VERSIONS_MAX} tables with a time of their own")));
+        if times.len() >= CLAUSES_MAX {
+            return Err(parser_error(format!(
+                "more than {CLAUSES_MAX} FOR SYSTEM_TIME AS OF clauses"
+            )));
         }
         let before = kept.iter_mut().rev().find(|kept| !matches!(kept.token, Token::Whitespace(_)));
         let Some(TokenWithSpan { token: Token::Word(word), .. }) = before else {
-            return Err(wrong("FOR SYSTEM_TIME AS OF stands behind the name of a table"));
+            return Err(parser_error("FOR SYSTEM_TIME AS OF must follow the name of a table"));
         };
         let name = match word.quote_style {
             Some(_) => word.value.clone(),
@@ -106,12 +111,12 @@ fn cut(
     Ok((kept, times))
 }
 
-/// Puts the times where the marks are.
-struct Put {
+/// Attaches the extracted clauses to the marked tables.
+struct AttachClauses {
     times: Vec<Option<Expr>>,
 }
 
-impl VisitorMut for Put {
+impl VisitorMut for AttachClauses {
     type Break = ();
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
@@ -133,54 +138,55 @@ impl VisitorMut for Put {
     }
 }
 
-/// Tables of a statement that have a time of their own.
+/// The kind of AS OF clauses that a statement contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Times {
-    /// There are none.
-    No,
-    /// All are written out.
-    Written,
-    /// Some are computed, and can mean another height with each execution.
+pub(crate) enum AsOfUsage {
+    /// There are no clauses.
+    Absent,
+    /// All clauses are literals.
+    Literal,
+    /// Some clauses are expressions, which can resolve to a different height on each execution.
     Computed,
 }
 
-/// Have tables of the statement a time of their own?
-pub(crate) fn times(statement: &Statement) -> Times {
-    struct Look(Times);
-    impl Visitor for Look {
+/// Returns the kind of AS OF clauses that a statement contains.
+pub(crate) fn times(statement: &Statement) -> AsOfUsage {
+    struct FindClauses(AsOfUsage);
+    impl Visitor for FindClauses {
         type Break = ();
         fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
             if let TableFactor::Table { version: Some(version), .. } = factor {
                 let found = match version {
-                    TableVersion::ForSystemTimeAsOf(Expr::Value(_)) => Times::Written,
-                    _ => Times::Computed,
+                    TableVersion::ForSystemTimeAsOf(Expr::Value(_)) => AsOfUsage::Literal,
+                    _ => AsOfUsage::Computed,
                 };
                 self.0 = self.0.max(found);
             }
             ControlFlow::Continue(())
         }
     }
-    let mut look = Look(Times::No);
-    let _ = statement.show(&mut look);
-    look.0
+    let mut visitor = FindClauses(AsOfUsage::Absent);
+    let _ = statement.walk(&mut visitor);
+    visitor.0
 }
 
-/// Refuses changes of the past, and definitions that would keep a time.
+/// Rejects AS OF on the target of a write, and anywhere in DDL.
 pub(crate) fn refuse_targets(statement: &Statement) -> Result<(), SqlError> {
-    let of_past =
+    let has_as_of =
         |factor: &TableFactor| matches!(factor, TableFactor::Table { version: Some(_), .. });
     let is_target = match statement {
-        Statement::Update(Update { table, .. }) => of_past(&table.relation),
+        Statement::Update(Update { table, .. }) => has_as_of(&table.relation),
         Statement::Delete(Delete { from, .. }) => {
             let (FromTable::WithFromKeyword(tables) | FromTable::WithoutKeyword(tables)) = from;
-            tables.iter().any(|table| of_past(&table.relation))
+            tables.iter().any(|table| has_as_of(&table.relation))
         }
         _ => false,
     };
     if is_target {
-        let message = "the past can't be changed: FOR SYSTEM_TIME AS OF behind the changed table";
+        let message =
+            "cannot modify the past: FOR SYSTEM_TIME AS OF is not allowed on the target table";
         return Err(SqlError::new(code::SYNTAX, message)
-            .hint("read the past in FROM, USING or a sub-query, and change the present"));
+            .hint("use it in FROM, USING or a subquery, and write to the current table"));
     }
     let reads = matches!(
         statement,
@@ -191,15 +197,15 @@ pub(crate) fn refuse_targets(statement: &Statement) -> Result<(), SqlError> {
             | Statement::Delete(_)
             | Statement::Copy { .. }
     );
-    if !reads && times(statement) != Times::No {
-        let message = "FOR SYSTEM_TIME AS OF inside of a definition is not supported";
+    if !reads && times(statement) != AsOfUsage::Absent {
+        let message = "FOR SYSTEM_TIME AS OF in a definition is not supported";
         return Err(SqlError::not_supported(message)
-            .hint("say the time where the view is read: FROM view FOR SYSTEM_TIME AS OF …"));
+            .hint("specify the time when you query the view: FROM view FOR SYSTEM_TIME AS OF …"));
     }
     Ok(())
 }
 
-/// The name of a table that is brought along for a statement.
+/// Builds the name of a statement-local table.
 pub(super) fn name(text: &str) -> ObjectName {
     ObjectName::from(vec![Ident::with_quote('"', text)])
 }
@@ -214,11 +220,11 @@ mod tests {
     }
 
     #[test]
-    fn tables_take_a_time_wherever_they_are_read() {
+    fn as_of_is_accepted_wherever_a_table_is_read() {
         let text = "SELECT a FROM shop.Orders FOR SYSTEM_TIME AS OF 5 o, t for system_time\n as of \
                     now() - interval '1 hour' AS t2 WHERE a::int = 1 AND EXISTS (SELECT 1 FROM \
                     \"X y\" FOR SYSTEM_TIME AS OF '2026-01-01')";
-        // The parser writes the time behind the other name, and reads it before.
+        // The parser prints the clause after the alias, although it is written before it.
         let expected = "SELECT a FROM shop.\"orders\" o FOR SYSTEM_TIME AS OF 5, \"t\" AS t2 FOR \
                         SYSTEM_TIME AS OF now() - INTERVAL '1 hour' WHERE a::INT = 1 AND EXISTS \
                         (SELECT 1 FROM \"X y\" FOR SYSTEM_TIME AS OF '2026-01-01')";
@@ -227,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_elsewhere_is_an_error() {
+    fn as_of_elsewhere_is_an_error() {
         for text in [
             "SELECT a FOR SYSTEM_TIME AS OF 5",
             "SELECT a FROM (SELECT 1) FOR SYSTEM_TIME AS OF 5",
@@ -240,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn the_past_is_read_and_not_changed() {
+    fn as_of_is_refused_on_write_targets_and_in_ddl() {
         let of = |text: &str| refuse_targets(&parse(text, 48).unwrap()[0]).map_err(|e| e.code);
         assert!(of("UPDATE t FOR SYSTEM_TIME AS OF 5 SET a = 1").is_err());
         assert!(of("DELETE FROM t FOR SYSTEM_TIME AS OF 5").is_err());

@@ -1,9 +1,10 @@
-//! Tables as they were: which there were, who may read them, and what a statement brings along.
+//! Name resolution for temporal queries: historical catalogs, current privileges and per-table AS
+//! OF scopes.
 
-use super::walk::{Interest, chunk_rows, rows_at};
-use super::{Past, height, syntax};
+use super::walk::{Cancellation, chunk_rows, rows_at};
+use super::{CachedLog, height, syntax};
 use crate::catalog::Catalog;
-use crate::change::split;
+use crate::change::split_name;
 use crate::define::Relation;
 use crate::engine::Engine;
 use crate::error::{SqlError, code};
@@ -21,14 +22,14 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
-/// The relations that there were at a height.
+/// Returns the catalog as of a height.
 pub(crate) async fn catalog(
-    past: &Arc<Past>,
+    past: &Arc<CachedLog>,
     snapshot: &Arc<Snapshot>,
     height: u64,
 ) -> Result<Arc<Catalog>, SqlError> {
-    if let Some(known) = past.known_catalog(height) {
-        return Ok(known);
+    if let Some(cached) = past.cached_catalog(height) {
+        return Ok(cached);
     }
     let (past, snapshot) = (Arc::clone(past), Arc::clone(snapshot));
     let read = tokio::task::spawn_blocking(move || {
@@ -36,18 +37,18 @@ pub(crate) async fn catalog(
         let (mut relations, mut next) = (Vec::new(), Some(Bound::Unbounded));
         while let Some(from) = next {
             let (rows, on) = snapshot.scan(table, from, RowKey::MAX, chunk_rows(table))?;
-            relations.extend(rows_at(&past, table, height, rows, &Interest::default())?);
+            relations.extend(rows_at(&past, table, height, rows, &Cancellation::default())?);
             next = on;
         }
-        let catalog = Arc::new(Catalog::of(&relations));
-        past.keep_catalog(height, &catalog);
+        let catalog = Arc::new(Catalog::from_rows(&relations));
+        past.cache_catalog(height, &catalog);
         Ok(catalog)
     });
     read.await.map_err(|error| SqlError::new(code::INTERNAL, error.to_string()))?
 }
 
-/// One of the ledger's own tables, as it was at a height.
-pub(crate) fn dated(
+/// Pins one of the ledger's built-in tables to a height, if one is given.
+pub(crate) fn provider_as_of(
     provider: Arc<dyn TableProvider>,
     as_of: Option<u64>,
 ) -> Arc<dyn TableProvider> {
@@ -62,8 +63,12 @@ pub(crate) fn dated(
     provider
 }
 
-/// What a relation is now, dropped or not: its rights and its owner count, not those of then.
-pub(crate) fn present(scope: &Scope, relation: &Arc<Relation>) -> Result<Arc<Relation>, SqlError> {
+/// Returns the current version of a relation, even if it was dropped. Its current owner and
+/// privileges apply, not the historical ones.
+pub(crate) fn current_relation(
+    scope: &Scope,
+    relation: &Arc<Relation>,
+) -> Result<Arc<Relation>, SqlError> {
     if scope.as_of.is_none() {
         return Ok(Arc::clone(relation));
     }
@@ -76,29 +81,29 @@ pub(crate) fn present(scope: &Scope, relation: &Arc<Relation>) -> Result<Arc<Rel
         let record = record.as_ref().clone();
         return Ok(Arc::new(Relation { record, hash: version.hash }));
     }
-    Err(SqlError::new(code::INTERNAL, "a relation of the past that is not there now"))
+    Err(SqlError::new(code::INTERNAL, "a historical relation has no current version"))
 }
 
-/// A table with a time of its own.
-struct Wanted {
+/// A table reference with an AS OF clause.
+struct AsOfTable {
     schema: String,
     name: String,
     time: Expr,
 }
 
-/// Gives each table with a time of its own a name of its own.
+/// Gives each table reference with an AS OF clause a unique name.
 #[derive(Default)]
-struct Rename {
-    wanted: Vec<Wanted>,
-    failed: Option<SqlError>,
+struct RenameAsOfTables {
+    as_of_tables: Vec<AsOfTable>,
+    failure: Option<SqlError>,
 }
 
-/// Names that tables with a time get in the engine.
+/// Returns the internal name of a table reference with an AS OF clause.
 fn label(table: &str, number: usize) -> String {
     format!("{table}\u{1}{number}")
 }
 
-impl VisitorMut for Rename {
+impl VisitorMut for RenameAsOfTables {
     type Break = ();
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
@@ -107,74 +112,75 @@ impl VisitorMut for Rename {
         };
         let Some(version) = version.take() else { return ControlFlow::Continue(()) };
         let TableVersion::ForSystemTimeAsOf(time) = version else {
-            let message = "a table is read as it was with FOR SYSTEM_TIME AS OF";
-            self.failed = Some(SqlError::not_supported(message));
+            let message =
+                "only FOR SYSTEM_TIME AS OF is supported for reading a past version of a table";
+            self.failure = Some(SqlError::not_supported(message));
             return ControlFlow::Break(());
         };
-        let (schema, table) = match split(name) {
+        let (schema, table) = match split_name(name) {
             Ok(names) => names,
             Err(error) => {
-                self.failed = Some(error);
+                self.failure = Some(error);
                 return ControlFlow::Break(());
             }
         };
         if alias.is_none()
             && let Some(ObjectNamePart::Identifier(ident)) = name.0.last()
         {
-            // Columns are still called by the table's name.
+            // Columns can still be qualified with the original table name.
             let ident = Ident::with_quote('"', ident.value.clone());
             let (explicit, columns, at) = (true, Vec::new(), None);
             *alias = Some(TableAlias { explicit, name: ident, columns, at });
         }
-        *name = syntax::name(&label(&table, self.wanted.len()));
-        self.wanted.push(Wanted { schema, name: table, time });
+        *name = syntax::name(&label(&table, self.as_of_tables.len()));
+        self.as_of_tables.push(AsOfTable { schema, name: table, time });
         ControlFlow::Continue(())
     }
 }
 
-/// Looks up the tables that have a time of their own, and puts them in the scope that the
-/// statement is planned with.
+/// Resolves the tables that have AS OF clauses, and returns a scope in which they are
+/// statement-local tables.
 pub(crate) async fn resolve(
     engine: &Engine,
     scope: &Arc<Scope>,
     statement: &mut Statement,
 ) -> Result<Arc<Scope>, SqlError> {
-    let mut rename = Rename::default();
-    let _ = statement.rework(&mut rename);
-    if let Some(error) = rename.failed {
+    let mut rename = RenameAsOfTables::default();
+    let _ = statement.walk_mut(&mut rename);
+    if let Some(error) = rename.failure {
         return Err(error);
     }
-    if rename.wanted.is_empty() {
+    if rename.as_of_tables.is_empty() {
         return Ok(Arc::clone(scope));
     }
-    let mut brought = scope.brought.clone();
+    let mut local_tables = scope.local_tables.clone();
     let mut scopes: BTreeMap<u64, Arc<Scope>> = BTreeMap::new();
-    for (number, Wanted { schema, name, time }) in rename.wanted.into_iter().enumerate() {
+    for (number, AsOfTable { schema, name, time }) in rename.as_of_tables.into_iter().enumerate() {
         let height = height::of_expr(engine, scope, &time).await?;
-        let then = match scopes.get(&height) {
-            Some(then) => Arc::clone(then),
+        let as_of_scope = match scopes.get(&height) {
+            Some(as_of_scope) => Arc::clone(as_of_scope),
             None => Arc::new(at(scope, height).await?),
         };
-        let table = engine.table(&then, &schema, &name).await?.ok_or_else(|| {
+        let table = engine.table(&as_of_scope, &schema, &name).await?.ok_or_else(|| {
             let message = format!("relation \"{name}\" does not exist at height {height}");
             SqlError::new(code::NO_TABLE, message)
         })?;
-        scopes.insert(height, then);
-        brought.insert(label(&name, number), table);
+        scopes.insert(height, as_of_scope);
+        local_tables.insert(label(&name, number), table);
     }
-    Ok(Arc::new(Scope { brought, ..scope.as_ref().clone() }))
+    Ok(Arc::new(Scope { local_tables, ..scope.as_ref().clone() }))
 }
 
-/// What a statement reads when names mean what they meant at a height. `height` is at most that of
-/// the snapshot.
+/// Returns a scope that resolves names and reads rows as of `height`, which must not exceed the
+/// snapshot's height.
 pub(crate) async fn at(scope: &Scope, height: u64) -> Result<Scope, SqlError> {
     let catalog = catalog(&scope.past, &scope.snapshot, height).await?;
     Ok(Scope {
         as_of: Some(height),
         catalog,
-        drafts: Arc::default(),
+        writes: Arc::default(),
         reads: None,
-        brought: BTreeMap::new(),
+        local_tables: BTreeMap::new(),
         ..scope.clone()
     })
 }

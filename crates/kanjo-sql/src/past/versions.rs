@@ -1,14 +1,14 @@
-//! What a table with every version shows.
+//! The columns of history tables, and the construction of their record batches.
 
 use super::walk::rows_of;
 use crate::define::Relation;
 use crate::error::{SqlError, code};
-use crate::tables::cells::{self, Cells};
-use crate::tables::keys::{Part, Range};
-use crate::tables::read_rows::learn_token;
-use crate::tables::rows::{Cell, RowTable, Tokens};
+use crate::tables::cells::{self, UserColumnBuilder};
+use crate::tables::keys::{KeyPart, Range};
+use crate::tables::read_rows::cache_token;
+use crate::tables::rows::{Cell, RowTable, TokenCache};
 use crate::tables::scan::Scope;
-use crate::tables::values::{Gathered, Kind, Value};
+use crate::tables::values::{Kind, LedgerColumnBuilder, Value};
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use kanjo_types::record::{Record, RowKey, Table};
@@ -19,81 +19,92 @@ use kanjo_view::Version;
 use std::fmt;
 use std::sync::Arc;
 
-/// A version as the log has it.
-struct Seen<'a> {
+/// A row version as stored in the block log.
+struct LoggedVersion<'a> {
     block: &'a Block,
     at: Location,
     row: &'a Row,
 }
 
-/// A column that tells about a version, whatever the table.
-struct About {
+/// A column of version metadata, which every history table has.
+struct MetaColumn {
     name: &'static str,
     kind: Kind,
     nullable: bool,
-    get: fn(&Seen<'_>) -> Result<Value, SqlError>,
+    get: fn(&LoggedVersion<'_>) -> Result<Value, SqlError>,
 }
 
-const fn about(
+const fn meta_column(
     name: &'static str,
     kind: Kind,
     nullable: bool,
-    get: fn(&Seen<'_>) -> Result<Value, SqlError>,
-) -> About {
-    About { name, kind, nullable, get }
+    get: fn(&LoggedVersion<'_>) -> Result<Value, SqlError>,
+) -> MetaColumn {
+    MetaColumn { name, kind, nullable, get }
 }
 
-const ABOUT: &[About] = &[
-    about("deleted", Kind::Truth, false, |seen| Ok(Value::Truth(is_deleted(&seen.row.record)))),
-    about("version", Kind::Whole, false, |seen| Ok(Value::Whole(seen.row.record.version()))),
-    about("height", Kind::Whole, false, |seen| Ok(Value::Whole(seen.at.height))),
-    about("position", Kind::Whole, false, |seen| Ok(Value::Whole(seen.at.position.into()))),
-    about("time", Kind::Time, false, |seen| Ok(Value::Time(seen.block.header.time_ms))),
-    about("transaction_id", Kind::Text, true, |seen| {
-        let entry = seen.block.entries.get(seen.at.position as usize);
+const META_COLUMNS: &[MetaColumn] = &[
+    meta_column("deleted", Kind::Boolean, false, |logged| {
+        Ok(Value::Boolean(is_deleted(&logged.row.record)))
+    }),
+    meta_column("version", Kind::Bigint, false, |logged| {
+        Ok(Value::Bigint(logged.row.record.version()))
+    }),
+    meta_column("height", Kind::Bigint, false, |logged| Ok(Value::Bigint(logged.at.height))),
+    meta_column("position", Kind::Bigint, false, |logged| {
+        Ok(Value::Bigint(logged.at.position.into()))
+    }),
+    meta_column("time", Kind::Time, false, |logged| Ok(Value::Time(logged.block.header.time_ms))),
+    meta_column("transaction_id", Kind::Text, true, |logged| {
+        let entry = logged.block.entries.get(logged.at.position as usize);
         Ok(Value::option(entry, |entry| Value::text(entry.record.id)))
     }),
-    about("author", Kind::Text, true, |seen| {
-        let Some(entry) = seen.block.entries.get(seen.at.position as usize) else {
+    meta_column("author", Kind::Text, true, |logged| {
+        let Some(entry) = logged.block.entries.get(logged.at.position as usize) else {
             return Ok(Value::Null);
         };
-        let (signed, _) = decode_signed(&entry.raw)
-            .map_err(|error| SqlError::new(code::IO, format!("a transaction: {error}")))?;
+        let (signed, _) = decode_signed(&entry.raw).map_err(|error| {
+            SqlError::new(code::IO, format!("cannot decode a transaction: {error}"))
+        })?;
         Ok(Value::text(signed.body.author))
     }),
-    about("record_hash", Kind::Text, false, |seen| Ok(Value::text(seen.row.hash))),
-    about("previous", Kind::Text, true, |seen| Ok(Value::hash(seen.row.record.previous()))),
-    about("transaction", Kind::Text, true, |seen| Ok(Value::hash(seen.row.record.transaction()))),
+    meta_column("record_hash", Kind::Text, false, |logged| Ok(Value::text(logged.row.hash))),
+    meta_column("previous", Kind::Text, true, |logged| {
+        Ok(Value::hash(logged.row.record.previous()))
+    }),
+    meta_column("transaction", Kind::Text, true, |logged| {
+        Ok(Value::hash(logged.row.record.transaction()))
+    }),
 ];
 
 fn is_deleted(record: &Record) -> bool {
     matches!(record, Record::Row(row) if row.values.is_none())
 }
 
-/// Where a column comes from.
+/// The source of a history table's column.
 #[derive(Clone, Copy)]
-enum From {
-    /// Column of the table itself.
+enum ColumnSource {
+    /// A column of the base table.
     Table(usize),
-    /// One of [`ABOUT`].
-    About(usize),
+    /// One of [`META_COLUMNS`].
+    MetaColumn(usize),
 }
 
-/// A table with every version of another one.
-pub(super) struct Shown {
+/// A history table: all row versions of a base table.
+pub(super) struct HistoryTable {
     pub table: Table,
     pub schema: SchemaRef,
-    /// Key columns of a table of the ledger.
-    pub key: &'static [Part],
-    /// The table of users.
+    /// The key columns, if the base table is a built-in one.
+    pub key: &'static [KeyPart],
+    /// The base table, if it is a user table.
     pub relation: Option<Arc<Relation>>,
-    /// Is its column `height` that of the version?
+    /// Whether the column named `height` is the version's height rather than a user column.
     pub has_height: bool,
     ledger: Option<Arc<RowTable>>,
-    columns: Vec<From>,
+    columns: Vec<ColumnSource>,
 }
 
-impl fmt::Debug for Shown {
+impl fmt::Debug for HistoryTable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.ledger.as_ref().map(|table| table.name);
         let relation = self.relation.as_ref().map(|relation| relation.record.name.as_str());
@@ -101,17 +112,23 @@ impl fmt::Debug for Shown {
     }
 }
 
-impl Shown {
-    /// Of one of the ledger's tables. Most of what is told about versions is among its columns.
+impl HistoryTable {
+    /// Creates the history table of a built-in table, which already has most of the metadata
+    /// columns.
     pub(super) fn ledger(table: Arc<RowTable>) -> Self {
-        let mut columns: Vec<From> = (0..table.columns.len()).map(From::Table).collect();
+        let mut columns: Vec<ColumnSource> =
+            (0..table.columns.len()).map(ColumnSource::Table).collect();
         let own = table.columns.iter();
         let own = own.map(|own| Field::new(own.name, own.kind.data_type(), own.nullable));
         let mut fields: Vec<Field> = own.collect();
-        for (at, about) in ABOUT.iter().enumerate() {
-            if fields.iter().all(|field| field.name() != about.name) {
-                fields.push(Field::new(about.name, about.kind.data_type(), about.nullable));
-                columns.push(From::About(at));
+        for (at, meta_column) in META_COLUMNS.iter().enumerate() {
+            if fields.iter().all(|field| field.name() != meta_column.name) {
+                fields.push(Field::new(
+                    meta_column.name,
+                    meta_column.kind.data_type(),
+                    meta_column.nullable,
+                ));
+                columns.push(ColumnSource::MetaColumn(at));
             }
         }
         Self {
@@ -125,24 +142,25 @@ impl Shown {
         }
     }
 
-    /// Of a table of users; `None` for a view. What is told about versions has `kanjo_` before its
-    /// name where the table has a column of that name.
+    /// Creates the history table of a user table, or returns `None` for a view. A metadata column
+    /// gets the prefix `kanjo_` if the table already has a column of that name.
     pub(super) fn relation(relation: &Arc<Relation>) -> Option<Self> {
         let definition = relation.record.table()?;
         let own = definition.columns.iter().enumerate();
-        let mut columns: Vec<From> = (0..definition.columns.len()).map(From::Table).collect();
+        let mut columns: Vec<ColumnSource> =
+            (0..definition.columns.len()).map(ColumnSource::Table).collect();
         let is_key = |at: usize| definition.primary.iter().any(|key| usize::from(*key) == at);
         let mut fields: Vec<Field> =
             own.map(|(at, column)| cells::field(column).with_nullable(!is_key(at))).collect();
         let mut has_height = true;
-        for (at, about) in ABOUT.iter().enumerate() {
-            let mut name = about.name.to_owned();
+        for (at, meta_column) in META_COLUMNS.iter().enumerate() {
+            let mut name = meta_column.name.to_owned();
             while fields.iter().any(|field| *field.name() == name) {
                 name.insert_str(0, "kanjo_");
-                has_height &= about.name != "height";
+                has_height &= meta_column.name != "height";
             }
-            fields.push(Field::new(name, about.kind.data_type(), about.nullable));
-            columns.push(From::About(at));
+            fields.push(Field::new(name, meta_column.kind.data_type(), meta_column.nullable));
+            columns.push(ColumnSource::MetaColumn(at));
         }
         Some(Self {
             table: Table::Rows,
@@ -155,8 +173,8 @@ impl Shown {
         })
     }
 
-    /// The range of all its keys.
-    pub(super) fn whole(&self) -> Range {
+    /// Returns the key range of the whole table.
+    pub(super) fn full_range(&self) -> Range {
         match &self.relation {
             Some(relation) => relation_bounds(relation.record.number),
             None => (RowKey::MIN, RowKey::MAX),
@@ -168,95 +186,102 @@ impl Shown {
     }
 }
 
-/// Values of one column.
-enum Building {
-    Cells(Cells),
-    Gathered(Gathered),
+/// A builder for the values of one column.
+enum ColumnBuilder {
+    User(UserColumnBuilder),
+    Ledger(LedgerColumnBuilder),
 }
 
-impl Building {
+impl ColumnBuilder {
     fn finish(self) -> ArrayRef {
         match self {
-            Self::Cells(cells) => cells.finish(),
-            Self::Gathered(gathered) => gathered.finish(),
+            Self::User(cells) => cells.finish(),
+            Self::Ledger(values_builder) => values_builder.finish(),
         }
     }
 }
 
-/// A batch under construction.
-pub(super) struct Gathering<'a> {
-    shown: &'a Shown,
+/// A builder for a record batch of versions.
+pub(super) struct HistoryBatchBuilder<'a> {
+    history_table: &'a HistoryTable,
     scope: &'a Scope,
-    tokens: Tokens,
-    columns: Vec<(From, Building)>,
+    tokens: TokenCache,
+    columns: Vec<(ColumnSource, ColumnBuilder)>,
     pub rows: usize,
 }
 
-fn wrong() -> SqlError {
-    SqlError::new(code::INTERNAL, "a version that does not belong into its table")
+fn table_mismatch() -> SqlError {
+    SqlError::new(code::INTERNAL, "a row version does not match its history table")
 }
 
-impl<'a> Gathering<'a> {
-    pub(super) fn new(shown: &'a Shown, columns: &[usize], scope: &'a Scope) -> Self {
-        let building = |from: &From| match from {
-            From::About(at) => {
-                let kind = ABOUT.get(*at).map_or(Kind::Text, |about| about.kind);
-                Some(Building::Gathered(Gathered::new(kind)))
+impl<'a> HistoryBatchBuilder<'a> {
+    pub(super) fn new(
+        history_table: &'a HistoryTable,
+        columns: &[usize],
+        scope: &'a Scope,
+    ) -> Self {
+        let builder = |from: &ColumnSource| match from {
+            ColumnSource::MetaColumn(at) => {
+                let kind = META_COLUMNS.get(*at).map_or(Kind::Text, |meta_column| meta_column.kind);
+                Some(ColumnBuilder::Ledger(LedgerColumnBuilder::new(kind)))
             }
-            From::Table(at) => match &shown.ledger {
+            ColumnSource::Table(at) => match &history_table.ledger {
                 Some(table) => {
                     let kind = table.columns.get(*at)?.kind;
-                    Some(Building::Gathered(Gathered::new(kind)))
+                    Some(ColumnBuilder::Ledger(LedgerColumnBuilder::new(kind)))
                 }
                 None => {
-                    let kind = shown.definition()?.columns.get(*at)?.kind;
-                    Some(Building::Cells(Cells::new(kind)))
+                    let kind = history_table.definition()?.columns.get(*at)?.kind;
+                    Some(ColumnBuilder::User(UserColumnBuilder::new(kind)))
                 }
             },
         };
-        let columns = columns.iter().filter_map(|at| shown.columns.get(*at));
-        let columns = columns.filter_map(|from| Some((*from, building(from)?))).collect();
-        Self { shown, scope, tokens: Tokens::new(), columns, rows: 0 }
+        let columns = columns.iter().filter_map(|at| history_table.columns.get(*at));
+        let columns = columns.filter_map(|from| Some((*from, builder(from)?))).collect();
+        Self { history_table, scope, tokens: TokenCache::new(), columns, rows: 0 }
     }
 
     pub(super) fn push(&mut self, block: &Block, at: Location, row: &Row) -> Result<(), SqlError> {
-        let (_, key) = row.record.place().ok_or_else(wrong)?;
-        let version = Version::of(&row.record, row.hash, at).ok_or_else(wrong)?;
-        if self.shown.ledger.is_some() && self.shown.table == Table::WalletStates {
-            learn_token(self.scope, &key, &mut self.tokens)?;
+        let (_, key) = row.record.table_and_key().ok_or_else(table_mismatch)?;
+        let version = Version::from_record(&row.record, row.hash, at).ok_or_else(table_mismatch)?;
+        if self.history_table.ledger.is_some() && self.history_table.table == Table::WalletStates {
+            cache_token(self.scope, &key, &mut self.tokens)?;
         }
-        let values = match self.shown.ledger {
+        let values = match self.history_table.ledger {
             Some(_) => Vec::new(),
             None => self.values(row)?,
         };
-        let seen = Seen { block, at, row };
+        let logged = LoggedVersion { block, at, row };
         let cell = Cell { key: &key, version: &version, stored: Some(row), tokens: &self.tokens };
-        for (from, building) in &mut self.columns {
-            match (*from, building) {
-                (From::About(at), Building::Gathered(gathered)) => {
-                    let about = ABOUT.get(at).ok_or_else(wrong)?;
-                    gathered.push((about.get)(&seen)?)?;
+        for (from, builder) in &mut self.columns {
+            match (*from, builder) {
+                (ColumnSource::MetaColumn(at), ColumnBuilder::Ledger(values_builder)) => {
+                    let meta_column = META_COLUMNS.get(at).ok_or_else(table_mismatch)?;
+                    values_builder.push((meta_column.get)(&logged)?)?;
                 }
-                (From::Table(at), Building::Gathered(gathered)) => {
-                    let table = self.shown.ledger.as_ref();
-                    let column = table.and_then(|table| table.columns.get(at)).ok_or_else(wrong)?;
-                    gathered.push((column.get)(&cell)?)?;
+                (ColumnSource::Table(at), ColumnBuilder::Ledger(values_builder)) => {
+                    let table = self.history_table.ledger.as_ref();
+                    let column =
+                        table.and_then(|table| table.columns.get(at)).ok_or_else(table_mismatch)?;
+                    values_builder.push((column.get)(&cell)?)?;
                 }
-                (From::Table(at), Building::Cells(cells)) => {
+                (ColumnSource::Table(at), ColumnBuilder::User(cells)) => {
                     cells.push(values.get(at).unwrap_or(&row::Value::Null))?;
                 }
-                (From::About(_), Building::Cells(_)) => return Err(wrong()),
+                (ColumnSource::MetaColumn(_), ColumnBuilder::User(_)) => {
+                    return Err(table_mismatch());
+                }
             }
         }
         self.rows += 1;
         Ok(())
     }
 
-    /// Values by column of a version of a table of users. Of a deletion there is the primary key,
-    /// as the version before had it.
+    /// Returns the column values of a version of a user table's row. For a tombstone, only the
+    /// primary key is set, taken from the previous version.
     fn values(&self, row: &Row) -> Result<Vec<row::Value>, SqlError> {
-        let definition = self.shown.definition().ok_or_else(wrong)?;
-        let Record::Row(record) = &row.record else { return Err(wrong()) };
+        let definition = self.history_table.definition().ok_or_else(table_mismatch)?;
+        let Record::Row(record) = &row.record else { return Err(table_mismatch()) };
         let of = |values: &[row::Value], at: usize| {
             definition.value(values, u16::try_from(at).unwrap_or(u16::MAX)).clone()
         };
@@ -273,7 +298,10 @@ impl<'a> Gathering<'a> {
             _ => None,
         });
         let values = values.next().ok_or_else(|| {
-            SqlError::new(code::IO, format!("block {height} lacks the version before a deletion"))
+            SqlError::new(
+                code::IO,
+                format!("block {height} is missing the version that precedes a deletion"),
+            )
         })?;
         let is_key = |at: usize| definition.primary.iter().any(|key| usize::from(*key) == at);
         let value = |at| if is_key(at) { of(values, at) } else { row::Value::Null };
@@ -281,7 +309,7 @@ impl<'a> Gathering<'a> {
     }
 
     pub(super) fn finish(self, schema: &SchemaRef) -> Result<RecordBatch, SqlError> {
-        let arrays = self.columns.into_iter().map(|(_, building)| building.finish()).collect();
+        let arrays = self.columns.into_iter().map(|(_, builder)| builder.finish()).collect();
         let options = RecordBatchOptions::new().with_row_count(Some(self.rows));
         Ok(RecordBatch::try_new_with_options(Arc::clone(schema), arrays, &options)?)
     }

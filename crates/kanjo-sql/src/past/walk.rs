@@ -1,11 +1,11 @@
-//! Following rows back through the log, many at a time.
+//! Follows the version chains of many rows back through the block log at once.
 //!
 //! ```text
-//!  due: (block 90, position 3) ▶ rows a, b       the newest place is taken first, so every block
-//!       (block 71, position 0) ▶ row c           is read once for all rows that it has changed
+//!  pending: (block 90, position 3) ▶ rows a, b    the newest location is visited first, so each
+//!           (block 71, position 0) ▶ row c        block is read once for all rows that it changed
 //! ```
 
-use super::Past;
+use super::CachedLog;
 use crate::error::{SqlError, code};
 use kanjo_types::Hash;
 use kanjo_types::record::{RowKey, Table};
@@ -14,15 +14,16 @@ use kanjo_view::Version;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-/// Rows that are followed at one time: each is remembered, and blocks are read again for the next
-/// ones.
+/// Number of rows that are followed together. All are held in memory, and blocks are read again for
+/// the next chunk.
 const CHUNK_ROWS: usize = 1 << 18;
-/// The same where a row can be large.
+/// The chunk size for tables whose rows can be large.
 const CHUNK_RECORDS: usize = 1 << 12;
-/// So many versions of one place are looked up one by one; more through an index of the place.
-const FEW: usize = 8;
+/// Up to this many versions at one location are found by linear search; for more, an index is
+/// built.
+const LINEAR_SEARCH_MAX: usize = 8;
 
-/// How many rows of a table are followed at one time.
+/// Returns the chunk size for a table.
 pub(crate) fn chunk_rows(table: Table) -> usize {
     match table {
         Table::Users | Table::Wallets | Table::WalletStates => CHUNK_ROWS,
@@ -30,52 +31,53 @@ pub(crate) fn chunk_rows(table: Table) -> usize {
     }
 }
 
-/// Does anybody still wait for what is read?
+/// Detects that the consumer of a scan was dropped.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Interest(Option<Weak<()>>);
+pub(crate) struct Cancellation(Option<Weak<()>>);
 
-impl Interest {
-    pub(crate) fn new(waiting: Weak<()>) -> Self {
-        Self(Some(waiting))
+impl Cancellation {
+    pub(crate) fn new(consumer: Weak<()>) -> Self {
+        Self(Some(consumer))
     }
 
-    /// Fails when nobody does: a thread that reads blocks can't be interrupted.
+    /// Fails if the consumer is gone. Must be polled, because a thread that reads blocks cannot be
+    /// interrupted.
     pub(crate) fn check(&self) -> Result<(), SqlError> {
         match &self.0 {
-            Some(waiting) if waiting.strong_count() == 0 => {
-                Err(SqlError::canceled("nobody waiting for it"))
+            Some(consumer) if consumer.strong_count() == 0 => {
+                Err(SqlError::canceled("an abandoned scan"))
             }
             _ => Ok(()),
         }
     }
 }
 
-/// A version that is to be looked at.
+/// A version that still has to be read from the log.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Due {
+pub(crate) struct PendingVersion {
     pub key: RowKey,
-    /// Hash of its record, as the later version names it.
+    /// The hash of its record, as given by the next version.
     pub hash: Hash,
-    /// Which of the rows it is.
+    /// The index of the row in the input.
     pub number: usize,
 }
 
-/// Versions that one transaction made.
-pub(crate) struct Found {
+/// The requested versions that one transaction wrote.
+pub(crate) struct ResolvedVersions {
     pub at: Location,
     pub block: Arc<Block>,
-    /// With their places among the rows of the transaction.
-    pub versions: Vec<(Due, usize)>,
+    /// Each version, with its index among the transaction's rows.
+    pub versions: Vec<(PendingVersion, usize)>,
 }
 
-/// Rows of a table on their way back.
-pub(crate) struct Walk {
-    past: Arc<Past>,
+/// A backward traversal of the version chains of a table's rows.
+pub(crate) struct ChainWalker {
+    past: Arc<CachedLog>,
     table: Table,
-    due: BTreeMap<Location, Vec<Due>>,
+    pending: BTreeMap<Location, Vec<PendingVersion>>,
 }
 
-/// What the transaction at a position of a block made; all rows of the genesis for block 0.
+/// Returns the rows written by the transaction at a position, or all genesis rows for block 0.
 pub(crate) fn rows_of(block: &Block, position: u32) -> &[Row] {
     if block.header.height == 0 {
         return &block.genesis_rows;
@@ -83,79 +85,82 @@ pub(crate) fn rows_of(block: &Block, position: u32) -> &[Row] {
     block.entries.get(position as usize).map_or(&[], |entry| &entry.rows)
 }
 
-impl Walk {
-    pub(crate) fn new(past: &Arc<Past>, table: Table) -> Self {
-        Self { past: Arc::clone(past), table, due: BTreeMap::new() }
+impl ChainWalker {
+    pub(crate) fn new(past: &Arc<CachedLog>, table: Table) -> Self {
+        Self { past: Arc::clone(past), table, pending: BTreeMap::new() }
     }
 
-    pub(crate) fn add(&mut self, at: Location, due: Due) {
-        self.due.entry(at).or_default().push(due);
+    pub(crate) fn add(&mut self, at: Location, pending: PendingVersion) {
+        self.pending.entry(at).or_default().push(pending);
     }
 
-    /// The versions at the newest place that is due.
-    pub(crate) fn next(&mut self) -> Result<Option<Found>, SqlError> {
-        let Some((at, dues)) = self.due.pop_last() else { return Ok(None) };
+    /// Reads the versions at the newest pending location.
+    pub(crate) fn next(&mut self) -> Result<Option<ResolvedVersions>, SqlError> {
+        let Some((at, at_location)) = self.pending.pop_last() else { return Ok(None) };
         let block = self.past.block(at.height)?;
         let rows = rows_of(&block, at.position);
-        let index: BTreeMap<Hash, usize> = match dues.len() > FEW {
+        let index: BTreeMap<Hash, usize> = match at_location.len() > LINEAR_SEARCH_MAX {
             true => rows.iter().enumerate().map(|(at, row)| (row.hash, at)).collect(),
             false => BTreeMap::new(),
         };
-        let place = |due: &Due| match dues.len() > FEW {
-            true => index.get(&due.hash).copied(),
-            false => rows.iter().position(|row| row.hash == due.hash),
+        let place = |pending: &PendingVersion| match at_location.len() > LINEAR_SEARCH_MAX {
+            true => index.get(&pending.hash).copied(),
+            false => rows.iter().position(|row| row.hash == pending.hash),
         };
-        let mut versions = Vec::with_capacity(dues.len());
-        for due in &dues {
+        let mut versions = Vec::with_capacity(at_location.len());
+        for pending in &at_location {
             let is_it = |place: &usize| {
                 let record = rows.get(*place).map(|row| &row.record);
-                record.and_then(|record| record.place()) == Some((self.table, due.key))
+                record.and_then(|record| record.table_and_key()) == Some((self.table, pending.key))
             };
-            let found = place(due).filter(is_it).ok_or_else(|| {
-                let message = format!("block {} lacks a version that came from it", at.height);
+            let found = place(pending).filter(is_it).ok_or_else(|| {
+                let message =
+                    format!("block {} is missing a row version that it should contain", at.height);
                 SqlError::new(code::IO, message)
             })?;
-            versions.push((*due, found));
+            versions.push((*pending, found));
         }
-        Ok(Some(Found { at, block, versions }))
+        Ok(Some(ResolvedVersions { at, block, versions }))
     }
 
-    /// Goes on with the version before `row`; false when there is none.
-    pub(crate) fn before(&mut self, due: Due, row: &Row) -> bool {
+    /// Queues the version before `row`. Returns `false` if there is none.
+    pub(crate) fn add_previous(&mut self, pending: PendingVersion, row: &Row) -> bool {
         let has_previous = row.record.version() > 1;
         if has_previous {
-            self.add(row.previous_at, Due { hash: row.record.previous(), ..due });
+            self.add(row.previous_at, PendingVersion { hash: row.record.previous(), ..pending });
         }
         has_previous
     }
 }
 
-/// Rows as they were at a height, in their order. Those that were not there yet are left out.
+/// Returns the given rows as of a height, in the same order. Rows that did not exist yet are
+/// omitted.
 pub(crate) fn rows_at(
-    past: &Arc<Past>,
+    past: &Arc<CachedLog>,
     table: Table,
     height: u64,
     rows: Vec<(RowKey, Version)>,
-    interest: &Interest,
+    cancellation: &Cancellation,
 ) -> Result<Vec<(RowKey, Version)>, SqlError> {
-    let mut walk = Walk::new(past, table);
+    let mut walk = ChainWalker::new(past, table);
     let mut then: Vec<Option<(RowKey, Version)>> = Vec::with_capacity(rows.len());
     for (number, (key, version)) in rows.into_iter().enumerate() {
         let is_it = version.at().height <= height;
         if !is_it {
-            walk.add(version.at(), Due { key, hash: version.hash, number });
+            walk.add(version.at(), PendingVersion { key, hash: version.hash, number });
         }
         then.push(is_it.then_some((key, version)));
     }
-    while let Some(Found { at, block, versions }) = walk.next()? {
-        interest.check()?;
+    while let Some(ResolvedVersions { at, block, versions }) = walk.next()? {
+        cancellation.check()?;
         let rows = rows_of(&block, at.position);
-        for (due, place) in versions {
+        for (pending, place) in versions {
             let Some(row) = rows.get(place) else { continue };
             if at.height > height {
-                walk.before(due, row);
-            } else if let Some(then) = then.get_mut(due.number) {
-                *then = Version::of(&row.record, row.hash, at).map(|version| (due.key, version));
+                walk.add_previous(pending, row);
+            } else if let Some(then) = then.get_mut(pending.number) {
+                *then = Version::from_record(&row.record, row.hash, at)
+                    .map(|version| (pending.key, version));
             }
         }
     }

@@ -1,9 +1,10 @@
-//! `kanjo.prove_row`, `kanjo.prove_range`, `kanjo.prove_ranges`, `kanjo.digest`.
+//! The SQL functions `kanjo.prove_row`, `kanjo.prove_range`, `kanjo.prove_ranges` and
+//! `kanjo.digest`.
 //!
-//! The functions in a plan know nothing of who runs it. Before it runs, each is replaced by one
-//! that does: a plan can be used again, by somebody with other rights.
+//! A cached plan can be reused by a caller with different privileges, so its functions are unbound.
+//! Before each execution they are replaced by instances bound to the caller's scope.
 
-use super::wanted::{self, Wanted};
+use super::wanted::{self, ProofRequest};
 use crate::error::{SqlError, code};
 use crate::tables::scan::Scope;
 use async_trait::async_trait;
@@ -26,21 +27,21 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Most proofs that a statement asks for: each waits for a block.
+/// Maximum number of proofs per statement. Each one waits for a block.
 const PROOFS_MAX: usize = 1_000;
-/// Most bytes of all proofs of a statement.
+/// Maximum total size of the proofs of a statement.
 const PROOFS_BYTES_MAX: usize = 64 << 20;
 
-/// Which function.
+/// One of the proof functions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Function {
+pub(super) enum ProofFunction {
     Digest,
     Row,
     Range,
     Ranges,
 }
 
-impl Function {
+impl ProofFunction {
     const ALL: [Self; 4] = [Self::Digest, Self::Row, Self::Range, Self::Ranges];
 
     pub(super) fn name(self) -> &'static str {
@@ -61,30 +62,30 @@ impl Function {
     }
 }
 
-/// Who asks, and whom.
-struct Asker {
+/// The caller's scope, the client that fetches proofs, and the statement's usage counters.
+struct ProofContext {
     scope: Arc<Scope>,
     client: Option<Arc<Client>>,
-    asked: AtomicUsize,
-    /// Of the proofs that came.
+    requested: AtomicUsize,
+    /// The total size of the proofs received so far.
     bytes: AtomicUsize,
 }
 
-struct Prove {
-    function: Function,
+struct ProofUdf {
+    function: ProofFunction,
     signature: Signature,
-    asker: Option<Arc<Asker>>,
+    context: Option<Arc<ProofContext>>,
 }
 
-impl fmt::Debug for Prove {
+impl fmt::Debug for ProofUdf {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.function.name())
     }
 }
 
-impl PartialEq for Prove {
+impl PartialEq for ProofUdf {
     fn eq(&self, other: &Self) -> bool {
-        let same = match (&self.asker, &other.asker) {
+        let same = match (&self.context, &other.context) {
             (Some(one), Some(other)) => Arc::ptr_eq(one, other),
             (None, None) => true,
             _ => false,
@@ -93,32 +94,32 @@ impl PartialEq for Prove {
     }
 }
 
-impl Eq for Prove {}
+impl Eq for ProofUdf {}
 
-impl Hash for Prove {
+impl Hash for ProofUdf {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.function.hash(state);
     }
 }
 
-impl Prove {
-    fn udf(function: Function, asker: Option<Arc<Asker>>) -> ScalarUDF {
+impl ProofUdf {
+    fn udf(function: ProofFunction, context: Option<Arc<ProofContext>>) -> ScalarUDF {
         let signature = function.signature();
-        AsyncScalarUDF::new(Arc::new(Self { function, signature, asker })).into_scalar_udf()
+        AsyncScalarUDF::new(Arc::new(Self { function, signature, context })).into_scalar_udf()
     }
 }
 
-/// The functions, for the planner.
+/// Returns the unbound functions, for planning.
 pub(crate) fn functions() -> impl Iterator<Item = ScalarUDF> {
-    Function::ALL.into_iter().map(|function| Prove::udf(function, None))
+    ProofFunction::ALL.into_iter().map(|function| ProofUdf::udf(function, None))
 }
 
-fn function_of(expr: &Expr) -> Option<Function> {
+fn function_of(expr: &Expr) -> Option<ProofFunction> {
     let Expr::ScalarFunction(call) = expr else { return None };
-    Function::ALL.into_iter().find(|function| function.name() == call.func.name())
+    ProofFunction::ALL.into_iter().find(|function| function.name() == call.func.name())
 }
 
-/// Tells the functions of a plan who runs it.
+/// Binds the proof functions in a plan to the caller's scope.
 pub(crate) fn bind(
     plan: LogicalPlan,
     scope: &Arc<Scope>,
@@ -136,10 +137,10 @@ pub(crate) fn bind(
     if !found {
         return Ok(plan);
     }
-    let asker = Arc::new(Asker {
+    let context = Arc::new(ProofContext {
         scope: Arc::clone(scope),
         client: client.cloned(),
-        asked: AtomicUsize::new(0),
+        requested: AtomicUsize::new(0),
         bytes: AtomicUsize::new(0),
     });
     let bound = plan.transform_up_with_subqueries(|node| {
@@ -148,7 +149,7 @@ pub(crate) fn bind(
                 let function = function_of(&expr);
                 Ok(match (expr, function) {
                     (Expr::ScalarFunction(call), Some(function)) => {
-                        let func = Arc::new(Prove::udf(function, Some(Arc::clone(&asker))));
+                        let func = Arc::new(ProofUdf::udf(function, Some(Arc::clone(&context))));
                         Transformed::yes(Expr::ScalarFunction(ScalarFunction { func, ..call }))
                     }
                     (expr, _) => Transformed::no(expr),
@@ -159,7 +160,7 @@ pub(crate) fn bind(
     Ok(bound.data)
 }
 
-impl ScalarUDFImpl for Prove {
+impl ScalarUDFImpl for ProofUdf {
     fn name(&self) -> &str {
         self.function.name()
     }
@@ -173,30 +174,40 @@ impl ScalarUDFImpl for Prove {
     }
 
     fn invoke_with_args(&self, _: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        Err(SqlError::new(code::INTERNAL, "a proof that is not waited for").into())
+        Err(SqlError::new(
+            code::INTERNAL,
+            "an asynchronous proof function was called synchronously",
+        )
+        .into())
     }
 }
 
 #[async_trait]
-impl AsyncScalarUDFImpl for Prove {
+impl AsyncScalarUDFImpl for ProofUdf {
     async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let asker = self.asker.as_ref();
-        let asker = asker.ok_or_else(|| SqlError::new(code::INTERNAL, "a proof for nobody"))?;
-        asker.prove_all(self.function, args).await
+        let context = self.context.as_ref();
+        let context = context.ok_or_else(|| {
+            SqlError::new(code::INTERNAL, "proof function is not bound to a scope")
+        })?;
+        context.prove_all(self.function, args).await
     }
 }
 
-impl Asker {
+impl ProofContext {
     fn prove_all(
         &self,
-        function: Function,
+        function: ProofFunction,
         args: ScalarFunctionArgs,
     ) -> BoxFuture<'_, Result<ColumnarValue>> {
         self.proofs(function, args).boxed()
     }
 
-    /// A proof for each row.
-    async fn proofs(&self, function: Function, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+    /// Fetches one proof per input row.
+    async fn proofs(
+        &self,
+        function: ProofFunction,
+        args: ScalarFunctionArgs,
+    ) -> Result<ColumnarValue> {
         let columns = args.args.iter().map(|column| column.to_array(args.number_rows));
         let columns = columns.collect::<Result<Vec<_>>>()?;
         let mut proofs = StringBuilder::new();
@@ -211,42 +222,45 @@ impl Asker {
         Ok(ColumnarValue::Array(Arc::new(proofs.finish())))
     }
 
-    /// The text of a proof file.
-    async fn prove(&self, function: Function, values: &[ScalarValue]) -> Result<String, SqlError> {
-        if self.asked.fetch_add(1, Ordering::Relaxed) >= PROOFS_MAX {
-            let message = format!("the statement asks for more than {PROOFS_MAX} proofs");
+    /// Fetches one proof and returns the text of its proof file.
+    async fn prove(
+        &self,
+        function: ProofFunction,
+        values: &[ScalarValue],
+    ) -> Result<String, SqlError> {
+        if self.requested.fetch_add(1, Ordering::Relaxed) >= PROOFS_MAX {
+            let message = format!("the statement requests more than {PROOFS_MAX} proofs");
             return Err(SqlError::new(code::LIMIT_EXCEEDED, message)
                 .hint("kanjo.prove_range proves many rows at once"));
         }
-        let wanted = wanted::of(&self.scope, function, values)?;
+        let request = wanted::of(&self.scope, function, values)?;
         let client = self.client.clone().ok_or_else(|| {
-            SqlError::new(code::UNAVAILABLE, "this SQL service has no node that makes proofs")
+            SqlError::new(code::UNAVAILABLE, "this SQL service has no node to request proofs from")
         })?;
-        let asked = tokio::task::spawn_blocking(move || fetch(&client, wanted)).await;
+        let asked = tokio::task::spawn_blocking(move || fetch(&client, request)).await;
         let text = asked.map_err(|error| SqlError::new(code::INTERNAL, error.to_string()))??;
         let before = self.bytes.fetch_add(text.len(), Ordering::Relaxed);
         if before + text.len() > PROOFS_BYTES_MAX {
-            let message =
-                format!("the proofs of the statement have more than {PROOFS_BYTES_MAX} bytes");
+            let message = format!("the proofs of the statement exceed {PROOFS_BYTES_MAX} bytes");
             return Err(
-                SqlError::new(code::LIMIT_EXCEEDED, message).hint("ask for fewer at a time")
+                SqlError::new(code::LIMIT_EXCEEDED, message).hint("request fewer proofs at a time")
             );
         }
         Ok(text)
     }
 }
 
-fn fetch(client: &Client, wanted: Wanted) -> Result<String, SqlError> {
-    let text = match &wanted {
-        Wanted::Block(height) => client.proof_of_block(*height),
-        Wanted::Record(table, key) => client.proof_of_record(*table, *key),
-        Wanted::Ranges(ranges, _) => client.proof_of_ranges(ranges),
+fn fetch(client: &Client, request: ProofRequest) -> Result<String, SqlError> {
+    let text = match &request {
+        ProofRequest::Block(height) => client.proof_of_block(*height),
+        ProofRequest::Record(table, key) => client.proof_of_record(*table, *key),
+        ProofRequest::Ranges(ranges, _) => client.proof_of_ranges(ranges),
     };
     let text = text.map_err(|error| refused(&error))?;
-    let Wanted::Ranges(_, Some(asked)) = wanted else { return Ok(text) };
-    // What was asked for is told beside the keys, for people; whoever checks computes them again.
+    let ProofRequest::Ranges(_, Some(asked)) = request else { return Ok(text) };
+    // Add the requested key values for human readers. A verifier recomputes the keys from them.
     let broken = |error: &dyn fmt::Display| {
-        SqlError::new(code::IO, format!("the node's proof can't be read: {error}"))
+        SqlError::new(code::IO, format!("cannot parse the node's proof: {error}"))
     };
     let mut file = ProofFile::from_json(&text).map_err(|error| broken(&error))?;
     if let Proof::Ranges(proof) = &mut file.proof
@@ -262,6 +276,9 @@ fn refused(error: &ClientError) -> SqlError {
         ClientError::Refused { status: 400, body } => {
             SqlError::new(code::LIMIT_EXCEEDED, body.message.clone())
         }
-        error => SqlError::new(code::UNAVAILABLE, format!("the node makes no proof: {error}")),
+        error => SqlError::new(
+            code::UNAVAILABLE,
+            format!("the node could not produce the proof: {error}"),
+        ),
     }
 }

@@ -1,15 +1,17 @@
-//! Proofs in SQL: functions that ask for them, and the answer to a query from proven rows alone.
+//! Proofs in SQL: functions that request proofs, and verification of a query result from proven
+//! rows.
 //!
 //! ```text
 //!  SELECT kanjo.prove_row('invoices', 1) ──▶ keys ──▶ the node's HTTP API ──▶ text of a proof file
 //!
-//!  a client that trusts its genesis only:  proven rows ──▶ the same engine ──▶ the same answer
+//!  a client that trusts only the genesis:  proven rows ──▶ the same engine ──▶ the same result
 //! ```
-//! [`ask`] has the functions, [`wanted`] what their arguments mean, [`recheck`] the second half.
+//! The submodules define the functions, translate their arguments into proof requests, and
+//! re-execute queries on the client ([`recheck`]).
 
 mod ask;
 mod recheck;
 mod wanted;
 
 pub(crate) use ask::{bind, functions};
-pub use recheck::{Range, Recheck, RecheckError, Rechecked, Rows};
+pub use recheck::{Range, Recheck, RecheckError, RecheckResult, Rows};

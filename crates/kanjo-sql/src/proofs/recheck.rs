@@ -1,57 +1,57 @@
-//! The answer to a query, computed again from rows that were proven.
+//! Verified queries: recomputes a query's result from proven rows.
 //!
-//! The rows are put in a view of their own, and the engine that nodes have runs the query over it.
-//! While it plans, it takes note of every range of keys that it is going to read; only when each of
-//! them was proven, with nothing left out, is the answer one.
+//! The rows are loaded into a separate MVCC store, and the same engine that nodes use runs the
+//! query on it. During planning it records every key range that it will read. The result counts
+//! only if each of those ranges was proven to be complete.
 
 use crate::copy;
 use crate::encode;
-use crate::engine::{Engine, Parts};
+use crate::engine::{Engine, EngineConfig};
 use crate::error::SqlError;
 use crate::limits::Limits;
-use crate::past::{self, Times};
+use crate::past::{self, AsOfUsage};
 use crate::roles::Roles;
-use crate::statement::{self, Ask};
+use crate::statement::{self, Command};
 use crate::tables::RowProvider;
 use crate::tables::relation::RelationProvider;
-use crate::tables::scan::{Scope, Seen};
+use crate::tables::scan::{ScannedRanges, Scope};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
 use datafusion::sql::sqlparser::ast::Statement;
-use kanjo_proof::Listed;
+use kanjo_proof::VerifiedRange;
 use kanjo_types::block::{Certificate, Header};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::row::relation_of_key;
 use kanjo_types::stored::{Block, Location, Row};
 use kanjo_types::{ChainId, Hash, RelationId, TransactionId};
-use kanjo_view::{LogError, LogSource, Version, View};
+use kanjo_view::{LogError, LogSource, MvccStore, Version};
 use parking_lot::Mutex;
 use pgwire::api::Type;
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A table, its first and its last key.
+/// A table with an inclusive range of keys.
 pub type Range = (Table, RowKey, RowKey);
 
-/// Rows of a result as text, nothing for null.
+/// Result rows in text format; `None` is NULL.
 pub type Rows = Vec<Vec<Option<String>>>;
 
-/// More ranges than this are asked for as one around them.
+/// Above this many ranges, one enclosing range per table is requested instead.
 const RANGES_MAX: usize = 32;
-/// Columns that say where a version was made: that is not in the record that is proven.
+/// The columns that give a version's location, which is not part of the proven record.
 const UNPROVEN: [&str; 2] = ["height", "position"];
 
-/// Why there is no answer.
+/// The reason why a result cannot be recomputed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecheckError {
-    /// These ranges have to be proven, at one height.
+    /// These ranges must first be proven, all at the same height.
     #[error("{} ranges have to be proven", .0.len())]
     Needs(Vec<Range>),
-    /// Only a node can answer this.
+    /// The query cannot be verified; only a node can answer it.
     #[error("{0}")]
     Unprovable(String),
 }
@@ -68,30 +68,30 @@ impl From<datafusion::error::DataFusionError> for RecheckError {
     }
 }
 
-/// An answer from proven rows.
+/// A result computed from proven rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Rechecked {
-    /// Names and types of the result's columns: what the node calls them is not looked at.
+pub struct RecheckResult {
+    /// The names and types of the result columns, derived locally rather than taken from the node.
     pub columns: Vec<(String, Type)>,
-    /// The rows.
+    /// The result rows.
     pub rows: Rows,
-    /// The rows without LIMIT and OFFSET, where the query has them.
+    /// The rows without LIMIT and OFFSET applied, if the query has either.
     pub all: Option<Rows>,
-    /// Numbers of result columns that are not proven: where versions were made.
+    /// The indexes of the result columns that are not proven: the locations of versions.
     pub unproven: Vec<usize>,
 }
 
-/// Answers queries from proven rows.
+/// Recomputes query results from proven rows.
 #[derive(Debug, Clone)]
 pub struct Recheck {
-    /// Name under which the node was asked.
+    /// The role under which the node was queried.
     pub role: String,
 }
 
-/// Proven rows in the place of the log: they are all at one place, the genesis.
-struct Proven(u64, Arc<Block>);
+/// A stand-in for the block log, in which all proven rows are in the genesis block.
+struct ProvenLog(u64, Arc<Block>);
 
-impl LogSource for Proven {
+impl LogSource for ProvenLog {
     fn newest(&self) -> u64 {
         self.0
     }
@@ -99,17 +99,17 @@ impl LogSource for Proven {
     fn block(&self, height: u64) -> Result<Arc<Block>, LogError> {
         match height {
             0 => Ok(Arc::clone(&self.1)),
-            _ => Err(LogError("blocks are not among what was proven".to_owned())),
+            _ => Err(LogError("blocks are not part of the proof".to_owned())),
         }
     }
 
     fn find(&self, _: TransactionId) -> Result<Option<Location>, LogError> {
-        Err(LogError("transactions are not among what was proven".to_owned()))
+        Err(LogError("transactions are not part of the proof".to_owned()))
     }
 }
 
-/// A block that holds rows and is nothing else.
-fn holding(genesis_rows: Vec<Row>) -> Arc<Block> {
+/// Builds a block that serves only as a container for rows.
+fn synthetic_block(genesis_rows: Vec<Row>) -> Arc<Block> {
     let header = Header {
         version: 1,
         chain: ChainId::default(),
@@ -129,49 +129,52 @@ fn holding(genesis_rows: Vec<Row>) -> Arc<Block> {
     Arc::new(Block { header, certificate, entries: Vec::new(), genesis_rows })
 }
 
-fn engine(height: u64, lists: &[Listed]) -> Result<Engine, SqlError> {
-    let view = Arc::new(View::new(kanjo_view::Limits::default()));
+fn engine(height: u64, lists: &[VerifiedRange]) -> Result<Engine, SqlError> {
+    let store = Arc::new(MvccStore::new(kanjo_view::Limits::default()));
     let at = Location::default();
     let mut rows = Vec::new();
     for record in lists.iter().flat_map(|list| &list.records) {
         let hash = record.hash();
-        if let (Some((table, key)), Some(version)) = (record.place(), Version::of(record, hash, at))
+        if let (Some((table, key)), Some(version)) =
+            (record.table_and_key(), Version::from_record(record, hash, at))
         {
-            view.load(table, key, version);
-            rows.push(Row { record: record.clone(), hash, previous_at: at, named: false });
+            store.load(table, key, version);
+            rows.push(Row { record: record.clone(), hash, previous_at: at, implied: false });
         }
     }
-    view.start(height);
-    Engine::new(Parts {
-        view,
-        log: Arc::new(Proven(height, holding(rows))),
+    store.start(height);
+    Engine::new(EngineConfig {
+        store,
+        log: Arc::new(ProvenLog(height, synthetic_block(rows))),
         client: None,
         chain: ChainId::default(),
         roles: Roles::default(),
         limits: Limits::default(),
-        door: Arc::default(),
+        authenticator: Arc::default(),
     })
 }
 
 impl Recheck {
-    /// The answer to a query at `height`, from lists of rows that were proven to be complete there.
+    /// Computes the result of a query at `height`, from lists of rows that were proven complete at
+    /// that height.
     ///
     /// # Errors
-    /// [`RecheckError`] says what else has to be proven, or why a node alone can answer.
+    /// Returns [`RecheckError`] with the ranges that still have to be proven, or with the reason
+    /// why the query cannot be verified.
     pub async fn answer(
         &self,
         text: &str,
         height: u64,
-        lists: &[Listed],
-    ) -> Result<Rechecked, RecheckError> {
-        let asks = statement::parse(text, &Limits::default(), &self.role)?;
-        let [Ask::Query(query)] = asks.as_slice() else {
-            return Err(unprovable("only queries are proven"));
+        lists: &[VerifiedRange],
+    ) -> Result<RecheckResult, RecheckError> {
+        let commands = statement::parse(text, &Limits::default(), &self.role)?;
+        let [Command::Query(query)] = commands.as_slice() else {
+            return Err(unprovable("only queries can be proven"));
         };
-        if past::times(query) != Times::No {
-            return Err(unprovable("rows are proven as they are now, not as they were"));
+        if past::times(query) != AsOfUsage::Absent {
+            return Err(unprovable("only current rows can be proven, not historical ones"));
         }
-        // What names mean is read from the definitions: all of them, or a name could be hidden.
+        // Name resolution needs all definitions; otherwise the node could hide a name.
         let definitions = definitions();
         if !is_covered(definitions, lists) {
             return Err(RecheckError::Needs(vec![definitions]));
@@ -190,13 +193,13 @@ fn unprovable(why: impl Into<String>) -> RecheckError {
     RecheckError::Unprovable(why.into())
 }
 
-/// The range of all definitions: their keys lie in one partition.
+/// Returns the key range of all definitions, which lies in one partition.
 fn definitions() -> Range {
     let last = RelationId((1 << 26) - 1);
     (Table::Relations, RowKey::relation(RelationId(1)), RowKey::relation(last))
 }
 
-/// The query without its own LIMIT and OFFSET, and whether it had one.
+/// Returns the query without its top-level LIMIT and OFFSET, and whether it had any.
 fn without_limit(query: &Statement) -> (Statement, bool) {
     let mut unlimited = query.clone();
     let mut is_limited = false;
@@ -206,27 +209,28 @@ fn without_limit(query: &Statement) -> (Statement, bool) {
     (unlimited, is_limited)
 }
 
-/// Runs a query, if all that it reads was proven.
+/// Runs a query, provided that everything it reads was proven.
 async fn run(
     engine: &Engine,
-    lists: &[Listed],
+    lists: &[VerifiedRange],
     query: &Statement,
     limits: usize,
-) -> Result<Rechecked, RecheckError> {
-    let seen: Arc<Mutex<Seen>> = Arc::default();
+) -> Result<RecheckResult, RecheckError> {
+    let seen: Arc<Mutex<ScannedRanges>> = Arc::default();
     let snapshot = engine.snapshot(0).await?;
     let scope = engine.scope(snapshot, Arc::default(), None, None)?;
-    // Rights are the node's to look at.
-    let scope = Arc::new(Scope { enforce: false, seen: Some(Arc::clone(&seen)), ..scope });
+    // Enforcing privileges is the node's job.
+    let scope =
+        Arc::new(Scope { enforce_privileges: false, scanned: Some(Arc::clone(&seen)), ..scope });
     let plan = engine.plan(&scope, query.clone()).await?;
-    check(&plan, limits)?;
+    check_deterministic(&plan, limits)?;
     let unproven = unproven(&plan)?;
     let fields = encode::fields(plan.schema().as_arrow(), None)?;
-    // Scans take note of their ranges before anything is read.
+    // Scans record their ranges before any row is read.
     let batches = engine.run(&scope, plan, Vec::<ScalarValue>::new()).await?;
     let read = std::mem::take(&mut *seen.lock()).0;
     if !read.iter().all(|range| is_covered(*range, lists)) {
-        return Err(RecheckError::Needs(few(read)));
+        return Err(RecheckError::Needs(ranges_to_request(read)));
     }
     let mut rows = Rows::new();
     for batch in engine.collect(batches).await? {
@@ -235,11 +239,11 @@ async fn run(
         }
     }
     let columns = fields.iter().map(|field| (field.name().to_owned(), field.datatype().clone()));
-    Ok(Rechecked { columns: columns.collect(), rows, all: None, unproven })
+    Ok(RecheckResult { columns: columns.collect(), rows, all: None, unproven })
 }
 
-/// Ranges to ask for, the definitions first.
-fn few(mut ranges: Vec<Range>) -> Vec<Range> {
+/// Returns the ranges to request, starting with the definitions, and merged if there are too many.
+fn ranges_to_request(mut ranges: Vec<Range>) -> Vec<Range> {
     ranges.sort_unstable();
     ranges.dedup();
     if ranges.len() > RANGES_MAX {
@@ -255,7 +259,7 @@ fn few(mut ranges: Vec<Range>) -> Vec<Range> {
     ranges
 }
 
-fn next(key: RowKey) -> RowKey {
+fn successor(key: RowKey) -> RowKey {
     let mut bytes = key.0.0;
     for byte in bytes.iter_mut().rev() {
         let (more, carried) = byte.overflowing_add(1);
@@ -267,25 +271,25 @@ fn next(key: RowKey) -> RowKey {
     RowKey(Hash(bytes))
 }
 
-/// Do the lists have all rows of a range? Lists end where partitions do. No row has a key of all
-/// zeros, or of all ones.
-fn is_covered((table, from, to): Range, lists: &[Listed]) -> bool {
-    let mut from = from.max(next(RowKey::MIN));
-    let mut lists: Vec<&Listed> = lists.iter().filter(|list| list.table == table).collect();
+/// Returns whether the lists cover a whole range. Lists end at partition boundaries. No row has an
+/// all-zeros or all-ones key.
+fn is_covered((table, from, to): Range, lists: &[VerifiedRange]) -> bool {
+    let mut from = from.max(successor(RowKey::MIN));
+    let mut lists: Vec<&VerifiedRange> = lists.iter().filter(|list| list.table == table).collect();
     lists.sort_by_key(|list| list.from);
     for list in lists {
         if list.from <= from && list.to >= from {
-            if list.to >= to || next(list.to) == RowKey::MAX {
+            if list.to >= to || successor(list.to) == RowKey::MAX {
                 return true;
             }
-            from = next(list.to);
+            from = successor(list.to);
         }
     }
     false
 }
 
-/// Is it sure that every engine computes the same from the same rows?
-fn check(plan: &LogicalPlan, limits: usize) -> Result<(), RecheckError> {
+/// Checks that the plan's result is a deterministic function of the proven rows.
+fn check_deterministic(plan: &LogicalPlan, limits: usize) -> Result<(), RecheckError> {
     let mut found: Option<String> = None;
     let mut limits_found = 0;
     plan.apply_with_subqueries(|node| {
@@ -306,8 +310,8 @@ fn check(plan: &LogicalPlan, limits: usize) -> Result<(), RecheckError> {
             }
             LogicalPlan::Aggregate(aggregate) => {
                 let mut fields = aggregate.schema.fields().iter();
-                let rounds = fields.any(|field| is_rounded(field.data_type()));
-                rounds.then(|| "an aggregate that rounds".to_owned())
+                let rounds = fields.any(|field| is_float(field.data_type()));
+                rounds.then(|| "a floating-point aggregate".to_owned())
             }
             LogicalPlan::TableScan(scan) => {
                 let provider = source_as_provider(&scan.source)?;
@@ -315,12 +319,12 @@ fn check(plan: &LogicalPlan, limits: usize) -> Result<(), RecheckError> {
                 let is_proven = provider.is::<RowProvider>() || provider.is::<RelationProvider>();
                 (!is_proven).then(|| format!("rows of {} are not proven", scan.table_name.table()))
             }
-            node => Some(format!("{} is not recomputed", node.display())),
+            node => Some(format!("{} cannot be recomputed", node.display())),
         };
         found = found.take().or(refused);
         node.apply_expressions(|expr| {
             expr.apply(|expr| {
-                found = found.take().or_else(|| unsure(expr));
+                found = found.take().or_else(|| nondeterminism(expr));
                 Ok(TreeNodeRecursion::Continue)
             })
         })
@@ -328,27 +332,29 @@ fn check(plan: &LogicalPlan, limits: usize) -> Result<(), RecheckError> {
     found.map_or(Ok(()), |why| Err(RecheckError::Unprovable(why)))
 }
 
-fn is_rounded(of: &DataType) -> bool {
+fn is_float(of: &DataType) -> bool {
     matches!(of, DataType::Float16 | DataType::Float32 | DataType::Float64)
 }
 
-/// What gives another value each time, or with another order of rows.
-fn unsure(expr: &Expr) -> Option<String> {
+/// Returns a reason if an expression's value can vary between executions or with row order.
+fn nondeterminism(expr: &Expr) -> Option<String> {
     match expr {
         Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable => {
-            Some(format!("{} depends on more than rows", call.func.name()))
+            Some(format!("{} does not depend on rows alone", call.func.name()))
         }
         Expr::AggregateFunction(call) => {
             let name = call.func.name();
-            let is_sure = ["count", "sum", "min", "max", "avg", "bool_and", "bool_or"];
-            (!is_sure.contains(&name)).then(|| format!("{name} depends on the order of rows"))
+            let order_independent = ["count", "sum", "min", "max", "avg", "bool_and", "bool_or"];
+            (!order_independent.contains(&name))
+                .then(|| format!("{name} depends on the order of rows"))
         }
-        Expr::WindowFunction(_) => Some("windows depend on the order of rows".to_owned()),
+        Expr::WindowFunction(_) => Some("window functions depend on the order of rows".to_owned()),
         _ => None,
     }
 }
 
-/// Columns of the result that say where versions were made. They may be shown, and nothing else.
+/// Returns the result columns that give a version's location. They may be displayed, but any other
+/// use is an error.
 fn unproven(plan: &LogicalPlan) -> Result<Vec<usize>, RecheckError> {
     let mut top = plan;
     while let LogicalPlan::Limit(_) | LogicalPlan::Sort(_) = top {
@@ -358,7 +364,7 @@ fn unproven(plan: &LogicalPlan) -> Result<Vec<usize>, RecheckError> {
         }
     }
     let of_ledger = of_ledger(plan)?;
-    let is_place = |expr: &Expr| match expr {
+    let is_location = |expr: &Expr| match expr {
         Expr::Column(column) => of_ledger && UNPROVEN.contains(&column.name.as_str()),
         _ => false,
     };
@@ -369,7 +375,7 @@ fn unproven(plan: &LogicalPlan) -> Result<Vec<usize>, RecheckError> {
                 Expr::Alias(alias) => alias.expr.as_ref(),
                 expr => expr,
             };
-            if is_place(plain) {
+            if is_location(plain) {
                 shown.push(number);
             }
         }
@@ -378,18 +384,18 @@ fn unproven(plan: &LogicalPlan) -> Result<Vec<usize>, RecheckError> {
     plan.apply_with_subqueries(|node| {
         node.apply_expressions(|expr| {
             expr.apply(|expr| {
-                uses += usize::from(is_place(expr));
+                uses += usize::from(is_location(expr));
                 Ok(TreeNodeRecursion::Continue)
             })
         })
     })?;
     match uses > shown.len() {
-        true => Err(unprovable("where a version was made, height and position, is not proven")),
+        true => Err(unprovable("the height and position of a version are not proven")),
         false => Ok(shown),
     }
 }
 
-/// Does the plan read tables of the ledger's own?
+/// Returns whether the plan reads any of the ledger's built-in tables.
 fn of_ledger(plan: &LogicalPlan) -> Result<bool, SqlError> {
     let mut found = false;
     plan.apply_with_subqueries(|node| {

@@ -1,10 +1,10 @@
-//! `kanjo_log.access`: who logged in to this node, and what its keys signed. For operators of the
-//! ledger.
+//! The table `kanjo_log.access`: this node's audit log of logins and signatures. Only operators of
+//! the ledger may read it.
 
 use super::read_rows::{projected, scope};
-use super::scan::{Part, Reader, ScanExec, batch, scans_at_once};
+use super::scan::{BatchReader, ScanExec, ScanPartition, batch, scans_at_once};
 use super::schema;
-use super::values::{Gathered, Kind, Value};
+use super::values::{Kind, LedgerColumnBuilder, Value};
 use crate::error::{SqlError, code};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -13,20 +13,20 @@ use datafusion::common::Result;
 use datafusion::common::stats::Precision;
 use datafusion::logical_expr::{Expr, TableType};
 use datafusion::physical_plan::ExecutionPlan;
-use kanjo_access::chain::{Line, Lines};
-use kanjo_access::door::Door;
+use kanjo_access::chain::{AuditEntry, AuditReader};
+use kanjo_access::door::Authenticator;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Lines that are read at one time.
+/// Number of audit log entries per batch.
 const BATCH_ROWS: usize = 1_024;
 
-/// A column: its name, what it holds, whether it can be empty, and what a line says for it.
-type Column = (&'static str, Kind, bool, fn(&Line) -> Value);
+/// A column's name, kind, nullability and accessor.
+type Column = (&'static str, Kind, bool, fn(&AuditEntry) -> Value);
 
 const COLUMNS: &[Column] = &[
-    ("number", Kind::Whole, false, |line| Value::Whole(line.number)),
+    ("number", Kind::Bigint, false, |line| Value::Bigint(line.number)),
     ("time", Kind::Time, false, |line| Value::Time(line.time_ms)),
     ("event", Kind::Text, false, |line| Value::text(&line.event)),
     ("role", Kind::Text, true, |line| Value::option(line.role.as_ref(), Value::text)),
@@ -45,18 +45,18 @@ const COLUMNS: &[Column] = &[
     ("previous", Kind::Text, true, |line| Value::hash(line.previous)),
 ];
 
-/// The schema `kanjo_log`.
-pub(crate) fn log_schema(door: &Arc<Door>) -> Result<Arc<dyn SchemaProvider>> {
+/// Builds the schema `kanjo_log`.
+pub(crate) fn log_schema(authenticator: &Arc<Authenticator>) -> Result<Arc<dyn SchemaProvider>> {
     let tables = MemorySchemaProvider::new();
     let columns = COLUMNS.iter().map(|(name, kind, nullable, _)| (*name, *kind, *nullable));
-    let table = AccessTable { door: Arc::clone(door), schema: schema(columns) };
+    let table = AccessTable { authenticator: Arc::clone(authenticator), schema: schema(columns) };
     tables.register_table("access".to_owned(), Arc::new(table))?;
     Ok(Arc::new(tables))
 }
 
 #[derive(Debug)]
 struct AccessTable {
-    door: Arc<Door>,
+    authenticator: Arc<Authenticator>,
     schema: SchemaRef,
 }
 
@@ -81,15 +81,15 @@ impl AccessTable {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let user = scope(state)?.user;
-        if !user.is_some_and(|user| self.door.is_operator(user)) {
+        if !user.is_some_and(|user| self.authenticator.is_operator(user)) {
             let message = "permission denied for table access";
-            let hint = "the access record is for operators of the ledger";
+            let hint = "only operators of the ledger may read the audit log";
             return Err(SqlError::new(code::NOT_PERMITTED, message).hint(hint).into());
         }
         let (schema, columns) = projected(&self.schema, projection)?;
-        let directory = self.door.record().map(|record| record.directory().to_owned());
+        let directory = self.authenticator.audit_log().map(|record| record.directory().to_owned());
         let part = AccessPart { directory, schema: Arc::clone(&schema), columns };
-        let parts: Vec<Arc<dyn Part>> = vec![Arc::new(part)];
+        let parts: Vec<Arc<dyn ScanPartition>> = vec![Arc::new(part)];
         Ok(Arc::new(ScanExec::new("access", schema, parts, limit, Precision::Absent)))
     }
 }
@@ -107,46 +107,46 @@ impl fmt::Debug for AccessPart {
     }
 }
 
-impl Part for AccessPart {
-    fn open(&self) -> Box<dyn Reader> {
+impl ScanPartition for AccessPart {
+    fn open(&self) -> Box<dyn BatchReader> {
         Box::new(AccessReader { part: self.clone(), lines: None })
     }
 
-    fn blocks(&self) -> bool {
+    fn is_blocking(&self) -> bool {
         true
     }
 }
 
 struct AccessReader {
     part: AccessPart,
-    lines: Option<Lines>,
+    lines: Option<AuditReader>,
 }
 
-impl Reader for AccessReader {
+impl BatchReader for AccessReader {
     fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
         let Some(directory) = &self.part.directory else { return Ok(None) };
-        let unreadable = |error: kanjo_access::chain::RecordError| {
-            tracing::error!(%error, "the access record can't be read");
-            let hint = "see what is wrong: kanjo access check";
-            SqlError::new(code::IO, "the access record can't be read").hint(hint)
+        let unreadable = |error: kanjo_access::chain::AuditError| {
+            tracing::error!(%error, "cannot read the audit log");
+            let hint = "run `kanjo access check` for details";
+            SqlError::new(code::IO, "cannot read the audit log").hint(hint)
         };
         let lines = match &mut self.lines {
             Some(lines) => lines,
-            None => self.lines.insert(Lines::open(directory).map_err(unreadable)?),
+            None => self.lines.insert(AuditReader::open(directory).map_err(unreadable)?),
         };
         let columns = self.part.columns.iter().filter_map(|at| COLUMNS.get(*at));
-        let mut gathered: Vec<_> =
-            columns.map(|(_, kind, _, get)| (Gathered::new(*kind), get)).collect();
+        let mut builders: Vec<_> =
+            columns.map(|(_, kind, _, get)| (LedgerColumnBuilder::new(*kind), get)).collect();
         let mut rows = 0;
         for line in lines.take(BATCH_ROWS) {
             let line = line.map_err(unreadable)?;
-            gathered.iter_mut().try_for_each(|(column, get)| column.push(get(&line)))?;
+            builders.iter_mut().try_for_each(|(column, get)| column.push(get(&line)))?;
             rows += 1;
         }
         if rows == 0 {
             return Ok(None);
         }
-        let columns = gathered.into_iter().map(|(column, _)| column).collect();
+        let columns = builders.into_iter().map(|(column, _)| column).collect();
         batch(&self.part.schema, columns, rows).map(Some)
     }
 }

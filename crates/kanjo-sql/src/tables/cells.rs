@@ -1,6 +1,6 @@
-//! Values of tables of users, as the engine's arrays, and back.
+//! Conversion between the values of user tables and Arrow arrays.
 
-use crate::define::{text_of, value_of};
+use crate::define::{format_value, parse_value};
 use crate::error::{SqlError, code};
 use datafusion::arrow::array::{
     Array, ArrayRef, BinaryBuilder, BooleanBuilder, Date32Builder, Decimal128Builder, Int16Builder,
@@ -12,10 +12,10 @@ use kanjo_types::relation::{Column, ColumnType, Definition};
 use kanjo_types::row::Value;
 use std::sync::Arc;
 
-/// Key of a field's metadata that names a type of PostgreSQL which the engine keeps as text.
+/// The field metadata key that names a PostgreSQL type which DataFusion holds as text.
 pub(crate) const WIRE_TYPE: &str = "kanjo.type";
 
-/// The engine's type for a column.
+/// Returns the Arrow type for a column type.
 pub(crate) fn data_type(kind: ColumnType) -> DataType {
     match kind {
         ColumnType::Boolean => DataType::Boolean,
@@ -32,7 +32,7 @@ pub(crate) fn data_type(kind: ColumnType) -> DataType {
     }
 }
 
-/// A field for a column.
+/// Returns the Arrow field for a column.
 pub(crate) fn field(column: &Column) -> Field {
     let field = Field::new(&column.name, data_type(column.kind), !column.not_null);
     let named = match column.kind {
@@ -43,7 +43,7 @@ pub(crate) fn field(column: &Column) -> Field {
     field.with_metadata([(WIRE_TYPE.to_owned(), named.to_owned())].into())
 }
 
-/// The schema of a table. Columns of the primary key are never null.
+/// Returns the Arrow schema of a table. Primary key columns are not nullable.
 pub(crate) fn schema(definition: &Definition) -> SchemaRef {
     let fields = definition.columns.iter().enumerate().map(|(at, column)| {
         let is_key = definition.primary.iter().any(|key| usize::from(*key) == at);
@@ -53,8 +53,8 @@ pub(crate) fn schema(definition: &Definition) -> SchemaRef {
     Arc::new(Schema::new(fields.collect::<Vec<Field>>()))
 }
 
-/// Gathers the values of one column.
-pub(crate) enum Cells {
+/// A builder for the Arrow array of one column of a user table.
+pub(crate) enum UserColumnBuilder {
     Boolean(BooleanBuilder),
     Smallint(Int16Builder),
     Integer(Int32Builder),
@@ -66,7 +66,7 @@ pub(crate) enum Cells {
     Time(TimestampMicrosecondBuilder),
 }
 
-impl Cells {
+impl UserColumnBuilder {
     pub(crate) fn new(kind: ColumnType) -> Self {
         match kind {
             ColumnType::Boolean => Self::Boolean(BooleanBuilder::new()),
@@ -92,11 +92,11 @@ impl Cells {
             (Self::Boolean(cells), Value::Boolean(value)) => cells.append_value(*value),
             (Self::Boolean(cells), Value::Null) => cells.append_null(),
             (Self::Smallint(cells), Value::Integer(value)) => {
-                cells.append_value(i16::try_from(*value).map_err(|_| wrong(value))?);
+                cells.append_value(i16::try_from(*value).map_err(|_| type_mismatch(value))?);
             }
             (Self::Smallint(cells), Value::Null) => cells.append_null(),
             (Self::Integer(cells), Value::Integer(value)) => {
-                cells.append_value(i32::try_from(*value).map_err(|_| wrong(value))?);
+                cells.append_value(i32::try_from(*value).map_err(|_| type_mismatch(value))?);
             }
             (Self::Integer(cells), Value::Null) => cells.append_null(),
             (Self::Bigint(cells), Value::Integer(value)) => cells.append_value(*value),
@@ -108,7 +108,7 @@ impl Cells {
                 cells.append_value(text);
             }
             (Self::Text(cells, kind), value) => {
-                cells.append_value(text_of(value, *kind).ok_or_else(|| wrong(value))?);
+                cells.append_value(format_value(value, *kind).ok_or_else(|| type_mismatch(value))?);
             }
             (Self::Bytea(cells), Value::Bytes(value)) => cells.append_value(value),
             (Self::Bytea(cells), Value::Null) => cells.append_null(),
@@ -116,7 +116,7 @@ impl Cells {
             (Self::Date(cells), Value::Null) => cells.append_null(),
             (Self::Time(cells), Value::Timestamp(value)) => cells.append_value(*value),
             (Self::Time(cells), Value::Null) => cells.append_null(),
-            (_, value) => return Err(wrong(value)),
+            (_, value) => return Err(type_mismatch(value)),
         }
         Ok(())
     }
@@ -136,12 +136,12 @@ impl Cells {
     }
 }
 
-fn wrong(value: impl std::fmt::Debug) -> SqlError {
-    SqlError::new(code::INTERNAL, format!("a column got {value:?}, which is of another type"))
+fn type_mismatch(value: impl std::fmt::Debug) -> SqlError {
+    SqlError::new(code::INTERNAL, format!("value {value:?} does not match the column's type"))
 }
 
-/// The value of an array in a row, as a column takes it: assignments of PostgreSQL, numbers rounded
-/// to the column's places with halves away from zero, texts read as values of the column's type.
+/// Converts an array element to a column's type by PostgreSQL's assignment rules: numbers are
+/// rounded to the column's scale, half away from zero, and strings are parsed.
 pub(crate) fn value_at(array: &dyn Array, row: usize, kind: ColumnType) -> Result<Value, SqlError> {
     value_of_scalar(&ScalarValue::try_from_array(array, row)?, kind)
 }
@@ -150,7 +150,7 @@ pub(crate) fn value_of_scalar(scalar: &ScalarValue, kind: ColumnType) -> Result<
     if scalar.is_null() {
         return Ok(Value::Null);
     }
-    let made = match (scalar, kind) {
+    let converted = match (scalar, kind) {
         (ScalarValue::Dictionary(_, inner), _) => return value_of_scalar(inner, kind),
         (ScalarValue::Boolean(Some(value)), ColumnType::Boolean) => Value::Boolean(*value),
         (ScalarValue::Boolean(Some(value)), ColumnType::Text(_)) => Value::Text(value.to_string()),
@@ -179,42 +179,42 @@ pub(crate) fn value_of_scalar(scalar: &ScalarValue, kind: ColumnType) -> Result<
             | ColumnType::Bigint
             | ColumnType::Numeric { .. },
         ) if decimal(scalar)?.is_some() => match decimal(scalar)? {
-            Some((digits, places)) => number(digits, places, kind)?,
+            Some((digits, places)) => rescale(digits, places, kind)?,
             None => Value::Null,
         },
         _ => match scalar.try_as_str() {
             Some(Some(text)) => match kind {
                 ColumnType::Text(_) => Value::Text(text.to_owned()),
-                // A time gives its day, as in PostgreSQL.
-                ColumnType::Date => match value_of(kind, text) {
-                    Err(error) => match value_of(ColumnType::Timestamptz, text) {
+                // A timestamp is truncated to its date, as in PostgreSQL.
+                ColumnType::Date => match parse_value(kind, text) {
+                    Err(error) => match parse_value(ColumnType::Timestamptz, text) {
                         Ok(Value::Timestamp(time)) => Value::Date(day_of(time)?),
                         _ => return Err(error),
                     },
                     day => day?,
                 },
-                _ => value_of(kind, text)?,
+                _ => parse_value(kind, text)?,
             },
-            _ => return of_another_type(scalar, kind),
+            _ => return convert_to_text(scalar, kind),
         },
     };
-    Ok(made)
+    Ok(converted)
 }
 
-/// Numbers and times become texts; nothing else becomes something of another kind by itself.
-fn of_another_type(scalar: &ScalarValue, kind: ColumnType) -> Result<Value, SqlError> {
+/// Converts a value for a text column. No other implicit conversion between types is allowed.
+fn convert_to_text(scalar: &ScalarValue, kind: ColumnType) -> Result<Value, SqlError> {
     if matches!(kind, ColumnType::Text(_)) {
         return Ok(Value::Text(scalar.to_string()));
     }
     let message = format!(
-        "the expression is of type {}, the column of type {}",
+        "expression is of type {} but the column is of type {}",
         scalar.data_type(),
         crate::define::type_text(kind)
     );
     Err(SqlError::new(code::TYPE_MISMATCH, message).hint("cast it with CAST(… AS …)"))
 }
 
-/// The day of a time, in UTC.
+/// Returns the UTC date of a timestamp in microseconds, as days since the Unix epoch.
 fn day_of(time: i64) -> Result<i32, SqlError> {
     let days = time.div_euclid(86_400_000_000);
     i32::try_from(days).map_err(|_| out_of_range(ColumnType::Date))
@@ -235,7 +235,8 @@ fn microseconds(scalar: &ScalarValue) -> Option<i64> {
     }
 }
 
-/// Digits and places of a number. Floats come through their shortest decimal text.
+/// Returns a number's unscaled value and scale. Floats are converted through their shortest decimal
+/// representation.
 fn decimal(scalar: &ScalarValue) -> Result<Option<(i128, i8)>, SqlError> {
     let too_large = || SqlError::new(code::OUT_OF_RANGE, "value out of range");
     Ok(Some(match scalar {
@@ -251,7 +252,7 @@ fn decimal(scalar: &ScalarValue) -> Result<Option<(i128, i8)>, SqlError> {
         ScalarValue::Decimal64(Some(value), _, places) => (i128::from(*value), *places),
         ScalarValue::Decimal128(Some(value), _, places) => (*value, *places),
         ScalarValue::Decimal256(Some(value), _, places) => {
-            // Many of the places can be zeros.
+            // Drop trailing zeros until the value fits in 128 bits.
             let (mut value, mut places) = (*value, *places);
             let ten = datafusion::arrow::datatypes::i256::from_i128(10);
             while value.to_i128().is_none() && places > 0 && value % ten == Default::default() {
@@ -259,28 +260,28 @@ fn decimal(scalar: &ScalarValue) -> Result<Option<(i128, i8)>, SqlError> {
             }
             (value.to_i128().ok_or_else(too_large)?, places)
         }
-        ScalarValue::Float32(Some(value)) => of_text(&value.to_string())?,
-        ScalarValue::Float64(Some(value)) => of_text(&value.to_string())?,
+        ScalarValue::Float32(Some(value)) => parse_decimal(&value.to_string())?,
+        ScalarValue::Float64(Some(value)) => parse_decimal(&value.to_string())?,
         _ => return Ok(None),
     }))
 }
 
-fn of_text(text: &str) -> Result<(i128, i8), SqlError> {
+fn parse_decimal(text: &str) -> Result<(i128, i8), SqlError> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let digits = format!("{whole}{fraction}").parse::<i128>().ok();
     let places = i8::try_from(fraction.len()).ok();
     digits.zip(places).ok_or_else(|| {
-        SqlError::new(code::OUT_OF_RANGE, format!("{text} can't be stored as a number"))
+        SqlError::new(code::OUT_OF_RANGE, format!("{text} cannot be stored as a number"))
     })
 }
 
-/// A number of a column's type.
-fn number(digits: i128, places: i8, kind: ColumnType) -> Result<Value, SqlError> {
-    let wanted = match kind {
+/// Rescales a decimal to a column's type, rounding half away from zero, and checks its range.
+fn rescale(digits: i128, places: i8, kind: ColumnType) -> Result<Value, SqlError> {
+    let target_scale = match kind {
         ColumnType::Numeric { scale, .. } => i32::from(scale),
         _ => 0,
     };
-    let shift = wanted - i32::from(places);
+    let shift = target_scale - i32::from(places);
     let factor = 10i128.checked_pow(shift.unsigned_abs());
     let digits = match (factor, shift >= 0) {
         (Some(factor), true) => digits.checked_mul(factor).ok_or_else(|| out_of_range(kind))?,
@@ -307,14 +308,14 @@ mod tests {
     #[test]
     fn numbers_are_rounded_to_the_columns_places_with_halves_away_from_zero() {
         let cents = ColumnType::Numeric { precision: 12, scale: 2 };
-        let of = |digits, places| number(digits, places, cents).unwrap();
+        let of = |digits, places| rescale(digits, places, cents).unwrap();
         assert_eq!(of(10_005, 3), Value::Numeric(1_001));
         assert_eq!(of(-10_005, 3), Value::Numeric(-1_001));
         assert_eq!(of(10_004, 3), Value::Numeric(1_000));
         assert_eq!(of(7, 0), Value::Numeric(700));
         assert_eq!(of(1, 30), Value::Numeric(0));
-        assert_eq!(number(15, 1, ColumnType::Integer).unwrap(), Value::Integer(2));
-        assert_eq!(number(25, 1, ColumnType::Integer).unwrap(), Value::Integer(3));
+        assert_eq!(rescale(15, 1, ColumnType::Integer).unwrap(), Value::Integer(2));
+        assert_eq!(rescale(25, 1, ColumnType::Integer).unwrap(), Value::Integer(3));
     }
 
     #[test]
@@ -323,8 +324,8 @@ mod tests {
         for (digits, kind) in
             [(100, cents), (1 << 15, ColumnType::Smallint), (1 << 31, ColumnType::Integer)]
         {
-            assert_eq!(number(digits, 0, kind).unwrap_err().code, code::OUT_OF_RANGE);
+            assert_eq!(rescale(digits, 0, kind).unwrap_err().code, code::OUT_OF_RANGE);
         }
-        assert_eq!(number(i128::MAX, 0, cents).unwrap_err().code, code::OUT_OF_RANGE);
+        assert_eq!(rescale(i128::MAX, 0, cents).unwrap_err().code, code::OUT_OF_RANGE);
     }
 }

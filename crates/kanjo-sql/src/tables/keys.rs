@@ -1,4 +1,4 @@
-//! Conditions on the columns of a key, as ranges of the key's bytes.
+//! Filter pushdown for built-in tables: converts predicates on key columns into key ranges.
 
 use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
@@ -7,63 +7,64 @@ use kanjo_types::{
     ActId, BundleId, ClaimId, Hash, NettingId, PendingId, ScheduleId, UserId, WalletId,
 };
 
-/// Part of a key: a column, and how its value becomes bytes.
+/// One component of a key: a column and its byte encoding.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Part {
+pub(crate) struct KeyPart {
     pub column: &'static str,
-    pub form: Form,
+    pub encoding: KeyEncoding,
 }
 
-/// How a value becomes bytes of a key.
+/// The encoding of a column value in a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum KeyEncoding {
     User,
     Wallet,
     Pending,
     Bundle,
     Schedule,
-    Act,
+    Action,
     Claim,
     Netting,
-    /// 2 bytes, most significant first.
+    /// 2 bytes, big-endian.
     Number16,
-    /// 4 bytes, most significant first.
+    /// 4 bytes, big-endian.
     Number32,
-    /// 8 bytes, most significant first.
+    /// 8 bytes, big-endian.
     Number64,
 }
 
-/// A range of keys, both ends in it.
+/// An inclusive range of keys.
 pub(crate) type Range = (RowKey, RowKey);
 
-/// Most ranges that one statement is cut into; beyond, the table is read from end to end.
+/// Maximum number of ranges per scan. A filter that would produce more is not pushed down.
 const RANGES_MAX: usize = 1_024;
 
-/// What the conditions of a statement mean for the keys.
+/// The key ranges that a statement's filters select.
 #[derive(Debug, Clone)]
-pub(crate) struct Keys {
-    /// Ascending, without overlap.
+pub(crate) struct KeyRanges {
+    /// Sorted and non-overlapping.
     pub ranges: Vec<Range>,
-    /// For each condition: is it settled by the ranges?
-    pub settled: Vec<bool>,
+    /// For each filter, whether the ranges apply it exactly.
+    pub exact: Vec<bool>,
 }
 
-/// What a condition says of a column.
-enum Said {
-    /// It is one of these.
-    One(Vec<Vec<u8>>),
-    /// It lies between these, both included.
+/// A predicate on one key column, over encoded values.
+enum ColumnPredicate {
+    /// The column equals one of these values.
+    OneOf(Vec<Vec<u8>>),
+    /// The column lies in this inclusive range.
     Between(Vec<u8>, Vec<u8>),
 }
 
-/// The text is the one form of an id: other spellings of it are other texts.
+/// Parses an id in canonical form only. Columns compare as text, so other spellings match no row.
 fn id<T: std::str::FromStr + ToString>(text: &str, bytes: impl Fn(T) -> [u8; 16]) -> Vec<Vec<u8>> {
     let parsed = text.parse::<T>().ok().filter(|id| id.to_string() == text);
     parsed.map(|id| bytes(id).to_vec()).into_iter().collect()
 }
 
-impl Form {
-    /// The bytes of a value; empty when no row has it; `None` when the value is of another type.
+impl KeyEncoding {
+    /// Encodes a value. Returns an empty list if no row can have it, or `None` if it has the wrong
+    /// type.
     fn bytes(self, value: &ScalarValue) -> Option<Vec<Vec<u8>>> {
         match self {
             Self::Number16 | Self::Number32 | Self::Number64 => {
@@ -78,7 +79,7 @@ impl Form {
                     Self::Pending => id(text, |id: PendingId| id.0),
                     Self::Bundle => id(text, |id: BundleId| id.0),
                     Self::Schedule => id(text, |id: ScheduleId| id.0),
-                    Self::Act => id(text, |id: ActId| id.0),
+                    Self::Action => id(text, |id: ActId| id.0),
                     Self::Claim => id(text, |id: ClaimId| id.0),
                     Self::Netting => id(text, |id: NettingId| id.0),
                     Self::Number16 | Self::Number32 | Self::Number64 => Vec::new(),
@@ -104,10 +105,11 @@ impl Form {
         }
     }
 
-    /// Numbers compared with a literal. Texts of ids don't sort as their bytes do.
-    fn compared(self, operator: Operator, value: &ScalarValue) -> Option<Said> {
+    /// Converts a comparison with a literal. Only numbers support ranges, because the text of an id
+    /// does not sort like its bytes.
+    fn comparison(self, operator: Operator, value: &ScalarValue) -> Option<ColumnPredicate> {
         if operator == Operator::Eq {
-            return Some(Said::One(self.bytes(value)?));
+            return Some(ColumnPredicate::OneOf(self.bytes(value)?));
         }
         let ScalarValue::Int64(Some(number)) = value else { return None };
         if !matches!(self, Self::Number16 | Self::Number32 | Self::Number64) {
@@ -122,11 +124,11 @@ impl Form {
             _ => return None,
         };
         let (low, high) = (low.max(0), high.min(self.number_max()));
-        let none = Said::One(Vec::new());
+        let none = ColumnPredicate::OneOf(Vec::new());
         if low > high {
             return Some(none);
         }
-        Some(Said::Between(self.number(low)?, self.number(high)?))
+        Some(ColumnPredicate::Between(self.number(low)?, self.number(high)?))
     }
 }
 
@@ -144,14 +146,14 @@ pub(crate) fn literal_of(expr: &Expr) -> Option<&ScalarValue> {
     }
 }
 
-/// What `filter` says about the column of `part`, if it is about that alone.
-fn said(filter: &Expr, part: Part) -> Option<Said> {
+/// Extracts the predicate from `filter`, if it involves only the column of `part`.
+fn predicate(filter: &Expr, part: KeyPart) -> Option<ColumnPredicate> {
     match filter {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {
-            match (said(left, part)?, said(right, part)?) {
-                (Said::One(mut left), Said::One(right)) => {
+            match (predicate(left, part)?, predicate(right, part)?) {
+                (ColumnPredicate::OneOf(mut left), ColumnPredicate::OneOf(right)) => {
                     left.extend(right);
-                    Some(Said::One(left))
+                    Some(ColumnPredicate::OneOf(left))
                 }
                 _ => None,
             }
@@ -164,7 +166,7 @@ fn said(filter: &Expr, part: Part) -> Option<Said> {
             if column.name != part.column {
                 return None;
             }
-            part.form.compared(op, value)
+            part.encoding.comparison(op, value)
         }
         Expr::InList(list) if !list.negated => {
             if column_of(&list.expr)?.name != part.column {
@@ -172,9 +174,9 @@ fn said(filter: &Expr, part: Part) -> Option<Said> {
             }
             let mut all = Vec::new();
             for item in &list.list {
-                all.extend(part.form.bytes(literal_of(item)?)?);
+                all.extend(part.encoding.bytes(literal_of(item)?)?);
             }
-            Some(Said::One(all))
+            Some(ColumnPredicate::OneOf(all))
         }
         _ => None,
     }
@@ -186,31 +188,31 @@ fn padded(bytes: &[u8], fill: u8) -> RowKey {
     RowKey(Hash(key))
 }
 
-fn cut(low: RowKey, high: RowKey, range: &Range) -> Option<Range> {
+fn intersect(low: RowKey, high: RowKey, range: &Range) -> Option<Range> {
     let (low, high) = (low.max(range.0), high.min(range.1));
     (low <= high).then_some((low, high))
 }
 
-/// The ranges of keys that all of `filters` leave.
-pub(crate) fn ranges(filters: &[&Expr], parts: &[Part]) -> Keys {
-    let mut settled = vec![false; filters.len()];
+/// Returns the key ranges that satisfy all `filters`.
+pub(crate) fn ranges(filters: &[&Expr], parts: &[KeyPart]) -> KeyRanges {
+    let mut exact = vec![false; filters.len()];
     let mut ranges: Vec<Range> = vec![(RowKey::MIN, RowKey::MAX)];
-    // Beginnings of keys that are known in full, from the first part on.
+    // The key prefixes that are fully determined so far.
     let mut prefixes: Vec<Vec<u8>> = vec![Vec::new()];
     for part in parts {
         let mut longer: Option<Vec<Vec<u8>>> = None;
-        for (filter, settled) in filters.iter().zip(&mut settled) {
-            let Some(said) = said(filter, *part) else { continue };
-            let is_exact = matches!(said, Said::One(_));
-            let spans: Vec<(Vec<u8>, Vec<u8>)> = match said {
-                Said::One(values) => {
+        for (filter, exact) in filters.iter().zip(&mut exact) {
+            let Some(predicate) = predicate(filter, *part) else { continue };
+            let is_exact = matches!(predicate, ColumnPredicate::OneOf(_));
+            let spans: Vec<(Vec<u8>, Vec<u8>)> = match predicate {
+                ColumnPredicate::OneOf(values) => {
                     values.into_iter().map(|value| (value.clone(), value)).collect()
                 }
-                Said::Between(low, high) => vec![(low, high)],
+                ColumnPredicate::Between(low, high) => vec![(low, high)],
             };
-            let Some(new) = narrowed(&prefixes, &spans, &ranges) else { continue };
+            let Some(new) = narrow(&prefixes, &spans, &ranges) else { continue };
             ranges = new;
-            *settled = true;
+            *exact = true;
             if is_exact && longer.is_none() {
                 let with = |prefix: &Vec<u8>, value: &Vec<u8>| [&prefix[..], &value[..]].concat();
                 let all = prefixes
@@ -224,12 +226,12 @@ pub(crate) fn ranges(filters: &[&Expr], parts: &[Part]) -> Keys {
             None => break,
         }
     }
-    Keys { ranges, settled }
+    KeyRanges { ranges, exact }
 }
 
-/// What is left of `ranges` when the next part of the key lies in one of `spans`; `None` when it
-/// would be too many pieces.
-fn narrowed(
+/// Intersects `ranges` with the keys whose next component lies in one of `spans`. Returns `None` if
+/// that gives too many ranges.
+fn narrow(
     prefixes: &[Vec<u8>],
     spans: &[(Vec<u8>, Vec<u8>)],
     ranges: &[Range],
@@ -242,7 +244,7 @@ fn narrowed(
         for (low, high) in spans {
             let low = padded(&[&prefix[..], &low[..]].concat(), 0);
             let high = padded(&[&prefix[..], &high[..]].concat(), 0xff);
-            left.extend(ranges.iter().filter_map(|range| cut(low, high, range)));
+            left.extend(ranges.iter().filter_map(|range| intersect(low, high, range)));
         }
     }
     left.sort_unstable();

@@ -1,4 +1,4 @@
-//! Tables over the log of final blocks.
+//! Definitions of the SQL tables that are derived from the log of final blocks.
 
 use super::values::{Kind, Value};
 use crate::error::{SqlError, code};
@@ -8,27 +8,27 @@ use kanjo_types::transaction::{Operation, SignedTransaction};
 use kanjo_types::{Amount, TokenId, WalletId};
 use std::sync::Arc;
 
-/// What a column of such a table can look at.
+/// The data from which the columns of one row are computed.
 pub(crate) struct LogCell<'a> {
     pub block: &'a Block,
     pub entry: Option<&'a Entry>,
-    /// The entry's transaction, decoded.
+    /// The entry's decoded transaction.
     pub signed: Option<&'a SignedTransaction>,
-    /// Number of the operation, or of the vote.
+    /// The index of the operation or vote.
     pub part: usize,
 }
 
-/// What a row of such a table is.
+/// The item that one row of a log table represents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Each {
+pub(crate) enum Granularity {
     Block,
     Vote,
     Transaction,
-    /// An operation that brings money into being, takes it out, or pays.
+    /// An issue, redeem or transfer operation.
     Movement,
 }
 
-/// A column.
+/// A column of a log table.
 pub(crate) struct LogColumn {
     pub name: &'static str,
     pub kind: Kind,
@@ -36,39 +36,39 @@ pub(crate) struct LogColumn {
     pub get: fn(&LogCell<'_>) -> Result<Value, SqlError>,
 }
 
-/// A SQL table over the log.
+/// An SQL table derived from the block log.
 pub(crate) struct LogTable {
     pub name: &'static str,
-    pub each: Each,
-    /// The column that names the transaction, which the index finds.
+    pub granularity: Granularity,
+    /// The transaction id column, if any. Filters on it use the index.
     pub id: Option<&'static str>,
     pub columns: Vec<LogColumn>,
 }
 
-fn wrong() -> SqlError {
-    SqlError::new(code::INTERNAL, "a block holds something that does not belong there")
+fn malformed_block() -> SqlError {
+    SqlError::new(code::INTERNAL, "unexpected content in a block")
 }
 
 impl LogCell<'_> {
     fn entry(&self) -> Result<&Entry, SqlError> {
-        self.entry.ok_or_else(wrong)
+        self.entry.ok_or_else(malformed_block)
     }
 
     fn signed(&self) -> Result<&SignedTransaction, SqlError> {
-        self.signed.ok_or_else(wrong)
+        self.signed.ok_or_else(malformed_block)
     }
 
     fn vote(&self) -> Result<&Vote, SqlError> {
-        self.block.certificate.votes.get(self.part).ok_or_else(wrong)
+        self.block.certificate.votes.get(self.part).ok_or_else(malformed_block)
     }
 
     fn movement(&self) -> Result<Movement<'_>, SqlError> {
         let operation = self.signed()?.body.operations.get(self.part);
-        operation.and_then(movement).ok_or_else(wrong)
+        operation.and_then(movement).ok_or_else(malformed_block)
     }
 }
 
-/// Money that an operation moves.
+/// A movement of money by one operation.
 pub(crate) struct Movement<'a> {
     kind: &'static str,
     token: TokenId,
@@ -78,7 +78,7 @@ pub(crate) struct Movement<'a> {
     reference: &'a str,
 }
 
-/// What an operation moves by itself.
+/// Returns the movement of an issue, redeem or transfer operation.
 pub(crate) fn movement(operation: &Operation) -> Option<Movement<'_>> {
     let (kind, token, from, to, amount, reference) = match operation {
         Operation::Issue { token, to, amount } => ("issue", token, None, Some(*to), amount, ""),
@@ -110,7 +110,7 @@ fn optional(
 }
 
 fn height() -> LogColumn {
-    column("height", Kind::Whole, |cell| Ok(Value::Whole(cell.block.header.height)))
+    column("height", Kind::Bigint, |cell| Ok(Value::Bigint(cell.block.header.height)))
 }
 
 fn time() -> LogColumn {
@@ -118,8 +118,8 @@ fn time() -> LogColumn {
 }
 
 fn position() -> LogColumn {
-    column("position", Kind::Whole, |cell| {
-        Ok(Value::Whole(u64::from(cell.entry()?.record.position)))
+    column("position", Kind::Bigint, |cell| {
+        Ok(Value::Bigint(u64::from(cell.entry()?.record.position)))
     })
 }
 
@@ -128,12 +128,12 @@ fn result() -> LogColumn {
 }
 
 fn failed_operation() -> LogColumn {
-    optional("failed_operation", Kind::Whole, |cell| {
-        Ok(Value::option(cell.entry()?.failed_operation, |failed| Value::Whole(failed.into())))
+    optional("failed_operation", Kind::Bigint, |cell| {
+        Ok(Value::option(cell.entry()?.failed_operation, |failed| Value::Bigint(failed.into())))
     })
 }
 
-/// All tables over the log.
+/// Returns all log tables.
 pub(crate) fn tables() -> Vec<Arc<LogTable>> {
     let tables = [blocks(), certificates(), transactions(), transfers(), receipts()];
     tables.into_iter().map(Arc::new).collect()
@@ -147,9 +147,11 @@ fn blocks() -> LogTable {
         optional("previous", Kind::Text, |cell| {
             Ok(Value::option(cell.block.header.parents.first(), Value::text))
         }),
-        column("producer", Kind::Whole, |cell| Ok(Value::Whole(cell.block.header.producer.into()))),
-        column("transactions", Kind::Whole, |cell| {
-            Ok(Value::Whole(cell.block.header.transactions.into()))
+        column("producer", Kind::Bigint, |cell| {
+            Ok(Value::Bigint(cell.block.header.producer.into()))
+        }),
+        column("transactions", Kind::Bigint, |cell| {
+            Ok(Value::Bigint(cell.block.header.transactions.into()))
         }),
         column("transactions_root", Kind::Text, |cell| {
             Ok(Value::text(cell.block.header.transactions_root))
@@ -162,20 +164,20 @@ fn blocks() -> LogTable {
         column("fees", Kind::Text, |cell| Ok(Value::json(&cell.block.header.fees))),
         column("supply", Kind::Text, |cell| Ok(Value::json(&cell.block.header.supply))),
     ];
-    LogTable { name: "blocks", each: Each::Block, id: None, columns }
+    LogTable { name: "blocks", granularity: Granularity::Block, id: None, columns }
 }
 
 fn certificates() -> LogTable {
     let columns = vec![
         height(),
-        column("epoch", Kind::Whole, |cell| Ok(Value::Whole(cell.block.certificate.epoch))),
-        column("voter", Kind::Whole, |cell| Ok(Value::Whole(cell.vote()?.voter.into()))),
+        column("epoch", Kind::Bigint, |cell| Ok(Value::Bigint(cell.block.certificate.epoch))),
+        column("voter", Kind::Bigint, |cell| Ok(Value::Bigint(cell.vote()?.voter.into()))),
         column("answer", Kind::Text, |cell| Ok(Value::text(cell.vote()?.answer))),
         column("signature", Kind::Text, |cell| {
             Ok(Value::Text(hex::encode(cell.vote()?.signature)))
         }),
     ];
-    LogTable { name: "certificates", each: Each::Vote, id: None, columns }
+    LogTable { name: "certificates", granularity: Granularity::Vote, id: None, columns }
 }
 
 fn transactions() -> LogTable {
@@ -187,8 +189,8 @@ fn transactions() -> LogTable {
         column("author", Kind::Text, |cell| Ok(Value::text(cell.signed()?.body.author))),
         result(),
         failed_operation(),
-        column("operations", Kind::Whole, |cell| {
-            Ok(Value::Whole(cell.signed()?.body.operations.len() as u64))
+        column("operations", Kind::Bigint, |cell| {
+            Ok(Value::Bigint(cell.signed()?.body.operations.len() as u64))
         }),
         column("body", Kind::Text, |cell| Ok(Value::json(&cell.signed()?.body.operations))),
         optional("valid_until", Kind::Time, |cell| {
@@ -201,7 +203,12 @@ fn transactions() -> LogTable {
         }),
         column("spent", Kind::Text, |cell| Ok(Value::json(&cell.entry()?.record.spent))),
     ];
-    LogTable { name: "transactions", each: Each::Transaction, id: Some("id"), columns }
+    LogTable {
+        name: "transactions",
+        granularity: Granularity::Transaction,
+        id: Some("id"),
+        columns,
+    }
 }
 
 fn transfers() -> LogTable {
@@ -210,9 +217,9 @@ fn transfers() -> LogTable {
         height(),
         position(),
         time(),
-        column("operation", Kind::Whole, |cell| Ok(Value::Whole(cell.part as u64))),
+        column("operation", Kind::Bigint, |cell| Ok(Value::Bigint(cell.part as u64))),
         column("kind", Kind::Text, |cell| Ok(Value::text(cell.movement()?.kind))),
-        column("token", Kind::Whole, |cell| Ok(Value::Whole(cell.movement()?.token.0.into()))),
+        column("token", Kind::Bigint, |cell| Ok(Value::Bigint(cell.movement()?.token.0.into()))),
         optional("from_wallet", Kind::Text, |cell| {
             Ok(Value::option(cell.movement()?.from, Value::text))
         }),
@@ -223,7 +230,12 @@ fn transfers() -> LogTable {
         column("reference", Kind::Text, |cell| Ok(Value::text(cell.movement()?.reference))),
         result(),
     ];
-    LogTable { name: "transfers", each: Each::Movement, id: Some("transaction_id"), columns }
+    LogTable {
+        name: "transfers",
+        granularity: Granularity::Movement,
+        id: Some("transaction_id"),
+        columns,
+    }
 }
 
 fn receipts() -> LogTable {
@@ -235,11 +247,16 @@ fn receipts() -> LogTable {
         column("transaction", Kind::Text, |cell| Ok(Value::text(cell.entry()?.hash))),
         result(),
         failed_operation(),
-        column("rows", Kind::Whole, |cell| Ok(Value::Whole(cell.entry()?.rows.len() as u64))),
+        column("rows", Kind::Bigint, |cell| Ok(Value::Bigint(cell.entry()?.rows.len() as u64))),
         column("row_hashes", Kind::Text, |cell| {
             let hashes: Vec<_> = cell.entry()?.rows.iter().map(|row| row.hash).collect();
             Ok(Value::json(&hashes))
         }),
     ];
-    LogTable { name: "receipts", each: Each::Transaction, id: Some("transaction_id"), columns }
+    LogTable {
+        name: "receipts",
+        granularity: Granularity::Transaction,
+        id: Some("transaction_id"),
+        columns,
+    }
 }

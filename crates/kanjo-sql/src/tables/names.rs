@@ -1,15 +1,15 @@
-//! Which table a name means: the ledger's own, a table or view of users, or one that a statement
-//! brings along.
+//! Name resolution: maps a table name to a built-in table, a user table or view, or a
+//! statement-local table.
 
 use super::relation::RelationProvider;
 use super::scan::Scope;
 use crate::browse::{self, CatalogSchema};
-use crate::catalog::permit;
+use crate::catalog::check_privilege;
 use crate::define::Relation;
-use crate::engine::{self, OfScope};
+use crate::engine::{self, ScopeCatalog};
 use crate::error::{SqlError, code};
 use crate::limits::Limits;
-use crate::past::{self, HISTORY, History, PastRelation};
+use crate::past::{self, AsOfRelation, HISTORY, HistorySchema};
 use async_trait::async_trait;
 use datafusion::catalog::view::ViewTable;
 use datafusion::catalog::{CatalogProvider, MemoryCatalogProvider, SchemaProvider, TableProvider};
@@ -25,24 +25,24 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Views of a statement, each counted wherever it is named.
+/// Maximum number of view expansions per statement, counting every reference.
 const VIEWS_MAX: usize = 200;
-/// Views that read views.
-const VIEWS_DEEP_MAX: usize = 16;
+/// Maximum nesting depth of views.
+const VIEW_DEPTH_MAX: usize = 16;
 
-/// What a name is looked up in.
-pub(crate) trait Source: Send + Sync {
+/// Provides the scope in which names are resolved.
+pub(crate) trait ScopeSource: Send + Sync {
     fn scope(&self) -> Result<Arc<Scope>, SqlError>;
     fn base(&self) -> Option<Arc<SessionState>>;
 }
 
-/// A statement's own.
-pub(crate) struct OfStatement {
+/// The scope and session state of one statement.
+pub(crate) struct StatementSource {
     pub scope: Arc<Scope>,
     pub base: Arc<SessionState>,
 }
 
-impl Source for OfStatement {
+impl ScopeSource for StatementSource {
     fn scope(&self) -> Result<Arc<Scope>, SqlError> {
         Ok(Arc::clone(&self.scope))
     }
@@ -52,12 +52,12 @@ impl Source for OfStatement {
     }
 }
 
-/// The database.
+/// The database's catalog provider.
 pub(crate) struct Database {
-    /// Schemas of the engine and the ledger's own tables.
+    /// The fixed schemas, which hold the built-in tables.
     pub fixed: Arc<MemoryCatalogProvider>,
-    pub source: Arc<dyn Source>,
-    /// So many views are being looked into.
+    pub source: Arc<dyn ScopeSource>,
+    /// The current nesting depth of view expansion.
     pub depth: usize,
 }
 
@@ -84,11 +84,11 @@ impl CatalogProvider for Database {
         let fixed = self.fixed.schema(name);
         if let Some(name) = browse::SCHEMAS.into_iter().find(|known| *known == name) {
             let (scope, base) = (self.source.scope().ok()?, self.source.base()?);
-            let worlds = Arc::new(OfScope { scope, base, fixed: Arc::clone(&self.fixed) });
-            return Some(Arc::new(CatalogSchema { name, worlds }));
+            let worlds = Arc::new(ScopeCatalog { scope, base, fixed: Arc::clone(&self.fixed) });
+            return Some(Arc::new(CatalogSchema { name, source: worlds }));
         }
         if name == HISTORY {
-            return Some(Arc::new(History { source: Arc::clone(&self.source) }));
+            return Some(Arc::new(HistorySchema { source: Arc::clone(&self.source) }));
         }
         let known = fixed.is_some()
             || self
@@ -115,12 +115,12 @@ impl CatalogProvider for Database {
     }
 }
 
-/// A schema that holds tables.
+/// A schema with its built-in and user tables.
 struct Schema {
     name: String,
     fixed: Option<Arc<dyn SchemaProvider>>,
     database: Arc<MemoryCatalogProvider>,
-    source: Arc<dyn Source>,
+    source: Arc<dyn ScopeSource>,
     depth: usize,
 }
 
@@ -153,21 +153,21 @@ impl SchemaProvider for Schema {
 
 impl Schema {
     fn find<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>> {
-        self.found(name).boxed()
+        self.resolve(name).boxed()
     }
 
-    async fn found(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
+    async fn resolve(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
         let scope = self.source.scope()?;
-        if let Some(brought) = scope.brought.get(name) {
-            return Ok(Some(Arc::clone(brought)));
+        if let Some(local_table) = scope.local_tables.get(name) {
+            return Ok(Some(Arc::clone(local_table)));
         }
         if let Some(fixed) = &self.fixed
             && let Some(found) = fixed.table(name).await?
         {
-            return Ok(Some(past::dated(found, scope.as_of)));
+            return Ok(Some(past::provider_as_of(found, scope.as_of)));
         }
         if self.name == "public" && name.starts_with("pg_") {
-            // Found without its schema, as in PostgreSQL.
+            // As in PostgreSQL, `pg_catalog` tables resolve without a schema.
             let database = Database {
                 fixed: Arc::clone(&self.database),
                 source: Arc::clone(&self.source),
@@ -182,29 +182,29 @@ impl Schema {
         let Some(relation) = scope.catalog.named(&self.name, name).cloned() else {
             return Ok(None);
         };
-        let present = past::present(&scope, &relation)?;
-        if scope.enforce {
-            permit(&present.record, scope.user, RIGHT_SELECT)?;
-            scope.note(&relation);
+        let present = past::current_relation(&scope, &relation)?;
+        if scope.enforce_privileges {
+            check_privilege(&present.record, scope.user, RIGHT_SELECT)?;
+            scope.record_relation(&relation);
         }
         match (&relation.record.kind, scope.as_of) {
             (RelationKind::Table(_), Some(height)) => {
-                let provider = PastRelation::new(relation, height);
+                let provider = AsOfRelation::new(relation, height);
                 Ok(provider.map(|provider| Arc::new(provider) as Arc<dyn TableProvider>))
             }
             (RelationKind::Table(_), None) => {
                 let provider = RelationProvider::new(relation);
                 Ok(provider.map(|provider| Arc::new(provider) as Arc<dyn TableProvider>))
             }
-            // What only describes the database leaves out what can't be planned.
+            // When only describing the database, skip views that cannot be planned.
             (RelationKind::View(query), _) => match self.view(&scope, &present, query).await {
-                Err(_) if !scope.enforce => Ok(None),
+                Err(_) if !scope.enforce_privileges => Ok(None),
                 view => view.map(Some),
             },
         }
     }
 
-    /// A view reads with the rights of its owner, as in PostgreSQL.
+    /// Plans a view. As in PostgreSQL, it reads with its owner's privileges.
     async fn view(
         &self,
         scope: &Arc<Scope>,
@@ -212,26 +212,32 @@ impl Schema {
         query: &str,
     ) -> Result<Arc<dyn TableProvider>> {
         let record = &relation.record;
-        let put_in = scope.views.fetch_add(1, Ordering::Relaxed);
-        if self.depth >= VIEWS_DEEP_MAX || put_in >= VIEWS_MAX {
-            let message =
-                format!("view \"{}\" reads itself, or views too deep or too many", record.name);
+        let expansions = scope.view_expansions.fetch_add(1, Ordering::Relaxed);
+        if self.depth >= VIEW_DEPTH_MAX || expansions >= VIEWS_MAX {
+            let message = format!(
+                "cannot expand view \"{}\": views are recursive, nested too deeply or too \
+                    numerous",
+                record.name
+            );
             return Err(SqlError::new(code::TOO_COMPLEX, message).into());
         }
-        let base = self
-            .source
-            .base()
-            .ok_or_else(|| DataFusionError::Internal("a view outside of a statement".to_owned()))?;
-        crate::statement::bound(query, &Limits::default())?;
-        let owned = Arc::new(Scope {
+        let base = self.source.base().ok_or_else(|| {
+            DataFusionError::Internal("view expansion outside a statement".to_owned())
+        })?;
+        crate::statement::check_limits(query, &Limits::default())?;
+        let owner_scope = Arc::new(Scope {
             user: Some(record.owner),
-            brought: BTreeMap::new(),
+            local_tables: BTreeMap::new(),
             ..scope.as_ref().clone()
         });
-        let state =
-            engine::begun(engine::session_state(&base, &self.database, &owned, self.depth + 1));
+        let state = engine::with_start_time(engine::session_state(
+            &base,
+            &self.database,
+            &owner_scope,
+            self.depth + 1,
+        ));
         let mut statement = crate::change::statement(query)?;
-        crate::dialect::mend_view(&mut statement);
+        crate::dialect::normalize_view(&mut statement);
         let statement = parser::Statement::Statement(Box::new(statement));
         let plan = Box::pin(state.statement_to_plan(statement)).await?;
         Ok(Arc::new(ViewTable::new(plan, Some(query.to_owned()))))

@@ -1,10 +1,10 @@
-//! Reading tables over the log.
+//! Scans of the tables that are derived from the block log.
 
-use super::logs::{Each, LogCell, LogColumn, LogTable, movement};
+use super::logs::{Granularity, LogCell, LogColumn, LogTable, movement};
 use super::read_rows::{projected, scope};
-use super::scan::{Part, Reader, ScanExec, Scope, batch, scans_at_once};
+use super::scan::{BatchReader, ScanExec, ScanPartition, Scope, batch, scans_at_once};
 use super::schema;
-use super::values::Gathered;
+use super::values::LedgerColumnBuilder;
 use crate::error::{SqlError, code};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -21,19 +21,19 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-/// A batch ends with the block in which it reaches this many rows.
+/// A batch ends after the block in which it reaches this many rows.
 const BATCH_ROWS: usize = 1_024;
 
-/// A table over the log.
+/// The table provider for a log table.
 pub(crate) struct LogProvider {
     table: Arc<LogTable>,
     schema: SchemaRef,
-    /// The log is cut at this height.
+    /// If set, blocks above this height are invisible.
     as_of: Option<u64>,
 }
 
 impl LogProvider {
-    /// The table as it was at a height.
+    /// Returns the table as of a height.
     pub(crate) fn at(&self, height: u64) -> Self {
         let (table, schema) = (Arc::clone(&self.table), Arc::clone(&self.schema));
         Self { table, schema, as_of: Some(height) }
@@ -53,17 +53,17 @@ impl fmt::Debug for LogProvider {
     }
 }
 
-/// What the conditions of a statement leave to be read.
+/// The part of the log that a statement's filters select.
 #[derive(Debug, Clone)]
-struct Wanted {
-    /// First and last height.
+struct LogFilter {
+    /// The first and last height, inclusive.
     from: u64,
     to: u64,
-    /// Only these transactions, whatever other conditions say.
+    /// If set, only these transactions are read.
     ids: Option<BTreeSet<TransactionId>>,
 }
 
-/// Column, operator and literal of a comparison, the column first.
+/// Splits a comparison into column, operator and literal, with the column on the left.
 fn comparison(filter: &Expr) -> Option<(&str, Operator, &ScalarValue)> {
     let Expr::BinaryExpr(BinaryExpr { left, op, right }) = filter else { return None };
     match (left.as_ref(), right.as_ref()) {
@@ -73,7 +73,7 @@ fn comparison(filter: &Expr) -> Option<(&str, Operator, &ScalarValue)> {
     }
 }
 
-/// Transactions that `filter` names, if it is about the column `id` alone.
+/// Returns the transaction ids that `filter` selects, if it involves only the column `id`.
 fn ids(filter: &Expr, id: &str) -> Option<BTreeSet<TransactionId>> {
     let parse = |value: &ScalarValue| -> Option<Option<TransactionId>> {
         let text = value.try_as_str()??;
@@ -104,13 +104,13 @@ fn ids(filter: &Expr, id: &str) -> Option<BTreeSet<TransactionId>> {
     }
 }
 
-impl Wanted {
+impl LogFilter {
     fn all(newest: u64) -> Self {
         Self { from: 0, to: newest, ids: None }
     }
 
-    /// Takes a condition in; true when it is settled with that.
-    fn take(&mut self, filter: &Expr, id: Option<&str>) -> bool {
+    /// Narrows the selection by a filter. Returns whether that applies the filter exactly.
+    fn restrict(&mut self, filter: &Expr, id: Option<&str>) -> bool {
         if let Some(found) = id.and_then(|id| ids(filter, id)) {
             self.ids = Some(match self.ids.take() {
                 Some(before) => before.intersection(&found).copied().collect(),
@@ -141,18 +141,18 @@ impl Wanted {
     }
 }
 
-/// Does a condition bound the heights?
-pub(crate) fn is_about_height(filter: &Expr) -> bool {
-    Wanted::all(u64::MAX).take(filter, None)
+/// Returns whether a filter bounds the height.
+pub(crate) fn is_height_filter(filter: &Expr) -> bool {
+    LogFilter::all(u64::MAX).restrict(filter, None)
 }
 
-/// First and last height that conditions leave, up to the newest.
+/// Returns the first and last height that the filters select, capped at `newest`.
 pub(crate) fn heights(filters: &[Expr], newest: u64) -> (u64, u64) {
-    let mut wanted = Wanted::all(newest);
+    let mut log_filter = LogFilter::all(newest);
     for filter in filters {
-        wanted.take(filter, None);
+        log_filter.restrict(filter, None);
     }
-    (wanted.from, wanted.to)
+    (log_filter.from, log_filter.to)
 }
 
 impl TableProvider for LogProvider {
@@ -168,12 +168,13 @@ impl TableProvider for LogProvider {
         &self,
         filters: &[&Expr],
     ) -> Result<Vec<TableProviderFilterPushDown>> {
-        let mut wanted = Wanted::all(u64::MAX);
-        let settled = filters.iter().map(|filter| match wanted.take(filter, self.table.id) {
-            true => TableProviderFilterPushDown::Exact,
-            false => TableProviderFilterPushDown::Unsupported,
-        });
-        Ok(settled.collect())
+        let mut log_filter = LogFilter::all(u64::MAX);
+        let pushdown =
+            filters.iter().map(|filter| match log_filter.restrict(filter, self.table.id) {
+                true => TableProviderFilterPushDown::Exact,
+                false => TableProviderFilterPushDown::Unsupported,
+            });
+        Ok(pushdown.collect())
     }
 
     scans_at_once!();
@@ -189,20 +190,20 @@ impl LogProvider {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let scope = scope(state)?;
         let (schema, columns) = projected(&self.schema, projection)?;
-        let mut wanted = Wanted::all(self.as_of.unwrap_or_else(|| scope.snapshot.height()));
+        let mut log_filter = LogFilter::all(self.as_of.unwrap_or_else(|| scope.snapshot.height()));
         for filter in filters {
-            wanted.take(filter, self.table.id);
+            log_filter.restrict(filter, self.table.id);
         }
-        let blocks = (wanted.to + 1).saturating_sub(wanted.from);
-        let rows = wanted.ids.as_ref().map_or(blocks, |ids| ids.len() as u64);
+        let blocks = (log_filter.to + 1).saturating_sub(log_filter.from);
+        let rows = log_filter.ids.as_ref().map_or(blocks, |ids| ids.len() as u64);
         let part = LogPart {
             table: Arc::clone(&self.table),
             schema: Arc::clone(&schema),
             columns,
             scope,
-            wanted,
+            log_filter,
         };
-        let parts: Vec<Arc<dyn Part>> = vec![Arc::new(part)];
+        let parts: Vec<Arc<dyn ScanPartition>> = vec![Arc::new(part)];
         let rows = Precision::Inexact(usize::try_from(rows).unwrap_or(usize::MAX));
         Ok(Arc::new(ScanExec::new(self.table.name, schema, parts, limit, rows)))
     }
@@ -214,70 +215,77 @@ struct LogPart {
     schema: SchemaRef,
     columns: Vec<usize>,
     scope: Arc<Scope>,
-    wanted: Wanted,
+    log_filter: LogFilter,
 }
 
 impl fmt::Debug for LogPart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "LogPart({}, {:?})", self.table.name, self.wanted)
+        write!(f, "LogPart({}, {:?})", self.table.name, self.log_filter)
     }
 }
 
-impl Part for LogPart {
-    fn open(&self) -> Box<dyn Reader> {
+impl ScanPartition for LogPart {
+    fn open(&self) -> Box<dyn BatchReader> {
         let mut ids: Option<Vec<TransactionId>> =
-            self.wanted.ids.as_ref().map(|ids| ids.iter().copied().collect());
+            self.log_filter.ids.as_ref().map(|ids| ids.iter().copied().collect());
         if let Some(ids) = &mut ids {
             ids.reverse();
         }
-        Box::new(LogReader { part: self.clone(), next: self.wanted.from, ids })
+        Box::new(LogReader { part: self.clone(), next: self.log_filter.from, ids })
     }
 
-    fn blocks(&self) -> bool {
+    fn is_blocking(&self) -> bool {
         true
     }
 }
 
 struct LogReader {
     part: LogPart,
-    /// The next height.
+    /// The next height to read.
     next: u64,
-    /// Transactions still to be looked up, the next one last.
+    /// The remaining transaction ids, in reverse order.
     ids: Option<Vec<TransactionId>>,
 }
 
-/// Columns under construction.
-struct Gathering<'a> {
-    columns: Vec<(&'a LogColumn, Gathered)>,
+/// A builder for a record batch of a log table.
+struct LogBatchBuilder<'a> {
+    columns: Vec<(&'a LogColumn, LedgerColumnBuilder)>,
     rows: usize,
 }
 
-impl Gathering<'_> {
+impl LogBatchBuilder<'_> {
     fn push(&mut self, cell: &LogCell<'_>) -> Result<(), SqlError> {
         self.rows += 1;
-        for (column, gathered) in &mut self.columns {
-            gathered.push((column.get)(cell)?)?;
+        for (column, values) in &mut self.columns {
+            values.push((column.get)(cell)?)?;
         }
         Ok(())
     }
 
-    fn block(&mut self, each: Each, block: &Block) -> Result<(), SqlError> {
-        match each {
-            Each::Block => self.push(&LogCell { block, entry: None, signed: None, part: 0 }),
-            Each::Vote => (0..block.certificate.votes.len()).try_for_each(|part| {
+    fn push_block(&mut self, granularity: Granularity, block: &Block) -> Result<(), SqlError> {
+        match granularity {
+            Granularity::Block => self.push(&LogCell { block, entry: None, signed: None, part: 0 }),
+            Granularity::Vote => (0..block.certificate.votes.len()).try_for_each(|part| {
                 self.push(&LogCell { block, entry: None, signed: None, part })
             }),
-            Each::Transaction | Each::Movement => {
-                block.entries.iter().try_for_each(|entry| self.entry(each, block, entry))
-            }
+            Granularity::Transaction | Granularity::Movement => block
+                .entries
+                .iter()
+                .try_for_each(|entry| self.push_entry(granularity, block, entry)),
         }
     }
 
-    fn entry(&mut self, each: Each, block: &Block, entry: &Entry) -> Result<(), SqlError> {
-        let (signed, _) = decode_signed(&entry.raw)
-            .map_err(|error| SqlError::new(code::IO, format!("a transaction: {error}")))?;
+    fn push_entry(
+        &mut self,
+        granularity: Granularity,
+        block: &Block,
+        entry: &Entry,
+    ) -> Result<(), SqlError> {
+        let (signed, _) = decode_signed(&entry.raw).map_err(|error| {
+            SqlError::new(code::IO, format!("cannot decode a transaction: {error}"))
+        })?;
         let (entry, signed) = (Some(entry), Some(&signed));
-        if each == Each::Transaction {
+        if granularity == Granularity::Transaction {
             return self.push(&LogCell { block, entry, signed, part: 0 });
         }
         let operations = signed.iter().flat_map(|signed| signed.body.operations.iter().enumerate());
@@ -291,46 +299,56 @@ impl Gathering<'_> {
 }
 
 impl LogReader {
-    /// One transaction that is named by its id.
-    fn one(&self, id: TransactionId, gathering: &mut Gathering<'_>) -> Result<(), SqlError> {
-        let LogPart { scope, wanted, table, .. } = &self.part;
+    /// Reads one transaction through the index.
+    fn read_transaction(
+        &self,
+        id: TransactionId,
+        builder: &mut LogBatchBuilder<'_>,
+    ) -> Result<(), SqlError> {
+        let LogPart { scope, log_filter, table, .. } = &self.part;
         let Some(at) = scope.log.find(id)? else { return Ok(()) };
-        if at.height < wanted.from || at.height > wanted.to {
+        if at.height < log_filter.from || at.height > log_filter.to {
             return Ok(());
         }
         let block = scope.log.block(at.height)?;
         match block.entries.get(at.position as usize) {
-            Some(entry) if entry.record.id == id => gathering.entry(table.each, &block, entry),
-            _ => Err(SqlError::new(code::IO, format!("the index misleads about transaction {id}"))),
+            Some(entry) if entry.record.id == id => {
+                builder.push_entry(table.granularity, &block, entry)
+            }
+            _ => Err(SqlError::new(
+                code::IO,
+                format!("the index has a wrong location for transaction {id}"),
+            )),
         }
     }
 }
 
-impl Reader for LogReader {
+impl BatchReader for LogReader {
     fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
         let table = Arc::clone(&self.part.table);
         let columns = self.part.columns.iter().filter_map(|at| table.columns.get(*at));
-        let columns = columns.map(|column| (column, Gathered::new(column.kind))).collect();
-        let mut gathering = Gathering { columns, rows: 0 };
-        while gathering.rows < BATCH_ROWS {
+        let columns =
+            columns.map(|column| (column, LedgerColumnBuilder::new(column.kind))).collect();
+        let mut builder = LogBatchBuilder { columns, rows: 0 };
+        while builder.rows < BATCH_ROWS {
             self.part.scope.snapshot.check()?;
             if let Some(ids) = &mut self.ids {
                 let Some(id) = ids.pop() else { break };
-                self.one(id, &mut gathering)?;
+                self.read_transaction(id, &mut builder)?;
                 continue;
             }
-            if self.next > self.part.wanted.to {
+            if self.next > self.part.log_filter.to {
                 break;
             }
             let block = self.part.scope.log.block(self.next)?;
-            gathering.block(table.each, &block)?;
+            builder.push_block(table.granularity, &block)?;
             self.next += 1;
         }
-        let rows = gathering.rows;
+        let rows = builder.rows;
         if rows == 0 {
             return Ok(None);
         }
-        let columns = gathering.columns.into_iter().map(|(_, gathered)| gathered).collect();
+        let columns = builder.columns.into_iter().map(|(_, values)| values).collect();
         batch(&self.part.schema, columns, rows).map(Some)
     }
 }

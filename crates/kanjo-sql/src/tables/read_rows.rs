@@ -1,13 +1,13 @@
-//! Reading tables over rows from a snapshot.
+//! Scans of the ledger's built-in row tables from a snapshot.
 
 use super::keys::{self, Range};
-use super::relation::one_row_for;
-use super::rows::{self, Cell, Column, Needs, RowTable, Tokens, token_of};
-use super::scan::{Part, Reader, ScanExec, Scope, batch, scans_at_once};
+use super::relation::primary_key_constraint;
+use super::rows::{self, Cell, Column, Dependency, RowTable, TokenCache, token_of};
+use super::scan::{BatchReader, ScanExec, ScanPartition, Scope, batch, scans_at_once};
 use super::schema;
-use super::values::Gathered;
+use super::values::LedgerColumnBuilder;
 use crate::error::{SqlError, code};
-use crate::past::{Interest, chunk_rows, rows_at};
+use crate::past::{Cancellation, chunk_rows, rows_at};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
@@ -25,24 +25,24 @@ use std::fmt;
 use std::ops::Bound;
 use std::sync::{Arc, Weak};
 
-/// Rows that are read under one lock, and make one batch.
+/// Number of rows per batch, all read under one lock.
 const BATCH_ROWS: usize = 4_096;
-/// Rows that are looked at together when few of the past are asked for.
-const FEW_ROWS: usize = 256;
-/// Tables below this many rows are read in one part.
-const SMALL_ROWS: usize = 20_000;
+/// The minimum chunk size for a temporal scan with a small limit.
+const AS_OF_CHUNK_ROWS_MIN: usize = 256;
+/// Tables with up to this many rows are scanned as a single partition.
+const PARALLEL_SCAN_ROWS_MIN: usize = 20_000;
 
-/// A table over rows.
+/// The table provider for a built-in row table.
 pub(crate) struct RowProvider {
     table: Arc<RowTable>,
     schema: SchemaRef,
     constraints: Constraints,
-    /// Rows are those of this height.
+    /// If set, rows are read as of this height.
     as_of: Option<u64>,
 }
 
 impl RowProvider {
-    /// The table as it was at a height.
+    /// Returns the table as of a height.
     pub(crate) fn at(&self, height: u64) -> Self {
         let (table, schema) = (Arc::clone(&self.table), Arc::clone(&self.schema));
         Self { table, schema, constraints: self.constraints.clone(), as_of: Some(height) }
@@ -52,20 +52,20 @@ impl RowProvider {
         let columns =
             table.columns.iter().map(|column| (column.name, column.kind, column.nullable));
         let schema = schema(columns);
-        let place = |part: &keys::Part| schema.index_of(part.column).ok();
+        let place = |part: &keys::KeyPart| schema.index_of(part.column).ok();
         let constraints = table.key.iter().map(place).collect::<Option<Vec<usize>>>();
-        let constraints = constraints.map(one_row_for).unwrap_or_default();
+        let constraints = constraints.map(primary_key_constraint).unwrap_or_default();
         Self { table, schema, constraints, as_of: None }
     }
 }
 
 impl RowProvider {
-    /// Names of the columns that its key consists of.
+    /// Returns the names of the key columns.
     pub(crate) fn key_columns(&self) -> Vec<String> {
         self.table.key.iter().map(|part| part.column.to_owned()).collect()
     }
 
-    /// The row with a key. `None`: it is not in the view alone.
+    /// Reads one row by key. Returns `None` if the MVCC store alone cannot answer the lookup.
     pub(crate) fn by_key(
         &self,
         scope: &Arc<Scope>,
@@ -91,10 +91,10 @@ impl RowProvider {
             batch_rows: BATCH_ROWS,
             as_of: self.as_of,
         };
-        if keys.settled.iter().any(|settled| !settled) || part.blocks() {
+        if keys.exact.iter().any(|exact| !exact) || part.is_blocking() {
             return Ok(None);
         }
-        note_states(scope, self.table.table, &part.ranges)?;
+        record_state_reads(scope, self.table.table, &part.ranges)?;
         let found = part.open().next()?;
         Ok(Some(found.unwrap_or_else(|| RecordBatch::new_empty(Arc::clone(schema)))))
     }
@@ -106,13 +106,13 @@ impl fmt::Debug for RowProvider {
     }
 }
 
-/// What a statement reads, as its session carries it.
+/// Returns the statement's scope from the DataFusion session.
 pub(crate) fn scope(state: &dyn Session) -> Result<Arc<Scope>> {
     let scope = state.config().get_extension::<Scope>();
-    scope.ok_or_else(|| DataFusionError::Internal("a scan outside of a statement".to_owned()))
+    scope.ok_or_else(|| DataFusionError::Internal("table scan outside a statement".to_owned()))
 }
 
-/// The projected schema, and which columns it has.
+/// Returns the projected schema and its column indexes.
 pub(crate) fn projected(
     schema: &SchemaRef,
     projection: Option<&Vec<usize>>,
@@ -139,9 +139,9 @@ impl TableProvider for RowProvider {
         &self,
         filters: &[&Expr],
     ) -> Result<Vec<TableProviderFilterPushDown>> {
-        let settled = keys::ranges(filters, self.table.key).settled.into_iter();
-        Ok(settled
-            .map(|settled| match settled {
+        let exact = keys::ranges(filters, self.table.key).exact.into_iter();
+        Ok(exact
+            .map(|exact| match exact {
                 true => TableProviderFilterPushDown::Exact,
                 false => TableProviderFilterPushDown::Unsupported,
             })
@@ -163,33 +163,34 @@ impl RowProvider {
         let (schema, columns) = projected(&self.schema, projection)?;
         let filters: Vec<&Expr> = filters.iter().collect();
         let keys = keys::ranges(&filters, self.table.key);
-        if keys.settled.iter().any(|settled| !settled) {
-            // The engine would not look at them again.
+        if keys.exact.iter().any(|exact| !exact) {
+            // These filters were reported as exact, so DataFusion would not apply them again.
             return Err(DataFusionError::Internal(
-                "a condition that a scan can't settle".to_owned(),
+                "a pushed-down filter cannot be applied exactly".to_owned(),
             ));
         }
-        scope.see(self.table.table, &keys.ranges);
+        scope.record_ranges(self.table.table, &keys.ranges);
         if columns.iter().filter_map(|at| self.table.columns.get(*at)).any(needs_token) {
-            scope.see(Table::Tokens, &[(RowKey::MIN, RowKey::MAX)]);
+            scope.record_ranges(Table::Tokens, &[(RowKey::MIN, RowKey::MAX)]);
         }
         if self.as_of.is_none() {
-            note_states(&scope, self.table.table, &keys.ranges)?;
+            record_state_reads(&scope, self.table.table, &keys.ranges)?;
         }
         let count = scope.snapshot.rows(self.table.table);
         let whole = keys.ranges == [(RowKey::MIN, RowKey::MAX)];
         let threads = state.config().target_partitions();
-        // Rows of the past are followed together: in pieces, blocks would be read for each.
-        let pieces = match whole
+        // Temporal scans are not partitioned, because each partition would read the same blocks
+        // again.
+        let partitions = match whole
             && self.as_of.is_none()
-            && count > SMALL_ROWS
+            && count > PARALLEL_SCAN_ROWS_MIN
             && limit.is_none()
             && threads > 1
         {
             true => split(threads),
             false => vec![keys.ranges],
         };
-        let parts = pieces.into_iter().map(|ranges| {
+        let parts = partitions.into_iter().map(|ranges| {
             Arc::new(RowPart {
                 table: Arc::clone(&self.table),
                 schema: Arc::clone(&schema),
@@ -198,7 +199,7 @@ impl RowProvider {
                 ranges,
                 batch_rows: limit.map_or(BATCH_ROWS, |limit| limit.clamp(1, BATCH_ROWS)),
                 as_of: self.as_of,
-            }) as Arc<dyn Part>
+            }) as Arc<dyn ScanPartition>
         });
         let rows = Precision::Inexact(if whole { count } else { 1 });
         let parts = parts.collect();
@@ -207,12 +208,12 @@ impl RowProvider {
 }
 
 fn needs_token(column: &Column) -> bool {
-    column.needs == Needs::Token
+    column.needs == Dependency::Token
 }
 
-/// Notes the states of wallets that are read by wallet and token, so that a commit can tell whether
-/// they are still the same.
-fn note_states(scope: &Scope, table: Table, ranges: &[Range]) -> Result<(), SqlError> {
+/// Adds wallet states that are read by wallet and token to the read set, so that the commit can
+/// check that they are unchanged.
+fn record_state_reads(scope: &Scope, table: Table, ranges: &[Range]) -> Result<(), SqlError> {
     let Some(reads) = scope.reads.as_ref().filter(|_| table == Table::WalletStates) else {
         return Ok(());
     };
@@ -232,9 +233,9 @@ fn note_states(scope: &Scope, table: Table, ranges: &[Range]) -> Result<(), SqlE
     Ok(())
 }
 
-/// The whole table in so many pieces, about.
-fn split(pieces: usize) -> Vec<Vec<Range>> {
-    let width = PARTITIONS.div_ceil(pieces).max(1);
+/// Splits the whole key space into roughly the given number of ranges.
+fn split(partitions: usize) -> Vec<Vec<Range>> {
+    let width = PARTITIONS.div_ceil(partitions).max(1);
     let ends = (0..PARTITIONS).step_by(width).map(|first| {
         let last = (first + width).min(PARTITIONS) - 1;
         let low = u8::try_from(first << 2).unwrap_or(0);
@@ -265,14 +266,14 @@ impl fmt::Debug for RowPart {
 }
 
 impl RowPart {
-    fn needs(&self, needs: Needs) -> bool {
+    fn needs(&self, needs: Dependency) -> bool {
         let columns = self.columns.iter().filter_map(|at| self.table.columns.get(*at));
         columns.into_iter().any(|column| column.needs == needs)
     }
 }
 
-impl Part for RowPart {
-    fn open(&self) -> Box<dyn Reader> {
+impl ScanPartition for RowPart {
+    fn open(&self) -> Box<dyn BatchReader> {
         let mut ranges = self.ranges.clone();
         ranges.reverse();
         Box::new(RowReader {
@@ -283,18 +284,18 @@ impl Part for RowPart {
             ranges,
             from: None,
             batch_rows: self.batch_rows,
-            needs_log: self.needs(Needs::Log),
-            needs_token: self.needs(Needs::Token),
-            tokens: Tokens::new(),
+            needs_log: self.needs(Dependency::Log),
+            needs_token: self.needs(Dependency::Token),
+            tokens: TokenCache::new(),
             block: None,
             as_of: self.as_of,
-            then: VecDeque::new(),
-            interest: Interest::default(),
+            historical: VecDeque::new(),
+            cancellation: Cancellation::default(),
         })
     }
 
-    fn blocks(&self) -> bool {
-        self.as_of.is_some() || self.needs(Needs::Log)
+    fn is_blocking(&self) -> bool {
+        self.as_of.is_some() || self.needs(Dependency::Log)
     }
 }
 
@@ -303,48 +304,49 @@ struct RowReader {
     schema: SchemaRef,
     columns: Vec<usize>,
     scope: Arc<Scope>,
-    /// Still to be read, the next one last.
+    /// The remaining ranges, in reverse order.
     ranges: Vec<Range>,
-    /// Where to go on in the next one.
+    /// The position at which to resume in the current range.
     from: Option<Bound<RowKey>>,
     batch_rows: usize,
     needs_log: bool,
     needs_token: bool,
-    tokens: Tokens,
-    /// The block read last: rows made close together share it.
+    tokens: TokenCache,
+    /// The last block read, which is often reused for the next row.
     block: Option<Arc<Block>>,
     as_of: Option<u64>,
-    /// Rows as they were at that height, still to be returned.
-    then: VecDeque<(RowKey, Version)>,
-    interest: Interest,
+    /// Historical rows that are resolved but not yet returned.
+    historical: VecDeque<(RowKey, Version)>,
+    cancellation: Cancellation,
 }
 
 impl RowReader {
-    /// The next rows; none after the last.
+    /// Returns the next rows, or an empty list at the end.
     fn rows(&mut self) -> Result<Vec<(RowKey, Version)>, SqlError> {
-        let Some(height) = self.as_of else { return self.present(self.batch_rows) };
+        let Some(height) = self.as_of else { return self.current_rows(self.batch_rows) };
         let table = self.table.table;
         let chunk = match self.batch_rows < BATCH_ROWS {
-            // Few are asked for, and some of these may not have been there.
-            true => FEW_ROWS.max(self.batch_rows),
+            // The limit is small, but some rows may not have existed at that height.
+            true => AS_OF_CHUNK_ROWS_MIN.max(self.batch_rows),
             false => chunk_rows(table),
         };
-        while self.then.is_empty() && !self.ranges.is_empty() {
-            let rows = self.present(chunk)?;
-            self.then = rows_at(&self.scope.past, table, height, rows, &self.interest)?.into();
+        while self.historical.is_empty() && !self.ranges.is_empty() {
+            let rows = self.current_rows(chunk)?;
+            self.historical =
+                rows_at(&self.scope.past, table, height, rows, &self.cancellation)?.into();
         }
-        let count = self.batch_rows.min(self.then.len());
-        Ok(self.then.drain(..count).collect())
+        let count = self.batch_rows.min(self.historical.len());
+        Ok(self.historical.drain(..count).collect())
     }
 
-    /// The next rows as they are now.
-    fn present(&mut self, most: usize) -> Result<Vec<(RowKey, Version)>, SqlError> {
+    /// Returns the next rows from the snapshot.
+    fn current_rows(&mut self, rows_max: usize) -> Result<Vec<(RowKey, Version)>, SqlError> {
         let mut found = Vec::new();
-        while found.len() < most
+        while found.len() < rows_max
             && let Some((low, high)) = self.ranges.last().copied()
         {
             let from = self.from.take().unwrap_or(Bound::Included(low));
-            let limit = most - found.len();
+            let limit = rows_max - found.len();
             let (rows, next) = self.scope.snapshot.scan(self.table.table, from, high, limit)?;
             found.extend(rows);
             match next {
@@ -357,7 +359,7 @@ impl RowReader {
         Ok(found)
     }
 
-    /// The row as the log keeps it.
+    /// Reads the full row from the block log.
     fn stored(&mut self, key: &RowKey, version: &Version) -> Result<Stored, SqlError> {
         let at = version.at();
         let block = match self.block.take() {
@@ -372,17 +374,17 @@ impl RowReader {
         let found = rows.and_then(|rows| rows.iter().find(is_it)).cloned();
         self.block = Some(block);
         found.ok_or_else(|| {
-            let message = format!("block {} does not hold a row that came from it", at.height);
+            let message = format!("block {} is missing a row that it should contain", at.height);
             SqlError::new(code::IO, message)
         })
     }
 }
 
-/// Symbol and decimal places of the token in a row's key: they never change.
-pub(crate) fn learn_token(
+/// Caches the symbol and decimal places of the token in a row's key. They never change.
+pub(crate) fn cache_token(
     scope: &Scope,
     key: &RowKey,
-    tokens: &mut Tokens,
+    tokens: &mut TokenCache,
 ) -> std::result::Result<(), SqlError> {
     let id = token_of(key);
     if tokens.contains_key(&id) {
@@ -397,7 +399,7 @@ pub(crate) fn learn_token(
     Ok(())
 }
 
-impl Reader for RowReader {
+impl BatchReader for RowReader {
     fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
         let rows = self.rows()?;
         if rows.is_empty() {
@@ -406,22 +408,22 @@ impl Reader for RowReader {
         let table = Arc::clone(&self.table);
         let columns: Vec<&Column> =
             self.columns.iter().filter_map(|at| table.columns.get(*at)).collect();
-        let mut gathered: Vec<Gathered> =
-            columns.iter().map(|column| Gathered::new(column.kind)).collect();
+        let mut builders: Vec<LedgerColumnBuilder> =
+            columns.iter().map(|column| LedgerColumnBuilder::new(column.kind)).collect();
         for (key, version) in &rows {
             let stored = if self.needs_log { Some(self.stored(key, version)?) } else { None };
             if self.needs_token {
-                learn_token(&self.scope, key, &mut self.tokens)?;
+                cache_token(&self.scope, key, &mut self.tokens)?;
             }
             let cell = Cell { key, version, stored: stored.as_ref(), tokens: &self.tokens };
-            for (column, gathered) in columns.iter().zip(&mut gathered) {
-                gathered.push((column.get)(&cell)?)?;
+            for (column, builders) in columns.iter().zip(&mut builders) {
+                builders.push((column.get)(&cell)?)?;
             }
         }
-        batch(&self.schema, gathered, rows.len()).map(Some)
+        batch(&self.schema, builders, rows.len()).map(Some)
     }
 
-    fn watch(&mut self, waiting: Weak<()>) {
-        self.interest = Interest::new(waiting);
+    fn set_consumer(&mut self, consumer: Weak<()>) {
+        self.cancellation = Cancellation::new(consumer);
     }
 }

@@ -1,10 +1,10 @@
-//! Tables of users: rows of a snapshot, with a transaction's drafts in their place.
+//! Scans of user tables: the rows of a snapshot, overlaid with the transaction's pending writes.
 
-use super::cells::{self, Cells};
+use super::cells::{self, UserColumnBuilder};
 use super::keys::Range;
 use super::read_rows::{projected, scope};
-use super::relation_keys::{is_about_key, ranges};
-use super::scan::{Part, Reader, ScanExec, Scope, scans_at_once};
+use super::relation_keys::{is_key_filter, ranges};
+use super::scan::{BatchReader, ScanExec, ScanPartition, Scope, scans_at_once};
 use crate::define::Relation;
 use crate::error::SqlError;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
@@ -24,28 +24,29 @@ use std::fmt;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Rows that are read under one lock, and make one batch.
+/// Number of rows per batch, all read under one lock.
 const BATCH_ROWS: usize = 4_096;
 
-/// A table of users.
+/// The table provider for a user table.
 pub(crate) struct RelationProvider {
     pub relation: Arc<Relation>,
     schema: SchemaRef,
     constraints: Constraints,
 }
 
-/// That a key has one row: what depends on it need not be grouped or aggregated.
-pub(super) fn one_row_for(key: Vec<usize>) -> Constraints {
+/// Declares a primary key, so that functionally dependent columns need not be grouped or
+/// aggregated.
+pub(super) fn primary_key_constraint(key: Vec<usize>) -> Constraints {
     Constraints::new_unverified(vec![Constraint::PrimaryKey(key)])
 }
 
 impl RelationProvider {
-    /// `None` for a view.
+    /// Returns `None` for a view.
     pub(crate) fn new(relation: Arc<Relation>) -> Option<Self> {
         let definition = relation.record.table()?;
         let schema = cells::schema(definition);
         let constraints =
-            one_row_for(definition.primary.iter().copied().map(usize::from).collect());
+            primary_key_constraint(definition.primary.iter().copied().map(usize::from).collect());
         Some(Self { relation, schema, constraints })
     }
 }
@@ -58,7 +59,8 @@ impl fmt::Debug for RelationProvider {
 
 pub(crate) fn definition(relation: &Relation) -> Result<&Definition> {
     let definition = relation.record.table();
-    definition.ok_or_else(|| DataFusionError::Internal("a scan of no table".to_owned()))
+    definition
+        .ok_or_else(|| DataFusionError::Internal("scanned relation is not a table".to_owned()))
 }
 
 impl TableProvider for RelationProvider {
@@ -79,7 +81,7 @@ impl TableProvider for RelationProvider {
         filters: &[&Expr],
     ) -> Result<Vec<TableProviderFilterPushDown>> {
         let definition = definition(&self.relation)?;
-        let of = |filter: &&Expr| match is_about_key(filter, definition) {
+        let of = |filter: &&Expr| match is_key_filter(filter, definition) {
             true => TableProviderFilterPushDown::Inexact,
             false => TableProviderFilterPushDown::Unsupported,
         };
@@ -98,7 +100,7 @@ impl RelationProvider {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let part = self.part(state, projection, filters)?;
-        part.scope.see(Table::Rows, &part.ranges);
+        part.scope.record_ranges(Table::Rows, &part.ranges);
         if let Some(reads) = &part.scope.reads {
             let (number, mut reads) = (self.relation.record.number, reads.lock());
             part.ranges.iter().for_each(|(from, to)| reads.range(number, *from, *to));
@@ -107,7 +109,7 @@ impl RelationProvider {
         Ok(Arc::new(ScanExec::new("relation", schema, vec![Arc::new(part)], limit, rows)))
     }
 
-    /// What a scan reads.
+    /// Returns the columns and key ranges that a scan reads.
     pub(crate) fn part(
         &self,
         state: &dyn Session,
@@ -121,7 +123,7 @@ impl RelationProvider {
     }
 }
 
-/// Columns and ranges of keys of a table.
+/// The columns and key ranges of a scan of a user table.
 #[derive(Clone)]
 pub(crate) struct RelationPart {
     pub relation: Arc<Relation>,
@@ -132,7 +134,7 @@ pub(crate) struct RelationPart {
 }
 
 impl RelationPart {
-    /// About how many rows it has.
+    /// Estimates the number of rows.
     pub(crate) fn rows(&self) -> Precision<usize> {
         let keyed = self.ranges.iter().all(|(from, to)| from == to);
         let all = || self.scope.snapshot.rows(Table::Rows);
@@ -146,10 +148,13 @@ impl fmt::Debug for RelationPart {
     }
 }
 
-impl Part for RelationPart {
-    fn open(&self) -> Box<dyn Reader> {
-        let rows =
-            Rows::new(Arc::clone(&self.scope), self.relation.record.number, self.ranges.clone());
+impl ScanPartition for RelationPart {
+    fn open(&self) -> Box<dyn BatchReader> {
+        let rows = RowCursor::new(
+            Arc::clone(&self.scope),
+            self.relation.record.number,
+            self.ranges.clone(),
+        );
         Box::new(RelationReader {
             relation: Arc::clone(&self.relation),
             schema: Arc::clone(&self.schema),
@@ -158,31 +163,31 @@ impl Part for RelationPart {
         })
     }
 
-    fn blocks(&self) -> bool {
+    fn is_blocking(&self) -> bool {
         false
     }
 }
 
-/// Live rows of a table, in a snapshot and a transaction's drafts.
-pub(crate) struct Rows {
+/// A cursor over the live rows of a table, in a snapshot plus a transaction's pending writes.
+pub(crate) struct RowCursor {
     scope: Arc<Scope>,
     relation: RelationId,
-    /// Still to be read, the next one last.
+    /// The remaining ranges, in reverse order.
     ranges: Vec<Range>,
-    /// Where to go on in the next one.
+    /// The position at which to resume in the current range.
     from: Option<Bound<RowKey>>,
 }
 
-/// A live row: its key, hash of its record before the transaction, values.
-pub(crate) type Live = (RowKey, Hash, Arc<Vec<Value>>);
+/// A live row: its key, the hash of its record before the transaction, and its values.
+pub(crate) type LiveRow = (RowKey, Hash, Arc<Vec<Value>>);
 
-impl Rows {
+impl RowCursor {
     pub(crate) fn new(scope: Arc<Scope>, relation: RelationId, mut ranges: Vec<Range>) -> Self {
         ranges.reverse();
         Self { scope, relation, ranges, from: None }
     }
 
-    /// All rows of a table.
+    /// Creates a cursor over a whole table, and adds the table to the read set.
     pub(crate) fn all(scope: Arc<Scope>, relation: RelationId) -> Self {
         if let Some(reads) = &scope.reads {
             let (from, to) = relation_bounds(relation);
@@ -191,25 +196,25 @@ impl Rows {
         Self::new(scope, relation, vec![relation_bounds(relation)])
     }
 
-    /// The next rows, and whether there may be more.
-    pub(crate) fn next(&mut self) -> Result<(Vec<Live>, bool), SqlError> {
+    /// Returns the next rows, and whether there may be more.
+    pub(crate) fn next(&mut self) -> Result<(Vec<LiveRow>, bool), SqlError> {
         let Some((low, high)) = self.ranges.last().copied() else { return Ok((Vec::new(), false)) };
         let from = self.from.take().unwrap_or(Bound::Included(low));
         let (rows, next) = self.scope.snapshot.scan(Table::Rows, from, high, BATCH_ROWS)?;
-        let drafts = &self.scope.drafts.rows;
-        let mut found: Vec<Live> = rows
+        let writes = &self.scope.writes.rows;
+        let mut found: Vec<LiveRow> = rows
             .into_iter()
-            .filter(|(key, _)| !drafts.contains_key(key))
-            .filter_map(|(key, version)| Some((key, version.hash, live(&version.content)?)))
+            .filter(|(key, _)| !writes.contains_key(key))
+            .filter_map(|(key, version)| Some((key, version.hash, live_values(&version.content)?)))
             .collect();
         match next {
             Some(next) => self.from = Some(next),
             None => {
-                // Drafts of the range come when all that was there before has come.
-                found.extend(drafts.range(low..=high).filter_map(|(key, draft)| {
-                    let is_it = draft.relation == self.relation;
-                    let values = draft.values.as_ref().filter(|_| is_it)?;
-                    Some((*key, draft.before, Arc::clone(values)))
+                // The pending writes of a range follow all its committed rows.
+                found.extend(writes.range(low..=high).filter_map(|(key, write)| {
+                    let is_it = write.relation == self.relation;
+                    let values = write.values.as_ref().filter(|_| is_it)?;
+                    Some((*key, write.before, Arc::clone(values)))
                 }));
                 self.ranges.pop();
             }
@@ -218,27 +223,27 @@ impl Rows {
     }
 }
 
-pub(crate) fn live(content: &Content) -> Option<Arc<Vec<Value>>> {
+pub(crate) fn live_values(content: &Content) -> Option<Arc<Vec<Value>>> {
     let Content::Record(record) = content else { return None };
     let Record::Row(row) = record.as_ref() else { return None };
     row.values.as_ref().map(|values| Arc::new(values.clone()))
 }
 
-/// Hash of a row's record before the transaction, zero when it was not there; its values if it
-/// lives.
-pub(crate) type There = (Hash, Option<Arc<Vec<Value>>>);
+/// The hash of a row's record before the transaction (zero if it did not exist), and its values if
+/// it is live.
+pub(crate) type RowState = (Hash, Option<Arc<Vec<Value>>>);
 
-/// The row with a key: hash of its record before the transaction, and its values if it lives.
-pub(crate) fn row_of(
+/// Reads a row by key, taking pending writes into account.
+pub(crate) fn read_row(
     snapshot: &Snapshot,
-    drafts: &crate::transaction::Drafts,
+    writes: &crate::transaction::WriteSet,
     key: RowKey,
-) -> Result<There, SqlError> {
-    if let Some(draft) = drafts.rows.get(&key) {
-        return Ok((draft.before, draft.values.clone()));
+) -> Result<RowState, SqlError> {
+    if let Some(write) = writes.rows.get(&key) {
+        return Ok((write.before, write.values.clone()));
     }
     let found = snapshot.get(Table::Rows, &key)?;
-    let found = found.and_then(|version| Some((version.hash, live(&version.content)?)));
+    let found = found.and_then(|version| Some((version.hash, live_values(&version.content)?)));
     Ok(found.map_or((Hash::ZERO, None), |(hash, values)| (hash, Some(values))))
 }
 
@@ -246,10 +251,10 @@ struct RelationReader {
     relation: Arc<Relation>,
     schema: SchemaRef,
     columns: Vec<usize>,
-    rows: Rows,
+    rows: RowCursor,
 }
 
-impl Reader for RelationReader {
+impl BatchReader for RelationReader {
     fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
         loop {
             let (rows, more) = self.rows.next()?;
@@ -265,7 +270,7 @@ impl Reader for RelationReader {
     }
 }
 
-/// A batch of some columns of rows.
+/// Builds a record batch from the given columns of rows.
 pub(crate) fn batch<'a>(
     schema: &SchemaRef,
     definition: &Definition,
@@ -273,16 +278,17 @@ pub(crate) fn batch<'a>(
     rows: impl Iterator<Item = &'a [Value]>,
 ) -> Result<RecordBatch, SqlError> {
     let kinds = columns.iter().filter_map(|at| definition.columns.get(*at));
-    let mut gathered: Vec<Cells> = kinds.map(|column| Cells::new(column.kind)).collect();
+    let mut builders: Vec<UserColumnBuilder> =
+        kinds.map(|column| UserColumnBuilder::new(column.kind)).collect();
     let mut count = 0;
     for values in rows {
         count += 1;
-        for (at, cells) in columns.iter().zip(&mut gathered) {
+        for (at, cells) in columns.iter().zip(&mut builders) {
             let column = u16::try_from(*at).unwrap_or(u16::MAX);
             cells.push(definition.value(values, column))?;
         }
     }
-    let arrays = gathered.into_iter().map(Cells::finish).collect();
+    let arrays = builders.into_iter().map(UserColumnBuilder::finish).collect();
     let options = RecordBatchOptions::new().with_row_count(Some(count));
     Ok(RecordBatch::try_new_with_options(Arc::clone(schema), arrays, &options)?)
 }

@@ -1,4 +1,4 @@
-//! Conditions on the primary key of a table of users, as ranges of row keys.
+//! Filter pushdown for user tables: converts predicates on the primary key into ranges of row keys.
 
 use super::cells::value_of_scalar;
 use super::keys::{Range, column_of, literal_of};
@@ -7,30 +7,30 @@ use kanjo_types::RelationId;
 use kanjo_types::relation::{Column, Definition};
 use kanjo_types::row::{Value, key_bounds, relation_bounds, row_key};
 
-/// Most ranges that one statement is cut into; beyond, the table is read from end to end.
+/// Maximum number of ranges per scan. Above it, a wider range is scanned instead.
 const RANGES_MAX: usize = 1_024;
 
-/// What conditions say of a column.
+/// The constraints that filters put on one column.
 #[derive(Debug, Default, Clone)]
-struct Said {
-    /// It is one of these.
+struct ColumnBounds {
+    /// The column equals one of these values.
     one_of: Option<Vec<Value>>,
-    /// It is at least this.
+    /// The inclusive lower bound.
     from: Option<Value>,
-    /// It is at most this.
+    /// The inclusive upper bound.
     to: Option<Value>,
 }
 
-/// Does a condition narrow the range of keys? Every row is compared again, so what is found here
-/// may be too wide.
-pub(crate) fn is_about_key(filter: &Expr, definition: &Definition) -> bool {
+/// Returns whether a filter narrows the key range. The ranges may be too wide, because the filter
+/// is applied to every row again.
+pub(crate) fn is_key_filter(filter: &Expr, definition: &Definition) -> bool {
     definition.primary.iter().any(|at| {
         let column = definition.columns.get(usize::from(*at));
-        column.is_some_and(|column| said(filter, column).is_some())
+        column.is_some_and(|column| column_bounds(filter, column).is_some())
     })
 }
 
-/// Ranges that hold all rows which fit the conditions.
+/// Returns key ranges that contain all rows matching the filters.
 pub(crate) fn ranges(
     relation: RelationId,
     definition: &Definition,
@@ -40,13 +40,14 @@ pub(crate) fn ranges(
     let mut prefixes: Vec<Vec<Value>> = vec![Vec::new()];
     for (position, at) in definition.primary.iter().enumerate() {
         let Some(column) = definition.columns.get(usize::from(*at)) else { return whole() };
-        let all = filters.iter().filter_map(|filter| said(filter, column));
-        let said = all.fold(Said::default(), |known, said| Said {
-            one_of: known.one_of.or(said.one_of),
-            from: known.from.or(said.from),
-            to: known.to.or(said.to),
-        });
-        if let Some(values) = said.one_of {
+        let all = filters.iter().filter_map(|filter| column_bounds(filter, column));
+        let column_bounds =
+            all.fold(ColumnBounds::default(), |merged, column_bounds| ColumnBounds {
+                one_of: merged.one_of.or(column_bounds.one_of),
+                from: merged.from.or(column_bounds.from),
+                to: merged.to.or(column_bounds.to),
+            });
+        if let Some(values) = column_bounds.one_of {
             if prefixes.len().saturating_mul(values.len()) > RANGES_MAX {
                 return bounded(relation, &prefixes, None, None).unwrap_or_else(whole);
             }
@@ -63,12 +64,13 @@ pub(crate) fn ranges(
             }
             continue;
         }
-        return bounded(relation, &prefixes, said.from, said.to).unwrap_or_else(whole);
+        return bounded(relation, &prefixes, column_bounds.from, column_bounds.to)
+            .unwrap_or_else(whole);
     }
     whole()
 }
 
-/// Whole keys. One that can't be a key has no row.
+/// Returns single-key ranges for complete keys. Values that cannot form a key match no row.
 fn exact(relation: RelationId, keys: &[Vec<Value>]) -> Vec<Range> {
     let found = keys.iter().filter_map(|key| row_key(relation, key.iter()));
     let mut ranges: Vec<Range> = found.map(|key| (key, key)).collect();
@@ -77,7 +79,7 @@ fn exact(relation: RelationId, keys: &[Vec<Value>]) -> Vec<Range> {
     ranges
 }
 
-/// Beginnings of keys, and bounds of the column behind them.
+/// Returns the ranges for key prefixes, with bounds on the next column.
 fn bounded(
     relation: RelationId,
     prefixes: &[Vec<Value>],
@@ -90,7 +92,7 @@ fn bounded(
             let more = value.iter().cloned();
             prefix.iter().cloned().chain(more).collect::<Vec<Value>>()
         };
-        // A null in it: no row is equal to that.
+        // A key that contains NULL equals no row.
         if let Some((from, to)) = key_bounds(relation, &with(&from), &with(&to))
             && from <= to
         {
@@ -98,22 +100,23 @@ fn bounded(
         }
     }
     ranges.sort_unstable();
-    let mut apart: Vec<Range> = Vec::with_capacity(ranges.len());
+    let mut disjoint: Vec<Range> = Vec::with_capacity(ranges.len());
     for range in ranges {
-        match apart.last_mut() {
+        match disjoint.last_mut() {
             Some((_, end)) if range.0 <= *end => *end = (*end).max(range.1),
-            _ => apart.push(range),
+            _ => disjoint.push(range),
         }
     }
-    Some(apart)
+    Some(disjoint)
 }
 
-/// What a condition says of a column, if it is about that alone.
-fn said(filter: &Expr, column: &Column) -> Option<Said> {
+/// Extracts the constraints from a filter, if it involves only `column`.
+fn column_bounds(filter: &Expr, column: &Column) -> Option<ColumnBounds> {
     match filter {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {
-            let (left, right) = (said(left, column)?.one_of?, said(right, column)?.one_of?);
-            Some(Said { one_of: Some([left, right].concat()), ..Said::default() })
+            let (left, right) =
+                (column_bounds(left, column)?.one_of?, column_bounds(right, column)?.one_of?);
+            Some(ColumnBounds { one_of: Some([left, right].concat()), ..ColumnBounds::default() })
         }
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
             let (name, op, literal) = match (column_of(left), literal_of(right)) {
@@ -125,11 +128,15 @@ fn said(filter: &Expr, column: &Column) -> Option<Said> {
             }
             let value = value_of_scalar(literal, column.kind).ok()?;
             match op {
-                Operator::Eq => Some(Said { one_of: Some(vec![value]), ..Said::default() }),
-                Operator::Gt | Operator::GtEq => {
-                    Some(Said { from: Some(value), ..Said::default() })
+                Operator::Eq => {
+                    Some(ColumnBounds { one_of: Some(vec![value]), ..ColumnBounds::default() })
                 }
-                Operator::Lt | Operator::LtEq => Some(Said { to: Some(value), ..Said::default() }),
+                Operator::Gt | Operator::GtEq => {
+                    Some(ColumnBounds { from: Some(value), ..ColumnBounds::default() })
+                }
+                Operator::Lt | Operator::LtEq => {
+                    Some(ColumnBounds { to: Some(value), ..ColumnBounds::default() })
+                }
                 _ => None,
             }
         }
@@ -140,7 +147,10 @@ fn said(filter: &Expr, column: &Column) -> Option<Said> {
             let literals = list.list.iter().map(|item| {
                 literal_of(item).and_then(|literal| value_of_scalar(literal, column.kind).ok())
             });
-            Some(Said { one_of: Some(literals.collect::<Option<_>>()?), ..Said::default() })
+            Some(ColumnBounds {
+                one_of: Some(literals.collect::<Option<_>>()?),
+                ..ColumnBounds::default()
+            })
         }
         _ => None,
     }

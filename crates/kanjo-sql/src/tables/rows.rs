@@ -1,6 +1,6 @@
-//! Which SQL table a table of the ledger is, and what its columns hold: the one place for it.
+//! Definitions of the SQL tables and columns that expose the ledger's built-in row tables.
 
-use super::keys::{Form, Part};
+use super::keys::{KeyEncoding, KeyPart};
 use super::values::{Kind, Value};
 use crate::error::{SqlError, code};
 use kanjo_types::money::{FreezeTarget, Scope};
@@ -12,48 +12,48 @@ use kanjo_view::{Content, Version};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Symbol and decimal places of the tokens that a scan has met.
-pub(crate) type Tokens = BTreeMap<TokenId, (String, u8)>;
+/// The symbol and decimal places of each token that a scan has encountered.
+pub(crate) type TokenCache = BTreeMap<TokenId, (String, u8)>;
 
-/// What a column can look at.
+/// The data from which the columns of one row are computed.
 pub(crate) struct Cell<'a> {
     pub key: &'a RowKey,
     pub version: &'a Version,
-    /// The row as the log keeps it, when a column asked for it.
+    /// The full row from the block log, if a column needs it.
     pub stored: Option<&'a Stored>,
-    pub tokens: &'a Tokens,
+    pub tokens: &'a TokenCache,
 }
 
-/// What a column needs beside the row in the view.
+/// The data that a column needs in addition to the row in the MVCC store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Needs {
+pub(crate) enum Dependency {
     Nothing,
-    /// The row as the log keeps it, because the view leaves its hash links out.
+    /// The full row from the block log, because the MVCC store omits its hash links.
     Log,
-    /// Its token.
+    /// The row's token.
     Token,
 }
 
-/// A column.
+/// A column of a built-in table.
 pub(crate) struct Column {
     pub name: &'static str,
     pub kind: Kind,
     pub nullable: bool,
-    pub needs: Needs,
+    pub needs: Dependency,
     pub get: fn(&Cell<'_>) -> Result<Value, SqlError>,
 }
 
-/// A SQL table over one of the ledger's.
+/// An SQL table that exposes one of the ledger's tables.
 pub(crate) struct RowTable {
     pub name: &'static str,
     pub table: Table,
-    /// The columns that its key begins with.
-    pub key: &'static [Part],
+    /// The columns that form a prefix of the key.
+    pub key: &'static [KeyPart],
     pub columns: Vec<Column>,
 }
 
-fn wrong() -> SqlError {
-    SqlError::new(code::INTERNAL, "a row holds something that does not belong into its table")
+fn table_mismatch() -> SqlError {
+    SqlError::new(code::INTERNAL, "a row's content does not match its table")
 }
 
 impl Cell<'_> {
@@ -74,7 +74,7 @@ impl Cell<'_> {
         match (&self.version.content, self.stored) {
             (Content::Record(record), _) => Ok(record),
             (_, Some(stored)) => Ok(&stored.record),
-            _ => Err(wrong()),
+            _ => Err(table_mismatch()),
         }
     }
 
@@ -83,24 +83,24 @@ impl Cell<'_> {
             Content::State(balance, extra) => {
                 Ok((u128::from_le_bytes(*balance), extra.as_deref().copied().unwrap_or_default()))
             }
-            _ => Err(wrong()),
+            _ => Err(table_mismatch()),
         }
     }
 
     fn display(&self, units: u128) -> Result<Value, SqlError> {
-        let (_, decimals) = self.tokens.get(&self.token()).ok_or_else(wrong)?;
+        let (_, decimals) = self.tokens.get(&self.token()).ok_or_else(table_mismatch)?;
         Ok(Value::Display(units, *decimals))
     }
 }
 
-/// The token of a row whose key is a wallet and a token.
+/// Returns the token from a key that consists of a wallet and a token.
 pub(crate) fn token_of(key: &RowKey) -> TokenId {
     let bytes = key.0.0.get(16..20).and_then(|rest| rest.first_chunk::<4>());
     TokenId(u32::from_be_bytes(bytes.copied().unwrap_or([0; 4])))
 }
 
 fn column(name: &'static str, kind: Kind, get: fn(&Cell<'_>) -> Result<Value, SqlError>) -> Column {
-    Column { name, kind, nullable: false, needs: Needs::Nothing, get }
+    Column { name, kind, nullable: false, needs: Dependency::Nothing, get }
 }
 
 fn optional(
@@ -112,29 +112,29 @@ fn optional(
 }
 
 impl Column {
-    fn needs(self, needs: Needs) -> Self {
+    fn needs(self, needs: Dependency) -> Self {
         Self { needs, ..self }
     }
 }
 
-/// A column of a table whose rows are whole records.
+/// Builds a column accessor for a table whose rows are full records.
 macro_rules! of {
     ($variant:ident, $record:ident => $value:expr) => {
         |cell| match cell.record()? {
             Record::$variant($record) => Ok($value),
-            _ => Err(wrong()),
+            _ => Err(table_mismatch()),
         }
     };
 }
 
-/// What every row has: version, place, hash, hash links.
+/// Appends the columns that every table has: version, location, hash and hash links.
 fn with_links(mut columns: Vec<Column>, links_in_log: bool) -> Vec<Column> {
-    let needs = if links_in_log { Needs::Log } else { Needs::Nothing };
+    let needs = if links_in_log { Dependency::Log } else { Dependency::Nothing };
     columns.extend([
-        column("version", Kind::Whole, |cell| Ok(Value::Whole(cell.version.number))),
-        column("height", Kind::Whole, |cell| Ok(Value::Whole(cell.version.at().height))),
-        column("position", Kind::Whole, |cell| {
-            Ok(Value::Whole(u64::from(cell.version.at().position)))
+        column("version", Kind::Bigint, |cell| Ok(Value::Bigint(cell.version.number))),
+        column("height", Kind::Bigint, |cell| Ok(Value::Bigint(cell.version.at().height))),
+        column("position", Kind::Bigint, |cell| {
+            Ok(Value::Bigint(u64::from(cell.version.at().position)))
         }),
         column("record_hash", Kind::Text, |cell| Ok(Value::text(cell.version.hash))),
         optional("previous", Kind::Text, |cell| Ok(Value::hash(cell.record()?.previous())))
@@ -145,12 +145,12 @@ fn with_links(mut columns: Vec<Column>, links_in_log: bool) -> Vec<Column> {
     columns
 }
 
-const WALLET_AND_TOKEN: &[Part] = &[
-    Part { column: "wallet", form: Form::Wallet },
-    Part { column: "token", form: Form::Number32 },
+const WALLET_AND_TOKEN: &[KeyPart] = &[
+    KeyPart { column: "wallet", encoding: KeyEncoding::Wallet },
+    KeyPart { column: "token", encoding: KeyEncoding::Number32 },
 ];
 
-/// All tables over rows, by name.
+/// Returns all built-in row tables.
 pub(crate) fn tables() -> Vec<Arc<RowTable>> {
     let tables = vec![
         users(),
@@ -181,17 +181,17 @@ fn users() -> RowTable {
         column("id", Kind::Text, |cell| Ok(Value::text(UserId(cell.id())))),
         column("keys", Kind::Text, |cell| match &cell.version.content {
             Content::User(user) => Ok(Value::json(&user.0)),
-            _ => Err(wrong()),
+            _ => Err(table_mismatch()),
         }),
         column("sponsor", Kind::Text, |cell| match &cell.version.content {
             Content::User(user) => Ok(Value::text(user.1)),
-            _ => Err(wrong()),
+            _ => Err(table_mismatch()),
         }),
     ];
     RowTable {
         name: "users",
         table: Table::Users,
-        key: &[Part { column: "id", form: Form::User }],
+        key: &[KeyPart { column: "id", encoding: KeyEncoding::User }],
         columns: with_links(columns, true),
     }
 }
@@ -201,30 +201,30 @@ fn wallets() -> RowTable {
         column("id", Kind::Text, |cell| Ok(Value::text(WalletId(cell.id())))),
         column("owner", Kind::Text, |cell| match &cell.version.content {
             Content::Wallet(owner) => Ok(Value::text(owner)),
-            _ => Err(wrong()),
+            _ => Err(table_mismatch()),
         }),
-        column("number", Kind::Whole, of!(Wallet, wallet => Value::Whole(wallet.number)))
-            .needs(Needs::Log),
+        column("number", Kind::Bigint, of!(Wallet, wallet => Value::Bigint(wallet.number)))
+            .needs(Dependency::Log),
         column("owner_record", Kind::Text, of!(Wallet, wallet => Value::text(wallet.owner_record)))
-            .needs(Needs::Log),
+            .needs(Dependency::Log),
     ];
     RowTable {
         name: "wallets",
         table: Table::Wallets,
-        key: &[Part { column: "id", form: Form::Wallet }],
+        key: &[KeyPart { column: "id", encoding: KeyEncoding::Wallet }],
         columns: with_links(columns, true),
     }
 }
 
 fn tokens() -> RowTable {
     let columns = vec![
-        column("id", Kind::Whole, of!(Token, token => Value::Whole(u64::from(token.id.0)))),
+        column("id", Kind::Bigint, of!(Token, token => Value::Bigint(u64::from(token.id.0)))),
         column("symbol", Kind::Text, of!(Token, token => Value::text(&token.symbol))),
         column("name", Kind::Text, of!(Token, token => Value::text(&token.name))),
         column(
             "decimals",
-            Kind::Whole,
-            of!(Token, token => Value::Whole(u64::from(token.decimals))),
+            Kind::Bigint,
+            of!(Token, token => Value::Bigint(u64::from(token.decimals))),
         ),
         column("issuer", Kind::Text, of!(Token, token => Value::text(token.issuer))),
         column("issued", Kind::Units, of!(Token, token => Value::units(token.issued))),
@@ -239,7 +239,7 @@ fn tokens() -> RowTable {
     RowTable {
         name: "tokens",
         table: Table::Tokens,
-        key: &[Part { column: "id", form: Form::Number32 }],
+        key: &[KeyPart { column: "id", encoding: KeyEncoding::Number32 }],
         columns: with_links(columns, false),
     }
 }
@@ -247,7 +247,7 @@ fn tokens() -> RowTable {
 fn state_keys() -> Vec<Column> {
     vec![
         column("wallet", Kind::Text, |cell| Ok(Value::text(WalletId(cell.id())))),
-        column("token", Kind::Whole, |cell| Ok(Value::Whole(u64::from(cell.token().0)))),
+        column("token", Kind::Bigint, |cell| Ok(Value::Bigint(u64::from(cell.token().0)))),
     ]
 }
 
@@ -263,7 +263,7 @@ fn wallet_states() -> RowTable {
             Kind::Text,
             of!(WalletState, state => Value::text(state.wallet_record)),
         )
-        .needs(Needs::Log),
+        .needs(Dependency::Log),
     ]);
     RowTable {
         name: "wallet_states",
@@ -277,15 +277,16 @@ fn balances() -> RowTable {
     let mut columns = state_keys();
     columns.extend([
         column("symbol", Kind::Text, |cell| {
-            let (symbol, _) = cell.tokens.get(&cell.token()).ok_or_else(wrong)?;
+            let (symbol, _) = cell.tokens.get(&cell.token()).ok_or_else(table_mismatch)?;
             Ok(Value::text(symbol))
         })
-        .needs(Needs::Token),
-        column("amount", Kind::Display, |cell| cell.display(cell.state()?.0)).needs(Needs::Token),
+        .needs(Dependency::Token),
+        column("amount", Kind::Display, |cell| cell.display(cell.state()?.0))
+            .needs(Dependency::Token),
         column("reserved", Kind::Display, |cell| cell.display(cell.state()?.1.reserved.0))
-            .needs(Needs::Token),
+            .needs(Dependency::Token),
         column("overdraft", Kind::Display, |cell| cell.display(cell.state()?.1.overdraft.0))
-            .needs(Needs::Token),
+            .needs(Dependency::Token),
     ]);
     RowTable {
         name: "balances",
@@ -298,7 +299,11 @@ fn balances() -> RowTable {
 fn pendings() -> RowTable {
     let columns = vec![
         column("id", Kind::Text, of!(Pending, pending => Value::text(pending.id))),
-        column("token", Kind::Whole, of!(Pending, pending => Value::Whole(pending.token.0.into()))),
+        column(
+            "token",
+            Kind::Bigint,
+            of!(Pending, pending => Value::Bigint(pending.token.0.into())),
+        ),
         column("from_wallet", Kind::Text, of!(Pending, pending => Value::text(pending.from))),
         column("to_wallet", Kind::Text, of!(Pending, pending => Value::text(pending.to))),
         column("amount", Kind::Units, of!(Pending, pending => Value::units(pending.amount))),
@@ -326,7 +331,7 @@ fn pendings() -> RowTable {
     RowTable {
         name: "pendings",
         table: Table::Pendings,
-        key: &[Part { column: "id", form: Form::Pending }],
+        key: &[KeyPart { column: "id", encoding: KeyEncoding::Pending }],
         columns: with_links(columns, false),
     }
 }
@@ -343,7 +348,7 @@ fn bundles() -> RowTable {
     RowTable {
         name: "bundles",
         table: Table::Bundles,
-        key: &[Part { column: "id", form: Form::Bundle }],
+        key: &[KeyPart { column: "id", encoding: KeyEncoding::Bundle }],
         columns: with_links(columns, false),
     }
 }
@@ -351,7 +356,7 @@ fn bundles() -> RowTable {
 fn schedules() -> RowTable {
     let columns = vec![
         column("id", Kind::Text, of!(Schedule, order => Value::text(order.id))),
-        column("token", Kind::Whole, of!(Schedule, order => Value::Whole(order.token.0.into()))),
+        column("token", Kind::Bigint, of!(Schedule, order => Value::Bigint(order.token.0.into()))),
         column("from_wallet", Kind::Text, of!(Schedule, order => Value::text(order.from))),
         column("to_wallet", Kind::Text, of!(Schedule, order => Value::text(order.to))),
         column("amount", Kind::Units, of!(Schedule, order => Value::units(order.amount))),
@@ -367,12 +372,12 @@ fn schedules() -> RowTable {
         ),
         optional(
             "times",
-            Kind::Whole,
+            Kind::Bigint,
             of!(Schedule, order => {
-                Value::option(order.times, |times| Value::Whole(times.into()))
+                Value::option(order.times, |times| Value::Bigint(times.into()))
             }),
         ),
-        column("paid", Kind::Whole, of!(Schedule, order => Value::Whole(order.paid.into()))),
+        column("paid", Kind::Bigint, of!(Schedule, order => Value::Bigint(order.paid.into()))),
         column("when_short", Kind::Text, of!(Schedule, order => Value::json(&order.when_short))),
         optional(
             "last",
@@ -386,7 +391,7 @@ fn schedules() -> RowTable {
     RowTable {
         name: "schedules",
         table: Table::Schedules,
-        key: &[Part { column: "id", form: Form::Schedule }],
+        key: &[KeyPart { column: "id", encoding: KeyEncoding::Schedule }],
         columns: with_links(columns, false),
     }
 }
@@ -395,9 +400,9 @@ fn authorities() -> RowTable {
     let columns = vec![
         optional(
             "token",
-            Kind::Whole,
+            Kind::Bigint,
             of!(Authority, authority => match authority.scope {
-                Scope::Token(token) => Value::Whole(token.0.into()),
+                Scope::Token(token) => Value::Bigint(token.0.into()),
                 Scope::User(_) => Value::Null,
             }),
         ),
@@ -413,15 +418,15 @@ fn authorities() -> RowTable {
         column("holders", Kind::Text, of!(Authority, authority => Value::json(&authority.holders))),
         column(
             "threshold",
-            Kind::Whole,
+            Kind::Bigint,
             of!(Authority, authority => {
-                Value::Whole(authority.threshold.into())
+                Value::Bigint(authority.threshold.into())
             }),
         ),
         column(
             "delay_ms",
-            Kind::Whole,
-            of!(Authority, authority => Value::Whole(authority.delay_ms)),
+            Kind::Bigint,
+            of!(Authority, authority => Value::Bigint(authority.delay_ms)),
         ),
     ];
     RowTable {
@@ -453,7 +458,7 @@ fn acts() -> RowTable {
     RowTable {
         name: "acts",
         table: Table::Acts,
-        key: &[Part { column: "id", form: Form::Act }],
+        key: &[KeyPart { column: "id", encoding: KeyEncoding::Action }],
         columns: with_links(columns, false),
     }
 }
@@ -461,8 +466,8 @@ fn acts() -> RowTable {
 fn terms() -> RowTable {
     let mut columns = state_keys();
     columns.extend([
-        column("approved", Kind::Truth, of!(Terms, terms => Value::Truth(terms.approved))),
-        column("class", Kind::Whole, of!(Terms, terms => Value::Whole(terms.class.into()))),
+        column("approved", Kind::Boolean, of!(Terms, terms => Value::Boolean(terms.approved))),
+        column("class", Kind::Bigint, of!(Terms, terms => Value::Bigint(terms.class.into()))),
         column("credit", Kind::Units, of!(Terms, terms => Value::units(terms.credit))),
         column("floor", Kind::Units, of!(Terms, terms => Value::units(terms.floor))),
         column("act", Kind::Text, of!(Terms, terms => Value::text(terms.act))),
@@ -477,7 +482,7 @@ fn terms() -> RowTable {
 
 fn freezes() -> RowTable {
     let columns = vec![
-        column("token", Kind::Whole, of!(Freeze, freeze => Value::Whole(freeze.token.0.into()))),
+        column("token", Kind::Bigint, of!(Freeze, freeze => Value::Bigint(freeze.token.0.into()))),
         optional(
             "wallet",
             Kind::Text,
@@ -510,8 +515,8 @@ fn freezes() -> RowTable {
         ),
         column(
             "in_force",
-            Kind::Truth,
-            of!(Freeze, freeze => Value::Truth(freeze.freeze.is_some())),
+            Kind::Boolean,
+            of!(Freeze, freeze => Value::Boolean(freeze.freeze.is_some())),
         ),
         column("act", Kind::Text, of!(Freeze, freeze => Value::text(freeze.act))),
         column("reason_code", Kind::Text, of!(Freeze, freeze => Value::text(&freeze.reason.code))),
@@ -529,8 +534,8 @@ fn reversals() -> RowTable {
         column("original", Kind::Text, of!(Reversal, reversal => Value::text(reversal.original))),
         column(
             "token",
-            Kind::Whole,
-            of!(Reversal, reversal => Value::Whole(reversal.token.0.into())),
+            Kind::Bigint,
+            of!(Reversal, reversal => Value::Bigint(reversal.token.0.into())),
         ),
         column("kind", Kind::Text, of!(Reversal, reversal => Value::name(&reversal.kind))),
         column(
@@ -559,7 +564,7 @@ fn reversals() -> RowTable {
 fn claims() -> RowTable {
     let columns = vec![
         column("id", Kind::Text, of!(Claim, claim => Value::text(claim.id))),
-        column("token", Kind::Whole, of!(Claim, claim => Value::Whole(claim.token.0.into()))),
+        column("token", Kind::Bigint, of!(Claim, claim => Value::Bigint(claim.token.0.into()))),
         column("debtor", Kind::Text, of!(Claim, claim => Value::text(claim.debtor))),
         column("creditor", Kind::Text, of!(Claim, claim => Value::text(claim.creditor))),
         column("amount", Kind::Units, of!(Claim, claim => Value::units(claim.amount))),
@@ -576,7 +581,7 @@ fn claims() -> RowTable {
     RowTable {
         name: "claims",
         table: Table::Claims,
-        key: &[Part { column: "id", form: Form::Claim }],
+        key: &[KeyPart { column: "id", encoding: KeyEncoding::Claim }],
         columns: with_links(columns, false),
     }
 }
@@ -606,18 +611,22 @@ fn attributes() -> RowTable {
     RowTable {
         name: "attributes",
         table: Table::Attributes,
-        key: &[Part { column: "user_id", form: Form::User }],
+        key: &[KeyPart { column: "user_id", encoding: KeyEncoding::User }],
         columns: with_links(columns, false),
     }
 }
 
 fn memberships() -> RowTable {
     let columns = vec![
-        column("epoch", Kind::Whole, of!(Membership, membership => Value::Whole(membership.epoch))),
+        column(
+            "epoch",
+            Kind::Bigint,
+            of!(Membership, membership => Value::Bigint(membership.epoch)),
+        ),
         column(
             "since",
-            Kind::Whole,
-            of!(Membership, membership => Value::Whole(membership.height)),
+            Kind::Bigint,
+            of!(Membership, membership => Value::Bigint(membership.height)),
         ),
         column(
             "members",
@@ -635,7 +644,7 @@ fn memberships() -> RowTable {
     RowTable {
         name: "memberships",
         table: Table::Memberships,
-        key: &[Part { column: "epoch", form: Form::Number64 }],
+        key: &[KeyPart { column: "epoch", encoding: KeyEncoding::Number64 }],
         columns: with_links(columns, false),
     }
 }
@@ -643,17 +652,21 @@ fn memberships() -> RowTable {
 fn nettings() -> RowTable {
     let columns = vec![
         column("id", Kind::Text, of!(Netting, netting => Value::text(netting.id))),
-        column("token", Kind::Whole, of!(Netting, netting => Value::Whole(netting.token.0.into()))),
+        column(
+            "token",
+            Kind::Bigint,
+            of!(Netting, netting => Value::Bigint(netting.token.0.into())),
+        ),
         column("roster", Kind::Text, of!(Netting, netting => Value::text(netting.roster))),
         column("context", Kind::Text, of!(Netting, netting => Value::text(netting.context))),
         column(
             "members",
-            Kind::Whole,
-            of!(Netting, netting => Value::Whole(netting.members.into())),
+            Kind::Bigint,
+            of!(Netting, netting => Value::Bigint(netting.members.into())),
         ),
         column("times", Kind::Text, of!(Netting, netting => Value::json(&netting.times))),
         column("held", Kind::Units, of!(Netting, netting => Value::units(netting.held))),
-        column("round", Kind::Whole, of!(Netting, netting => Value::Whole(netting.round))),
+        column("round", Kind::Bigint, of!(Netting, netting => Value::Bigint(netting.round))),
         optional(
             "opened",
             Kind::Time,
@@ -662,7 +675,7 @@ fn nettings() -> RowTable {
                 _ => Value::Time(netting.opened_ms),
             }),
         ),
-        column("settled", Kind::Whole, of!(Netting, netting => Value::Whole(netting.settled))),
+        column("settled", Kind::Bigint, of!(Netting, netting => Value::Bigint(netting.settled))),
         optional(
             "settlement",
             Kind::Text,
@@ -672,7 +685,7 @@ fn nettings() -> RowTable {
     RowTable {
         name: "nettings",
         table: Table::Nettings,
-        key: &[Part { column: "id", form: Form::Netting }],
+        key: &[KeyPart { column: "id", encoding: KeyEncoding::Netting }],
         columns: with_links(columns, false),
     }
 }
@@ -682,8 +695,8 @@ fn netting_accounts() -> RowTable {
         column("netting", Kind::Text, of!(NettingAccount, account => Value::text(account.netting))),
         column(
             "number",
-            Kind::Whole,
-            of!(NettingAccount, account => Value::Whole(account.number.into())),
+            Kind::Bigint,
+            of!(NettingAccount, account => Value::Bigint(account.number.into())),
         ),
         column(
             "user_id",
@@ -701,8 +714,8 @@ fn netting_accounts() -> RowTable {
         name: "netting_accounts",
         table: Table::NettingAccounts,
         key: &[
-            Part { column: "netting", form: Form::Netting },
-            Part { column: "number", form: Form::Number16 },
+            KeyPart { column: "netting", encoding: KeyEncoding::Netting },
+            KeyPart { column: "number", encoding: KeyEncoding::Number16 },
         ],
         columns: with_links(columns, false),
     }
@@ -712,8 +725,8 @@ fn netting_limits() -> RowTable {
     let columns = vec![
         column(
             "token",
-            Kind::Whole,
-            of!(NettingLimit, limit => Value::Whole(limit.token.0.into())),
+            Kind::Bigint,
+            of!(NettingLimit, limit => Value::Bigint(limit.token.0.into())),
         ),
         column("from_wallet", Kind::Text, of!(NettingLimit, limit => Value::text(limit.from))),
         optional(
@@ -736,7 +749,7 @@ fn netting_limits() -> RowTable {
     }
 }
 
-/// Of a row as the log keeps it: is it this version?
+/// Returns whether a row from the block log is the given version.
 pub(crate) fn is_version(stored: &Stored, table: Table, key: &RowKey, hash: Hash) -> bool {
-    stored.hash == hash && stored.record.place() == Some((table, *key))
+    stored.hash == hash && stored.record.table_and_key() == Some((table, *key))
 }

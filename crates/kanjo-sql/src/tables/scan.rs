@@ -1,11 +1,12 @@
-//! A scan as the engine sees it: batches from a reader.
+//! The scan operator that feeds record batches to DataFusion, and the scope that a statement reads
+//! from.
 
 use crate::catalog::Catalog;
 use crate::define::Relation;
-use crate::engine::Described;
+use crate::engine::CatalogMetadata;
 use crate::error::SqlError;
-use crate::past::Past;
-use crate::transaction::{Drafts, Reads};
+use crate::past::CachedLog;
+use crate::transaction::{ReadSet, WriteSet};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::array::RecordBatchOptions;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -31,10 +32,11 @@ use std::fmt;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Weak};
 
-use super::values::Gathered;
+use super::values::LedgerColumnBuilder;
 
-/// `TableProvider::scan` by the table's `plan_scan`, which has nothing to wait for. Written out,
-/// because the compiler looks through all types of an expression for each `async fn` with one.
+/// Implements `TableProvider::scan` with the table's synchronous `plan_scan`. It is written by hand
+/// to save compile time: for each `async fn` that holds an expression, the compiler checks all of
+/// the expression's types.
 macro_rules! scans_at_once {
     () => {
         fn scan<'life0, 'life1, 'life2, 'life3, 'async_trait>(
@@ -63,50 +65,51 @@ macro_rules! scans_at_once {
 }
 pub(crate) use scans_at_once;
 
-/// What a statement reads: the view at a height, the log up to it, and what its transaction has
-/// made of it.
+/// The data that a statement can read: an MVCC snapshot, the block log up to its height, and the
+/// transaction's pending writes.
 #[derive(Clone)]
 pub(crate) struct Scope {
     pub snapshot: Arc<Snapshot>,
     pub log: Arc<dyn LogSource>,
-    /// The log for readers of the past.
-    pub past: Arc<Past>,
-    /// Names mean what they meant at this height, when it is not that of the snapshot.
+    /// Block log access for temporal queries.
+    pub past: Arc<CachedLog>,
+    /// If set, names and rows are resolved as of this height instead of the snapshot's.
     pub as_of: Option<u64>,
-    pub drafts: Arc<Drafts>,
-    /// Where reads are noted, when they matter for a commit.
-    pub reads: Option<Arc<Mutex<Reads>>>,
+    pub writes: Arc<WriteSet>,
+    /// The read set, if reads become preconditions of a commit.
+    pub reads: Option<Arc<Mutex<ReadSet>>>,
     pub catalog: Arc<Catalog>,
-    /// Who reads.
+    /// The user on whose behalf the statement reads.
     pub user: Option<UserId>,
-    /// Are rights looked at? Not where tables are only described.
-    pub enforce: bool,
-    /// Tables that the statement brings along, by name.
-    pub brought: BTreeMap<String, Arc<dyn TableProvider>>,
-    /// Tables and views of users that were looked up, as they were.
+    /// Whether privileges are checked. They are not when tables are only being described.
+    pub enforce_privileges: bool,
+    /// Statement-local tables, by name.
+    pub local_tables: BTreeMap<String, Arc<dyn TableProvider>>,
+    /// The user tables and views that were resolved, with the hashes of their definitions.
     pub resolved: Arc<Mutex<BTreeSet<(RelationId, Hash)>>>,
-    /// Where the ranges that are read are noted, when somebody wants to know.
-    pub seen: Option<Arc<Mutex<Seen>>>,
-    /// How often views were put in.
-    pub views: Arc<AtomicUsize>,
-    /// For tables of the catalog.
-    pub described: Arc<Described>,
+    /// If set, collects the key ranges that are scanned.
+    pub scanned: Option<Arc<Mutex<ScannedRanges>>>,
+    /// The number of view expansions so far.
+    pub view_expansions: Arc<AtomicUsize>,
+    /// The state for system catalog tables.
+    pub metadata: Arc<CatalogMetadata>,
 }
 
-/// Ranges of keys that a statement reads.
+/// The key ranges that a statement scans.
 #[derive(Debug, Default)]
-pub(crate) struct Seen(pub Vec<(Table, RowKey, RowKey)>);
+pub(crate) struct ScannedRanges(pub Vec<(Table, RowKey, RowKey)>);
 
 impl Scope {
-    /// Takes note of ranges that are about to be read.
-    pub(crate) fn see(&self, table: Table, ranges: &[(RowKey, RowKey)]) {
-        if let Some(seen) = &self.seen {
-            seen.lock().0.extend(ranges.iter().map(|(from, to)| (table, *from, *to)));
+    /// Records ranges that are about to be scanned.
+    pub(crate) fn record_ranges(&self, table: Table, ranges: &[(RowKey, RowKey)]) {
+        if let Some(scanned) = &self.scanned {
+            scanned.lock().0.extend(ranges.iter().map(|(from, to)| (table, *from, *to)));
         }
     }
 
-    /// Takes note of a table or view of users that was looked up. The past does not change.
-    pub(crate) fn note(&self, relation: &Relation) {
+    /// Records that a user table or view was resolved. Historical reads are skipped, because they
+    /// cannot change.
+    pub(crate) fn record_relation(&self, relation: &Relation) {
         if self.as_of.is_none() {
             let number = relation.record.number;
             self.resolved.lock().insert((number, relation.hash));
@@ -117,27 +120,28 @@ impl Scope {
     }
 }
 
-/// Reads one part of a table, batch by batch.
-pub(crate) trait Reader: Send {
-    /// The next rows; nothing after the last.
+/// A reader for one partition of a scan.
+pub(crate) trait BatchReader: Send {
+    /// Returns the next batch, or `None` at the end.
     fn next(&mut self) -> Result<Option<RecordBatch>, SqlError>;
 
-    /// Is told how to see whether anybody still waits: reading blocks can't be interrupted.
-    fn watch(&mut self, _waiting: Weak<()>) {}
+    /// Passes a handle that expires when the consumer is dropped. Readers poll it, because reading
+    /// blocks cannot be interrupted.
+    fn set_consumer(&mut self, _consumer: Weak<()>) {}
 }
 
-/// A part of a table that can be read.
-pub(crate) trait Part: fmt::Debug + Send + Sync {
-    fn open(&self) -> Box<dyn Reader>;
-    /// Does reading it wait for the disk?
-    fn blocks(&self) -> bool;
+/// One partition of a table scan.
+pub(crate) trait ScanPartition: fmt::Debug + Send + Sync {
+    fn open(&self) -> Box<dyn BatchReader>;
+    /// Returns whether reading it performs blocking disk I/O.
+    fn is_blocking(&self) -> bool;
 }
 
-/// A scan of a table.
+/// The physical plan node for a table scan.
 #[derive(Debug)]
 pub(crate) struct ScanExec {
     table: &'static str,
-    parts: Vec<Arc<dyn Part>>,
+    parts: Vec<Arc<dyn ScanPartition>>,
     limit: Option<usize>,
     rows: Precision<usize>,
     properties: Arc<PlanProperties>,
@@ -147,7 +151,7 @@ impl ScanExec {
     pub(crate) fn new(
         table: &'static str,
         schema: SchemaRef,
-        parts: Vec<Arc<dyn Part>>,
+        parts: Vec<Arc<dyn ScanPartition>>,
         limit: Option<usize>,
         rows: Precision<usize>,
     ) -> Self {
@@ -200,16 +204,16 @@ impl ExecutionPlan for ScanExec {
 
     fn execute(&self, number: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let part = self.parts.get(number).cloned();
-        let part =
-            part.ok_or_else(|| DataFusionError::Internal(format!("no part {number} of a scan")))?;
+        let part = part
+            .ok_or_else(|| DataFusionError::Internal(format!("scan has no partition {number}")))?;
         let schema = self.schema();
-        let blocks = part.blocks();
+        let is_blocking = part.is_blocking();
         let batches =
             stream::try_unfold((part.open(), self.limit), move |(reader, left)| async move {
                 if left == Some(0) {
                     return Ok::<_, DataFusionError>(None);
                 }
-                let (reader, batch) = read(reader, blocks).await?;
+                let (reader, batch) = read(reader, is_blocking).await?;
                 Ok(batch.map(|batch| {
                     let batch = match left {
                         Some(left) if batch.num_rows() > left => batch.slice(0, left),
@@ -236,33 +240,33 @@ impl ExecutionPlan for ScanExec {
     }
 }
 
-/// One batch. What waits for the disk does so on a thread for that.
+/// Reads one batch, on a blocking thread if it involves disk I/O.
 async fn read(
-    mut reader: Box<dyn Reader>,
-    blocks: bool,
-) -> Result<(Box<dyn Reader>, Option<RecordBatch>)> {
-    if !blocks {
-        // So that a statement can be cancelled between batches.
+    mut reader: Box<dyn BatchReader>,
+    is_blocking: bool,
+) -> Result<(Box<dyn BatchReader>, Option<RecordBatch>)> {
+    if !is_blocking {
+        // Yield so that the statement can be cancelled between batches.
         tokio::task::yield_now().await;
         let batch = reader.next()?;
         return Ok((reader, batch));
     }
-    let waiting = Arc::new(());
-    reader.watch(Arc::downgrade(&waiting));
+    let consumer = Arc::new(());
+    reader.set_consumer(Arc::downgrade(&consumer));
     let work = move || reader.next().map(|batch| (reader, batch));
     let done = tokio::task::spawn_blocking(work).await;
-    drop(waiting);
+    drop(consumer);
     let done = done.map_err(|error| DataFusionError::Execution(error.to_string()))?;
     Ok(done?)
 }
 
-/// A batch of so many rows from gathered columns.
+/// Builds a record batch of `rows` rows from column builders.
 pub(crate) fn batch(
     schema: &SchemaRef,
-    columns: Vec<Gathered>,
+    columns: Vec<LedgerColumnBuilder>,
     rows: usize,
 ) -> Result<RecordBatch, SqlError> {
-    let arrays = columns.into_iter().map(Gathered::finish).collect();
+    let arrays = columns.into_iter().map(LedgerColumnBuilder::finish).collect();
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
     Ok(RecordBatch::try_new_with_options(Arc::clone(schema), arrays, &options)?)
 }

@@ -1,4 +1,4 @@
-//! Values of columns, and the arrays they are gathered in.
+//! Column types and values of the built-in tables, and builders for their Arrow arrays.
 
 use crate::error::{SqlError, code};
 use datafusion::arrow::array::{
@@ -10,23 +10,24 @@ use kanjo_types::{Amount, Hash};
 use serde::Serialize;
 use std::sync::Arc;
 
-/// Digits of an amount in smallest units: 2¹²⁸ − 1 has 39.
+/// Precision of an amount in smallest units: 2¹²⁸ − 1 has 39 digits.
 pub(crate) const UNITS_DIGITS: u8 = 39;
-/// Decimal places of an amount in display units: as many as a token can have.
-pub(crate) const DISPLAY_PLACES: i8 = 30;
+/// Scale of an amount in display units: the most decimal places that a token can have.
+pub(crate) const DISPLAY_SCALE: i8 = 30;
 
-/// Digits of such an amount: any amount of any token, and room for sums.
-pub(crate) const DISPLAY_DIGITS: u8 = UNITS_DIGITS + DISPLAY_PLACES.unsigned_abs();
+/// Precision of an amount in display units. It fits any amount of any token and leaves spare digits
+/// for sums.
+pub(crate) const DISPLAY_DIGITS: u8 = UNITS_DIGITS + DISPLAY_SCALE.unsigned_abs();
 
-/// What a column holds.
+/// The type of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// `text`.
     Text,
     /// `boolean`.
-    Truth,
+    Boolean,
     /// `bigint`.
-    Whole,
+    Bigint,
     /// `numeric`: an amount in smallest units.
     Units,
     /// `numeric`: an amount in display units, exact for every token.
@@ -39,41 +40,41 @@ impl Kind {
     pub(crate) fn data_type(self) -> DataType {
         match self {
             Self::Text => DataType::Utf8,
-            Self::Truth => DataType::Boolean,
-            Self::Whole => DataType::Int64,
+            Self::Boolean => DataType::Boolean,
+            Self::Bigint => DataType::Int64,
             Self::Units => DataType::Decimal256(UNITS_DIGITS, 0),
-            Self::Display => DataType::Decimal256(DISPLAY_DIGITS, DISPLAY_PLACES),
+            Self::Display => DataType::Decimal256(DISPLAY_DIGITS, DISPLAY_SCALE),
             Self::Time => DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())),
         }
     }
 }
 
-/// A value of a row in a column.
+/// The value of one column in one row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Value {
     Null,
     Text(String),
-    Truth(bool),
-    Whole(u64),
+    Boolean(bool),
+    Bigint(u64),
     Number(u128),
-    /// Smallest units, and how many of them are one display unit: 10 to the power of this.
+    /// An amount in smallest units, and the token's number of decimal places.
     Display(u128, u8),
-    /// Milliseconds since 1970-01-01 UTC.
+    /// Milliseconds since the Unix epoch.
     Time(u64),
 }
 
 impl Value {
-    /// The text form.
+    /// Creates a text value from a `Display` implementation.
     pub(crate) fn text(value: impl std::fmt::Display) -> Self {
         Self::Text(value.to_string())
     }
 
-    /// The JSON form.
+    /// Creates a text value that holds JSON.
     pub(crate) fn json(value: &impl Serialize) -> Self {
         serde_json::to_string(value).map_or(Self::Null, Self::Text)
     }
 
-    /// The name of an enumeration's variant, without what it carries.
+    /// Creates a text value from the name of an enum variant, without its data.
     pub(crate) fn name(value: &impl Serialize) -> Self {
         match serde_json::to_value(value) {
             Ok(serde_json::Value::String(name)) => Self::Text(name),
@@ -84,7 +85,7 @@ impl Value {
         }
     }
 
-    /// A hash; nothing when it is zero.
+    /// Creates a text value from a hash, or NULL if the hash is zero.
     pub(crate) fn hash(hash: Hash) -> Self {
         if hash == Hash::ZERO { Self::Null } else { Self::text(hash) }
     }
@@ -98,21 +99,21 @@ impl Value {
     }
 }
 
-/// Gathers the values of one column.
-pub(crate) enum Gathered {
+/// A builder for the Arrow array of one column of a built-in table.
+pub(crate) enum LedgerColumnBuilder {
     Text(StringBuilder),
-    Truth(BooleanBuilder),
-    Whole(Int64Builder),
+    Boolean(BooleanBuilder),
+    Bigint(Int64Builder),
     Number(Decimal256Builder),
     Time(TimestampMicrosecondBuilder),
 }
 
-impl Gathered {
+impl LedgerColumnBuilder {
     pub(crate) fn new(kind: Kind) -> Self {
         match kind {
             Kind::Text => Self::Text(StringBuilder::new()),
-            Kind::Truth => Self::Truth(BooleanBuilder::new()),
-            Kind::Whole => Self::Whole(Int64Builder::new()),
+            Kind::Boolean => Self::Boolean(BooleanBuilder::new()),
+            Kind::Bigint => Self::Bigint(Int64Builder::new()),
             Kind::Units | Kind::Display => {
                 Self::Number(Decimal256Builder::new().with_data_type(kind.data_type()))
             }
@@ -125,17 +126,17 @@ impl Gathered {
         match (self, value) {
             (Self::Text(texts), Value::Text(text)) => texts.append_value(text),
             (Self::Text(texts), Value::Null) => texts.append_null(),
-            (Self::Truth(truths), Value::Truth(truth)) => truths.append_value(truth),
-            (Self::Truth(truths), Value::Null) => truths.append_null(),
-            (Self::Whole(numbers), Value::Whole(number)) => {
+            (Self::Boolean(booleans), Value::Boolean(boolean)) => booleans.append_value(boolean),
+            (Self::Boolean(booleans), Value::Null) => booleans.append_null(),
+            (Self::Bigint(numbers), Value::Bigint(number)) => {
                 numbers.append_value(i64::try_from(number).map_err(|_| out_of_range())?);
             }
-            (Self::Whole(numbers), Value::Null) => numbers.append_null(),
+            (Self::Bigint(numbers), Value::Null) => numbers.append_null(),
             (Self::Number(numbers), Value::Number(number)) => {
                 numbers.append_value(i256::from_parts(number, 0));
             }
             (Self::Number(numbers), Value::Display(units, decimals)) => {
-                let places = u32::from(DISPLAY_PLACES.unsigned_abs().saturating_sub(decimals));
+                let places = u32::from(DISPLAY_SCALE.unsigned_abs().saturating_sub(decimals));
                 let factor = i256::from_i128(10i128.pow(places));
                 let value = i256::from_parts(units, 0).checked_mul(factor);
                 numbers.append_value(value.ok_or_else(out_of_range)?);
@@ -143,12 +144,12 @@ impl Gathered {
             (Self::Number(numbers), Value::Null) => numbers.append_null(),
             (Self::Time(times), Value::Time(time_ms)) => {
                 let time_us = i64::try_from(time_ms).ok().and_then(|ms| ms.checked_mul(1_000));
-                // A time that an author may name can lie beyond what PostgreSQL knows.
+                // A user-supplied time can be outside PostgreSQL's range; it becomes NULL.
                 times.append_option(time_us);
             }
             (Self::Time(times), Value::Null) => times.append_null(),
             (_, value) => {
-                let message = format!("a column got {value:?}, which is of another type");
+                let message = format!("value {value:?} does not match the column's type");
                 return Err(SqlError::new(code::INTERNAL, message));
             }
         }
@@ -158,8 +159,8 @@ impl Gathered {
     pub(crate) fn finish(mut self) -> ArrayRef {
         match &mut self {
             Self::Text(texts) => Arc::new(texts.finish()),
-            Self::Truth(truths) => Arc::new(truths.finish()),
-            Self::Whole(numbers) => Arc::new(numbers.finish()),
+            Self::Boolean(booleans) => Arc::new(booleans.finish()),
+            Self::Bigint(numbers) => Arc::new(numbers.finish()),
             Self::Number(numbers) => Arc::new(numbers.finish()),
             Self::Time(times) => Arc::new(times.finish()),
         }

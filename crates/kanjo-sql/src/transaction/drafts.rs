@@ -1,12 +1,12 @@
-//! What a transaction has changed, not yet on the ledger.
+//! The write set of an SQL transaction: its changes that are not on the ledger yet.
 
 use crate::catalog::Catalog;
-use crate::change::lookup::Mark;
-use crate::define::{Change, Relation};
+use crate::change::lookup::Fingerprint;
+use crate::define::{DdlChange, Relation};
 use crate::error::{SqlError, code};
 use kanjo_types::record::RowKey;
 use kanjo_types::relation::{
-    Constraint, Definition, RelationChange, RelationKind, RelationRecord, Target,
+    Constraint, Definition, ForeignKeyTarget, RelationChange, RelationKind, RelationRecord,
 };
 use kanjo_types::row::{RowChange, Value};
 use kanjo_types::standing::Links;
@@ -15,87 +15,88 @@ use kanjo_types::{Hash, RelationId, UserId, codec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A row as the transaction leaves it.
+/// The pending state of one row.
 #[derive(Debug, Clone)]
-pub(crate) struct Draft {
+pub(crate) struct PendingWrite {
     pub relation: RelationId,
-    /// Hash of its record before the transaction; zero when it was not there.
+    /// The hash of the row's record before the transaction; zero if it did not exist.
     pub before: Hash,
-    /// Nothing: deleted.
+    /// The new values; `None` if the row is deleted.
     pub values: Option<Arc<Vec<Value>>>,
 }
 
-/// All changes of a transaction.
+/// All pending changes of a transaction.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Drafts {
-    /// Relations that it made or changed, as they are then.
+pub(crate) struct WriteSet {
+    /// The relations that it created or altered, in their new state.
     pub relations: BTreeMap<RelationId, Arc<Relation>>,
     defines: Vec<(RelationId, RelationChange)>,
-    pub rows: BTreeMap<RowKey, Draft>,
-    /// Marks of values that constraints are about, and rows that have them, or had.
-    pub marks: BTreeSet<(Mark, RowKey)>,
+    pub rows: BTreeMap<RowKey, PendingWrite>,
+    /// Fingerprints of constrained values, with the rows that have or had those values.
+    pub marks: BTreeSet<(Fingerprint, RowKey)>,
     payments: Vec<Operation>,
     bytes: usize,
 }
 
-/// Bytes of a change beside its values: key, hash, tags.
-const CHANGE_BYTES: usize = 80;
+/// The size of a row change excluding its values: key, hash and tags.
+const CHANGE_OVERHEAD_BYTES: usize = 80;
 
-impl Drafts {
+impl WriteSet {
     pub(crate) fn is_empty(&self) -> bool {
         self.defines.is_empty() && self.rows.is_empty() && self.payments.is_empty()
     }
 
-    /// Takes a row's new values, or that it is deleted.
-    pub(crate) fn write(&mut self, key: RowKey, draft: Draft) -> Result<(), SqlError> {
-        let bytes = draft.values.as_ref().map_or(0, |values| codec::length(values.as_ref()));
-        self.take(CHANGE_BYTES + bytes)?;
-        if draft.before.is_zero() && draft.values.is_none() {
+    /// Records the new values of a row, or its deletion.
+    pub(crate) fn write(&mut self, key: RowKey, pending: PendingWrite) -> Result<(), SqlError> {
+        let bytes = pending.values.as_ref().map_or(0, |values| codec::length(values.as_ref()));
+        self.charge_bytes(CHANGE_OVERHEAD_BYTES + bytes)?;
+        if pending.before.is_zero() && pending.values.is_none() {
             self.rows.remove(&key);
         } else {
-            self.rows.insert(key, draft);
+            self.rows.insert(key, pending);
         }
         Ok(())
     }
 
-    /// Takes an operation that is no change of rows.
+    /// Records a payment operation.
     pub(crate) fn pay(&mut self, operation: Operation) -> Result<(), SqlError> {
-        self.take(codec::length(&operation))?;
+        self.charge_bytes(codec::length(&operation))?;
         self.payments.push(operation);
         Ok(())
     }
 
-    /// Relations that it changes, or whose rows it changes.
+    /// Returns the relations whose definition or rows it changes.
     pub(crate) fn tables(&self) -> BTreeSet<RelationId> {
-        let of_rows = self.rows.values().map(|draft| draft.relation);
+        let of_rows = self.rows.values().map(|pending| pending.relation);
         of_rows.chain(self.relations.keys().copied()).collect()
     }
 
-    /// How many payments there are.
+    /// Returns the number of payments.
     pub(crate) fn payments(&self) -> usize {
         self.payments.len()
     }
 
-    fn take(&mut self, bytes: usize) -> Result<(), SqlError> {
+    fn charge_bytes(&mut self, bytes: usize) -> Result<(), SqlError> {
         self.bytes += bytes;
         if self.bytes > TRANSACTION_BYTES_MAX {
             let message = format!(
-                "the transaction changes more than {TRANSACTION_BYTES_MAX} bytes, which is all that one ledger transaction holds"
+                "the transaction's changes exceed {TRANSACTION_BYTES_MAX} bytes, the limit \
+                    for one ledger transaction"
             );
-            let hint = "commit in smaller pieces";
+            let hint = "split it into smaller transactions";
             return Err(SqlError::new(code::LIMIT_EXCEEDED, message).hint(hint));
         }
         Ok(())
     }
 
-    /// Takes a definition; the relation's number.
+    /// Records a DDL change and returns the relation's number.
     pub(crate) fn define(
         &mut self,
         catalog: &Catalog,
         author: UserId,
-        change: Change,
+        change: DdlChange,
     ) -> Result<RelationId, SqlError> {
-        self.take(codec::length(&change.change))?;
+        self.charge_bytes(codec::length(&change.change))?;
         let (number, relation) = match (change.relation, &change.change) {
             (None, RelationChange::Create { schema, name, kind }) => {
                 let number = self.next_number(catalog);
@@ -113,8 +114,8 @@ impl Drafts {
                 (number, Relation { record, hash: Hash::ZERO })
             }
             (Some(number), _) => {
-                let drafted = self.relations.get(&number);
-                let found = drafted.or_else(|| catalog.get(number)).ok_or_else(|| {
+                let uncommitted = self.relations.get(&number);
+                let found = uncommitted.or_else(|| catalog.get(number)).ok_or_else(|| {
                     let message = format!("relation {} does not exist", number.0);
                     SqlError::new(code::NO_TABLE, message)
                 })?;
@@ -123,7 +124,7 @@ impl Drafts {
                 (number, relation)
             }
             (None, _) => {
-                let message = "a definition that makes nothing and names nothing";
+                let message = "a DDL change neither creates nor names a relation";
                 return Err(SqlError::new(code::INTERNAL, message));
             }
         };
@@ -132,72 +133,74 @@ impl Drafts {
         Ok(number)
     }
 
-    /// Several can be made by one statement, which the catalog that it began with does not know.
+    /// Returns the next free relation number. One statement can create several relations, which its
+    /// catalog does not know about.
     fn next_number(&self, catalog: &Catalog) -> RelationId {
         let last = self.relations.keys().next_back().map_or(0, |number| number.0);
         RelationId(catalog.next_number().0.max(last.saturating_add(1)))
     }
 
-    /// Hash of a relation's record before the transaction.
-    fn before(&self, catalog: &Catalog, number: RelationId) -> Hash {
-        let drafted = self.relations.get(&number);
-        drafted.or_else(|| catalog.get(number)).map_or(Hash::ZERO, |relation| relation.hash)
+    /// Returns the hash of a relation's record before the transaction.
+    fn base_hash(&self, catalog: &Catalog, number: RelationId) -> Hash {
+        let uncommitted = self.relations.get(&number);
+        uncommitted.or_else(|| catalog.get(number)).map_or(Hash::ZERO, |relation| relation.hash)
     }
 
-    /// Relations whose rows it changes.
-    pub(crate) fn writes(&self, number: RelationId) -> bool {
-        self.rows.values().any(|draft| draft.relation == number)
+    /// Returns whether it changes any row of the relation.
+    pub(crate) fn modifies(&self, number: RelationId) -> bool {
+        self.rows.values().any(|pending| pending.relation == number)
     }
 
-    /// The operations of the ledger transaction: definitions, then rows by table, then payments.
+    /// Returns the operations of the ledger transaction: DDL, then row changes by table, then
+    /// payments.
     pub(crate) fn operations(&self, catalog: &Catalog) -> Vec<Operation> {
-        let mut made = Vec::new();
+        let mut ops = Vec::new();
         let defines = self.defines.iter().map(|(number, change)| {
-            let expected = self.before(catalog, *number);
+            let expected = self.base_hash(catalog, *number);
             Operation::Define {
                 relation: Some(*number),
                 expected,
                 change: Box::new(change.clone()),
             }
         });
-        made.extend(defines);
+        ops.extend(defines);
         let mut tables: BTreeMap<RelationId, Vec<RowChange>> = BTreeMap::new();
-        for (key, draft) in &self.rows {
-            let relation = self.relations.get(&draft.relation);
-            let relation = relation.or_else(|| catalog.get(draft.relation));
+        for (key, pending) in &self.rows {
+            let relation = self.relations.get(&pending.relation);
+            let relation = relation.or_else(|| catalog.get(pending.relation));
             let Some(definition) = relation.and_then(|relation| relation.record.table()) else {
                 continue;
             };
-            tables.entry(draft.relation).or_default().push(row_change(*key, draft, definition));
+            tables.entry(pending.relation).or_default().push(row_change(*key, pending, definition));
         }
-        made.extend(tables.into_iter().map(|(relation, mut changes)| {
-            // What goes makes room for what comes.
+        ops.extend(tables.into_iter().map(|(relation, mut changes)| {
+            // Deletes come first, so that they free keys for updates and inserts.
             changes.sort_by_key(|change| match change {
                 RowChange::Delete { .. } => 0,
                 RowChange::Update { .. } => 1,
                 RowChange::Insert { .. } => 2,
             });
-            Operation::Write { relation, definition: self.before(catalog, relation), changes }
+            Operation::Write { relation, definition: self.base_hash(catalog, relation), changes }
         }));
-        made.extend(self.payments.iter().cloned());
-        made
+        ops.extend(self.payments.iter().cloned());
+        ops
     }
 }
 
-fn row_change(key: RowKey, draft: &Draft, definition: &Definition) -> RowChange {
-    let Some(values) = &draft.values else {
-        return RowChange::Delete { key, expected: draft.before };
+fn row_change(key: RowKey, pending: &PendingWrite, definition: &Definition) -> RowChange {
+    let Some(values) = &pending.values else {
+        return RowChange::Delete { key, expected: pending.before };
     };
-    // A column may have come since the row was drafted.
+    // A column may have been added since the row was written.
     let columns = (0u16..).take(definition.columns.len());
     let values = columns.map(|column| definition.value(values, column).clone()).collect();
-    match draft.before.is_zero() {
+    match pending.before.is_zero() {
         true => RowChange::Insert { values },
-        false => RowChange::Update { key, expected: draft.before, values },
+        false => RowChange::Update { key, expected: pending.before, values },
     }
 }
 
-/// Gives foreign keys to "the table itself" its number, as the ledger does.
+/// Resolves self-referencing foreign keys to the table's number, as the ledger does.
 fn resolved(mut kind: RelationKind, number: RelationId) -> RelationKind {
     if let RelationKind::Table(definition) = &mut kind {
         definition.constraints.iter_mut().for_each(|constraint| resolve(constraint, number));
@@ -206,15 +209,14 @@ fn resolved(mut kind: RelationKind, number: RelationId) -> RelationKind {
 }
 
 fn resolve(constraint: &mut Constraint, number: RelationId) {
-    if let Constraint::Foreign { target: Target::Rows { relation, .. }, .. } = constraint
+    if let Constraint::Foreign { target: ForeignKeyTarget::Rows { relation, .. }, .. } = constraint
         && relation.0 == 0
     {
         *relation = number;
     }
 }
 
-/// What a change makes of a relation. The ledger checks it when the transaction commits; here it is
-/// only shown to the statements that follow.
+/// Applies a DDL change so that later statements see it. The ledger validates the change at commit.
 fn apply(record: &mut RelationRecord, change: &RelationChange) {
     let number = record.number;
     if let RelationKind::Table(definition) = &mut record.kind {

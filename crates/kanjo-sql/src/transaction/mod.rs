@@ -1,48 +1,47 @@
-//! A transaction of a session: what it reads, what it changes, and the one ledger transaction that
-//! it becomes (mission M1, design section 7).
+//! SQL transactions with optimistic concurrency control. Each becomes one ledger transaction.
 //!
 //! ```text
-//!  snapshot ─▶ statements ─▶ reads  ─▶ conditions ┐
-//!                        └─▶ drafts ─▶ operations ┴─▶ signed, submitted, final
+//!  snapshot ─▶ statements ─▶ read set  ─▶ preconditions ┐
+//!                        └─▶ write set ─▶ operations    ┴─▶ signed, submitted, final
 //! ```
 //! Invariants:
-//! - All its statements read one snapshot with its own drafts on top.
-//! - Everything it has read of the tables of users becomes a condition, so that transactions are
-//!   serializable: whoever comes second with other rows gets 40001.
+//! - All statements of a transaction read one snapshot, overlaid with its own pending writes.
+//! - Everything it reads from user tables becomes a precondition, which makes transactions
+//!   serializable: of two that conflict, the later one fails with SQLSTATE 40001.
 
 mod drafts;
 mod reads;
 
-pub(crate) use drafts::{Draft, Drafts};
-pub(crate) use reads::Reads;
+pub(crate) use drafts::{PendingWrite, WriteSet};
+pub(crate) use reads::ReadSet;
 
 use crate::error::{SqlError, code};
 use kanjo_view::Snapshot;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// Most savepoints of a transaction.
+/// Maximum number of savepoints per transaction.
 const SAVEPOINTS_MAX: usize = 64;
 
-/// A transaction that is open.
+/// An open SQL transaction.
 pub(crate) struct Transaction {
-    /// From its first query on.
+    /// The snapshot, taken by the first statement that reads.
     pub snapshot: Option<Arc<Snapshot>>,
-    pub drafts: Arc<Drafts>,
-    pub reads: Arc<Mutex<Reads>>,
+    pub writes: Arc<WriteSet>,
+    pub reads: Arc<Mutex<ReadSet>>,
     pub read_only: bool,
-    /// What `now()` is in defaults: microseconds since 1970-01-01 UTC.
+    /// The value of `now()` in column defaults, in microseconds since the Unix epoch.
     pub now: Option<i64>,
-    /// Height that its statements read, when `SET LOCAL kanjo.as_of` says one.
+    /// The height set by `SET LOCAL kanjo.as_of`, if any.
     pub as_of: Option<u64>,
-    savepoints: Vec<(String, Arc<Drafts>)>,
+    savepoints: Vec<(String, Arc<WriteSet>)>,
 }
 
 impl Transaction {
     pub(crate) fn new(read_only: bool) -> Self {
         Self {
             snapshot: None,
-            drafts: Arc::default(),
+            writes: Arc::default(),
             reads: Arc::default(),
             read_only,
             now: None,
@@ -53,10 +52,10 @@ impl Transaction {
 
     pub(crate) fn save(&mut self, name: &str) -> Result<(), SqlError> {
         if self.savepoints.len() >= SAVEPOINTS_MAX {
-            let message = format!("a transaction may have {SAVEPOINTS_MAX} savepoints");
+            let message = format!("a transaction may have at most {SAVEPOINTS_MAX} savepoints");
             return Err(SqlError::new(code::LIMIT_EXCEEDED, message));
         }
-        self.savepoints.push((name.to_owned(), Arc::clone(&self.drafts)));
+        self.savepoints.push((name.to_owned(), Arc::clone(&self.writes)));
         Ok(())
     }
 
@@ -65,17 +64,17 @@ impl Transaction {
         found.ok_or_else(|| SqlError::new("3B001", format!("savepoint \"{name}\" does not exist")))
     }
 
-    /// Forgets what was done since; the savepoint stays.
+    /// Discards the writes made since a savepoint, but keeps the savepoint.
     pub(crate) fn roll_back_to(&mut self, name: &str) -> Result<(), SqlError> {
         let at = self.savepoint(name)?;
         self.savepoints.truncate(at + 1);
         if let Some((_, drafts)) = self.savepoints.last() {
-            self.drafts = Arc::clone(drafts);
+            self.writes = Arc::clone(drafts);
         }
         Ok(())
     }
 
-    /// Forgets the savepoint and those after it.
+    /// Removes a savepoint and all later ones.
     pub(crate) fn release(&mut self, name: &str) -> Result<(), SqlError> {
         let at = self.savepoint(name)?;
         self.savepoints.truncate(at);

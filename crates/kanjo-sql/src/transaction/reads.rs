@@ -1,6 +1,7 @@
-//! What a transaction has read, as conditions of the ledger transaction.
+//! The read set of an SQL transaction, and its conversion into preconditions of the ledger
+//! transaction.
 
-use super::Drafts;
+use super::WriteSet;
 use crate::catalog::Catalog;
 use crate::error::{SqlError, code};
 use kanjo_types::money::Condition;
@@ -11,26 +12,27 @@ use kanjo_view::{Content, Snapshot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// Most rows that the conditions of one transaction look at, as the ledger counts them.
+/// Maximum number of rows that the preconditions of one transaction cover, as the ledger counts
+/// them.
 const ROWS_MAX: usize = 1 << 17;
-/// Most keys and ranges that are remembered one by one.
-const PLACES_MAX: usize = 4_000;
+/// Maximum number of individually tracked keys and ranges, and of preconditions.
+const CONDITIONS_MAX: usize = 4_000;
 
-/// What was read.
+/// The relations, key ranges and wallet states that a transaction has read.
 #[derive(Debug, Default)]
-pub(crate) struct Reads {
+pub(crate) struct ReadSet {
     relations: BTreeSet<RelationId>,
-    /// Ranges of row keys, first and last; a single row has both equal.
+    /// Inclusive ranges of row keys. For a single row, both ends are equal.
     ranges: BTreeSet<(RelationId, RowKey, RowKey)>,
     states: BTreeMap<(WalletId, TokenId), Hash>,
 }
 
-impl Reads {
+impl ReadSet {
     pub(crate) fn range(&mut self, relation: RelationId, from: RowKey, to: RowKey) {
         self.relations.insert(relation);
         self.ranges.insert((relation, from, to));
-        if self.ranges.len() > PLACES_MAX {
-            // More than a commit can name one by one: whole tables.
+        if self.ranges.len() > CONDITIONS_MAX {
+            // Too many to list in a commit: escalate to whole tables.
             self.ranges = self
                 .relations
                 .iter()
@@ -50,58 +52,58 @@ impl Reads {
         self.states.insert((wallet, token), hash);
     }
 
-    /// The conditions, unless what is changed says the same.
+    /// Returns the preconditions, omitting those that the writes already imply.
     pub(crate) fn conditions(
         &self,
         snapshot: &Snapshot,
-        drafts: &Drafts,
+        writes: &WriteSet,
         catalog: &Catalog,
     ) -> Result<Vec<Condition>, SqlError> {
         let mut conditions = Vec::new();
         for relation in &self.relations {
             let Some(found) = catalog.get(*relation) else { continue };
             let is_new = found.hash.is_zero();
-            if !is_new && !drafts.writes(*relation) && !drafts.relations.contains_key(relation) {
+            if !is_new && !writes.modifies(*relation) && !writes.relations.contains_key(relation) {
                 conditions.push(Condition::RelationIs { relation: *relation, hash: found.hash });
             }
         }
-        let mut left = ROWS_MAX;
+        let mut rows_left = ROWS_MAX;
         for (relation, from, to) in merged(&self.ranges) {
             if catalog.get(relation).is_some_and(|found| found.hash.is_zero()) {
                 continue;
             }
             if from == to {
-                // A change of a row brings the hash that it was planned on.
-                let before = drafts.rows.get(&from).map(|draft| draft.before);
+                // An update or delete already carries the row's expected hash.
+                let before = writes.rows.get(&from).map(|pending| pending.before);
                 if before.is_none_or(|before| before.is_zero()) {
                     let hash = row_hash(snapshot, from)?;
                     conditions.push(Condition::RowIs { relation, key: from, hash });
                 }
                 continue;
             }
-            digests(snapshot, (relation, from, to), &mut left, &mut conditions)?;
+            digests(snapshot, (relation, from, to), &mut rows_left, &mut conditions)?;
         }
-        // The ledger looks at states of wallets and tokens that are there.
+        // The ledger can only check wallet states that exist.
         let states = self.states.iter().filter(|(_, state)| !state.is_zero());
         conditions.extend(states.map(|((wallet, token), state)| Condition::StateIs {
             wallet: *wallet,
             token: *token,
             state: *state,
         }));
-        if conditions.len() > PLACES_MAX {
-            return Err(too_much());
+        if conditions.len() > CONDITIONS_MAX {
+            return Err(read_set_too_large());
         }
         Ok(conditions)
     }
 }
 
-fn too_much() -> SqlError {
-    let message = "the transaction has read more than the ledger looks at again when it commits";
+fn read_set_too_large() -> SqlError {
+    let message = "the transaction has read more data than the ledger can validate at commit";
     SqlError::new(code::LIMIT_EXCEEDED, message)
-        .hint("read by primary key, or commit in smaller pieces")
+        .hint("read by primary key, or use smaller transactions")
 }
 
-/// Ranges without overlap.
+/// Merges overlapping ranges.
 fn merged(ranges: &BTreeSet<(RelationId, RowKey, RowKey)>) -> Vec<(RelationId, RowKey, RowKey)> {
     let mut merged: Vec<(RelationId, RowKey, RowKey)> = Vec::new();
     for (relation, from, to) in ranges {
@@ -113,7 +115,7 @@ fn merged(ranges: &BTreeSet<(RelationId, RowKey, RowKey)>) -> Vec<(RelationId, R
     merged
 }
 
-/// Hash of a row's record in the snapshot; zero when it is not there or deleted.
+/// Returns the hash of a row's record in the snapshot, or zero if it is absent or deleted.
 pub(crate) fn row_hash(snapshot: &Snapshot, key: RowKey) -> Result<Hash, SqlError> {
     let found = snapshot.get(Table::Rows, &key)?;
     Ok(found.filter(|version| is_live(&version.content)).map_or(Hash::ZERO, |found| found.hash))
@@ -129,18 +131,18 @@ fn is_live(content: &Content) -> bool {
     }
 }
 
-/// Digests over a range, in pieces of as many rows as one condition covers.
+/// Adds digest preconditions for a range, split into chunks of at most `RANGE_ROWS_MAX` rows.
 fn digests(
     snapshot: &Snapshot,
     (relation, from, to): (RelationId, RowKey, RowKey),
-    left: &mut usize,
+    rows_left: &mut usize,
     conditions: &mut Vec<Condition>,
 ) -> Result<(), SqlError> {
     let mut start = from;
     loop {
         let (rows, next) =
             snapshot.scan(Table::Rows, Bound::Included(start), to, RANGE_ROWS_MAX)?;
-        *left = left.checked_sub(rows.len()).ok_or_else(too_much)?;
+        *rows_left = rows_left.checked_sub(rows.len()).ok_or_else(read_set_too_large)?;
         let end = match (&next, rows.last()) {
             (Some(_), Some((last, _))) => *last,
             _ => to,
@@ -151,12 +153,12 @@ fn digests(
         if next.is_none() {
             return Ok(());
         }
-        start = after(end);
+        start = successor(end);
     }
 }
 
-/// The key behind a key.
-fn after(key: RowKey) -> RowKey {
+/// Returns the next key in order.
+fn successor(key: RowKey) -> RowKey {
     let mut bytes = key.0.0;
     for byte in bytes.iter_mut().rev() {
         let (sum, carry) = byte.overflowing_add(1);
@@ -193,12 +195,12 @@ mod tests {
     }
 
     #[test]
-    fn the_key_behind_a_key_carries() {
+    fn the_successor_of_a_key_carries() {
         let mut bytes = [0; 32];
         bytes[31] = 0xff;
         bytes[30] = 0xff;
         bytes[29] = 4;
-        let next = after(RowKey(Hash(bytes)));
+        let next = successor(RowKey(Hash(bytes)));
         assert_eq!(next.0.0[28..], [0, 5, 0, 0]);
     }
 }

@@ -1,6 +1,7 @@
-//! A ledger of a few wallets that pay each other all the time, served over the wire.
+//! Test fixture: an SQL server over an in-memory ledger with a few wallets that can pay each other
+//! continuously.
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, dead_code)] // A test may; each uses a part.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, dead_code)] // Allowed in tests; each test uses only some helpers.
 
 pub mod node;
 pub mod text;
@@ -10,7 +11,7 @@ use kanjo_types::block::{Certificate, Header};
 use kanjo_types::record::{Record, RowKey, Table, TokenRecord, WalletRecord, WalletStateRecord};
 use kanjo_types::stored::{Block, Location, Row};
 use kanjo_types::{Amount, ChainId, Hash, TokenId, TransactionId, UserId, WalletId};
-use kanjo_view::{LogError, LogSource, Version, View};
+use kanjo_view::{LogError, LogSource, MvccStore, Version};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -19,13 +20,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio_postgres::{Client, NoTls};
 
 pub const WALLETS: u8 = 20;
-pub const EACH: u128 = 1_000;
+pub const INITIAL_BALANCE: u128 = 1_000;
 
-/// Blocks in memory.
+/// An in-memory block log.
 #[derive(Default)]
-pub struct Log(Mutex<BTreeMap<u64, Arc<Block>>>);
+pub struct MemoryLog(Mutex<BTreeMap<u64, Arc<Block>>>);
 
-impl LogSource for Log {
+impl LogSource for MemoryLog {
     fn newest(&self) -> u64 {
         self.0.lock().keys().next_back().copied().unwrap_or(0)
     }
@@ -65,7 +66,7 @@ fn token(id: u32, symbol: &str, decimals: u8) -> Record {
         name: symbol.to_owned(),
         decimals,
         issuer: UserId([1; 16]),
-        issued: Amount(EACH * u128::from(WALLETS)),
+        issued: Amount(INITIAL_BALANCE * u128::from(WALLETS)),
         redeemed: Amount(0),
         rules: None,
         previous: Hash::ZERO,
@@ -74,7 +75,7 @@ fn token(id: u32, symbol: &str, decimals: u8) -> Record {
     }))
 }
 
-fn opened(number: u8) -> Record {
+fn wallet_record(number: u8) -> Record {
     Record::Wallet(WalletRecord {
         id: wallet(number),
         version: 1,
@@ -91,7 +92,7 @@ fn block(height: u64, records: &[Record]) -> Block {
         record: record.clone(),
         hash: record.hash(),
         previous_at: Location::default(),
-        named: false,
+        implied: false,
     });
     let header = Header {
         version: 1,
@@ -113,14 +114,14 @@ fn block(height: u64, records: &[Record]) -> Block {
     Block { header, certificate, entries: vec![], genesis_rows }
 }
 
-pub struct Served {
+pub struct TestServer {
     pub server: Option<SqlServer>,
-    pub view: Arc<View>,
-    pub log: Arc<Log>,
+    pub view: Arc<MvccStore>,
+    pub log: Arc<MemoryLog>,
     stop: Arc<AtomicBool>,
 }
 
-impl Drop for Served {
+impl Drop for TestServer {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(server) = self.server.take() {
@@ -129,7 +130,7 @@ impl Drop for Served {
     }
 }
 
-impl Served {
+impl TestServer {
     pub fn port(&self) -> u16 {
         self.server.as_ref().unwrap().address().port()
     }
@@ -142,24 +143,24 @@ impl Served {
     }
 }
 
-pub fn served(limits: Limits) -> Served {
-    let view = Arc::new(View::new(kanjo_view::Limits::default()));
-    let log = Arc::new(Log::default());
+pub fn test_server(limits: Limits) -> TestServer {
+    let view = Arc::new(MvccStore::new(kanjo_view::Limits::default()));
+    let log = Arc::new(MemoryLog::default());
     let mut records = vec![token(1, "JPY", 0), token(2, "EUR", 2), token(3, "FINE", 30)];
     for number in 0..WALLETS {
-        records.push(opened(number));
-        records.push(state(number, 1, EACH, Hash::ZERO));
+        records.push(wallet_record(number));
+        records.push(state(number, 1, INITIAL_BALANCE, Hash::ZERO));
     }
     for record in &records {
-        let (table, key) = record.place().unwrap();
+        let (table, key) = record.table_and_key().unwrap();
         let at = Location { height: 0, position: 0 };
-        view.load(table, key, Version::of(record, record.hash(), at).unwrap());
+        view.load(table, key, Version::from_record(record, record.hash(), at).unwrap());
     }
     log.0.lock().insert(0, Arc::new(block(0, &records)));
     view.start(0);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let service = Service {
-        view: Arc::clone(&view),
+        store: Arc::clone(&view),
         log: log.clone(),
         chain: ChainId::default(),
         client: None,
@@ -167,32 +168,32 @@ pub fn served(limits: Limits) -> Served {
         limits,
     };
     let server = serve(listener, service).unwrap();
-    Served { server: Some(server), view, log, stop: Arc::default() }
+    TestServer { server: Some(server), view, log, stop: Arc::default() }
 }
 
-impl Served {
+impl TestServer {
     /// Adds a block that changes these wallet states.
     pub fn apply(&self, changes: &[(u8, u64, u128)]) {
         let height = self.view.height() + 1;
         let rows = changes.iter().map(|(number, version, balance)| {
             let record = state(*number, *version, *balance, Hash([5; 32]));
             let at = Location { height, position: 0 };
-            let version = Version::of(&record, record.hash(), at).unwrap();
+            let version = Version::from_record(&record, record.hash(), at).unwrap();
             (Table::WalletStates, RowKey::wallet_state(wallet(*number), TokenId(1)), version)
         });
         self.view.apply(height, rows.collect::<Vec<_>>());
         self.log.0.lock().insert(height, Arc::new(block(height, &[])));
     }
 
-    /// From now on each block moves money between two wallets.
-    pub fn pay_on_and_on(self: &Arc<Self>) -> std::thread::JoinHandle<()> {
-        let served = Arc::downgrade(self);
+    /// Starts a thread that keeps adding blocks, each of which moves money between two wallets.
+    pub fn pay_continuously(self: &Arc<Self>) -> std::thread::JoinHandle<()> {
+        let test_server = Arc::downgrade(self);
         let stop = Arc::clone(&self.stop);
         std::thread::spawn(move || {
-            let mut balances = vec![EACH; usize::from(WALLETS)];
+            let mut balances = vec![INITIAL_BALANCE; usize::from(WALLETS)];
             let mut number = 0u64;
             while !stop.load(Ordering::Relaxed) {
-                let Some(served) = served.upgrade() else { return };
+                let Some(test_server) = test_server.upgrade() else { return };
                 number += 1;
                 let from = usize::try_from(number % u64::from(WALLETS)).unwrap();
                 let to = usize::try_from((number * 7 + 3) % u64::from(WALLETS)).unwrap();
@@ -203,7 +204,7 @@ impl Served {
                 balances[from] -= amount;
                 balances[to] += amount;
                 let of = |at: usize| (u8::try_from(at).unwrap(), number + 1, balances[at]);
-                served.apply(&[of(from), of(to)]);
+                test_server.apply(&[of(from), of(to)]);
                 std::thread::sleep(std::time::Duration::from_micros(300));
             }
         })

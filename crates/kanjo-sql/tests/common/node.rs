@@ -1,11 +1,11 @@
-//! A real node of a ledger with some users, and SQL for them.
+//! Test fixture: a real single-node ledger with a few users and an SQL server.
 
 use super::super::common::text;
 use kanjo_client::Client;
 use kanjo_node::{Config, RunningNode};
 use kanjo_sql::{Limits, Role, Roles, Service, SqlServer, serve};
 use kanjo_types::genesis::{
-    Cluster, FirstToken, FirstUser, FirstWallet, GENESIS_VERSION, Rules, Voter,
+    Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{Access, Amount, Genesis, Policy, PublicKey, WalletId};
@@ -24,7 +24,7 @@ fn key(seed: u8) -> SecretKey {
 fn genesis() -> Genesis {
     let vote = SecretKey::from_seed(KeyKind::Ed25519, VOTE_SECRET).unwrap().public();
     let PublicKey::Ed25519(vote) = vote else { unreachable!("an Ed25519 key") };
-    let token = |symbol: &str, decimals| FirstToken {
+    let token = |symbol: &str, decimals| GenesisToken {
         symbol: symbol.to_owned(),
         name: symbol.to_owned(),
         decimals,
@@ -32,11 +32,11 @@ fn genesis() -> Genesis {
         policy: Policy::default(),
     };
     let seeds = (1u8..).zip(USERS);
-    let users = seeds.map(|(seed, name)| FirstUser {
+    let users = seeds.map(|(seed, name)| GenesisUser {
         name: name.to_owned(),
         access: Access::Single(key(seed).public()),
     });
-    let wallets = USERS.map(|name| FirstWallet {
+    let wallets = USERS.map(|name| GenesisWallet {
         owner: name.to_owned(),
         number: 0,
         balances: [("JPY".to_owned(), Amount(FIRST_BALANCE))].into(),
@@ -51,7 +51,7 @@ fn genesis() -> Genesis {
             open_tokens: true,
             operators: vec!["alice".to_owned()],
         },
-        voters: vec![Voter::alone("node-1", vote)],
+        voters: vec![Voter::standalone("node-1", vote)],
         cluster: Cluster::default(),
         users: users.collect(),
         tokens: vec![token("JPY", 0), token("EUR", 2)],
@@ -59,7 +59,7 @@ fn genesis() -> Genesis {
     }
 }
 
-/// A node with SQL; both stop with it.
+/// A node and its SQL server, both stopped on drop.
 pub struct Node {
     _dir: Option<Arc<tempfile::TempDir>>,
     genesis: Genesis,
@@ -93,7 +93,7 @@ impl Node {
     fn open(dir: Arc<tempfile::TempDir>, genesis: Genesis, limits: Limits) -> Self {
         let mut config = Config::new(dir.path().join("data"));
         config.listen = "127.0.0.1:0".parse().unwrap();
-        config.view = true;
+        config.mvcc = true;
         let node = kanjo_node::start(config).unwrap();
         let client = Client::new(&format!("http://{}", node.address())).unwrap();
         let mut roles = Roles::default();
@@ -102,7 +102,7 @@ impl Node {
             roles.add(name, Role { user, key: Some(Arc::new(key(seed))) });
         }
         let service = Service {
-            view: node.view().unwrap(),
+            store: node.mvcc_store().unwrap(),
             log: node.log(),
             chain: node.chain(),
             client: Some(Arc::new(client)),
@@ -114,7 +114,7 @@ impl Node {
         Self { _dir: Some(dir), genesis, node: Some(node), server: Some(server) }
     }
 
-    /// Stops it and starts it again on the same data.
+    /// Restarts the node on the same data directory.
     pub fn restart(mut self) -> Self {
         let dir = self._dir.take().unwrap();
         let genesis = self.genesis.clone();
@@ -126,7 +126,7 @@ impl Node {
         &self.genesis
     }
 
-    /// Stops it and recomputes the whole ledger from its genesis, as `kanjo verify` does.
+    /// Stops the node and re-executes the whole ledger from genesis, as `kanjo verify` does.
     pub fn audit(mut self) -> kanjo_node::audit::Report {
         let dir = self._dir.take().unwrap();
         drop(self);
@@ -149,7 +149,7 @@ impl Node {
         self.genesis.user_id(name).unwrap().to_string()
     }
 
-    /// What a wallet holds.
+    /// Returns the JPY balance of a user's wallet.
     pub async fn balance(&self, client: &Postgres, name: &str) -> u128 {
         let wallet = self.wallet(name);
         let sql =

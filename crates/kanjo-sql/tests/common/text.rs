@@ -1,8 +1,8 @@
-//! Results as text.
+//! Test helpers that run SQL and return the results as text.
 
 use tokio_postgres::{Client, SimpleQueryMessage};
 
-/// The values of a result as text, row by row.
+/// Returns the values of a result as text, row by row.
 pub async fn all(client: &Client, sql: &str) -> Vec<Vec<Option<String>>> {
     let messages =
         client.simple_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
@@ -15,7 +15,7 @@ pub async fn all(client: &Client, sql: &str) -> Vec<Vec<Option<String>>> {
     rows.collect()
 }
 
-/// Rows as `a|b`, nothing for null.
+/// Returns rows formatted as `a|b`, with NULL as the empty string.
 pub async fn lines(client: &Client, sql: &str) -> Vec<String> {
     let line = |row: Vec<Option<String>>| {
         row.into_iter().map(Option::unwrap_or_default).collect::<Vec<String>>().join("|")
@@ -29,7 +29,7 @@ pub async fn one(client: &Client, sql: &str) -> String {
     rows[0][0].clone().unwrap_or_else(|| "NULL".to_owned())
 }
 
-/// How many rows a change says that it was about.
+/// Returns the number of rows that a write affected.
 pub async fn count(client: &Client, sql: &str) -> u64 {
     let messages =
         client.simple_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
@@ -40,9 +40,9 @@ pub async fn count(client: &Client, sql: &str) -> u64 {
     counts.last().unwrap()
 }
 
-/// SQLSTATE of a statement that must fail.
+/// Returns the SQLSTATE of a statement that must fail.
 pub async fn code(client: &Client, sql: &str) -> String {
     let error = client.simple_query(sql).await;
-    let error = error.err().unwrap_or_else(|| panic!("{sql} was taken"));
+    let error = error.err().unwrap_or_else(|| panic!("{sql} unexpectedly succeeded"));
     error.code().unwrap_or_else(|| panic!("{sql}: {error:?}")).code().to_owned()
 }

@@ -1,12 +1,13 @@
-//! A disk in memory that fails as told and crashes on command, the same way for the same seed.
+//! Fault injection: an in-memory disk with programmable errors and crashes, deterministic for a
+//! given seed.
 //!
-//! The model, which is harsher than most file systems:
-//! - a write is visible at once, sector by sector, and survives a crash for
-//!   certain only if it was synced; of unsynced writes any subset of sectors may survive;
-//! - names (create, rename, remove) survive for certain only if the directory was synced; of
-//!   unsynced changes to names a prefix may survive;
-//! - after a failed sync the bytes stay visible, but are marked clean: a later successful sync
-//!   does not save them, only writing them again and then syncing does.
+//! The crash model is harsher than most file systems:
+//! - A write is visible immediately but guaranteed to survive a crash only once synced. Any subset
+//!   of the unsynced sectors may survive.
+//! - A directory change (create, rename, remove) is guaranteed to survive only once the directory
+//!   is synced. Any prefix of the unsynced changes may survive.
+//! - After a failed fsync the data stays visible but is marked clean. A later successful fsync does
+//!   not persist it unless it is written again.
 //!
 //! ```
 //! use kanjo_store::disk::Disk;
@@ -18,7 +19,7 @@
 //! file.write_all_at(b"lost", 0)?;
 //! assert!(file.sync_data().is_err());
 //! drop(disk.crash(1));
-//! assert!(file.byte_len().is_err(), "nothing works on a disk without power");
+//! assert!(file.byte_len().is_err(), "every operation fails after a crash");
 //! # Ok(())
 //! # }
 //! ```
@@ -37,12 +38,12 @@ use std::sync::Arc;
 const ENOSPC: i32 = 28;
 const EIO: i32 = 5;
 
-/// One thing to go wrong.
+/// A fault to inject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// A write fails with EIO; some of its first sectors got through.
+    /// A write fails with EIO, possibly after writing some leading sectors.
     FailWrite,
-    /// A write writes only some of the first sectors of what was asked, and says so.
+    /// A write succeeds but writes only some leading sectors.
     ShortWrite,
     /// A sync of a file fails with EIO.
     FailSync,
@@ -50,11 +51,11 @@ pub enum Fault {
     FailSyncDir,
     /// A read fails with EIO.
     FailRead,
-    /// A read returns one flipped bit; the file is whole.
+    /// A read returns data with one flipped bit; the file itself is intact.
     FlipOnRead,
 }
 
-/// How often things go wrong by themselves, in parts per million of operations.
+/// Rates of random faults, in parts per million of operations.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct FaultRates {
     /// Writes that fail.
@@ -70,7 +71,7 @@ pub struct FaultRates {
 struct Write {
     offset: u64,
     data: Vec<u8>,
-    /// A sync has failed since: a later one does not save this write.
+    /// Whether a sync has failed since this write, so that later syncs do not persist it.
     stranded: bool,
 }
 
@@ -111,7 +112,7 @@ impl NameChange {
     }
 }
 
-struct Planned {
+struct ScheduledFault {
     fault: Fault,
     suffix: String,
     skip: u64,
@@ -124,11 +125,11 @@ struct State {
     durable_names: BTreeMap<PathBuf, u64>,
     unsynced_names: Vec<NameChange>,
     locks: BTreeSet<PathBuf>,
-    planned: Vec<Planned>,
+    scheduled: Vec<ScheduledFault>,
     rates: FaultRates,
     space_left: Option<u64>,
     changes: u64,
-    forgotten: Vec<(u64, u64)>,
+    evictions: Vec<(u64, u64)>,
     crash_at_change: Option<u64>,
     crashed: bool,
 }
@@ -151,14 +152,14 @@ fn overlay(bytes: &mut Vec<u8>, offset: u64, data: &[u8]) {
 }
 
 /// Splits a write at the sector boundaries of the file.
-fn sector_pieces(offset: u64, mut data: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
+fn sector_chunks(offset: u64, mut data: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
     let mut at = offset;
     std::iter::from_fn(move || {
         if data.is_empty() {
             return None;
         }
-        let room = SECTOR_BYTES - (at as usize % SECTOR_BYTES);
-        let (piece, rest) = data.split_at(room.min(data.len()));
+        let space = SECTOR_BYTES - (at as usize % SECTOR_BYTES);
+        let (piece, rest) = data.split_at(space.min(data.len()));
         let piece_at = at;
         at += piece.len() as u64;
         data = rest;
@@ -179,11 +180,11 @@ impl State {
             durable_names: BTreeMap::new(),
             unsynced_names: Vec::new(),
             locks: BTreeSet::new(),
-            planned: Vec::new(),
+            scheduled: Vec::new(),
             rates: FaultRates::default(),
             space_left: None,
             changes: 0,
-            forgotten: Vec::new(),
+            evictions: Vec::new(),
             crash_at_change: None,
             crashed: false,
         }
@@ -197,39 +198,41 @@ impl State {
         }
     }
 
-    /// Counts a change; true if the machine dies during this one.
-    fn dies_now(&mut self) -> bool {
+    /// Counts a mutating operation. Returns `true` if the machine crashes during it.
+    fn crashes_now(&mut self) -> bool {
         self.changes += 1;
         self.crashed = self.crash_at_change.is_some_and(|at| self.changes >= at);
         self.crashed
     }
 
-    fn due(&mut self, fault: Fault, path: &Path) -> bool {
+    fn fault_fires(&mut self, fault: Fault, path: &Path) -> bool {
         let name = path.to_string_lossy();
-        let matches = |p: &Planned| p.fault == fault && name.ends_with(&p.suffix);
-        let Some(at) = self.planned.iter().position(matches) else { return false };
-        let Some(planned) = self.planned.get_mut(at) else { return false };
-        if planned.skip > 0 {
-            planned.skip -= 1;
+        let matches = |p: &ScheduledFault| p.fault == fault && name.ends_with(&p.suffix);
+        let Some(at) = self.scheduled.iter().position(matches) else { return false };
+        let Some(scheduled) = self.scheduled.get_mut(at) else { return false };
+        if scheduled.skip > 0 {
+            scheduled.skip -= 1;
             return false;
         }
-        self.planned.remove(at);
+        self.scheduled.remove(at);
         true
     }
 
     fn write(&mut self, inode: u64, data: &[u8], offset: u64) -> io::Result<usize> {
         self.check_alive()?;
         let path = self.inodes.get(&inode).map(|i| i.path.clone()).unwrap_or_default();
-        let fails = self.due(Fault::FailWrite, &path) || self.rng.hits(self.rates.fail_write_ppm);
-        let short = self.due(Fault::ShortWrite, &path) || self.rng.hits(self.rates.short_write_ppm);
-        let dies = self.dies_now();
+        let fails =
+            self.fault_fires(Fault::FailWrite, &path) || self.rng.hits(self.rates.fail_write_ppm);
+        let short =
+            self.fault_fires(Fault::ShortWrite, &path) || self.rng.hits(self.rates.short_write_ppm);
+        let crashes = self.crashes_now();
         let mut len = data.len();
-        if fails || short || dies {
-            // At least one sector if it only is short, so that writing on comes to an end.
-            let sectors = sector_pieces(offset, data).count() as u64;
-            let least = u64::from(!(fails || dies));
+        if fails || short || crashes {
+            // A short write makes at least one sector of progress, so that retry loops terminate.
+            let sectors = sector_chunks(offset, data).count() as u64;
+            let least = u64::from(!(fails || crashes));
             let kept = least + self.rng.below(sectors.saturating_sub(least));
-            len = sector_pieces(offset, data).take(kept as usize).map(|(_, p)| p.len()).sum();
+            len = sector_chunks(offset, data).take(kept as usize).map(|(_, p)| p.len()).sum();
         }
         let Some(file) = self.inodes.get_mut(&inode) else { return Err(os_error(EIO)) };
         let growth = (offset + len as u64).saturating_sub(file.visible.len() as u64);
@@ -246,7 +249,7 @@ impl State {
             overlay(&mut file.visible, offset, &data);
             file.unsynced.push(Write { offset, data, stranded: false });
         }
-        match (full, fails || dies) {
+        match (full, fails || crashes) {
             (true, _) => Err(os_error(ENOSPC)),
             (_, true) => Err(os_error(EIO)),
             _ => Ok(len),
@@ -256,13 +259,14 @@ impl State {
     fn sync(&mut self, inode: u64) -> io::Result<()> {
         self.check_alive()?;
         let path = self.inodes.get(&inode).map(|i| i.path.clone()).unwrap_or_default();
-        let fails = self.due(Fault::FailSync, &path) || self.rng.hits(self.rates.fail_sync_ppm);
-        let dies = self.dies_now();
+        let fails =
+            self.fault_fires(Fault::FailSync, &path) || self.rng.hits(self.rates.fail_sync_ppm);
+        let crashes = self.crashes_now();
         let Some(file) = self.inodes.get_mut(&inode) else { return Err(os_error(EIO)) };
         if fails {
-            // Each sector is saved by whatever is written over it later.
+            // Split into sectors, because a later write can rescue each one separately.
             let strand = |write: Write| {
-                let sectors = sector_pieces(write.offset, &write.data);
+                let sectors = sector_chunks(write.offset, &write.data);
                 let alone = |(offset, data): (u64, &[u8])| Write {
                     offset,
                     data: data.to_vec(),
@@ -273,7 +277,7 @@ impl State {
             file.unsynced =
                 std::mem::take(&mut file.unsynced).into_iter().flat_map(strand).collect();
         }
-        if dies || fails {
+        if crashes || fails {
             return Err(os_error(EIO));
         }
         let (stranded, synced) = std::mem::take(&mut file.unsynced)
@@ -282,7 +286,7 @@ impl State {
         for write in &synced {
             overlay(&mut file.durable, write.offset, &write.data);
         }
-        // A stranded write that was written again is durable with the newer write.
+        // A stranded write that was overwritten is superseded by the newer, durable write.
         let newer = |old: &Write| {
             let end = old.offset + old.data.len() as u64;
             synced.iter().any(|w| w.offset <= old.offset && w.offset + w.data.len() as u64 >= end)
@@ -293,10 +297,10 @@ impl State {
 
     fn change_name(&mut self, change: NameChange) -> io::Result<()> {
         self.check_alive()?;
-        let dies = self.dies_now();
+        let crashes = self.crashes_now();
         change.apply(&mut self.names);
         self.unsynced_names.push(change);
-        if dies { Err(os_error(EIO)) } else { Ok(()) }
+        if crashes { Err(os_error(EIO)) } else { Ok(()) }
     }
 
     fn inode_of(&self, path: &Path) -> io::Result<u64> {
@@ -311,7 +315,7 @@ impl State {
         }
     }
 
-    /// Gives the space of a file back.
+    /// Frees the space of a file.
     fn release(&mut self, inode: u64) {
         let len = self.inodes.get(&inode).map_or(0, |file| file.visible.len() as u64);
         if let Some(left) = &mut self.space_left {
@@ -321,50 +325,51 @@ impl State {
 }
 
 impl FaultyDisk {
-    /// An empty disk on which nothing fails yet.
+    /// Creates an empty disk with no faults scheduled.
     pub fn new(seed: u64) -> Self {
         Self { state: Arc::new(Mutex::new(State::empty(seed))) }
     }
 
-    /// Lets the operation that matches `fault` fail, after `skip` of its kind have passed.
+    /// Schedules `fault` for the next matching operation after `skip` of them have succeeded.
     pub fn inject(&self, fault: Fault, skip: u64) {
         self.inject_on(fault, "", skip);
     }
 
-    /// As [`inject`](Self::inject), counting only files whose path ends in `suffix`.
+    /// Schedules a fault like [`inject`](Self::inject), but only for paths that end in `suffix`.
     pub fn inject_on(&self, fault: Fault, suffix: &str, skip: u64) {
-        self.state.lock().planned.push(Planned { fault, suffix: suffix.to_owned(), skip });
+        self.state.lock().scheduled.push(ScheduledFault { fault, suffix: suffix.to_owned(), skip });
     }
 
-    /// Lets things fail at random from now on.
+    /// Sets the rates of random faults.
     pub fn set_rates(&self, rates: FaultRates) {
         self.state.lock().rates = rates;
     }
 
-    /// Bytes by which files may still grow; `None` for no limit. Removing files gives back.
+    /// Sets the free space in bytes, or `None` for unlimited. Removing a file frees its space.
     pub fn set_space(&self, bytes: Option<u64>) {
         self.state.lock().space_left = bytes;
     }
 
-    /// Lets the machine die in the middle of the `n`-th change from now (writes, syncs, names).
-    /// From then on every operation fails; call [`crash`](Self::crash) for what is left.
+    /// Schedules a crash during the `n`-th mutating operation from now (write, sync or directory
+    /// change). All later operations fail; call [`crash`](Self::crash) to get the surviving state.
     pub fn crash_after(&self, n: u64) {
         let mut state = self.state.lock();
         state.crash_at_change = Some(state.changes + n.max(1));
     }
 
-    /// Writes, syncs and changes of names so far.
+    /// Returns the number of writes, syncs and directory changes so far.
     pub fn changes(&self) -> u64 {
         self.state.lock().changes
     }
 
-    /// Offset and length of what the system was told to [forget](DiskFile::forget), in order.
-    pub fn forgotten(&self) -> Vec<(u64, u64)> {
-        self.state.lock().forgotten.clone()
+    /// Returns the (offset, length) of each [page cache eviction](DiskFile::evict_from_cache), in
+    /// order.
+    pub fn evictions(&self) -> Vec<(u64, u64)> {
+        self.state.lock().evictions.clone()
     }
 
-    /// Cuts the power. Returns the disk as found afterwards: a seeded choice among the states
-    /// allowed. Everything on the old disk fails from now on.
+    /// Simulates a power failure. Returns the disk after reboot, in one of the permitted states
+    /// chosen by `seed`. All operations on the old disk fail from now on.
     pub fn crash(&self, seed: u64) -> Self {
         let mut rng = SeededRng::new(seed ^ 0x6372_6173_6800_0000);
         let mut state = self.state.lock();
@@ -378,15 +383,15 @@ impl FaultyDisk {
         after.names = after.durable_names.clone();
         for (path, inode) in &after.names {
             let Some(file) = state.inodes.get(inode) else { continue };
-            let bytes = survivors(file, &mut rng);
+            let bytes = surviving_content(file, &mut rng);
             let (visible, durable, path) = (bytes.clone(), bytes, path.clone());
             after.inodes.insert(*inode, Inode { path, visible, durable, unsynced: Vec::new() });
         }
         Self { state: Arc::new(Mutex::new(after)) }
     }
 
-    /// Kills the process, not the machine: everything visible stays, including bytes that a
-    /// failed sync has left in the page cache only. Locks are released, open files die.
+    /// Simulates a process kill. All visible data survives, including data that a failed sync left
+    /// only in the page cache. Locks are released and open files become invalid.
     pub fn kill_process(&self) -> Self {
         let mut old = self.state.lock();
         let mut state = State::empty(old.rng.next_u64());
@@ -399,7 +404,8 @@ impl FaultyDisk {
         Self { state: Arc::new(Mutex::new(state)) }
     }
 
-    /// An independent copy in which everything visible is durable and nothing is planned.
+    /// Returns an independent copy in which all visible data is durable and no faults are
+    /// scheduled.
     pub fn snapshot(&self) -> Self {
         let old = self.state.lock();
         let mut state = State::empty(0);
@@ -414,7 +420,7 @@ impl FaultyDisk {
         Self { state: Arc::new(Mutex::new(state)) }
     }
 
-    /// Flips bits of a file at rest: XORs the byte at `offset` with `mask`.
+    /// Corrupts a stored file by XORing the byte at `offset` with `mask`.
     pub fn flip(&self, path: &Path, offset: u64, mask: u8) -> io::Result<()> {
         self.edit(path, |bytes| {
             let byte = usize::try_from(offset).ok().and_then(|at| bytes.get_mut(at));
@@ -422,7 +428,7 @@ impl FaultyDisk {
         })
     }
 
-    /// Replaces the content of a file at rest.
+    /// Durably replaces a file's content, creating the file if needed.
     pub fn put(&self, path: &Path, content: &[u8]) -> io::Result<()> {
         if self.state.lock().inode_of(path).is_err() {
             self.create(path)?;
@@ -436,14 +442,14 @@ impl FaultyDisk {
         })
     }
 
-    /// The visible content of a file.
+    /// Returns a file's visible content.
     pub fn get(&self, path: &Path) -> io::Result<Vec<u8>> {
         let state = self.state.lock();
         let inode = state.inode_of(path)?;
         Ok(state.inodes.get(&inode).map(|file| file.visible.clone()).unwrap_or_default())
     }
 
-    /// All files.
+    /// Returns the paths of all files.
     pub fn files(&self) -> Vec<PathBuf> {
         self.state.lock().names.keys().cloned().collect()
     }
@@ -463,11 +469,12 @@ impl FaultyDisk {
     }
 }
 
-/// What is left of a file: the synced bytes and a choice among the sectors of unsynced writes.
-fn survivors(file: &Inode, rng: &mut SeededRng) -> Vec<u8> {
+/// Returns a file's content after a crash: the synced data plus a random subset of unsynced
+/// sectors.
+fn surviving_content(file: &Inode, rng: &mut SeededRng) -> Vec<u8> {
     let mut bytes = file.durable.clone();
     let pieces: Vec<(u64, &[u8])> =
-        file.unsynced.iter().flat_map(|w| sector_pieces(w.offset, &w.data)).collect();
+        file.unsynced.iter().flat_map(|w| sector_chunks(w.offset, &w.data)).collect();
     let count = pieces.len() as u64;
     let mode = rng.below(5);
     let prefix = rng.below(count + 1);
@@ -497,11 +504,11 @@ impl DiskFile for FaultyFile {
         let mut state = self.disk.lock_state();
         state.check_alive()?;
         let path = state.inodes.get(&self.inode).map(|i| i.path.clone()).unwrap_or_default();
-        if state.due(Fault::FailRead, &path) {
+        if state.fault_fires(Fault::FailRead, &path) {
             return Err(os_error(EIO));
         }
         let rate = state.rates.flip_read_ppm;
-        let flips = state.due(Fault::FlipOnRead, &path) || state.rng.hits(rate);
+        let flips = state.fault_fires(Fault::FlipOnRead, &path) || state.rng.hits(rate);
         let bit = state.rng.next_u64();
         let Some(file) = state.inodes.get(&self.inode) else { return Err(os_error(EIO)) };
         let rest = file.visible.get(offset as usize..).unwrap_or_default();
@@ -523,8 +530,8 @@ impl DiskFile for FaultyFile {
         self.disk.lock_state().sync(self.inode)
     }
 
-    fn forget(&self, offset: u64, len: u64) {
-        self.disk.lock_state().forgotten.push((offset, len));
+    fn evict_from_cache(&self, offset: u64, len: u64) {
+        self.disk.lock_state().evictions.push((offset, len));
     }
 
     fn byte_len(&self) -> io::Result<u64> {
@@ -552,7 +559,7 @@ impl Disk for FaultyDisk {
         let mut state = self.lock_state();
         state.check_alive()?;
         if let Some(old) = state.names.get(path).copied() {
-            // Whoever still has the old file open loses its content, as with O_TRUNC.
+            // As with O_TRUNC, open handles to the old file lose its content.
             state.release(old);
             state.truncate(old);
         }
@@ -602,8 +609,8 @@ impl Disk for FaultyDisk {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.lock_state();
         state.check_alive()?;
-        let fails = state.due(Fault::FailSyncDir, dir);
-        if state.dies_now() || fails {
+        let fails = state.fault_fires(Fault::FailSyncDir, dir);
+        if state.crashes_now() || fails {
             return Err(os_error(EIO));
         }
         let (synced, rest) = std::mem::take(&mut state.unsynced_names)

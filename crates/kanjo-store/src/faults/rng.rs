@@ -1,16 +1,16 @@
-//! The generator behind every simulated fault.
+//! The deterministic random number generator for fault injection.
 
-/// A small, fast, seeded generator (SplitMix64), so that a seed replays a failure.
+/// A small, fast, seeded generator (SplitMix64), so that a seed reproduces a failure.
 #[derive(Debug, Clone)]
 pub struct SeededRng(u64);
 
 impl SeededRng {
-    /// A generator whose whole output follows from `seed`.
+    /// Creates a generator whose output is fully determined by `seed`.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next 64 bits.
+    /// Returns the next 64 random bits.
     pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -19,12 +19,12 @@ impl SeededRng {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`, or 0 if that is 0.
+    /// Returns a number below `bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.next_u64().checked_rem(bound).unwrap_or(0)
     }
 
-    /// True about `ppm` times in a million.
+    /// Returns `true` with a probability of `ppm` parts per million.
     pub fn hits(&mut self, ppm: u32) -> bool {
         ppm > 0 && self.below(1_000_000) < u64::from(ppm)
     }

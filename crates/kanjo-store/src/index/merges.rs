@@ -1,8 +1,8 @@
-//! Merges of the index's runs, which end when the index is closed.
+//! A compaction filter that aborts running compactions when the index is closed.
 //!
-//! The store waits for a merge under way before it closes, and one writes anew most of what there
-//! is: with 50 million transactions that took 40 s of a node's stop. An unfinished merge is of no
-//! use and does no harm: its runs are still there, and are merged when the index is open again.
+//! fjall waits for an in-flight compaction before closing, and one rewrites most of the data: with
+//! 50 million transactions that delayed shutdown by 40 s. Aborting is safe, because the input runs
+//! remain and are compacted after the next open.
 
 use fjall::LsmError;
 use fjall::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
@@ -10,20 +10,20 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Whether the index is being closed. Clones share it.
+/// A shared flag that is set when the index is closing.
 #[derive(Clone, Default)]
-pub(super) struct Closing(Arc<AtomicBool>);
+pub(super) struct CompactionAbort(Arc<AtomicBool>);
 
-impl Closing {
-    /// Ends merges at their next entry, and with them all writing: flush before.
-    pub(super) fn begin(&self) {
+impl CompactionAbort {
+    /// Aborts compactions at their next entry. This also stops all writes, so flush first.
+    pub(super) fn trigger(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
-impl Factory for Closing {
+impl Factory for CompactionAbort {
     fn name(&self) -> &'static str {
-        "ends with the index"
+        "abort on close"
     }
 
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
@@ -31,7 +31,7 @@ impl Factory for Closing {
     }
 }
 
-impl CompactionFilter for Closing {
+impl CompactionFilter for CompactionAbort {
     fn filter_item(&mut self, _: ItemAccessor<'_>, _: &Context) -> Result<Verdict, LsmError> {
         if self.0.load(Ordering::Relaxed) {
             return Err(io::Error::new(io::ErrorKind::Interrupted, "the index is closed").into());

@@ -1,20 +1,22 @@
-//! Appending: one frame, one positioned write, one sync per group of blocks.
+//! Appending with group commit: one frame, one positioned write and one fsync per group of blocks.
 //!
-//! Invariants:
-//! - a frame is written only after the frame before it was synced;
-//! - the shared index advances only after the sync;
-//! - after a failed write or sync the log is poisoned, and a failed sync is never repeated;
-//! - two segments never start at the same height: one that holds nothing (any more) is replaced.
+//! # Invariants
+//! - A frame is written only after the previous frame has been synced.
+//! - The shared index advances only after the fsync.
+//! - A failed write or fsync poisons the log. A failed fsync is never retried.
+//! - No two segments start at the same height: a segment without live blocks is replaced.
 
 use crate::disk::{Disk, PAGE_BYTES, SECTOR_BYTES, is_disk_full};
-use crate::log::cached::{Cached, KEPT_BYTES, KEPT_BYTES_BEHIND};
+use crate::log::cached::{CACHED_BYTES_MAX, CACHED_BYTES_MAX_CATCHING_UP, CachedFrames};
 use crate::log::error::{AppendError, OpenError, PrepareError, ReadError};
 use crate::log::frame::{
     FrameHeader, FrameId, encode_frame, payload_bytes, payload_capacity, sectors_for,
 };
 use crate::log::open::{OpenReport, SEGMENT_BYTES_MAX};
-use crate::log::prepare::{Allocated, Preparer};
-use crate::log::read::{Active, BlockIter, Home, Location, LogReader, Sealed, Shared};
+use crate::log::prepare::{PreparedSegment, Preparer};
+use crate::log::read::{
+    ActiveSegment, BlockIter, Location, LogReader, SealedSegment, Shared, Tier,
+};
 use crate::log::segment::{SEGMENT_HEADER_BYTES, SegmentHeader, segment_name};
 use crate::log::table::{FrameTable, Position};
 use crate::{BlockRef, ChainId, HeaderHash};
@@ -23,10 +25,10 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// How a log is laid out.
+/// Options for opening a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogOptions {
-    /// Size of a segment file: a multiple of 512. Existing segments keep theirs.
+    /// Size of new segment files; must be a multiple of 512. Existing segments keep their size.
     pub segment_bytes: u64,
     /// Height of the first block, used only while the log is empty.
     pub first_height: u64,
@@ -38,7 +40,7 @@ impl Default for LogOptions {
     }
 }
 
-/// The block log, open for appending. There is one per directory, held by a lock.
+/// The block log, open for appending. A lock ensures one writer per directory.
 pub struct BlockLog {
     pub(super) shared: Arc<Shared>,
     reader: LogReader,
@@ -47,14 +49,15 @@ pub struct BlockLog {
     first_height: u64,
     pub(super) poisoned: Option<String>,
     buffer: Vec<u8>,
-    cached: Cached,
+    page_cache: CachedFrames,
 }
 
 impl BlockLog {
-    /// Opens the log in `dir`, or begins one there, repairing a torn write at its end.
+    /// Opens or creates the log in `dir`, and discards a torn write at its end.
     ///
-    /// Damage to acknowledged data is refused with [`OpenError::Corrupt`]; nothing is changed
-    /// in that case.
+    /// # Errors
+    /// Returns [`OpenError::Corrupt`] if acknowledged data is damaged. Nothing is changed in that
+    /// case.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -73,12 +76,12 @@ impl BlockLog {
             first_height: options.first_height,
             poisoned: None,
             buffer: Vec::new(),
-            cached: Cached::default(),
+            page_cache: CachedFrames::default(),
         }
     }
 
-    /// Appends a group of blocks with one write and one sync. When this returns `Ok` they
-    /// are durable. An empty group does nothing.
+    /// Appends a group of blocks with one write and one fsync. The blocks are durable once this
+    /// returns `Ok`. An empty group is a no-op.
     pub fn append(&mut self, blocks: &[BlockRef<'_>]) -> Result<Vec<Location>, AppendError> {
         if let Some(cause) = &self.poisoned {
             return Err(AppendError::Poisoned { cause: cause.clone() });
@@ -87,16 +90,17 @@ impl BlockLog {
         let height = first.height;
         let sectors = self.check_group(blocks)?;
         let extent = u64::from(sectors) * SECTOR_BYTES as u64;
-        if extent > self.active_room() {
+        if extent > self.active_free_bytes() {
             self.roll(height, extent)?;
         }
         let (position, offset, file, segment) = self.append_point();
         let buffer = std::mem::take(&mut self.buffer);
         let (mut frame, id) = encode_frame(buffer, position.sequence, position.previous_id, blocks);
         assert_eq!(frame.len() as u64, extent, "the extent was computed from the same blocks");
-        // The zeros behind it are written again, up to the end of a page: see `PAGE_BYTES`.
+        // Pad with zeros to a page boundary to avoid a read-modify-write; see `PAGE_BYTES`.
         let end = offset + extent;
-        let page_end = end.next_multiple_of(PAGE_BYTES as u64).min(offset + self.active_room());
+        let page_end =
+            end.next_multiple_of(PAGE_BYTES as u64).min(offset + self.active_free_bytes());
         frame.resize(frame.len() + (page_end - end) as usize, 0);
         let path = self.shared.dir.join(segment_name(segment));
         if let Err(e) = file.write_all_at(&frame, offset) {
@@ -107,12 +111,16 @@ impl BlockLog {
         }
         let locations = self.publish(blocks, &frame, id, offset, segment);
         self.buffer = frame;
-        let kept = if self.preparer.hurries() { KEPT_BYTES_BEHIND } else { KEPT_BYTES };
-        self.cached.note(&file, offset, extent, kept);
+        let cache_limit = if self.preparer.catching_up() {
+            CACHED_BYTES_MAX_CATCHING_UP
+        } else {
+            CACHED_BYTES_MAX
+        };
+        self.page_cache.track(&file, offset, extent, cache_limit);
         Ok(locations)
     }
 
-    /// Checks heights and sizes; returns the sectors of the frame.
+    /// Validates heights and sizes. Returns the frame's length in sectors.
     fn check_group(&self, blocks: &[BlockRef<'_>]) -> Result<u32, AppendError> {
         for ((position, block), expected) in blocks.iter().enumerate().zip(self.next_height()..) {
             if block.height != expected {
@@ -133,15 +141,15 @@ impl BlockLog {
             .ok_or(AppendError::TooLarge { found_bytes, max_bytes })
     }
 
-    /// Bytes left in the active segment.
-    fn active_room(&self) -> u64 {
+    /// Returns the free bytes in the active segment.
+    fn active_free_bytes(&self) -> u64 {
         let index = self.shared.index.read();
-        index.active.as_ref().map_or(0, Active::room)
+        index.active.as_ref().map_or(0, ActiveSegment::free_bytes)
     }
 
-    /// Seals the active segment and begins the next, or replaces it if it holds nothing: its
-    /// name would be the same. A crash leaves the one or the other under the name. Fails with
-    /// `DiskFull` before anything has changed.
+    /// Seals the active segment and starts the next. An active segment without live blocks has the
+    /// same name as its successor and is replaced atomically instead. `DiskFull` is returned before
+    /// anything changes.
     fn roll(&mut self, height: u64, extent: u64) -> Result<(), AppendError> {
         let needed = (SEGMENT_HEADER_BYTES as u64 + extent).max(self.segment_bytes);
         let allocated = match self.preparer.take(needed) {
@@ -165,13 +173,13 @@ impl BlockLog {
             return Err(self.poison("begin", path, 0, height, source));
         }
         if let Err(source) = self.shared.disk.sync_dir(&self.shared.dir) {
-            return Err(self.poison("sync the name of", path, 0, height, source));
+            return Err(self.poison("sync the directory entry of", path, 0, height, source));
         }
         self.switch_to(header, allocated);
         Ok(())
     }
 
-    fn next_segment_header(&self, allocated: &Allocated) -> SegmentHeader {
+    fn next_segment_header(&self, allocated: &PreparedSegment) -> SegmentHeader {
         let index = self.shared.index.read();
         let (start, previous_first_height) = match &index.active {
             Some(active) if active.table.next.height == active.header.start.height => {
@@ -187,31 +195,31 @@ impl BlockLog {
         SegmentHeader { chain_id, start, previous_first_height, file_bytes }
     }
 
-    fn switch_to(&self, header: SegmentHeader, allocated: Allocated) {
+    fn switch_to(&self, header: SegmentHeader, allocated: PreparedSegment) {
         let table = FrameTable::new(header.start);
         let end_offset = SEGMENT_HEADER_BYTES as u64;
-        let active = Active { header, file: allocated.file, table, end_offset };
+        let active = ActiveSegment { header, file: allocated.file, table, end_offset };
         let mut index = self.shared.index.write();
         let Some(old) = index.active.replace(active) else { return };
         if old.header.start.height == header.start.height {
             index.generation += 1;
         } else {
             assert_eq!(old.table.next, header.start, "segments are consecutive");
-            self.shared.adopt_sealed(old.file, Arc::new(old.table));
-            let home = Home::Here;
-            index.sealed.push(Sealed { header: old.header, end: header.start, home });
+            self.shared.cache_sealed(old.file, Arc::new(old.table));
+            let home = Tier::Local;
+            index.sealed.push(SealedSegment { header: old.header, end: header.start, tier: home });
         }
     }
 
-    /// Where the next frame goes; there is an active segment with room for it.
+    /// Returns where the next frame goes. Requires an active segment with enough space.
     fn append_point(&self) -> (Position, u64, Arc<dyn crate::disk::DiskFile>, u64) {
         let index = self.shared.index.read();
-        let Some(active) = &index.active else { unreachable!("roll has made a segment") };
+        let Some(active) = &index.active else { unreachable!("roll created an active segment") };
         let segment = active.header.start.height;
         (active.table.next, active.end_offset, active.file.clone(), segment)
     }
 
-    /// Lets readers see a synced frame.
+    /// Makes a synced frame visible to readers.
     fn publish(
         &self,
         blocks: &[BlockRef<'_>],
@@ -222,7 +230,7 @@ impl BlockLog {
     ) -> Vec<Location> {
         let header = FrameHeader::decode(frame);
         let Ok(header) = header else { unreachable!("this frame was just encoded") };
-        assert_eq!(header.id, id, "a frame is known by one id");
+        assert_eq!(header.id, id, "the encoded and decoded frame ids match");
         let mut index = self.shared.index.write();
         let Some(active) = &mut index.active else { unreachable!("the frame was written to it") };
         let hashes = blocks.iter().map(|block| &block.header_hash);
@@ -253,16 +261,16 @@ impl BlockLog {
         error
     }
 
-    /// Whether only opening again helps.
+    /// Returns whether an earlier failure requires the log to be reopened.
     pub fn is_poisoned(&self) -> bool {
         self.poisoned.is_some()
     }
 
-    /// Block bytes that can still be appended into space already allocated: what is left in
-    /// the active segment plus a prepared one. Appending groups wastes some of it at the end
-    /// of the segment, so keep a reserve of at least one group.
+    /// Returns the payload bytes that fit in already allocated space: the rest of the active
+    /// segment plus the prepared one. Some is wasted at the end of a segment, so keep a reserve of
+    /// at least one group.
     pub fn headroom(&self) -> u64 {
-        let active = payload_capacity(self.active_room() / SECTOR_BYTES as u64);
+        let active = payload_capacity(self.active_free_bytes() / SECTOR_BYTES as u64);
         let prepared = if self.preparer.is_ready() {
             payload_capacity(self.segment_bytes / SECTOR_BYTES as u64 - 1)
         } else {
@@ -276,13 +284,13 @@ impl BlockLog {
         self.preparer.prepare_next()
     }
 
-    /// A handle that prepares segments from another thread. The directory stays locked until
+    /// Returns a handle for preparing segments on another thread. The directory stays locked until
     /// the log and all such handles are dropped.
     pub fn preparer(&self) -> Preparer {
         self.preparer.clone()
     }
 
-    /// A reader of this log, for any thread.
+    /// Returns a reader that can be used on any thread.
     pub fn reader(&self) -> LogReader {
         self.reader.clone()
     }
@@ -312,12 +320,12 @@ impl BlockLog {
         self.reader.header_hashes(range)
     }
 
-    /// The height the next block must have: one above the last, also after a truncation.
+    /// Returns the height that the next block must have, taking truncation into account.
     pub fn next_height(&self) -> u64 {
         self.reader.next_height()
     }
 
-    /// The lowest height of the log.
+    /// Returns the lowest height of the log.
     pub fn first_height(&self) -> u64 {
         self.reader.first_height()
     }

@@ -1,31 +1,33 @@
-//! Archiving: whole sealed segments leave the log's directory, for another one or for good.
+//! Archiving and pruning: moves sealed segments to an archive directory, or deletes them.
 //!
 //! ```text
-//! log/…0000.seg ──copied, synced, read back──▶ archive/…0000.seg
-//!     …0000.arc   stands in: header, table, header hashes, and where the file is
+//! log/…0000.seg ──copy, fsync, verify──▶ archive/…0000.seg
+//!     …0000.arc   stub: segment header, frame table, header hashes and archive path
 //!     …0812.seg
 //! ```
-//! The stand-in keeps what opening and proofs of history need, so the log opens without the
-//! archive, and reads what is in it as long as the directory is there. A dropped segment has a
-//! stand-in, too, which says that its blocks are gone.
+//! The stub holds everything needed to open the log and to prove history, so the log opens without
+//! the archive. Archived blocks stay readable while the archive directory is available. A dropped
+//! segment also has a stub, which records that its blocks are gone.
 //!
-//! Invariants:
-//! - a segment is removed only after its copy was synced and read back whole, and after its
-//!   stand-in is durable; a crash in between leaves the segment, and opening removes the stand-in;
-//! - the last segment never goes.
+//! # Invariants
+//! - A segment is removed only after its copy has been synced and verified and its stub is durable.
+//!   A crash in between leaves the segment in place, and the next open removes the stub.
+//! - The last segment is never archived.
 //!
+//! # Stub format
+//! Sizes are in bytes.
 //! ```text
-//! KANJOARC 8 │ version 2 │ 0 2 │ path u32 │ table u32 │ header of the segment 512
-//! │ id and sequence of its end: height 8, sequence 8, id 16 │ path │ table as in a sidecar
-//! │ BLAKE3-128 of all before, 16
+//! KANJOARC 8 │ version 2 │ zero 2 │ path length u32 │ table length u32 │ segment header 512
+//! │ end position: height 8, sequence 8, id 16 │ path │ frame table, encoded as a sidecar
+//! │ BLAKE3-128 of all preceding bytes 16
 //! ```
 
 use crate::ChainId;
-use crate::bytes::{checked, checksum};
+use crate::bytes::{checksum, verified_body};
 use crate::disk::{Disk, DiskFile, DiskLock, create_dir_durably};
 use crate::log::error::{ArchiveError, ReadError, ScanError};
 use crate::log::prepare::Preparer;
-use crate::log::read::{Home, Sealed, Shared};
+use crate::log::read::{SealedSegment, Shared, Tier};
 use crate::log::recover::Scan;
 use crate::log::segment::{SEGMENT_HEADER_BYTES, SegmentHeader, segment_name, sidecar_name};
 use crate::log::sidecar::{self, read_whole};
@@ -38,31 +40,32 @@ const MAGIC: [u8; 8] = *b"KANJOARC";
 const VERSION: u16 = 1;
 const COPY_BYTES: usize = 1 << 20;
 
-/// What archiving did.
+/// The outcome of an archiving run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Archived {
-    /// Segments that left the log's directory.
+pub struct ArchiveReport {
+    /// Number of segments moved or dropped.
     pub segments: usize,
-    /// Bytes that became free there.
+    /// Bytes freed in the log's directory.
     pub bytes: u64,
-    /// Height after the last block that left, now or earlier; the log's first when none has.
+    /// The height after the last block archived by this or an earlier run; the log's first height
+    /// if there is none.
     pub below: u64,
 }
 
-/// File name of the stand-in of the segment that starts at `height`.
-pub(crate) fn stand_in_name(height: u64) -> String {
+/// Returns the stub's file name for the segment that starts at `height`.
+pub(crate) fn stub_name(height: u64) -> String {
     format!("{height:020}.arc")
 }
 
-/// What stands in the log's directory for a segment that is elsewhere.
-pub(crate) struct StandIn {
+/// The file that represents an archived or dropped segment in the log's directory.
+pub(crate) struct ArchiveStub {
     pub(crate) header: SegmentHeader,
-    /// The archive; `None` when the segment was dropped.
+    /// The archive directory; `None` if the segment was dropped.
     pub(crate) archive: Option<PathBuf>,
     pub(crate) table: FrameTable,
 }
 
-impl StandIn {
+impl ArchiveStub {
     fn encode(&self, chain_id: &ChainId) -> Vec<u8> {
         let path = self.archive.as_deref().map(Path::as_os_str).unwrap_or_default();
         let path = path.as_encoded_bytes();
@@ -83,9 +86,9 @@ impl StandIn {
         out
     }
 
-    /// `None` when it is damaged.
+    /// Decodes a stub. Returns `None` if it is corrupt.
     pub(crate) fn decode(bytes: &[u8], chain_id: &ChainId) -> Option<Self> {
-        let mut bytes = checked(bytes, &MAGIC, VERSION)?;
+        let mut bytes = verified_body(bytes, &MAGIC, VERSION)?;
         let (path_len, table_len) = (bytes.u32()? as usize, bytes.u32()? as usize);
         let header = SegmentHeader::decode(bytes.take(SEGMENT_HEADER_BYTES)?).ok()?;
         let end =
@@ -101,14 +104,14 @@ impl StandIn {
         Some(Self { header, archive, table })
     }
 
-    /// Reads the stand-in of the segment that starts at `height`.
+    /// Reads the stub of the segment that starts at `height`.
     pub(crate) fn read(
         disk: &dyn Disk,
         dir: &Path,
         chain_id: &ChainId,
         height: u64,
     ) -> Result<Self, ScanError> {
-        let path = dir.join(stand_in_name(height));
+        let path = dir.join(stub_name(height));
         let io = |source| ScanError::Io { path: path.clone(), height, source };
         let file = disk.open(&path).map_err(io)?;
         let bytes = read_whole(&*file).map_err(io)?;
@@ -116,12 +119,12 @@ impl StandIn {
             path: path.clone(),
             offset: 0,
             height,
-            what: "the stand-in of an archived segment does not match its checksum".to_owned(),
+            what: "the stub of an archived segment does not match its checksum".to_owned(),
         })
     }
 
     fn write(&self, shared: &Shared) -> io::Result<()> {
-        let path = shared.dir.join(stand_in_name(self.header.start.height));
+        let path = shared.dir.join(stub_name(self.header.start.height));
         let temporary = path.with_extension("arc.tmp");
         let file = shared.disk.create(&temporary)?;
         file.write_all_at(&self.encode(&shared.chain_id), 0)?;
@@ -131,40 +134,41 @@ impl StandIn {
     }
 }
 
-/// Held by whoever writes into a directory, be it a log or an archive.
+/// The lock file held by the writer of a log or archive directory.
 const LOCK_NAME: &str = "LOCK";
 
 impl Preparer {
-    /// Moves the sealed segments whose blocks all lie below `below` to the directory `to`, or
-    /// drops them when there is none; as long as `goes_on` says so, which is asked before each.
-    /// Blocks that moved are read as before while the directory is there; of dropped ones only the
-    /// header hashes stay.
+    /// Moves the sealed segments that lie entirely below height `below` to the directory `to`, or
+    /// drops them if `to` is `None`. Stops early if `should_continue`, called before each segment,
+    /// returns `false`.
     ///
-    /// Only for blocks that will never be truncated. May run while others append and read.
+    /// Moved blocks stay readable while the directory is available. Of dropped blocks only the
+    /// header hashes remain. Use this only for blocks that will never be truncated. It may run
+    /// concurrently with appends and reads.
     ///
     /// # Errors
-    /// [`ArchiveError`]; segments before the one that failed have moved, it and later ones have
-    /// not.
+    /// After an [`ArchiveError`], the segments before the failing one have been moved; the others
+    /// have not.
     pub fn archive(
         &self,
         below: u64,
         to: Option<&Path>,
-        goes_on: &dyn Fn() -> bool,
-    ) -> Result<Archived, ArchiveError> {
+        should_continue: &dyn Fn() -> bool,
+    ) -> Result<ArchiveReport, ArchiveError> {
         let shared = self.shared();
-        let _lock = to.map(|to| take(shared, to)).transpose()?;
+        let _lock = to.map(|to| lock_archive(shared, to)).transpose()?;
         let (sealed, first) = {
             let index = shared.index.read();
             let old = index.sealed.iter().filter(|sealed| sealed.end.height <= below);
-            (old.copied().collect::<Vec<Sealed>>(), index.first_height)
+            (old.copied().collect::<Vec<SealedSegment>>(), index.first_height)
         };
-        let mut report = Archived { below: first, ..Archived::default() };
+        let mut report = ArchiveReport { below: first, ..ArchiveReport::default() };
         for sealed in &sealed {
-            if sealed.home == Home::Here {
-                if !goes_on() {
+            if sealed.tier == Tier::Local {
+                if !should_continue() {
                     break;
                 }
-                move_away(shared, sealed, to)?;
+                archive_segment(shared, sealed, to)?;
                 report.segments += 1;
                 report.bytes += sealed.header.file_bytes;
             }
@@ -173,29 +177,29 @@ impl Preparer {
         Ok(report)
     }
 
-    /// Reads archived segments from `to` from now on, where they are there: for an archive that was
-    /// moved. Returns how many are read from another place than before.
+    /// Updates the stubs after an archive has moved to `to`, for the segments found there. Returns
+    /// the number of segments whose location changed.
     ///
     /// # Errors
-    /// [`ArchiveError`].
-    pub fn find_archived(&self, to: &Path) -> Result<usize, ArchiveError> {
+    /// Fails if `to` is invalid or in use, holds a mismatching segment, or on an I/O error.
+    pub fn relocate_archive(&self, to: &Path) -> Result<usize, ArchiveError> {
         let shared = self.shared();
-        let _lock = take(shared, to)?;
-        let away: Vec<Sealed> = {
+        let _lock = lock_archive(shared, to)?;
+        let archived: Vec<SealedSegment> = {
             let index = shared.index.read();
-            index.sealed.iter().filter(|sealed| sealed.home == Home::Away).copied().collect()
+            index.sealed.iter().filter(|sealed| sealed.tier == Tier::Archived).copied().collect()
         };
         let mut found = 0;
-        for sealed in &away {
-            found += usize::from(note_new_place(shared, sealed, to)?);
+        for sealed in &archived {
+            found += usize::from(relocate_segment(shared, sealed, to)?);
         }
         Ok(found)
     }
 }
 
-/// Makes the archive, and sees to it that nobody else writes there: no other node, and no log, this
-/// one least of all.
-fn take(shared: &Shared, to: &Path) -> Result<Box<dyn DiskLock>, ArchiveError> {
+/// Creates and locks the archive directory. The lock excludes other nodes' archives and all log
+/// directories, including this log's own.
+fn lock_archive(shared: &Shared, to: &Path) -> Result<Box<dyn DiskLock>, ArchiveError> {
     if to.to_str().is_none() || !to.is_absolute() {
         return Err(ArchiveError::Path(to.to_owned()));
     }
@@ -211,30 +215,34 @@ fn failed<'a>(what: &'static str, path: &'a Path) -> impl Fn(io::Error) -> Archi
     move |source| ArchiveError::Io { what, path: path.to_owned(), source }
 }
 
-fn move_away(shared: &Shared, sealed: &Sealed, to: Option<&Path>) -> Result<(), ArchiveError> {
+fn archive_segment(
+    shared: &Shared,
+    sealed: &SealedSegment,
+    to: Option<&Path>,
+) -> Result<(), ArchiveError> {
     let height = sealed.header.start.height;
     let segment = shared.dir.join(segment_name(height));
     let table = match to {
         Some(to) => copy(shared, sealed, &segment, to)?,
-        None => (*shared.sealed(sealed).map_err(ReadError::from)?.table).clone(),
+        None => (*shared.open_sealed(sealed).map_err(ReadError::from)?.table).clone(),
     };
-    let stand_in = StandIn { header: sealed.header, archive: to.map(Path::to_owned), table };
-    stand_in.write(shared).map_err(failed("write the stand-in of", &segment))?;
-    if !shared.set_away(sealed) {
-        // Truncated meanwhile: the segment stays as it is.
-        let path = shared.dir.join(stand_in_name(height));
+    let stub = ArchiveStub { header: sealed.header, archive: to.map(Path::to_owned), table };
+    stub.write(shared).map_err(failed("write the stub of", &segment))?;
+    if !shared.mark_archived(sealed) {
+        // The log was truncated concurrently, so the segment stays.
+        let path = shared.dir.join(stub_name(height));
         return shared.disk.remove(&path).map_err(failed("remove", &path));
     }
-    // If either stays, opening the log takes the segment for what it is.
+    // If either removal fails, the next open treats the segment as not archived.
     let _ = shared.disk.remove(&shared.dir.join(sidecar_name(height)));
     shared.disk.remove(&segment).map_err(failed("remove", &segment))?;
     shared.disk.sync_dir(&shared.dir).map_err(failed("sync", &shared.dir))
 }
 
-/// Copies a segment, syncs the copy and reads it back whole before it gets its name.
+/// Copies a segment, then syncs and verifies the copy before renaming it into place.
 fn copy(
     shared: &Shared,
-    sealed: &Sealed,
+    sealed: &SealedSegment,
     segment: &Path,
     to: &Path,
 ) -> Result<FrameTable, ArchiveError> {
@@ -242,10 +250,10 @@ fn copy(
     let temporary = path.with_extension("seg.tmp");
     let disk = &*shared.disk;
     if let Ok(file) = disk.open(&path) {
-        // Of an earlier try; or of another log, whose only copy it may be.
+        // Left by an earlier attempt, or possibly the only copy of another log's segment.
         let same =
             Scan::run(&*file, &path, &sealed.header).and_then(|s| s.expect_sealed(sealed.end));
-        return same.map_err(|_| ArchiveError::Foreign(path.clone()));
+        return same.map_err(|_| ArchiveError::SegmentMismatch(path.clone()));
     }
     let from = disk.open(segment).map_err(failed("read", segment))?;
     let file = disk.create(&temporary).map_err(failed("create", &temporary))?;
@@ -271,38 +279,42 @@ fn copy_bytes(from: &dyn DiskFile, to: &dyn DiskFile, bytes: u64) -> io::Result<
     Ok(())
 }
 
-/// Reads an archived segment from `to` from now on, if it is there; says whether that is new.
-fn note_new_place(shared: &Shared, sealed: &Sealed, to: &Path) -> Result<bool, ArchiveError> {
+/// Points a segment's stub at `to` if the segment is there. Returns whether the stub changed.
+fn relocate_segment(
+    shared: &Shared,
+    sealed: &SealedSegment,
+    to: &Path,
+) -> Result<bool, ArchiveError> {
     let height = sealed.header.start.height;
-    let read = StandIn::read(&*shared.disk, &shared.dir, &shared.chain_id, height);
-    let stand_in = read.map_err(ReadError::from)?;
+    let read = ArchiveStub::read(&*shared.disk, &shared.dir, &shared.chain_id, height);
+    let stub = read.map_err(ReadError::from)?;
     let path = to.join(segment_name(height));
-    if stand_in.archive.as_deref() == Some(to) {
+    if stub.archive.as_deref() == Some(to) {
         return Ok(false);
     }
     let Ok(file) = shared.disk.open(&path) else { return Ok(false) };
     Scan::run(&*file, &path, &sealed.header)
         .and_then(|scan| scan.expect_sealed(sealed.end))
-        .map_err(|_| ArchiveError::Foreign(path.clone()))?;
-    StandIn { archive: Some(to.to_owned()), ..stand_in }
+        .map_err(|_| ArchiveError::SegmentMismatch(path.clone()))?;
+    ArchiveStub { archive: Some(to.to_owned()), ..stub }
         .write(shared)
-        .map_err(failed("write the stand-in of", &path))?;
-    shared.forget_sealed(sealed);
+        .map_err(failed("write the stub of", &path))?;
+    shared.evict_sealed(sealed);
     Ok(true)
 }
 
-/// The file of an archived segment, or why it is not there.
-type FileOrWhyNot = Result<Arc<dyn DiskFile>, ScanError>;
+/// An archived segment's file, or the reason it is unavailable.
+type ArchivedFile = Result<Arc<dyn DiskFile>, ScanError>;
 
-/// The file of an archived segment, and its table.
+/// Opens an archived segment. The frame table is returned even if the file is unavailable.
 pub(crate) fn open_archived(
     shared: &Shared,
     height: u64,
-) -> Result<(FileOrWhyNot, FrameTable), ScanError> {
-    let stand_in = StandIn::read(&*shared.disk, &shared.dir, &shared.chain_id, height)?;
-    let StandIn { archive, table, .. } = stand_in;
+) -> Result<(ArchivedFile, FrameTable), ScanError> {
+    let stub = ArchiveStub::read(&*shared.disk, &shared.dir, &shared.chain_id, height)?;
+    let ArchiveStub { archive, table, .. } = stub;
     let Some(archive) = archive else { return Ok((Err(ScanError::Dropped { height }), table)) };
     let path = archive.join(segment_name(height));
     let file = shared.disk.open(&path);
-    Ok((file.map_err(|source| ScanError::Away { path, height, source }), table))
+    Ok((file.map_err(|source| ScanError::ArchiveUnavailable { path, height, source }), table))
 }

@@ -1,35 +1,36 @@
-//! Large frames don't stay in the system's memory.
+//! Page cache management: evicts large log frames after they are written.
 //!
-//! They come at full load, tens of megabytes a second, and few are read again. Left there, each
-//! takes fresh memory, and in the end that of the rows and the index. Small ones stay: a ledger at
-//! ease answers about its past without the disk.
+//! Large frames occur at full load, at tens of megabytes per second, and are rarely read again.
+//! Left in the page cache they keep claiming fresh memory and eventually displace the rows and the
+//! index. Small frames stay cached, so a lightly loaded ledger serves history without disk reads.
 
 use crate::disk::DiskFile;
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 
-/// Bytes from which on a frame is large: 3,000 payments.
-const LARGE: u64 = 1 << 20;
-/// So many bytes of the newest stay, for who asks about a payment that was just made.
-pub(super) const KEPT_BYTES: u64 = 32 << 20;
-/// The same on a node that is far behind: it may have yet to execute them.
-pub(super) const KEPT_BYTES_BEHIND: u64 = 128 << 20;
+/// Minimum size of a large frame: about 3,000 payments.
+const LARGE_FRAME_BYTES: u64 = 1 << 20;
+/// Bytes of the newest large frames that stay cached, for queries about recent payments.
+pub(super) const CACHED_BYTES_MAX: u64 = 32 << 20;
+/// The limit on a node that is catching up, which may still have to execute those blocks.
+pub(super) const CACHED_BYTES_MAX_CATCHING_UP: u64 = 128 << 20;
 
-/// The large frames that are still there, the oldest first: file, offset, bytes. No file stays open
-/// for this.
+/// The large frames that are still cached, oldest first, as (file, offset, length). Weak references
+/// avoid keeping files open.
 #[derive(Default)]
-pub(super) struct Cached(VecDeque<(Weak<dyn DiskFile>, u64, u64)>);
+pub(super) struct CachedFrames(VecDeque<(Weak<dyn DiskFile>, u64, u64)>);
 
-impl Cached {
-    /// Takes note of a frame that was synced. Of the newest, `kept` bytes stay.
-    pub(super) fn note(&mut self, file: &Arc<dyn DiskFile>, offset: u64, bytes: u64, kept: u64) {
-        if bytes < LARGE {
+impl CachedFrames {
+    /// Registers a synced frame, and evicts the oldest ones so that at most `limit` bytes stay
+    /// cached.
+    pub(super) fn track(&mut self, file: &Arc<dyn DiskFile>, offset: u64, bytes: u64, limit: u64) {
+        if bytes < LARGE_FRAME_BYTES {
             return;
         }
-        while self.0.iter().map(|(_, _, bytes)| bytes).sum::<u64>() + bytes > kept
+        while self.0.iter().map(|(_, _, bytes)| bytes).sum::<u64>() + bytes > limit
             && let Some((file, offset, bytes)) = self.0.pop_front()
         {
-            file.upgrade().inspect(|file| file.forget(offset, bytes));
+            file.upgrade().inspect(|file| file.evict_from_cache(offset, bytes));
         }
         self.0.push_back((Arc::downgrade(file), offset, bytes));
     }
@@ -42,14 +43,21 @@ mod tests {
     use crate::faults::FaultyDisk;
 
     #[test]
-    fn small_frames_and_the_newest_stay() {
-        let (disk, mut cached) = (FaultyDisk::new(1), Cached::default());
+    fn small_and_recent_frames_stay_cached() {
+        let (disk, mut cached) = (FaultyDisk::new(1), CachedFrames::default());
         let file = disk.create("segment".as_ref()).expect("a file");
-        for (offset, bytes) in [(0, LARGE - 1), (1, LARGE), (2, KEPT_BYTES - LARGE)] {
-            cached.note(&file, offset, bytes, KEPT_BYTES);
+        for (offset, bytes) in [
+            (0, LARGE_FRAME_BYTES - 1),
+            (1, LARGE_FRAME_BYTES),
+            (2, CACHED_BYTES_MAX - LARGE_FRAME_BYTES),
+        ] {
+            cached.track(&file, offset, bytes, CACHED_BYTES_MAX);
         }
-        assert!(disk.forgotten().is_empty());
-        cached.note(&file, 3, 2 * KEPT_BYTES, KEPT_BYTES);
-        assert_eq!(disk.forgotten(), [(1, LARGE), (2, KEPT_BYTES - LARGE)]);
+        assert!(disk.evictions().is_empty());
+        cached.track(&file, 3, 2 * CACHED_BYTES_MAX, CACHED_BYTES_MAX);
+        assert_eq!(
+            disk.evictions(),
+            [(1, LARGE_FRAME_BYTES), (2, CACHED_BYTES_MAX - LARGE_FRAME_BYTES)]
+        );
     }
 }

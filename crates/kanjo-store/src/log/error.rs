@@ -1,21 +1,21 @@
-//! Errors of the log, one type per operation. Each says what is wrong and what would be right.
+//! Error types of the log, one per operation.
 
 use crate::bytes::hex;
 use std::io;
 use std::path::PathBuf;
 
-/// Why a log was not opened.
+/// An error in opening a log.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// An I/O operation failed; nothing was changed because of it.
+    /// An I/O operation failed.
     #[error("cannot {what} {path}: {source}", path = path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
-        /// On which file or directory.
+        /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
     /// Another writer has the log open.
@@ -25,52 +25,52 @@ pub enum OpenError {
         /// The lock file.
         path: PathBuf,
     },
-    /// An option has a value that cannot work.
+    /// The `segment_bytes` option is invalid.
     #[error("option segment_bytes is {found}: it must be a multiple of 512 from 1,024 to {max}")]
     SegmentBytes {
         /// The value given.
         found: u64,
-        /// The largest allowed.
+        /// The maximum allowed value.
         max: u64,
     },
-    /// Acknowledged data is damaged. The log is left as it is; restore it from a replica.
+    /// Acknowledged data is corrupt. The log is left unchanged; restore it from a replica.
     #[error("{path} is damaged at byte {offset} (height {height}): {what}; \
         restore this file from another copy or a backup", path = path.display())]
     Corrupt {
         /// The file.
         path: PathBuf,
-        /// Where in the file.
+        /// The byte offset in the file.
         offset: u64,
-        /// First height that cannot be vouched for.
+        /// The first height that cannot be verified.
         height: u64,
-        /// What is wrong.
+        /// A description of the damage.
         what: String,
     },
     /// The log belongs to another chain.
-    #[error("{path} belongs to chain {}, not to {}; is the directory the right one?",
+    #[error("{path} belongs to chain {}, not to {}; check that the directory is correct",
         hex(found), hex(expected), path = path.display())]
     WrongChain {
         /// The segment file.
         path: PathBuf,
-        /// The chain asked for.
+        /// The expected chain id.
         expected: [u8; 32],
-        /// The chain in the file.
+        /// The chain id in the file.
         found: [u8; 32],
     },
-    /// The file is of a format this build does not read.
-    #[error("{path} has format version {found}, this build reads version {known}; \
+    /// The file's format version is unsupported.
+    #[error("{path} has format version {found}, this build reads version {supported}; \
         use the release that wrote it, or a newer one", path = path.display())]
     UnknownVersion {
         /// The file.
         path: PathBuf,
-        /// Its version.
+        /// The file's version.
         found: u16,
         /// The version this build reads.
-        known: u16,
+        supported: u16,
     },
-    /// The log does not begin with its first segment.
-    #[error("the log in {dir} begins with the segment of height {found}, \
-        but an earlier one, of height {missing}, belongs before it", dir = dir.display())]
+    /// The log's first segment is missing.
+    #[error("the log in {dir} begins with the segment of height {found}, but the earlier segment \
+        of height {missing} is missing", dir = dir.display())]
     MissingFirstSegment {
         /// The log's directory.
         dir: PathBuf,
@@ -79,9 +79,9 @@ pub enum OpenError {
         /// First height of the segment that should precede it.
         missing: u64,
     },
-    /// The newest segment was archived, which never happens: the ones after it are missing.
-    #[error("the log in {dir} ends with the archived segment of height {found}, but the last one is \
-        never archived: files are missing", dir = dir.display())]
+    /// The newest segment is archived. The last one never is, so later segments are missing.
+    #[error("the log in {dir} ends with the archived segment of height {found}, but the last \
+        segment is never archived: files are missing", dir = dir.display())]
     MissingLastSegment {
         /// The log's directory.
         dir: PathBuf,
@@ -89,15 +89,15 @@ pub enum OpenError {
         found: u64,
     },
     /// A segment in the middle is missing.
-    #[error("{path} must follow the segment of height {expected}, \
-        but the segment before it is that of height {found}: files are missing or foreign",
+    #[error("{path} must follow the segment of height {expected}, but follows that of height \
+        {found}: files are missing or belong to another log",
         path = path.display())]
     SegmentGap {
         /// The segment after the gap.
         path: PathBuf,
-        /// First height of the segment it names as its predecessor.
+        /// First height of the predecessor named in its header.
         expected: u64,
-        /// First height of the segment that is there.
+        /// First height of the segment that actually precedes it.
         found: u64,
     },
     /// A file ends in `.seg` but its name or content is not that of a segment.
@@ -106,31 +106,31 @@ pub enum OpenError {
     SegmentName {
         /// The file.
         path: PathBuf,
-        /// What the header says, or "a number".
+        /// The first height in its header, or "a number" if the name is not numeric.
         expected: String,
     },
 }
 
-/// Why blocks were not appended.
+/// An error in appending blocks.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AppendError {
-    /// An earlier write or sync failed. Nothing is known about what reached the disk, and
-    /// asking again would not tell; only opening the log again does.
-    #[error("the log accepts nothing since an earlier failure ({cause}); open it again")]
+    /// An earlier write or fsync failed. It is unknown what reached the disk, and a retry cannot
+    /// tell; the log must be reopened.
+    #[error("the log rejects writes after an earlier failure ({cause}); open it again")]
     Poisoned {
-        /// The failure.
+        /// The original failure.
         cause: String,
     },
-    /// There is no room for the group. Nothing was written; the append may be tried again.
+    /// The disk is full. Nothing was written, and the append may be retried.
     #[error("no space for a segment of {needed_bytes} bytes at {path}: {source}; \
         free some space, then append again", path = path.display())]
     DiskFull {
         /// The file that could not be allocated.
         path: PathBuf,
-        /// Its size.
+        /// The file's size.
         needed_bytes: u64,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
     /// Heights are not consecutive. Nothing was written.
@@ -138,9 +138,9 @@ pub enum AppendError {
     Height {
         /// Index of the block in the group.
         position: usize,
-        /// The height it must have.
+        /// The expected height.
         expected: u64,
-        /// The height it has.
+        /// The block's height.
         found: u64,
     },
     /// The group does not fit into a frame. Nothing was written.
@@ -158,91 +158,92 @@ pub enum AppendError {
     #[error("cannot {what} {path} at byte {offset} for height {height}: {source}; \
         the log must be opened again", path = path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// Where in the file.
+        /// The byte offset in the file.
         offset: u64,
         /// First height of the group.
         height: u64,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
-/// Why the log was not truncated.
+/// An error in truncating the log.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TruncateError {
     /// An earlier write or sync failed; see [`AppendError::Poisoned`].
-    #[error("the log accepts nothing since an earlier failure ({cause}); open it again")]
+    #[error("the log rejects writes after an earlier failure ({cause}); open it again")]
     Poisoned {
-        /// The failure.
+        /// The original failure.
         cause: String,
     },
-    /// The segment that would be the last one could not be read, or is damaged. Nothing was
-    /// changed: the segments above it are still there.
+    /// The segment that would become the last one is unreadable or corrupt. Nothing was changed.
     #[error("the log was not truncated: {0}")]
     Read(#[from] ReadError),
-    /// Removing a segment failed; the log is now poisoned. What is kept can be read.
+    /// Removing a segment failed and the log is now poisoned. The retained blocks are still
+    /// readable.
     #[error("cannot {what} {path}: {source}; the log must be opened again", path = path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
-/// Why segments were not archived. Those before the one named have moved.
+/// An error in archiving. Segments before the failing one have been moved.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ArchiveError {
-    /// The log keeps the path, so it must mean the same for ever.
-    #[error("{path} can't be the archive: give a path from the root, in UTF-8",
+    /// The path is relative or not UTF-8. The log stores it, so it must be absolute.
+    #[error("{path} cannot be used as the archive: give an absolute UTF-8 path",
         path = .0.display())]
     Path(PathBuf),
-    /// Somebody else writes there.
-    #[error("{path} is in use: a log or another node's archive; every node needs an archive of its \
-        own", path = .0.display())]
+    /// Another writer holds the directory's lock.
+    #[error("{path} is in use as a log or as another node's archive; every node needs an archive \
+        of its own", path = .0.display())]
     InUse(PathBuf),
-    /// A file with the right name that is not this segment. It is left as it is.
+    /// The archive holds a file with this segment's name but different content. It is left
+    /// unchanged.
     #[error("{path} belongs to another log, or is damaged; every node needs an archive of its own",
         path = .0.display())]
-    Foreign(PathBuf),
-    /// A segment can't be read, or its copy is not whole.
+    SegmentMismatch(PathBuf),
+    /// A segment is unreadable, or its copy failed verification.
     #[error("the segment was not archived: {0}")]
     Read(#[from] ReadError),
     /// An I/O operation failed.
-    #[error("cannot {what} {path}: {source}; the segment stays where it is",
+    #[error("cannot {what} {path}: {source}; the segment was not moved",
         path = path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
-/// Why a block was not read.
+/// An error in reading a block.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
     /// An I/O operation failed.
     #[error("cannot {what} {path} (height {height}): {source}", path = path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
         /// The file.
         path: PathBuf,
-        /// The height asked for.
+        /// The requested height.
         height: u64,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
     /// The block is damaged on disk.
@@ -251,62 +252,64 @@ pub enum ReadError {
     Corrupt {
         /// The file.
         path: PathBuf,
-        /// Where in the file.
+        /// The byte offset in the file.
         offset: u64,
-        /// The height concerned.
+        /// The affected height.
         height: u64,
-        /// What is wrong.
+        /// A description of the damage.
         what: String,
     },
-    /// The block is in the archive, and the archive is not there.
-    #[error("block {height} is in the archive, but {path} can't be opened ({source}): make the \
-        archive available there, or run 'kanjo archive' with its new place", path = path.display())]
-    Away {
-        /// Where it should be.
+    /// The block is archived and the archive is unavailable.
+    #[error("block {height} is in the archive, but {path} cannot be opened ({source}): make the \
+        archive available there, or run 'kanjo archive' with its new location", path = path.display())]
+    ArchiveUnavailable {
+        /// The expected path of the archived segment.
         path: PathBuf,
-        /// The height asked for, or the first of its segment.
+        /// The requested height, or the first height of its segment.
         height: u64,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The block was dropped; its header hash is kept.
+    /// The block was pruned; only its header hash remains.
     #[error(
         "block {height} was dropped from this node to save space; another node or a backup \
         may have it"
     )]
     Dropped {
-        /// The height asked for, or the first of its segment.
+        /// The requested height, or the first height of its segment.
         height: u64,
     },
 }
 
-/// Why the next segment could not be prepared. Harmless: append tries again itself.
+/// A failure to preallocate the next segment. Not fatal: `append` retries when it needs one.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot allocate {bytes} bytes at {path}: {source}", path = path.display())]
 pub struct PrepareError {
     /// The file.
     pub path: PathBuf,
-    /// Its size.
+    /// The file's size.
     pub bytes: u64,
-    /// What the system said.
+    /// The underlying error.
     pub source: io::Error,
 }
 
-/// What can go wrong while a segment is scanned, at open or behind a read.
+/// An error in scanning a segment, during open or for a read.
 #[derive(Debug)]
 pub(crate) enum ScanError {
     Io { path: PathBuf, height: u64, source: io::Error },
     Version { path: PathBuf, found: u16 },
     Corrupt { path: PathBuf, offset: u64, height: u64, what: String },
-    Away { path: PathBuf, height: u64, source: io::Error },
+    ArchiveUnavailable { path: PathBuf, height: u64, source: io::Error },
     Dropped { height: u64 },
 }
 
 impl ScanError {
-    /// The same with the height that was asked for, where the whole segment is not there.
-    pub(crate) fn asked_for(self, height: u64) -> Self {
+    /// Substitutes the requested height into errors that concern a whole unavailable segment.
+    pub(crate) fn with_height(self, height: u64) -> Self {
         match self {
-            Self::Away { path, source, .. } => Self::Away { path, height, source },
+            Self::ArchiveUnavailable { path, source, .. } => {
+                Self::ArchiveUnavailable { path, height, source }
+            }
             Self::Dropped { .. } => Self::Dropped { height },
             other => other,
         }
@@ -318,12 +321,14 @@ impl From<ScanError> for OpenError {
         match error {
             ScanError::Io { path, source, .. } => Self::Io { what: "read", path, source },
             ScanError::Version { path, found } => {
-                Self::UnknownVersion { path, found, known: crate::log::frame::FRAME_VERSION }
+                Self::UnknownVersion { path, found, supported: crate::log::frame::FRAME_VERSION }
             }
             ScanError::Corrupt { path, offset, height, what } => {
                 Self::Corrupt { path, offset, height, what }
             }
-            ScanError::Away { path, source, .. } => Self::Io { what: "read", path, source },
+            ScanError::ArchiveUnavailable { path, source, .. } => {
+                Self::Io { what: "read", path, source }
+            }
             ScanError::Dropped { height } => Self::Io {
                 what: "read",
                 path: PathBuf::from(crate::log::segment::segment_name(height)),
@@ -346,7 +351,9 @@ impl From<ScanError> for ReadError {
             ScanError::Corrupt { path, offset, height, what } => {
                 Self::Corrupt { path, offset, height, what }
             }
-            ScanError::Away { path, height, source } => Self::Away { path, height, source },
+            ScanError::ArchiveUnavailable { path, height, source } => {
+                Self::ArchiveUnavailable { path, height, source }
+            }
             ScanError::Dropped { height } => Self::Dropped { height },
         }
     }

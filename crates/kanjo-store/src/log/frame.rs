@@ -1,4 +1,5 @@
-//! The frame: one group of blocks, one positioned write, one sync.
+//! The frame format. A frame holds one group of blocks and is appended with one write and one
+//! fsync.
 //!
 //! ```text
 //! byte   0    8      12       14  16        24            32      36       40
@@ -11,12 +12,12 @@
 //!       ─┴───────────────┴─────────────────────┴────────────┴────────────────┴────────
 //! ```
 //!
-//! *Body hash*: BLAKE3-128 of everything from byte 96 to the end of the last sector, tags and
-//! padding included. *Id*: BLAKE3-128 of bytes 0..80, so it vouches for the whole frame and,
-//! through the previous id, for all frames before it.
+//! The *body hash* is BLAKE3-128 of everything from byte 96 to the end of the last sector,
+//! including tags and padding. The *id* is BLAKE3-128 of bytes 0..80, so it covers the whole frame
+//! and, through the previous id, forms a hash chain over all earlier frames.
 //!
-//! The payload (with the sector tags taken out) is, for each block: height `u64`, header hash
-//! 32 bytes, length `u32`, bytes. All integers are little-endian.
+//! With the sector tags removed, the payload holds for each block: height `u64`, header hash (32
+//! bytes), length `u32` and the block's bytes. All integers are little-endian.
 
 use crate::bytes::{Bytes, checksum};
 use crate::disk::SECTOR_BYTES;
@@ -25,7 +26,7 @@ use crate::log::sector::{
 };
 use crate::{BlockRef, HeaderHash};
 
-/// What a frame is known by: the checksum of its header.
+/// A frame's identifier: the checksum of its header.
 pub type FrameId = [u8; 16];
 
 /// The frame format this build writes and reads.
@@ -33,7 +34,7 @@ pub(crate) const FRAME_VERSION: u16 = 1;
 pub(crate) const FRAME_HEADER_BYTES: usize = 96;
 const SUMMED_BYTES: usize = 80;
 const MAGIC: [u8; 4] = *b"KJFR";
-/// Bytes in front of each block in the payload.
+/// Size of the prefix before each block in the payload.
 pub(crate) const BLOCK_PREFIX_BYTES: usize = 8 + 32 + 4;
 /// Payload bytes that fit in the first sector.
 pub(crate) const FIRST_SECTOR_PAYLOAD_BYTES: usize = SECTOR_BYTES - FRAME_HEADER_BYTES;
@@ -41,61 +42,61 @@ pub(crate) const FIRST_SECTOR_PAYLOAD_BYTES: usize = SECTOR_BYTES - FRAME_HEADER
 const _: () = assert!(SUMMED_BYTES + size_of::<FrameId>() == FRAME_HEADER_BYTES);
 const _: () = assert!(FRAME_HEADER_BYTES < SECTOR_BYTES);
 
-/// A frame's header, decoded.
+/// A decoded frame header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FrameHeader {
-    /// Number of the frame, consecutive over the whole log, from 0.
+    /// The frame's sequence number, consecutive from 0 throughout the log.
     pub sequence: u64,
-    /// Height of its first block.
+    /// Height of the first block.
     pub first_height: u64,
-    /// Number of its blocks, at least 1.
+    /// Number of blocks; at least 1.
     pub block_count: u32,
-    /// Its extent in sectors of 512 bytes.
+    /// The frame's length in 512-byte sectors.
     pub sectors: u32,
-    /// Bytes of payload, without tags and padding.
+    /// Payload size, excluding tags and padding.
     pub payload_bytes: u64,
-    /// Id of the frame before it; zeros if it is the first of the log.
+    /// Id of the previous frame; zeros for the log's first frame.
     pub previous_id: FrameId,
-    /// Its own id.
+    /// This frame's id.
     pub id: FrameId,
     body_hash: [u8; 16],
 }
 
-/// Why bytes are not a frame.
+/// The reason a frame cannot be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The sector was never written.
     #[error("there is no frame here: the sector is blank")]
     Blank,
-    /// The header does not match its own checksum, or there is no header.
+    /// The header is missing or fails its checksum.
     #[error("the frame header does not match its checksum")]
     Header,
-    /// The header is whole, but of a version this build does not know.
-    #[error("frame format version {0} is not known, this build reads {FRAME_VERSION}")]
+    /// The header is intact but has an unsupported version.
+    #[error("unsupported frame format version {0}; this build reads version {FRAME_VERSION}")]
     Version(u16),
-    /// The bytes end before the extent that the header gives.
-    #[error("the frame is {needed} bytes long, only {given} are there")]
+    /// The input is shorter than the length in the header.
+    #[error("the frame is {needed} bytes long, but only {given} are present")]
     Short {
-        /// Bytes the header claims.
+        /// The length in the header.
         needed: u64,
-        /// Bytes present.
+        /// The length of the input.
         given: u64,
     },
-    /// At least one sector of the extent was never written: the write was torn.
+    /// A torn write: at least one of the frame's sectors was never written.
     #[error("sector {sector} of the frame was never written")]
     Torn {
-        /// First blank sector, counted in the frame.
+        /// Index of the first blank sector within the frame.
         sector: u32,
     },
-    /// Every sector is there, but the content is not what was written.
+    /// All sectors were written, but the body fails its checksum.
     #[error("the frame does not match its BLAKE3 checksum")]
     Body,
-    /// The checksums match, but the content contradicts itself: not written by this crate.
-    #[error("the frame contradicts itself: {0}")]
+    /// The checksums match but the content is inconsistent, so this crate did not write it.
+    #[error("the frame is inconsistent: {0}")]
     Content(&'static str),
 }
 
-/// Where a block lies in the payload of its frame.
+/// The location of a block within its frame's payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Entry {
     start: usize,
@@ -103,17 +104,17 @@ struct Entry {
     header_hash: HeaderHash,
 }
 
-/// A frame whose checksums hold.
+/// A decoded frame with verified checksums.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DecodedFrame {
-    /// Its header.
+    /// The frame's header.
     pub header: FrameHeader,
     payload: Vec<u8>,
     entries: Vec<Entry>,
 }
 
 impl DecodedFrame {
-    /// Header hash and bytes of the block at `height`, if the frame holds it.
+    /// Returns the header hash and bytes of the block at `height`, if the frame contains it.
     pub fn block(&self, height: u64) -> Option<(&HeaderHash, &[u8])> {
         let index = usize::try_from(height.checked_sub(self.header.first_height)?).ok()?;
         let entry = self.entries.get(index)?;
@@ -121,25 +122,25 @@ impl DecodedFrame {
         Some((&entry.header_hash, bytes))
     }
 
-    /// Header hashes of its blocks, in the order of their heights.
+    /// Returns the blocks' header hashes in height order.
     pub fn header_hashes(&self) -> impl Iterator<Item = &HeaderHash> {
         self.entries.iter().map(|entry| &entry.header_hash)
     }
 
-    /// Memory it holds, roughly.
+    /// Returns the approximate memory usage.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.payload.len() + self.entries.len() * size_of::<Entry>()
     }
 }
 
-/// Sectors a payload of this many bytes takes, or `None` if no frame can hold it.
+/// Returns the sectors needed for a payload of this size, or `None` if it exceeds the frame limit.
 pub(crate) fn sectors_for(payload_bytes: u64) -> Option<u32> {
     let rest = payload_bytes.saturating_sub(FIRST_SECTOR_PAYLOAD_BYTES as u64);
     let sectors = 1 + rest.div_ceil(SECTOR_DATA_BYTES as u64);
     u32::try_from(sectors).ok().filter(|sectors| *sectors <= FRAME_SECTORS_MAX)
 }
 
-/// Payload bytes that fit into `sectors`.
+/// Returns the payload capacity of `sectors` sectors, in bytes.
 pub(crate) fn payload_capacity(sectors: u64) -> u64 {
     match sectors.checked_sub(1) {
         Some(rest) => FIRST_SECTOR_PAYLOAD_BYTES as u64 + rest * SECTOR_DATA_BYTES as u64,
@@ -147,14 +148,14 @@ pub(crate) fn payload_capacity(sectors: u64) -> u64 {
     }
 }
 
-/// Bytes the blocks take as a payload.
+/// Returns the payload size of these blocks.
 pub(crate) fn payload_bytes(blocks: &[BlockRef<'_>]) -> u64 {
     blocks.iter().map(|block| (BLOCK_PREFIX_BYTES + block.bytes.len()) as u64).sum()
 }
 
-/// Encodes a frame into `buffer` (whose memory is reused), and returns it with its id.
+/// Encodes a frame, reusing the allocation of `buffer`. Returns the frame and its id.
 ///
-/// The caller has checked that the blocks are consecutive, not empty, and that they fit.
+/// The caller must have checked that the group is non-empty, consecutive and within the size limit.
 pub(crate) fn encode_frame(
     buffer: Vec<u8>,
     sequence: u64,
@@ -255,8 +256,8 @@ impl FrameHeader {
     }
 }
 
-/// Decodes and verifies the frame that starts at the first of these bytes; what follows the
-/// frame is ignored. Never panics, whatever the bytes: this is the function to fuzz.
+/// Decodes and verifies the frame at the start of `bytes`, ignoring any data after it. Never panics
+/// on any input; this is a fuzz target.
 pub fn decode_frame(bytes: &[u8]) -> Result<DecodedFrame, FrameError> {
     let header = FrameHeader::decode(bytes)?;
     let needed = header.extent_bytes();
@@ -272,19 +273,19 @@ pub fn decode_frame(bytes: &[u8]) -> Result<DecodedFrame, FrameError> {
             None => FrameError::Body,
         });
     }
-    let payload = gather_payload(&header, extent)?;
+    let payload = extract_payload(&header, extent)?;
     let entries = parse_entries(&header, &payload)?;
     Ok(DecodedFrame { header, payload, entries })
 }
 
-/// Takes the tags out, checking each.
-fn gather_payload(header: &FrameHeader, extent: &[u8]) -> Result<Vec<u8>, FrameError> {
+/// Verifies and strips the sector tags.
+fn extract_payload(header: &FrameHeader, extent: &[u8]) -> Result<Vec<u8>, FrameError> {
     let mut payload = Vec::with_capacity(extent.len());
     for (index, sector) in extent.chunks(SECTOR_BYTES).enumerate() {
         let skipped = if index == 0 { FRAME_HEADER_BYTES } else { TAG_BYTES };
         let tag = Tag::new(index as u32, header.sectors, header.sequence);
         if !sector.starts_with(&tag.encode()) {
-            return Err(FrameError::Content("a sector tag is not the one expected"));
+            return Err(FrameError::Content("unexpected sector tag"));
         }
         payload.extend_from_slice(sector.get(skipped..).unwrap_or_default());
     }
@@ -309,7 +310,7 @@ fn parse_entries(header: &FrameHeader, payload: &[u8]) -> Result<Vec<Entry>, Fra
         entries.push(Entry { start, len, header_hash });
     }
     if bytes.remaining() != 0 {
-        return Err(FrameError::Content("bytes behind the last block"));
+        return Err(FrameError::Content("trailing bytes after the last block"));
     }
     Ok(entries)
 }

@@ -1,4 +1,4 @@
-//! The block log: the only synchronous write of the system.
+//! The block log: a segmented write-ahead log, and the only synchronous write on the commit path.
 //!
 //! ```text
 //! log/00000000000000000000.seg   ┌────────┬───────┬─────────────┬───────┬ ─ ─ ─ ─ ─ ─ ─ ┐
@@ -7,20 +7,21 @@
 //!     prepared-3.tmp              512 B     each a multiple of 512 B      preallocated
 //! ```
 //!
-//! A *frame* is a group of blocks, appended with one write and one sync (`frame.rs`). A
-//! *segment* is a preallocated file of frames (`segment.rs`); a sealed one has a *sidecar*
-//! with its index and header hashes (`sidecar.rs`). Sector tags let recovery tell a torn
-//! write from damage (`sector.rs`, `recover.rs`). Old segments may move to an archive
+//! A *frame* is a group of blocks, appended with one write and one fsync (`frame.rs`). A *segment*
+//! is a preallocated file of frames (`segment.rs`). A sealed segment has a *sidecar* file with its
+//! frame table and header hashes (`sidecar.rs`). Sector tags let recovery distinguish a torn write
+//! from corruption (`sector.rs`, `recover.rs`). Old segments can be moved to an archive
 //! (`archive.rs`).
 //!
-//! Properties, each with its test:
-//! - acknowledged blocks survive any crash, byte for byte (`tests/crash_loop.rs`);
-//! - a torn write of an unacknowledged group never keeps the log from opening, and leaves the
-//!   group out, or in if it is whole (`tests/torn_writes.rs`);
-//! - no single flipped bit drops or alters an acknowledged block (`tests/bit_flips.rs`);
-//! - a truncation never hurts what lies below it, and what is appended after it supersedes
-//!   what was there, through any crash (`truncate.rs`, `tests/truncation*.rs`);
-//! - a full disk is an error before anything is written, and passes (`tests/failing_disk.rs`).
+//! # Guarantees
+//! - Acknowledged blocks survive any crash unchanged (`tests/crash_loop.rs`).
+//! - A torn write never prevents the log from opening. The unacknowledged group is kept if complete
+//!   and discarded otherwise (`tests/torn_writes.rs`).
+//! - No single bit flip silently drops or alters an acknowledged block (`tests/bit_flips.rs`).
+//! - Across any crash, truncation never affects the retained blocks, and blocks appended afterwards
+//!   supersede the truncated ones (`truncate.rs`, `tests/truncation*.rs`).
+//! - A full disk is reported before anything is written, and is recoverable
+//!   (`tests/failing_disk.rs`).
 
 mod append;
 mod archive;
@@ -38,7 +39,7 @@ mod table;
 mod truncate;
 
 pub use append::{BlockLog, LogOptions};
-pub use archive::Archived;
+pub use archive::ArchiveReport;
 pub use error::{AppendError, ArchiveError, OpenError, PrepareError, ReadError, TruncateError};
 pub use frame::{DecodedFrame, FrameError, FrameHeader, FrameId, decode_frame};
 pub use open::OpenReport;

@@ -1,12 +1,12 @@
-//! Opening a log: check that the segments belong together, settle the tail, make it durable.
+//! Opening a log: validates the chain of segments, then recovers the tail and makes it durable.
 
 use crate::ChainId;
 use crate::disk::{Disk, DiskFile, DiskLock, SECTOR_BYTES, create_dir_durably};
 use crate::log::append::{BlockLog, LogOptions};
-use crate::log::archive::{StandIn, stand_in_name};
+use crate::log::archive::{ArchiveStub, stub_name};
 use crate::log::error::OpenError;
 use crate::log::prepare::Preparer;
-use crate::log::read::{Active, Home, LogIndex, Sealed, Shared};
+use crate::log::read::{ActiveSegment, LogIndex, SealedSegment, Shared, Tier};
 use crate::log::recover::Scan;
 use crate::log::segment::{
     SEGMENT_HEADER_BYTES, SEGMENT_VERSION, SegmentHeader, SegmentHeaderError, parse_name,
@@ -20,25 +20,25 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const LOCK_NAME: &str = "LOCK";
-/// A log larger than a frame can fill makes no sense, and sector numbers have 32 bits.
+/// Maximum segment size: the size of the largest frame, and within 32-bit sector numbers.
 pub(crate) const SEGMENT_BYTES_MAX: u64 = 8 << 30;
 
-/// What opening found and did.
+/// A summary of the recovery performed by `open`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OpenReport {
-    /// Segments of the log.
+    /// Number of segments in the log.
     pub segments: usize,
-    /// Frames read and verified.
+    /// Number of frames read and verified.
     pub frames_verified: usize,
     /// Height after the last block.
     pub next_height: u64,
-    /// Bytes of a torn write that were overwritten with zeros; 0 after a clean stop.
+    /// Bytes of a torn write that were zeroed; 0 after a clean shutdown.
     pub truncated_bytes: u64,
-    /// File and offset of what was cut.
+    /// File and offset of the torn write, if any.
     pub truncated_at: Option<(PathBuf, u64)>,
-    /// Sidecars that were missing and built again.
+    /// Number of missing sidecars that were rebuilt.
     pub sidecars_rebuilt: usize,
-    /// Temporary files of an interrupted preparation that were removed.
+    /// Number of leftover temporary files that were removed.
     pub leftovers_removed: usize,
 }
 
@@ -53,27 +53,27 @@ pub(crate) fn open(
     if !fits || !found.is_multiple_of(SECTOR_BYTES as u64) {
         return Err(OpenError::SegmentBytes { found, max: SEGMENT_BYTES_MAX });
     }
-    let at = |what: &'static str, path: &Path| {
+    let io_error = |what: &'static str, path: &Path| {
         let path = path.to_owned();
         move |source: io::Error| OpenError::Io { what, path, source }
     };
-    create_dir_durably(&*disk, dir).map_err(at("create", dir))?;
+    create_dir_durably(&*disk, dir).map_err(io_error("create", dir))?;
     let lock = take_lock(&*disk, dir)?;
-    let names = disk.list(dir).map_err(at("list", dir))?;
+    let names = disk.list(dir).map_err(io_error("list", dir))?;
     let mut report = OpenReport::default();
     for name in names.iter().filter(|name| name.ends_with(".tmp")) {
         let path = dir.join(name);
-        disk.remove(&path).map_err(at("remove", &path))?;
+        disk.remove(&path).map_err(io_error("remove", &path))?;
         report.leftovers_removed += 1;
     }
-    // A process may have died between a rename and the sync that makes it durable.
-    disk.sync_dir(dir).map_err(at("sync", dir))?;
+    // A previous process may have crashed between a rename and the directory sync.
+    disk.sync_dir(dir).map_err(io_error("sync", dir))?;
 
     let mut segments = read_headers(&*disk, dir, &chain_id, &names)?;
     check_chain_of_segments(dir, &segments)?;
     report.segments = segments.len();
     let active = match segments.pop() {
-        Some((header, Some(file))) => Some(settle_last(dir, header, file, &mut report)?),
+        Some((header, Some(file))) => Some(recover_last_segment(dir, header, file, &mut report)?),
         Some((header, None)) => {
             let (dir, found) = (dir.to_owned(), header.start.height);
             return Err(OpenError::MissingLastSegment { dir, found });
@@ -87,11 +87,11 @@ pub(crate) fn open(
         first.or(active.as_ref().map(|a| a.header.start.height)).unwrap_or(options.first_height);
     report.next_height = next_height;
 
-    let sealed_too = sealed.clone();
-    let index = LogIndex { sealed: sealed_too, active, first_height, next_height, generation: 0 };
+    let sealed_copy = sealed.clone();
+    let index = LogIndex { sealed: sealed_copy, active, first_height, next_height, generation: 0 };
     let shared = Arc::new(Shared::new(disk, dir.to_owned(), chain_id, index));
     let present: HashSet<&str> = names.iter().map(String::as_str).collect();
-    for segment in sealed.iter().filter(|sealed| sealed.home == Home::Here) {
+    for segment in sealed.iter().filter(|sealed| sealed.tier == Tier::Local) {
         if !present.contains(sidecar_name(segment.header.start.height).as_str()) {
             shared.rebuild_sidecar(segment)?;
             report.sidecars_rebuilt += 1;
@@ -109,10 +109,10 @@ fn take_lock(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn DiskLock>, OpenError
     })
 }
 
-/// Headers of the segments, and the files of those that are not archived.
+/// Each segment's header, with its file unless it is archived.
 type Segments = Vec<(SegmentHeader, Option<Arc<dyn DiskFile>>)>;
 
-/// Reads and checks the header of each segment, in the order of their heights.
+/// Reads and validates all segment headers. Returns them in height order.
 fn read_headers(
     disk: &dyn Disk,
     dir: &Path,
@@ -138,11 +138,11 @@ fn read_headers(
         let Some(height) = parse_name(name, ".arc") else { continue };
         if names.contains(&segment_name(height)) {
             // Archiving was interrupted before the segment was removed.
-            let path = dir.join(stand_in_name(height));
+            let path = dir.join(stub_name(height));
             disk.remove(&path).map_err(|source| OpenError::Io { what: "remove", path, source })?;
             continue;
         }
-        segments.push((StandIn::read(disk, dir, chain_id, height)?.header, None));
+        segments.push((ArchiveStub::read(disk, dir, chain_id, height)?.header, None));
     }
     segments.sort_by_key(|(header, _)| header.start.height);
     Ok(segments)
@@ -158,7 +158,7 @@ fn check_header(
     let header = match header {
         Ok(header) => header,
         Err(SegmentHeaderError::Version(found)) => {
-            return Err(OpenError::UnknownVersion { path, found, known: SEGMENT_VERSION });
+            return Err(OpenError::UnknownVersion { path, found, supported: SEGMENT_VERSION });
         }
         Err(SegmentHeaderError::Damaged(what)) => {
             return Err(OpenError::Corrupt { path, offset: 0, height, what: what.to_owned() });
@@ -198,48 +198,48 @@ fn check_chain_of_segments(dir: &Path, segments: &Segments) -> Result<(), OpenEr
     Ok(())
 }
 
-/// Each sealed segment ends where the one after it starts.
-fn pair_with_ends(segments: &Segments, active: Option<&Active>) -> Vec<Sealed> {
+/// Pairs each sealed segment with its end position, which is the next segment's start.
+fn pair_with_ends(segments: &Segments, active: Option<&ActiveSegment>) -> Vec<SealedSegment> {
     let starts = segments.iter().skip(1).map(|(header, _)| header.start);
     let ends = starts.chain(active.map(|active| active.header.start));
     let sealed = |((header, file), end): (&(SegmentHeader, Option<_>), Position)| {
-        let home = if file.is_some() { Home::Here } else { Home::Away };
-        Sealed { header: *header, end, home }
+        let home = if file.is_some() { Tier::Local } else { Tier::Archived };
+        SealedSegment { header: *header, end, tier: home }
     };
     segments.iter().zip(ends).map(sealed).collect()
 }
 
-/// Scans the last segment, cuts a torn write, and makes its last frame durable.
-fn settle_last(
+/// Scans the last segment, discards a torn write, and makes the last frame durable.
+fn recover_last_segment(
     dir: &Path,
     header: SegmentHeader,
     file: Arc<dyn DiskFile>,
     report: &mut OpenReport,
-) -> Result<Active, OpenError> {
+) -> Result<ActiveSegment, OpenError> {
     let path = dir.join(segment_name(header.start.height));
     let scan = Scan::run(&*file, &path, &header)?;
     report.frames_verified = scan.frames_verified() as usize;
-    let remains = scan.settle_tail()?;
-    if !remains.is_empty() {
-        report.truncated_bytes = remains.len() as u64;
-        report.truncated_at = Some((path.clone(), remains.start as u64));
+    let torn = scan.torn_range()?;
+    if !torn.is_empty() {
+        report.truncated_bytes = torn.len() as u64;
+        report.truncated_at = Some((path.clone(), torn.start as u64));
     }
-    make_durable(&*file, &scan, &remains).map_err(|source| OpenError::Io {
+    make_durable(&*file, &scan, &torn).map_err(|source| OpenError::Io {
         what: "repair the end of",
         path: path.clone(),
         source,
     })?;
     let end_offset = scan.end as u64;
-    Ok(Active { header, file, table: scan.table, end_offset })
+    Ok(ActiveSegment { header, file, table: scan.table, end_offset })
 }
 
-/// Zeros what is to be cut, and writes the last frame once more: if the process before died
-/// after a failed sync, these bytes may be in the page cache only, marked as clean, and a sync
-/// without a write would not save them.
-fn make_durable(file: &dyn DiskFile, scan: &Scan<'_>, remains: &Range<usize>) -> io::Result<()> {
-    let mut write = !remains.is_empty();
+/// Zeroes the torn write and rewrites the last frame. If the previous process exited after a failed
+/// fsync, that frame may exist only in the page cache, marked clean, so an fsync alone would not
+/// persist it.
+fn make_durable(file: &dyn DiskFile, scan: &Scan<'_>, torn: &Range<usize>) -> io::Result<()> {
+    let mut write = !torn.is_empty();
     if write {
-        file.write_all_at(&vec![0; remains.len()], remains.start as u64)?;
+        file.write_all_at(&vec![0; torn.len()], torn.start as u64)?;
     }
     if let Some((frame, offset)) = scan.last_frame() {
         file.write_all_at(frame, offset)?;

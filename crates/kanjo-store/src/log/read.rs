@@ -1,5 +1,5 @@
-//! Reading while appending: readers share an index that advances only after the sync, so a
-//! reader never sees a block that a crash could take back.
+//! Concurrent reads of the log. Readers share an index that advances only after fsync, so they
+//! never see a block that a crash could lose.
 
 use crate::disk::{Disk, DiskFile, SECTOR_BYTES};
 use crate::log::archive;
@@ -15,95 +15,95 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Decoded frames kept, so that reading block after block decodes each frame once.
+/// Number of decoded frames cached, so that a sequential scan decodes each frame once.
 const FRAMES_CACHED_MAX: usize = 4;
-/// Frames larger than this are not kept.
+/// Larger frames are not cached.
 const FRAME_CACHED_BYTES_MAX: usize = 32 << 20;
-/// Sealed segments kept open with their tables.
+/// Number of sealed segments kept open with their frame tables.
 const SEGMENTS_CACHED_MAX: usize = 32;
-/// Sidecars waiting to be written; more are dropped, and built again when needed.
-const SIDECARS_WAITING_MAX: usize = 8;
-/// Truncations that may overtake one read before its error is believed.
-const TRUNCATIONS_OVERTAKING_MAX: usize = 8;
+/// Maximum pending sidecar writes. Further ones are skipped and rebuilt on demand.
+const SIDECARS_PENDING_MAX: usize = 8;
+/// Maximum attempts for a read that races with truncation or archiving.
+const READ_ATTEMPTS_MAX: usize = 8;
 
-/// Where a block lies on disk.
+/// The location of a block on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Location {
-    /// Its height.
+    /// The block's height.
     pub height: u64,
-    /// First height of its segment, which is the segment's name.
+    /// First height of the segment, which is also its file name.
     pub segment: u64,
-    /// Offset of its frame in the segment file.
+    /// Byte offset of the frame in the segment file.
     pub frame_offset: u64,
-    /// Length of its frame on disk.
+    /// Length of the frame on disk.
     pub frame_bytes: u64,
-    /// Its place among the blocks of the frame, from 0.
+    /// Zero-based position of the block within the frame.
     pub index_in_frame: u32,
 }
 
-/// Where the file of a sealed segment is.
+/// The storage tier of a sealed segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Home {
+pub(crate) enum Tier {
     /// In the log's directory.
-    Here,
-    /// In an archive, or nowhere: its stand-in knows.
-    Away,
+    Local,
+    /// Archived or dropped, as recorded in its stub.
+    Archived,
 }
 
-/// A segment that another one follows: immutable.
+/// An immutable segment: any segment but the last.
 #[derive(Clone, Copy)]
-pub(crate) struct Sealed {
+pub(crate) struct SealedSegment {
     pub(crate) header: SegmentHeader,
     pub(crate) end: Position,
-    pub(crate) home: Home,
+    pub(crate) tier: Tier,
 }
 
 /// The segment being appended to.
-pub(crate) struct Active {
+pub(crate) struct ActiveSegment {
     pub(crate) header: SegmentHeader,
     pub(crate) file: Arc<dyn DiskFile>,
     pub(crate) table: FrameTable,
-    /// Where the next frame goes: behind all others, truncated ones included.
+    /// Offset of the next frame: after all written frames, including truncated ones.
     pub(crate) end_offset: u64,
 }
 
-impl Active {
-    /// Bytes left for frames.
-    pub(crate) fn room(&self) -> u64 {
+impl ActiveSegment {
+    /// Returns the free bytes.
+    pub(crate) fn free_bytes(&self) -> u64 {
         assert!(self.end_offset <= self.header.file_bytes, "frames lie inside their segment");
         self.header.file_bytes - self.end_offset
     }
 }
 
-/// What readers see of the log.
+/// The readers' view of the log.
 pub(crate) struct LogIndex {
-    pub(crate) sealed: Vec<Sealed>,
-    pub(crate) active: Option<Active>,
+    pub(crate) sealed: Vec<SealedSegment>,
+    pub(crate) active: Option<ActiveSegment>,
     pub(crate) first_height: u64,
     pub(crate) next_height: u64,
-    /// Grows when a file leaves the log, whose name may come again with other content.
+    /// Incremented whenever a file leaves the log, since its name may be reused for other content.
     pub(crate) generation: u64,
 }
 
-/// A sealed segment in use.
+/// An open sealed segment.
 pub(crate) struct OpenSegment {
     pub(crate) file: Arc<dyn DiskFile>,
     pub(crate) table: Arc<FrameTable>,
 }
 
-/// Generation of the log, segment, first sector.
+/// Frame cache key: log generation, segment and first sector.
 type FrameKey = (u64, u64, u32);
-/// First height of a segment and where it ends: a segment that is active again after a
-/// truncation ends elsewhere when it is sealed the next time.
+/// Segment cache key: first height and end position. The end is needed because a segment that is
+/// reactivated by a truncation ends elsewhere when it is sealed again.
 type SegmentKey = (u64, Position);
 
-/// A small cache in order of use, the most recent last.
-struct Recent<K, V> {
+/// A small LRU cache, with the most recently used entry last.
+struct LruCache<K, V> {
     entries: Vec<(K, Arc<V>)>,
     max: usize,
 }
 
-impl<K: PartialEq, V> Recent<K, V> {
+impl<K: PartialEq, V> LruCache<K, V> {
     fn new(max: usize) -> Self {
         Self { entries: Vec::with_capacity(max), max }
     }
@@ -135,9 +135,9 @@ pub(crate) struct Shared {
     pub(crate) dir: PathBuf,
     pub(crate) chain_id: ChainId,
     pub(crate) index: RwLock<LogIndex>,
-    frames: Mutex<Recent<FrameKey, DecodedFrame>>,
-    segments: Mutex<Recent<SegmentKey, OpenSegment>>,
-    sidecars_waiting: Mutex<Vec<Arc<FrameTable>>>,
+    frames: Mutex<LruCache<FrameKey, DecodedFrame>>,
+    segments: Mutex<LruCache<SegmentKey, OpenSegment>>,
+    pending_sidecars: Mutex<Vec<Arc<FrameTable>>>,
 }
 
 impl Shared {
@@ -152,67 +152,71 @@ impl Shared {
             dir,
             chain_id,
             index: RwLock::new(index),
-            frames: Mutex::new(Recent::new(FRAMES_CACHED_MAX)),
-            segments: Mutex::new(Recent::new(SEGMENTS_CACHED_MAX)),
-            sidecars_waiting: Mutex::new(Vec::new()),
+            frames: Mutex::new(LruCache::new(FRAMES_CACHED_MAX)),
+            segments: Mutex::new(LruCache::new(SEGMENTS_CACHED_MAX)),
+            pending_sidecars: Mutex::new(Vec::new()),
         }
     }
 
-    /// Keeps a sealed segment at hand and its sidecar for the preparer to write.
-    pub(crate) fn adopt_sealed(&self, file: Arc<dyn DiskFile>, table: Arc<FrameTable>) {
+    /// Caches a sealed segment and queues its sidecar for the preparer to write.
+    pub(crate) fn cache_sealed(&self, file: Arc<dyn DiskFile>, table: Arc<FrameTable>) {
         let open = OpenSegment { file, table: table.clone() };
         self.segments.lock().put((table.start.height, table.next), Arc::new(open));
-        let mut waiting = self.sidecars_waiting.lock();
-        if waiting.len() < SIDECARS_WAITING_MAX {
+        let mut waiting = self.pending_sidecars.lock();
+        if waiting.len() < SIDECARS_PENDING_MAX {
             waiting.push(table);
         }
     }
 
-    /// Lets go of files and tables of the segments that start at `height` or above.
-    pub(crate) fn forget_sealed_from(&self, height: u64) {
+    /// Evicts the cached files and tables of all segments that start at or above `height`.
+    pub(crate) fn evict_sealed_from(&self, height: u64) {
         self.segments.lock().retain(|(start, _)| *start < height);
-        self.sidecars_waiting.lock().retain(|table| table.start.height < height);
+        self.pending_sidecars.lock().retain(|table| table.start.height < height);
     }
 
-    /// Lets go of the file of a segment, so that its place on disk becomes free.
-    pub(crate) fn forget_sealed(&self, sealed: &Sealed) {
+    /// Evicts a segment's cached file handle, so that its disk space can be freed.
+    pub(crate) fn evict_sealed(&self, sealed: &SealedSegment) {
         let start = sealed.header.start.height;
         self.segments.lock().retain(|(height, _)| *height != start);
-        self.sidecars_waiting.lock().retain(|table| table.start.height != start);
+        self.pending_sidecars.lock().retain(|table| table.start.height != start);
     }
 
-    /// Notes that a segment is elsewhere from now on; false when the log has it no more as it was.
-    pub(crate) fn set_away(&self, sealed: &Sealed) -> bool {
+    /// Marks a segment as archived. Returns `false` if it has changed or left the log in the
+    /// meantime.
+    pub(crate) fn mark_archived(&self, sealed: &SealedSegment) -> bool {
         {
             let mut index = self.index.write();
-            let same = |other: &&mut Sealed| {
-                (other.header, other.end, other.home) == (sealed.header, sealed.end, sealed.home)
+            let same = |other: &&mut SealedSegment| {
+                (other.header, other.end, other.tier) == (sealed.header, sealed.end, sealed.tier)
             };
             let Some(found) = index.sealed.iter_mut().find(same) else { return false };
-            found.home = Home::Away;
+            found.tier = Tier::Archived;
             index.generation += 1;
         }
-        self.forget_sealed(sealed);
+        self.evict_sealed(sealed);
         true
     }
 
-    /// Writes waiting sidecars. Failing is harmless: a missing sidecar is built again.
+    /// Writes the pending sidecars. Failures are ignored, because a missing sidecar is rebuilt.
     pub(crate) fn flush_sidecars(&self) -> bool {
-        let waiting = std::mem::take(&mut *self.sidecars_waiting.lock());
+        let waiting = std::mem::take(&mut *self.pending_sidecars.lock());
         for table in &waiting {
             let _ = sidecar::write(&*self.disk, &self.dir, &self.chain_id, table);
         }
         !waiting.is_empty()
     }
 
-    /// A sealed segment with its table: from the cache, the sidecar, or by scanning it.
-    pub(crate) fn sealed(&self, sealed: &Sealed) -> Result<Arc<OpenSegment>, ScanError> {
+    /// Opens a sealed segment. Its frame table comes from the cache, the sidecar or a full scan.
+    pub(crate) fn open_sealed(
+        &self,
+        sealed: &SealedSegment,
+    ) -> Result<Arc<OpenSegment>, ScanError> {
         let start = sealed.header.start;
         let key = (start.height, sealed.end);
         if let Some(open) = self.segments.lock().get(&key) {
             return Ok(open);
         }
-        if sealed.home == Home::Away {
+        if sealed.tier == Tier::Archived {
             let (file, table) = archive::open_archived(self, start.height)?;
             let open = Arc::new(OpenSegment { file: file?, table: Arc::new(table) });
             self.segments.lock().put(key, open.clone());
@@ -232,36 +236,36 @@ impl Shared {
         }
         let table = Scan::run(&*file, &path, &sealed.header)?.expect_sealed(end)?;
         let table = Arc::new(table);
-        self.adopt_sealed(file.clone(), table.clone());
+        self.cache_sealed(file.clone(), table.clone());
         Ok(Arc::new(OpenSegment { file, table }))
     }
 
-    /// The table of a sealed segment, also when its file is not there.
-    fn table(&self, sealed: &Sealed) -> Result<Arc<FrameTable>, ScanError> {
-        match sealed.home {
-            Home::Here => Ok(self.sealed(sealed)?.table.clone()),
-            Home::Away => {
+    /// Returns a sealed segment's frame table, even if the segment's file is unavailable.
+    fn table(&self, sealed: &SealedSegment) -> Result<Arc<FrameTable>, ScanError> {
+        match sealed.tier {
+            Tier::Local => Ok(self.open_sealed(sealed)?.table.clone()),
+            Tier::Archived => {
                 let height = sealed.header.start.height;
                 Ok(Arc::new(archive::open_archived(self, height)?.1))
             }
         }
     }
 
-    /// Loads every sealed segment that has no sidecar, so that it gets one.
-    pub(crate) fn rebuild_sidecar(&self, sealed: &Sealed) -> Result<(), ScanError> {
-        self.sealed(sealed)?;
+    /// Scans a sealed segment that has no sidecar, and writes one.
+    pub(crate) fn rebuild_sidecar(&self, sealed: &SealedSegment) -> Result<(), ScanError> {
+        self.open_sealed(sealed)?;
         self.flush_sidecars();
         Ok(())
     }
 }
 
-/// Reads blocks; cheap to clone, usable from any thread, also while blocks are appended.
+/// A cheaply cloneable reader of the log, usable from any thread and concurrently with appends.
 #[derive(Clone)]
 pub struct LogReader {
     shared: Arc<Shared>,
 }
 
-/// A frame with its offset and file, for messages.
+/// A frame, with its offset and file path for error messages.
 type FrameAt = (Arc<DecodedFrame>, u64, PathBuf);
 
 fn not_in_frame(path: PathBuf, offset: u64, height: u64) -> ReadError {
@@ -269,8 +273,8 @@ fn not_in_frame(path: PathBuf, offset: u64, height: u64) -> ReadError {
     ReadError::Corrupt { path, offset, height, what }
 }
 
-/// A frame found for a height.
-struct Found {
+/// The result of looking up the frame that contains a height.
+struct FrameLookup {
     generation: u64,
     segment: u64,
     file: Arc<dyn DiskFile>,
@@ -282,31 +286,32 @@ impl LogReader {
         Self { shared }
     }
 
-    /// The lowest height of the log.
+    /// Returns the lowest height of the log.
     pub fn first_height(&self) -> u64 {
         self.shared.index.read().first_height
     }
 
-    /// The lowest height whose block is in the log's directory, not in an archive or dropped.
-    pub fn first_height_here(&self) -> u64 {
+    /// Returns the lowest height that is neither archived nor dropped.
+    pub fn first_local_height(&self) -> u64 {
         let index = self.shared.index.read();
-        let here = index.sealed.iter().find(|sealed| sealed.home == Home::Here);
-        let here = here.map(|sealed| sealed.header.start.height);
+        let local = index.sealed.iter().find(|sealed| sealed.tier == Tier::Local);
+        let local = local.map(|sealed| sealed.header.start.height);
         let active = || index.active.as_ref().map(|active| active.header.start.height);
-        here.or_else(active).unwrap_or(index.first_height)
+        local.or_else(active).unwrap_or(index.first_height)
     }
 
-    /// The height after the last synced block.
+    /// Returns the height after the last synced block.
     pub fn next_height(&self) -> u64 {
         self.shared.index.read().next_height
     }
 
-    /// The bytes of the block at `height`; `None` if the log does not hold it.
+    /// Returns the bytes of the block at `height`, or `None` if the height is outside the log.
     pub fn read(&self, height: u64) -> Result<Option<Vec<u8>>, ReadError> {
         Ok(self.read_block(height)?.map(|block| block.bytes))
     }
 
-    /// The block at `height` with its header hash; `None` if the log does not hold it.
+    /// Returns the block at `height` with its header hash, or `None` if the height is outside the
+    /// log.
     pub fn read_block(&self, height: u64) -> Result<Option<Block>, ReadError> {
         let Some((frame, offset, path)) = self.frame_at(height)? else { return Ok(None) };
         match frame.block(height) {
@@ -317,9 +322,9 @@ impl LogReader {
         }
     }
 
-    /// The first `len` bytes of the block at `height`, or all if it has fewer; `None` if the
-    /// log does not hold it. Reads and verifies the frame as [`read`](Self::read) does, if it
-    /// is not cached, but copies no more than asked.
+    /// Returns up to the first `len` bytes of the block at `height`, or `None` if the height is
+    /// outside the log. Reads and verifies an uncached frame in full, like [`read`](Self::read),
+    /// but copies only the prefix.
     pub fn read_prefix(&self, height: u64, len: usize) -> Result<Option<Vec<u8>>, ReadError> {
         let Some((frame, offset, path)) = self.frame_at(height)? else { return Ok(None) };
         let bytes = frame.block(height).map(|(_, bytes)| bytes);
@@ -327,9 +332,9 @@ impl LogReader {
         Ok(Some(bytes.get(..len).unwrap_or(bytes).to_vec()))
     }
 
-    /// Where the block at `height` lies; `None` if the log does not hold it.
+    /// Returns the location of the block at `height`, or `None` if the height is outside the log.
     pub fn location(&self, height: u64) -> Result<Option<Location>, ReadError> {
-        let found = self.past_truncations(|| self.find(height))?;
+        let found = self.retry_on_generation_change(|| self.find(height))?;
         Ok(found.map(|found| Location {
             height,
             segment: found.segment,
@@ -339,26 +344,29 @@ impl LogReader {
         }))
     }
 
-    /// Blocks from `height` to the end of the log, as far as it has come when asked. Each is
-    /// looked up when it is its turn: after a truncation those that took the place of others.
+    /// Iterates over the blocks from `height` to the end of the log. This is not a snapshot: each
+    /// block is looked up when reached, so the iterator sees later appends and the replacements of
+    /// truncated blocks.
     pub fn iter_from(&self, height: u64) -> BlockIter {
         BlockIter { reader: self.clone(), next: height, failed: false }
     }
 
-    /// Header hashes of these heights, without reading the blocks of sealed segments.
-    /// Heights beyond the log are left out.
+    /// Returns the header hashes of the heights in `range`, without reading the blocks of sealed
+    /// segments. Heights outside the log are omitted.
     pub fn header_hashes(&self, range: Range<u64>) -> Result<Vec<HeaderHash>, ReadError> {
-        self.past_truncations(|| self.header_hashes_once(&range))
+        self.retry_on_generation_change(|| self.header_hashes_once(&range))
     }
 
     fn header_hashes_once(&self, range: &Range<u64>) -> Result<Vec<HeaderHash>, ReadError> {
-        // One look at the index, so that a segment sealed meanwhile is neither missed nor twice.
+        // Read the index once, so that a concurrently sealed segment is neither missed nor
+        // repeated.
         let (sealed, in_active) = {
             let index = self.shared.index.read();
-            let overlaps = |sealed: &&Sealed| {
+            let overlaps = |sealed: &&SealedSegment| {
                 sealed.header.start.height < range.end && range.start < sealed.end.height
             };
-            let sealed: Vec<Sealed> = index.sealed.iter().filter(overlaps).copied().collect();
+            let sealed: Vec<SealedSegment> =
+                index.sealed.iter().filter(overlaps).copied().collect();
             let active = index.active.as_ref().map(|active| active.table.hashes_in(range));
             (sealed, active.unwrap_or_default().to_vec())
         };
@@ -370,13 +378,13 @@ impl LogReader {
         Ok(hashes)
     }
 
-    /// Tries again if a file has left the log meanwhile: what looked like a missing or
-    /// foreign file was a truncation.
-    fn past_truncations<T>(
+    /// Retries `attempt` if it fails while the generation changes, because a concurrent truncation
+    /// or archiving run makes files look missing or mismatched.
+    fn retry_on_generation_change<T>(
         &self,
         attempt: impl Fn() -> Result<T, ReadError>,
     ) -> Result<T, ReadError> {
-        for _ in 1..TRUNCATIONS_OVERTAKING_MAX {
+        for _ in 1..READ_ATTEMPTS_MAX {
             let before = self.shared.index.read().generation;
             match attempt() {
                 Err(_) if self.shared.index.read().generation != before => {}
@@ -386,7 +394,7 @@ impl LogReader {
         attempt()
     }
 
-    fn find(&self, height: u64) -> Result<Option<Found>, ReadError> {
+    fn find(&self, height: u64) -> Result<Option<FrameLookup>, ReadError> {
         let (sealed, generation) = {
             let index = self.shared.index.read();
             let generation = index.generation;
@@ -398,15 +406,15 @@ impl LogReader {
             {
                 let segment = active.header.start.height;
                 let file = active.file.clone();
-                return Ok(Some(Found { generation, segment, file, frame }));
+                return Ok(Some(FrameLookup { generation, segment, file, frame }));
             }
             let after = index.sealed.partition_point(|s| s.header.start.height <= height);
             (after.checked_sub(1).and_then(|at| index.sealed.get(at)).copied(), generation)
         };
         let Some(sealed) = sealed else { return Ok(None) };
-        let open = self.shared.sealed(&sealed).map_err(|error| error.asked_for(height))?;
+        let open = self.shared.open_sealed(&sealed).map_err(|error| error.with_height(height))?;
         let segment = sealed.header.start.height;
-        Ok(open.table.frame_of(height).map(|frame| Found {
+        Ok(open.table.frame_of(height).map(|frame| FrameLookup {
             generation,
             segment,
             file: open.file.clone(),
@@ -414,9 +422,10 @@ impl LogReader {
         }))
     }
 
-    /// The verified frame of a height, with its place for messages.
+    /// Returns the verified frame that contains `height`, with its offset and path for error
+    /// messages.
     fn frame_at(&self, height: u64) -> Result<Option<FrameAt>, ReadError> {
-        self.past_truncations(|| self.frame_at_once(height))
+        self.retry_on_generation_change(|| self.frame_at_once(height))
     }
 
     fn frame_at_once(&self, height: u64) -> Result<Option<FrameAt>, ReadError> {

@@ -1,23 +1,24 @@
-//! Recovery: which frames of a segment are whole, and whether what follows is torn or damaged.
+//! Crash recovery: finds the valid frames of a segment, and decides whether what follows is a torn
+//! write or corruption.
 //!
-//! Frame N+1 is written only after frame N was synced. So at most the last frame of the log
-//! can be torn, and a torn write leaves whole sectors: each either as written or blank.
-//! Written sectors are never blank (see `sector.rs`). Hence, where the first frame is bad:
+//! Frame N+1 is written only after frame N has been synced, so only the log's last frame can be
+//! torn. A torn write leaves each sector either fully written or blank, and a written sector is
+//! never blank (see `sector.rs`). The first invalid frame is therefore classified as follows:
 //!
-//! | first bad sector            | something of a later frame? | verdict                      |
-//! |-----------------------------|-----------------------------|------------------------------|
-//! | blank                       | no                          | end of log; zero any remains |
-//! | header whole, a sector blank| no                          | torn, never acknowledged: cut|
-//! | either of these             | yes                         | was acknowledged: refuse     |
-//! | header whole, no blank one  | –                           | bit rot: refuse              |
-//! | written, but not a header   | –                           | bit rot: refuse              |
+//! | First invalid frame          | Later frame found? | Verdict                             |
+//! |------------------------------|--------------------|-------------------------------------|
+//! | first sector blank           | no                 | end of log: zero any leftovers      |
+//! | valid header, a blank sector | no                 | torn and unacknowledged: discard    |
+//! | either of the above          | yes                | acknowledged data was lost: fail    |
+//! | valid header, none blank     | –                  | corruption: fail                    |
+//! | written, but not a header    | –                  | corruption: fail                    |
 //!
-//! In a segment that another one follows nothing is cut: the successor's header proves that
-//! all its frames were synced.
+//! Nothing is discarded from a sealed segment, because its successor's header proves that all its
+//! frames were synced.
 //!
-//! After a truncation frames go *back*: one that starts below the end of those before it, but
-//! not below the start of its segment, supersedes what they say of its heights and above.
-//! Sequence and previous id go on as ever, so a truncation weakens none of the above.
+//! After a truncation, a frame may start below the end of the preceding frames (but not below the
+//! start of its segment). It then supersedes their blocks from its first height on. Sequence
+//! numbers and the hash chain continue unbroken, so the rules above still apply.
 
 use crate::disk::{DiskFile, SECTOR_BYTES};
 use crate::log::error::ScanError;
@@ -29,19 +30,19 @@ use crate::log::table::{FrameTable, Position};
 use std::ops::Range;
 use std::path::Path;
 
-/// A segment read into memory and its whole frames.
+/// A segment read into memory, with the table of its valid frames.
 pub(crate) struct Scan<'a> {
     path: &'a Path,
     pub(crate) bytes: Vec<u8>,
     pub(crate) table: FrameTable,
-    /// Where the frames end.
+    /// Offset of the end of the valid frames.
     pub(crate) end: usize,
-    /// What is at `end`; `None` if it is the end of the file.
+    /// The decoding error at `end`; `None` if that is the end of the file.
     stop: Option<FrameError>,
 }
 
 impl<'a> Scan<'a> {
-    /// Reads the segment and verifies frame after frame.
+    /// Reads the segment and verifies its frames up to the first invalid one.
     pub(crate) fn run(
         file: &dyn DiskFile,
         path: &'a Path,
@@ -77,8 +78,7 @@ impl<'a> Scan<'a> {
         let heights = self.table.start.height..=next.height;
         if !follows || !heights.contains(&header.first_height) {
             return Err(self.corrupt(format!(
-                "frame {} of height {} does not continue the log, which goes on with frame {} \
-                 of height {}",
+                "frame {} of height {} does not continue the log; expected frame {} of height {}",
                 header.sequence, header.first_height, next.sequence, next.height
             )));
         }
@@ -98,19 +98,20 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Bytes of the last whole frame and their place, if the segment has one.
+    /// Returns the bytes and offset of the last valid frame, if any.
     pub(crate) fn last_frame(&self) -> Option<(&[u8], u64)> {
         let start = self.table.frames.last()?.start_sector as usize * SECTOR_BYTES;
         Some((self.bytes.get(start..self.end)?, start as u64))
     }
 
-    /// Frames read and verified, superseded ones included.
+    /// Returns the number of verified frames, including superseded ones.
     pub(crate) fn frames_verified(&self) -> u64 {
         self.table.next.sequence - self.table.start.sequence
     }
 
-    /// For a segment that another follows: its frames must end exactly where that one starts,
-    /// or above if the log was truncated just before that one was begun.
+    /// Checks a sealed segment against its successor's start and returns its table. The frames must
+    /// end exactly there, or at a greater height if the log was truncated just before the successor
+    /// was created.
     pub(crate) fn expect_sealed(mut self, end: Position) -> Result<FrameTable, ScanError> {
         let next = self.table.next;
         let all_there = (next.sequence, next.previous_id) == (end.sequence, end.previous_id);
@@ -123,13 +124,14 @@ impl<'a> Scan<'a> {
         }
         let why = self.stop.map_or("the file ends".to_owned(), |error| error.to_string());
         Err(self.corrupt(format!(
-            "{why}; the next segment says that frames up to {} were acknowledged",
+            "{why}; the next segment shows that frames up to {} were acknowledged",
             end.sequence
         )))
     }
 
-    /// For the last segment: the range to overwrite with zeros, empty if the log ends cleanly.
-    pub(crate) fn settle_tail(&self) -> Result<Range<usize>, ScanError> {
+    /// Classifies the tail of the last segment. Returns the range to zero, which is empty if the
+    /// log ends cleanly.
+    pub(crate) fn torn_range(&self) -> Result<Range<usize>, ScanError> {
         let why = match self.stop {
             None => return Ok(self.end..self.end),
             Some(error @ (FrameError::Blank | FrameError::Torn { .. })) => error,
@@ -138,14 +140,14 @@ impl<'a> Scan<'a> {
             }
             Some(error) => return Err(self.corrupt(error.to_string())),
         };
-        let mut remains_end = self.end;
+        let mut torn_end = self.end;
         let rest = self.bytes.get(self.end..).unwrap_or_default();
         for (index, sector) in rest.chunks(SECTOR_BYTES).enumerate() {
             if sector.iter().all(|byte| *byte == 0) {
                 continue;
             }
             let offset = self.end + index * SECTOR_BYTES;
-            remains_end = offset + sector.len();
+            torn_end = offset + sector.len();
             if self.is_of_later_frame(sector, index) {
                 return Err(self.corrupt(format!(
                     "{why}; but a later frame was begun at byte {offset}, so this one had been \
@@ -153,17 +155,18 @@ impl<'a> Scan<'a> {
                 )));
             }
         }
-        Ok(self.end..remains_end)
+        Ok(self.end..torn_end)
     }
 
-    /// Whether a sector `index` sectors behind the end proves that a later frame was written.
+    /// Returns whether this sector, `index` sectors past the end, proves that a later frame was
+    /// written.
     fn is_of_later_frame(&self, sector: &[u8], index: usize) -> bool {
         if is_blank(sector) {
             return false;
         }
         let expected = self.table.next.sequence;
         let Some(tag) = Tag::decode(sector) else { return false };
-        if tag.is_of(expected + 1) {
+        if tag.belongs_to(expected + 1) {
             return true;
         }
         index > 0 && tag.starts_frame() && FrameHeader::decode(sector).is_ok()

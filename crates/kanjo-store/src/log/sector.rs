@@ -1,8 +1,8 @@
-//! Sectors and their tags: what lets recovery tell a torn write from damage.
+//! Sector tags, which let recovery distinguish a torn write from corruption.
 //!
-//! Every sector of a frame starts with an 8-byte tag, so a sector that was written is never
-//! blank, whatever the payload holds; and no payload can imitate the start of a frame, because
-//! it never reaches the first 8 bytes of a sector.
+//! Every sector of a frame starts with an 8-byte tag. A written sector is therefore never blank,
+//! whatever the payload. A payload also cannot imitate the start of a frame, because it never
+//! occupies the first 8 bytes of a sector.
 //!
 //! ```text
 //! byte  0      1        4              8                                  512
@@ -14,15 +14,15 @@
 use crate::bytes::Bytes;
 use crate::disk::SECTOR_BYTES;
 
-/// Bytes of a tag.
+/// Size of a tag.
 pub(crate) const TAG_BYTES: usize = 8;
-/// Bytes of a sector that carry the frame.
+/// Frame data per sector, in bytes.
 pub(crate) const SECTOR_DATA_BYTES: usize = SECTOR_BYTES - TAG_BYTES;
-/// Sectors a frame may have: the index of a tag has 24 bits.
+/// Maximum sectors per frame, limited by the tag's 24-bit index.
 pub(crate) const FRAME_SECTORS_MAX: u32 = 1 << 24;
 
-// Four set bits each, and four bits apart from one another: no single flip makes one kind
-// of another, nor a blank sector of a written one.
+// Each kind has four bits set and a Hamming distance of at least four from the others, so no single
+// bit flip turns one kind into another or makes a written sector look blank.
 const KIND_ONLY: u8 = 0x0f;
 const KIND_FIRST: u8 = 0x33;
 const KIND_BODY: u8 = 0x55;
@@ -38,7 +38,7 @@ const _: () = {
     assert!(far_apart(KIND_FIRST, KIND_LAST) && far_apart(KIND_BODY, KIND_LAST));
 };
 
-/// What the first 8 bytes of a sector say.
+/// The first 8 bytes of a sector, decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Tag {
     kind: u8,
@@ -47,7 +47,7 @@ pub(crate) struct Tag {
 }
 
 impl Tag {
-    /// The tag of sector `index` of `count` of the frame with this sequence.
+    /// Returns the tag for sector `index` of a frame with `count` sectors and this sequence number.
     pub(crate) fn new(index: u32, count: u32, sequence: u64) -> Self {
         debug_assert!(index < count && count <= FRAME_SECTORS_MAX);
         let kind = match (index == 0, index + 1 == count) {
@@ -65,7 +65,7 @@ impl Tag {
         [self.kind, i0, i1, i2, s0, s1, s2, s3]
     }
 
-    /// Reads a tag; `None` if the sector is too short or its kind is unknown.
+    /// Decodes a tag. Returns `None` if the sector is too short or the kind is unknown.
     pub(crate) fn decode(sector: &[u8]) -> Option<Self> {
         let [kind, i0, i1, i2, s0, s1, s2, s3] = Bytes::new(sector).array()?;
         if ![KIND_ONLY, KIND_FIRST, KIND_BODY, KIND_LAST].contains(&kind) {
@@ -75,23 +75,23 @@ impl Tag {
         Some(Self { kind, index, sequence_low: u32::from_le_bytes([s0, s1, s2, s3]) })
     }
 
-    /// Whether a frame starts with this sector.
+    /// Returns whether this sector starts a frame.
     pub(crate) fn starts_frame(self) -> bool {
         matches!(self.kind, KIND_ONLY | KIND_FIRST) && self.index == 0
     }
 
-    /// Whether the sector belongs to the frame with this sequence (modulo 2³²).
-    pub(crate) fn is_of(self, sequence: u64) -> bool {
+    /// Returns whether the sector belongs to the frame with this sequence number (modulo 2³²).
+    pub(crate) fn belongs_to(self, sequence: u64) -> bool {
         self.sequence_low == low(sequence)
     }
 }
 
-/// The low half of a sequence: enough to tell neighbours apart.
+/// Returns the low 32 bits of a sequence number, which suffice to distinguish nearby frames.
 fn low(sequence: u64) -> u32 {
     (sequence & u64::from(u32::MAX)) as u32
 }
 
-/// Whether a sector was never written: preallocated zeros, of which one bit may have rotted.
+/// Returns whether a sector was never written: all zeros, allowing for one flipped bit.
 pub(crate) fn is_blank(sector: &[u8]) -> bool {
     if sector.iter().fold(0, |all, byte| all | byte) == 0 {
         return true;
@@ -99,7 +99,7 @@ pub(crate) fn is_blank(sector: &[u8]) -> bool {
     sector.iter().map(|byte| byte.count_ones()).sum::<u32>() <= 1
 }
 
-/// Builds a frame: puts a tag at the start of every sector, and the data behind it.
+/// Builds a frame by inserting a tag at the start of every sector.
 pub(crate) struct SectorWriter {
     out: Vec<u8>,
     sectors: u32,
@@ -107,7 +107,7 @@ pub(crate) struct SectorWriter {
 }
 
 impl SectorWriter {
-    /// A writer for exactly `sectors` sectors, reusing the memory of `buffer`.
+    /// Creates a writer for exactly `sectors` sectors, reusing the allocation of `buffer`.
     pub(crate) fn new(mut buffer: Vec<u8>, sectors: u32, sequence: u64) -> Self {
         buffer.clear();
         buffer.reserve(sectors as usize * SECTOR_BYTES);
@@ -119,7 +119,7 @@ impl SectorWriter {
             let used = self.out.len() % SECTOR_BYTES;
             if used == 0 {
                 let index = (self.out.len() / SECTOR_BYTES) as u32;
-                assert!(index < self.sectors, "a frame has outgrown its extent");
+                assert!(index < self.sectors, "the frame exceeds its extent");
                 self.out.extend(Tag::new(index, self.sectors, self.sequence).encode());
                 continue;
             }
@@ -132,7 +132,10 @@ impl SectorWriter {
     /// Pads the last sector with zeros and returns the frame.
     pub(crate) fn finish(mut self) -> Vec<u8> {
         let extent = self.sectors as usize * SECTOR_BYTES;
-        assert!(self.out.len() + SECTOR_DATA_BYTES > extent, "a frame has fallen short");
+        assert!(
+            self.out.len() + SECTOR_DATA_BYTES > extent,
+            "the frame is shorter than its extent"
+        );
         self.out.resize(extent, 0);
         self.out
     }
@@ -143,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sector_with_one_rotten_bit_is_still_blank_and_with_two_is_not() {
+    fn a_sector_is_blank_with_one_flipped_bit_but_not_with_two() {
         let mut sector = [0u8; SECTOR_BYTES];
         assert!(is_blank(&sector));
         sector[300] = 0x10;

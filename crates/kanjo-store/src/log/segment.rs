@@ -1,4 +1,4 @@
-//! The segment: a preallocated file of frames, and its header.
+//! The segment header format. A segment is a preallocated file of frames.
 //!
 //! ```text
 //! byte  0          8         10  12           16         48             56               64
@@ -12,9 +12,9 @@
 //!       └──────────────────────┴─────────────────────┴───────────────┴──────────┴───────┘
 //! ```
 //!
-//! The header is synced before the file gets its name, so a named segment without a valid
-//! header is damage, never a torn write. Its existence also proves that every frame before
-//! `first sequence` was synced.
+//! The header is synced before the file is renamed into place, so an invalid header always means
+//! corruption, never a torn write. A segment's existence also proves that every frame before `first
+//! sequence` was synced.
 
 use crate::ChainId;
 use crate::bytes::{Bytes, checksum};
@@ -22,7 +22,7 @@ use crate::disk::SECTOR_BYTES;
 use crate::log::table::Position;
 
 pub(crate) const SEGMENT_VERSION: u16 = 1;
-/// Frames start behind the header's sector.
+/// The header occupies the first sector; frames start after it.
 pub(crate) const SEGMENT_HEADER_BYTES: usize = SECTOR_BYTES;
 const MAGIC: [u8; 8] = *b"KANJOSEG";
 const SUMMED_BYTES: usize = 96;
@@ -35,12 +35,12 @@ const _: () = assert!(SUMMED_BYTES + 16 <= SEGMENT_HEADER_BYTES);
 pub(crate) struct SegmentHeader {
     pub(crate) chain_id: ChainId,
     pub(crate) start: Position,
-    /// First height of the segment before; `None` for the first segment of the log.
+    /// First height of the previous segment; `None` for the log's first segment.
     pub(crate) previous_first_height: Option<u64>,
     pub(crate) file_bytes: u64,
 }
 
-/// Why a sector is not a segment header.
+/// The reason a segment header cannot be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SegmentHeaderError {
     Damaged(&'static str),
@@ -78,7 +78,7 @@ impl SegmentHeader {
         if bytes.array()? != MAGIC {
             return Some(Err(SegmentHeaderError::Damaged("it does not start with KANJOSEG")));
         }
-        // The version is looked at first: a later format may keep its checksum elsewhere.
+        // Check the version first: a later format may store its checksum elsewhere.
         let version = bytes.u16()?;
         if version != SEGMENT_VERSION {
             return Some(Err(SegmentHeaderError::Version(version)));
@@ -102,17 +102,17 @@ impl SegmentHeader {
     }
 }
 
-/// File name of the segment that starts at `height`.
+/// Returns the file name of the segment that starts at `height`.
 pub(crate) fn segment_name(height: u64) -> String {
     format!("{height:020}.seg")
 }
 
-/// File name of its sidecar.
+/// Returns the file name of the sidecar of the segment that starts at `height`.
 pub(crate) fn sidecar_name(height: u64) -> String {
     format!("{height:020}.idx")
 }
 
-/// The height in a name such as `00000000000000000042.seg`.
+/// Parses the height from a file name such as `00000000000000000042.seg`.
 pub(crate) fn parse_name(name: &str, suffix: &str) -> Option<u64> {
     let digits = name.strip_suffix(suffix)?;
     let all_digits = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit());

@@ -1,20 +1,21 @@
-//! The sidecar of a sealed segment: its frame table and header hashes, so that opening the
-//! log does not read the segment. Never trusted without its checksum, never synced: if it is
-//! missing or damaged it is built again from the segment.
+//! Sidecar files: a sealed segment's frame table and header hashes, so that opening the log does
+//! not read the segment. A sidecar is a checksummed cache. It is never synced, and is rebuilt from
+//! the segment if it is missing or corrupt.
 //!
+//! Sizes are in bytes.
 //! ```text
-//! KANJOIDX 8 │ version 2 │ 0 2 │ frames u32 │ blocks u32 │ chain id 32
-//! │ start: height 8, sequence 8, id of the frame before 16 │ id of the last frame 16
+//! KANJOIDX 8 │ version 2 │ zero 2 │ frames u32 │ blocks u32 │ chain id 32
+//! │ start: height 8, sequence 8, id of the previous frame 16 │ id of the last frame 16
 //! │ frames × { start sector u32, sectors u32, blocks u32 } │ blocks × header hash 32
-//! │ BLAKE3-128 of all before, 16
+//! │ BLAKE3-128 of all preceding bytes 16
 //! ```
 //!
-//! It lists the frames that readers still need, and of each the blocks that no later frame
-//! has superseded. The id of the last frame vouches for all frames of the segment, so start,
-//! last id and end height say which table it is: a sidecar of an earlier end never fits.
+//! Only live frames are listed, and for each only the blocks that no later frame has superseded.
+//! The last frame's id covers all frames of the segment, so the start, last id and end height
+//! identify the table: a stale sidecar from before a truncation never matches.
 
 use crate::ChainId;
-use crate::bytes::{checked, checksum};
+use crate::bytes::{checksum, verified_body};
 use crate::disk::{Disk, DiskFile};
 use crate::log::segment::sidecar_name;
 use crate::log::table::{FrameTable, Position};
@@ -51,9 +52,9 @@ pub(crate) fn encode(table: &FrameTable, chain_id: &ChainId) -> Vec<u8> {
     out
 }
 
-/// Decodes a sidecar; `None` for any reason to rebuild it. Never panics.
+/// Decodes a sidecar. Returns `None` if it must be rebuilt. Never panics.
 pub(crate) fn decode(bytes: &[u8], chain_id: &ChainId) -> Option<FrameTable> {
-    let mut bytes = checked(bytes, &MAGIC, VERSION)?;
+    let mut bytes = verified_body(bytes, &MAGIC, VERSION)?;
     let frames = bytes.u32()? as usize;
     let blocks = bytes.u32()? as usize;
     if bytes.array()? != *chain_id {
@@ -79,7 +80,7 @@ pub(crate) fn decode(bytes: &[u8], chain_id: &ChainId) -> Option<FrameTable> {
     (table.hashes.len() as u64 == table.next.height - table.start.height).then_some(table)
 }
 
-/// Reads the sidecar of the segment between these two positions, if it is there and whole.
+/// Reads the sidecar of the segment from `start` to `end`, if it exists, is intact and matches.
 pub(crate) fn read(
     disk: &dyn Disk,
     dir: &Path,
@@ -90,13 +91,14 @@ pub(crate) fn read(
     let file = disk.open(&dir.join(sidecar_name(start.height))).ok()?;
     let bytes = read_whole(&*file).ok()?;
     let mut table = decode(&bytes, chain_id)?;
-    // The id vouches for the sequence, which superseded frames keep us from counting here.
+    // Superseded frames are not listed, so the sequence cannot be counted; the id covers it.
     let found = (table.start, table.next.height, table.next.previous_id);
     table.next.sequence = end.sequence;
     (found == (start, end.height, end.previous_id)).then_some(table)
 }
 
-/// Writes a sidecar under a temporary name and renames it. Not synced: the checksum tells.
+/// Writes a sidecar to a temporary file and renames it. No fsync: the checksum detects a torn
+/// write.
 pub(crate) fn write(
     disk: &dyn Disk,
     dir: &Path,

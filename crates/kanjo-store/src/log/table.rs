@@ -1,11 +1,11 @@
-//! The table of a segment: which frame holds which height, and the header hash of each block.
-//! It grows with every append, and goes to the sidecar file when the segment is sealed.
+//! A segment's frame table: maps heights to frames and header hashes. It grows with every append
+//! and is written to the sidecar when the segment is sealed.
 
 use crate::HeaderHash;
 use crate::log::frame::{FrameHeader, FrameId};
 use std::ops::Range;
 
-/// One frame of a segment. 16 bytes, so that a million frames are 16 MB.
+/// The location of one frame. Takes 16 bytes, so a million frames need 16 MB.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FrameEntry {
     pub(crate) first_height: u64,
@@ -14,7 +14,8 @@ pub(crate) struct FrameEntry {
     pub(crate) sectors: u32,
 }
 
-/// Where a segment begins: what must follow the segment before it.
+/// A position between frames, such as a segment's start: the height, sequence number and previous
+/// id that the next frame continues from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) height: u64,
@@ -23,12 +24,14 @@ pub(crate) struct Position {
     pub(crate) previous_id: FrameId,
 }
 
-/// Frames and header hashes of one segment.
+/// The frames and header hashes of one segment.
 ///
-/// Invariants: frames ascend in height and disk position, and together cover each height in
-/// `start.height .. next.height` once: a frame speaks for its heights up to the first of the
-/// next frame, the last one up to `next.height`. There is one hash for each of these heights.
-/// Frames that later ones have superseded are not in it, though `next.sequence` counts them.
+/// # Invariants
+/// - Frames ascend in height and file offset, and cover each height in `start.height ..
+///   next.height` exactly once. A frame is live up to the next frame's first height; the last one
+///   up to `next.height`.
+/// - There is one hash for each of these heights.
+/// - Superseded frames are omitted, although `next.sequence` counts them.
 #[derive(Debug, Clone)]
 pub(crate) struct FrameTable {
     pub(crate) start: Position,
@@ -42,10 +45,11 @@ impl FrameTable {
         Self { start, next: start, frames: Vec::new(), hashes: Vec::new() }
     }
 
-    /// Forgets the heights from `height` on. A frame that straddles it keeps what is below.
-    /// The sequence stays: the frames are still on disk, and the next one follows them.
+    /// Removes the heights from `height` on. A frame that straddles it keeps its lower blocks. The
+    /// sequence number is unchanged, because the frames are still on disk and the next one follows
+    /// them.
     pub(crate) fn truncate_to(&mut self, height: u64) {
-        assert!(height >= self.start.height, "a table is not cut below its start");
+        assert!(height >= self.start.height, "cannot truncate a table below its start");
         if height >= self.next.height {
             return;
         }
@@ -55,7 +59,7 @@ impl FrameTable {
         self.next.height = height;
     }
 
-    /// Adds a frame that lies at `start_sector`.
+    /// Appends a frame located at `start_sector`.
     pub(crate) fn push<'a>(
         &mut self,
         header: &FrameHeader,
@@ -69,7 +73,7 @@ impl FrameTable {
         assert_eq!(self.hashes.len() as u64, self.next.height - self.start.height);
     }
 
-    /// Adds a frame without its hashes; the caller adds those.
+    /// Appends a frame without its hashes, which the caller must add.
     pub(crate) fn push_entry(&mut self, start_sector: u32, sectors: u32, blocks: u32, id: FrameId) {
         self.frames.push(FrameEntry { first_height: self.next.height, start_sector, sectors });
         self.next.height += u64::from(blocks);
@@ -77,7 +81,7 @@ impl FrameTable {
         self.next.previous_id = id;
     }
 
-    /// The frame that holds `height`.
+    /// Returns the frame that contains `height`.
     pub(crate) fn frame_of(&self, height: u64) -> Option<FrameEntry> {
         if height < self.start.height || height >= self.next.height {
             return None;
@@ -86,7 +90,7 @@ impl FrameTable {
         self.frames.get(after.checked_sub(1)?).copied()
     }
 
-    /// Header hashes of those heights in `range` that the segment holds.
+    /// Returns the header hashes of the heights in `range` that this segment contains.
     pub(crate) fn hashes_in(&self, range: &Range<u64>) -> &[HeaderHash] {
         let start = range.start.max(self.start.height);
         let end = range.end.min(self.next.height);

@@ -1,4 +1,4 @@
-//! Truncating: forgetting uncommitted blocks at the end, as a replicated log must.
+//! Log truncation: discards uncommitted blocks at the tail, as Raft requires.
 //!
 //! ```text
 //!  segment       0 ─ 4    5 ─ 9    10 ─ 14                  truncate_after(Some(6))
@@ -7,38 +7,38 @@
 //!              └────────┴────────┴─────────┴ ─ ─ ─
 //!                0 ─ 4    5 6 ╳ ╳  ╳ ╳ ╳ ╳   7 ─ 8
 //!              ┌────────┬────────┬─────────┬────────┬ ─ ─   append from height 7
-//!              │ #0     │ #1     │ #2      │ #3     │       #3 goes back and supersedes
+//!              │ #0     │ #1     │ #2      │ #3     │       #3 supersedes heights 7 and up
 //!              └────────┴────────┴─────────┴────────┴ ─ ─
 //! ```
 //!
-//! Inside the active segment a truncation is a matter of memory: the next frame says by its
-//! first height what it supersedes. Below it, the segments above the cut are removed, the
-//! newest first, and the one with the cut becomes active again.
+//! Within the active segment, truncation only changes memory: the next frame's first height records
+//! what it supersedes. A deeper truncation removes the later segments, newest first, and
+//! reactivates the segment that contains the truncation point.
 //!
-//! Invariants:
-//! - nothing at or below the height is written, moved or removed;
-//! - the segment that becomes the last was read and verified before one above it is removed;
-//! - a name is gone durably before the name below it goes, and before a frame is appended, so
-//!   a crash leaves a log without gap;
-//! - what a crash leaves is a state that this log once had (after some append), or a beginning
-//!   of one, with everything at or below the height as it is. Blocks may be back that were
-//!   truncated, also in an earlier truncation; blocks that never stood together never are;
-//! - readers see the cut before the first file goes.
+//! # Invariants
+//! - Nothing at or below the given height is written, moved or removed.
+//! - The segment that becomes the last one is read and verified before any later segment is
+//!   removed.
+//! - Each removal is durable before the next removal or append, so a crash never leaves a gap.
+//! - A crash leaves a prefix of a state that the log had after some append, with all blocks up to
+//!   the given height intact. Truncated blocks may reappear, even from an earlier truncation, but
+//!   never in a combination that did not exist before.
+//! - Readers see the truncation before the first file is removed.
 
 use crate::log::append::BlockLog;
 use crate::log::error::{ReadError, ScanError, TruncateError};
-use crate::log::read::{Active, Home, Sealed};
+use crate::log::read::{ActiveSegment, SealedSegment, Tier};
 use crate::log::recover::Scan;
 use crate::log::segment::{segment_name, sidecar_name};
 use std::io;
 use std::path::PathBuf;
 
 impl BlockLog {
-    /// Forgets the heights above `height`, or all of them; the next block appended is the one
-    /// behind it. Does nothing if there are none.
+    /// Discards all blocks above `height`, or all blocks if it is `None`. Does nothing if there are
+    /// none.
     ///
-    /// Only for blocks that nobody was promised: until the next append, a crash may bring back
-    /// what once was above `height`, these blocks or such as were truncated before them.
+    /// Use this only for uncommitted blocks. The truncation is not durable until the next append: a
+    /// crash before that may bring back these blocks or ones truncated earlier.
     pub fn truncate_after(&mut self, height: Option<u64>) -> Result<(), TruncateError> {
         if let Some(cause) = &self.poisoned {
             return Err(TruncateError::Poisoned { cause: cause.clone() });
@@ -63,8 +63,8 @@ impl BlockLog {
         self.remove_segments(&above)
     }
 
-    /// Makes the sealed segment that holds the height before `end`, or starts at it, the
-    /// active one. Returns the first heights of those above it, the newest first.
+    /// Reactivates the sealed segment that contains height `end - 1` or starts at `end`. Returns
+    /// the first heights of the later segments, newest first.
     fn activate_segment_of(&self, end: u64) -> Result<Vec<u64>, TruncateError> {
         let sealed = {
             let index = self.shared.index.read();
@@ -84,20 +84,20 @@ impl BlockLog {
         index.next_height = end;
         index.generation += 1;
         drop(index);
-        self.shared.forget_sealed_from(start);
-        // Its content would not fit any more; if this fails, that is noticed when it is read.
+        self.shared.evict_sealed_from(start);
+        // The sidecar is now stale. If removing it fails, readers detect the mismatch.
         let _ = self.shared.disk.remove(&self.path(sidecar_name(start)));
         Ok(above)
     }
 
-    /// Reads a sealed segment with all its frames, as one to append to.
-    fn reopen(&self, sealed: &Sealed, end: u64) -> Result<Active, ScanError> {
+    /// Scans a sealed segment and reopens it for appending.
+    fn reopen(&self, sealed: &SealedSegment, end: u64) -> Result<ActiveSegment, ScanError> {
         let header = sealed.header;
         let path = self.path(segment_name(header.start.height));
-        if sealed.home == Home::Away {
-            // Only what is final is archived, and what is final is never truncated.
+        if sealed.tier == Tier::Archived {
+            // Only final blocks are archived, and final blocks are never truncated.
             let (offset, height) = (0, header.start.height);
-            let what = "it is archived, and what is archived can't be truncated".to_owned();
+            let what = "an archived segment cannot be truncated".to_owned();
             return Err(ScanError::Corrupt { path, offset, height, what });
         }
         let io = |source| {
@@ -106,17 +106,17 @@ impl BlockLog {
         };
         let file = self.shared.disk.open(&path).map_err(io)?;
         let scan = Scan::run(&*file, &path, &header)?;
-        // As the last segment it must open again.
-        scan.settle_tail()?;
+        // It must pass the tail check that `open` applies to the last segment.
+        scan.torn_range()?;
         let end_offset = scan.end as u64;
         let mut table = scan.expect_sealed(sealed.end)?;
         table.truncate_to(end);
-        Ok(Active { header, file, table, end_offset })
+        Ok(ActiveSegment { header, file, table, end_offset })
     }
 
     fn remove_segments(&mut self, starts: &[u64]) -> Result<(), TruncateError> {
         for start in starts {
-            // Without its segment a sidecar means nothing, so it may stay if it must.
+            // An orphaned sidecar is harmless, so errors are ignored.
             let _ = self.shared.disk.remove(&self.path(sidecar_name(*start)));
             let path = self.path(segment_name(*start));
             if let Err(source) = self.shared.disk.remove(&path) {

@@ -1,4 +1,4 @@
-//! The bytes of a slot file, and which of its two records is the newest.
+//! The slot file format, and recovery of the newest of its two records.
 //!
 //! ```text
 //! byte 0                 4,608        8,192                12,800       16,384
@@ -13,11 +13,11 @@
 //!         └──────┴─────────┴──────┴─────────┴──────────┴───────┴───┴───────┴──────────┴─────┘
 //! ```
 //!
-//! *Sum*: BLAKE3-128 of bytes 0..496. *Record*: BLAKE3-128 of sequence, length and payload, so
-//! that sectors of two attempts to write the same sequence are never put together.
+//! *Sum* is BLAKE3-128 of bytes 0..496. *Record* is BLAKE3-128 of the sequence, length and payload,
+//! so that sectors from two attempts to write the same sequence are never combined.
 //!
-//! Every sector has its own sum. So a torn write, which leaves whole sectors, old or new, is
-//! told from damage, which leaves a sector that is neither.
+//! Per-sector checksums distinguish a torn write, which leaves a mix of valid old and new sectors,
+//! from corruption, which leaves an invalid sector.
 
 use crate::bytes::{Bytes, checksum};
 use crate::disk::SECTOR_BYTES;
@@ -26,7 +26,7 @@ use crate::slots::PAYLOAD_BYTES_MAX;
 
 /// Length of a slot file.
 pub const FILE_BYTES: usize = 16 * 1_024;
-/// Slots lie this far apart, so that they share no page and no larger physical sector.
+/// Distance between the slots, so that they share no page or physical sector.
 pub(crate) const SLOT_STRIDE_BYTES: usize = FILE_BYTES / 2;
 pub(crate) const SLOT_VERSION: u16 = 1;
 const MAGIC: [u8; 4] = *b"KJSL";
@@ -41,42 +41,42 @@ const _: () = assert!(PAYLOAD_BYTES_MAX <= u16::MAX as usize);
 /// The newest record of a slot file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SlotRecord {
-    /// Its number, from 1; consecutive over the writes that succeeded.
+    /// The sequence number, consecutive from 1 over successful writes.
     pub sequence: u64,
-    /// Its content.
+    /// The record's content.
     pub payload: Vec<u8>,
 }
 
-/// Why bytes are not a slot file with a record that can be trusted.
+/// The reason a slot file has no trustworthy record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SlotFault {
-    /// The file is not as long as it was made.
+    /// The file has the wrong length.
     #[error("the file has {0} bytes, not {FILE_BYTES}")]
     Length(u64),
-    /// A sector is neither blank nor as written.
+    /// The sector at this offset is neither blank nor valid.
     #[error("the sector at byte {0} does not match its BLAKE3 checksum")]
     Sector(u64),
-    /// A sector is whole, but of a version this build does not know.
-    #[error("slot format version {0} is not known, this build reads {SLOT_VERSION}")]
+    /// A sector is intact but has an unsupported version.
+    #[error("unsupported slot format version {0}; this build reads version {SLOT_VERSION}")]
     Version(u16),
-    /// The checksums match, but no unfinished write explains what the two slots hold.
-    #[error("the slots contradict each other: {0}")]
+    /// The checksums match, but no interrupted write explains the contents of the two slots.
+    #[error("the slots are inconsistent: {0}")]
     Content(&'static str),
 }
 
-/// Where the record of this sequence goes in the file.
+/// Returns the file offset of the record with this sequence number.
 pub(crate) fn slot_offset(sequence: u64) -> u64 {
     (sequence % 2) * SLOT_STRIDE_BYTES as u64
 }
 
-/// The sectors of a record; the caller has checked its length.
+/// Encodes a record as sectors. The caller must have checked its length.
 pub(crate) fn encode(sequence: u64, payload: &[u8]) -> Vec<u8> {
     assert!(payload.len() <= PAYLOAD_BYTES_MAX, "the caller checks the length");
     let record = record_id(sequence, payload);
-    // An empty record has a sector too.
+    // An empty record still takes one sector.
     let count = payload.len().div_ceil(SECTOR_PAYLOAD_BYTES).max(1);
     let mut out = Vec::with_capacity(count * SECTOR_BYTES);
-    let mut pieces = payload.chunks(SECTOR_PAYLOAD_BYTES);
+    let mut chunks = payload.chunks(SECTOR_PAYLOAD_BYTES);
     for index in 0..count {
         let mut sector = Vec::with_capacity(SECTOR_BYTES);
         sector.extend(MAGIC);
@@ -86,7 +86,7 @@ pub(crate) fn encode(sequence: u64, payload: &[u8]) -> Vec<u8> {
         sector.extend((payload.len() as u16).to_le_bytes());
         sector.extend([0; 6]);
         sector.extend(record);
-        sector.extend_from_slice(pieces.next().unwrap_or_default());
+        sector.extend_from_slice(chunks.next().unwrap_or_default());
         sector.resize(SUMMED_BYTES, 0);
         sector.extend(checksum(&sector));
         out.extend(sector);
@@ -102,9 +102,9 @@ fn record_id(sequence: u64, payload: &[u8]) -> [u8; 16] {
     checksum(&bytes)
 }
 
-/// One sector whose checksum holds.
+/// One sector with a valid checksum.
 #[derive(Clone, Copy)]
-struct Part<'a> {
+struct Fragment<'a> {
     index: u8,
     count: u8,
     sequence: u64,
@@ -113,8 +113,8 @@ struct Part<'a> {
     data: &'a [u8],
 }
 
-impl<'a> Part<'a> {
-    /// `None` if the sector is not one that was written.
+impl<'a> Fragment<'a> {
+    /// Decodes a sector. Returns `None` if its magic or checksum is invalid.
     fn decode(sector: &'a [u8]) -> Option<Result<Self, SlotFault>> {
         let (summed, sum) = sector.split_at_checked(SUMMED_BYTES)?;
         let mut bytes = Bytes::new(summed);
@@ -139,60 +139,60 @@ impl<'a> Part<'a> {
     }
 }
 
-/// What a slot holds.
+/// The state of one slot.
 enum Slot {
     Blank,
-    Whole(SlotRecord),
-    /// Whole sectors that are no whole record; the highest sequence among them.
-    Unfinished(u64),
+    Complete(SlotRecord),
+    /// Valid sectors that do not form a complete record, with their highest sequence number.
+    Torn(u64),
 }
 
-/// A sector: `None` if it is blank.
-type Sector<'a> = Option<Part<'a>>;
+/// A decoded sector, or `None` if it is blank.
+type Sector<'a> = Option<Fragment<'a>>;
 
-fn judge(slot: &[u8], slot_number: u64) -> Result<Slot, SlotFault> {
+fn classify_slot(slot: &[u8], slot_number: u64) -> Result<Slot, SlotFault> {
     let sectors = slot.chunks(SECTOR_BYTES).take(SECTORS_MAX);
     let mut read: Vec<Result<Sector<'_>, SlotFault>> = Vec::with_capacity(SECTORS_MAX);
     for (index, sector) in sectors.enumerate() {
         let offset = slot_offset(slot_number) + (index * SECTOR_BYTES) as u64;
-        read.push(match Part::decode(sector) {
-            Some(part) => part.map(Some),
+        read.push(match Fragment::decode(sector) {
+            Some(fragment) => fragment.map(Some),
             None if is_blank(sector) => Ok(None),
             None => Err(SlotFault::Sector(offset)),
         });
     }
     if let Some(record) = assemble(&read) {
-        // What an earlier, longer record has left behind it does not matter.
-        return of_slot(record.sequence, slot_number).map(|()| Slot::Whole(record));
+        // Ignore any trailing sectors left by an earlier, longer record.
+        return check_slot_parity(record.sequence, slot_number).map(|()| Slot::Complete(record));
     }
     let mut newest = None;
     for sector in read {
-        if let Some(part) = sector? {
-            of_slot(part.sequence, slot_number)?;
-            newest = newest.max(Some(part.sequence));
+        if let Some(fragment) = sector? {
+            check_slot_parity(fragment.sequence, slot_number)?;
+            newest = newest.max(Some(fragment.sequence));
         }
     }
-    Ok(newest.map_or(Slot::Blank, Slot::Unfinished))
+    Ok(newest.map_or(Slot::Blank, Slot::Torn))
 }
 
-fn of_slot(sequence: u64, slot_number: u64) -> Result<(), SlotFault> {
+fn check_slot_parity(sequence: u64, slot_number: u64) -> Result<(), SlotFault> {
     if sequence > 0 && sequence % 2 == slot_number {
         return Ok(());
     }
-    Err(SlotFault::Content("a record lies in the other's slot"))
+    Err(SlotFault::Content("a record is in the wrong slot"))
 }
 
-/// The record that the first sector begins, if all of its sectors are there.
+/// Returns the record that starts in the first sector, if all its sectors are present.
 fn assemble(sectors: &[Result<Sector<'_>, SlotFault>]) -> Option<SlotRecord> {
     let Some(Ok(Some(first))) = sectors.first() else { return None };
     let own = sectors.get(..usize::from(first.count))?;
     let mut payload = Vec::with_capacity(own.len() * SECTOR_PAYLOAD_BYTES);
     for (index, sector) in own.iter().enumerate() {
-        let Ok(Some(part)) = sector else { return None };
-        if usize::from(part.index) != index || !part.same_record(first) {
+        let Ok(Some(fragment)) = sector else { return None };
+        if usize::from(fragment.index) != index || !fragment.same_record(first) {
             return None;
         }
-        payload.extend_from_slice(part.data);
+        payload.extend_from_slice(fragment.data);
     }
     let length = usize::from(first.length);
     let sectors_needed = length.div_ceil(SECTOR_PAYLOAD_BYTES).max(1);
@@ -203,34 +203,35 @@ fn assemble(sectors: &[Result<Sector<'_>, SlotFault>]) -> Option<SlotRecord> {
     whole.then_some(SlotRecord { sequence: first.sequence, payload })
 }
 
-/// The newest record of a slot file, or `None` if none was ever written whole. Never panics,
-/// whatever the bytes: this is the function to fuzz.
+/// Returns the newest record of a slot file, or `None` if no write ever completed. Never panics on
+/// any input; this is a fuzz target.
 ///
-/// Records alternate between the slots, and the next is written only after the sync of the
-/// one before. So at most one slot is unfinished, and the other has the record just below it.
-/// Anything else is refused: an older record is never passed off as the newest.
+/// Records alternate between the slots, and each is written only after the previous one was synced.
+/// So at most one slot is torn, and the other holds the immediately preceding record. Any other
+/// state is an error: an older record is never returned as the newest.
 pub fn decode(file: &[u8]) -> Result<Option<SlotRecord>, SlotFault> {
     if file.len() != FILE_BYTES {
         return Err(SlotFault::Length(file.len() as u64));
     }
     let (even, odd) = file.split_at(SLOT_STRIDE_BYTES);
     let follows = |newer: u64, older: u64| older.checked_add(1) == Some(newer);
-    match (judge(even, 0)?, judge(odd, 1)?) {
-        (Slot::Blank, Slot::Blank | Slot::Unfinished(1)) => Ok(None),
-        (Slot::Blank, Slot::Whole(record)) if record.sequence == 1 => Ok(Some(record)),
-        (Slot::Whole(a), Slot::Whole(b)) => {
+    match (classify_slot(even, 0)?, classify_slot(odd, 1)?) {
+        (Slot::Blank, Slot::Blank | Slot::Torn(1)) => Ok(None),
+        (Slot::Blank, Slot::Complete(record)) if record.sequence == 1 => Ok(Some(record)),
+        (Slot::Complete(a), Slot::Complete(b)) => {
             let (older, newer) = if a.sequence < b.sequence { (a, b) } else { (b, a) };
             if follows(newer.sequence, older.sequence) {
                 return Ok(Some(newer));
             }
-            Err(SlotFault::Content("their records do not follow one another"))
+            Err(SlotFault::Content("their sequence numbers are not consecutive"))
         }
-        (Slot::Whole(record), Slot::Unfinished(torn))
-        | (Slot::Unfinished(torn), Slot::Whole(record))
+        (Slot::Complete(record), Slot::Torn(torn)) | (Slot::Torn(torn), Slot::Complete(record))
             if follows(torn, record.sequence) =>
         {
             Ok(Some(record))
         }
-        _ => Err(SlotFault::Content("one has no whole record, and the other is not just below")),
+        _ => Err(SlotFault::Content(
+            "one has no complete record, and the other does not hold its predecessor",
+        )),
     }
 }

@@ -1,20 +1,21 @@
-//! A tiny durable record that is replaced as a whole: what a voter must not forget.
+//! A small, durable, atomically replaced record (double-buffered), for state that a voter must not
+//! lose.
 //!
 //! ```text
 //!                ┌──────────── slot 0 ┐     even sequences
-//!  write(bytes) ─┤                    ├─ one positioned write, one sync
+//!  write(bytes) ─┤                    ├─ one positioned write, one fsync
 //!                └──────────── slot 1 ┘     odd sequences
 //! ```
 //!
-//! The two slots take turns, so the record before is whole while the next is written. Every
-//! sector has its own checksum (`format.rs`), so a torn write is told from damage.
+//! Writes alternate between two slots, so the previous record stays intact while the next is
+//! written. Per-sector checksums (`format.rs`) distinguish a torn write from corruption.
 //!
-//! Invariants:
-//! - after `write` has returned `Ok`, `open` returns that record or a newer one, or refuses;
-//! - a torn write gives way to the record before it; damage never does: it is refused, since
-//!   an older vote passed off as the newest would allow a second one;
-//! - what `open` has returned stays, also if it had been in the page cache only;
-//! - after a write or sync has failed, nothing is written until the file is opened again.
+//! # Invariants
+//! - After `write` returns `Ok`, `open` returns that record or a newer one, or fails.
+//! - A torn write falls back to the previous record. Corruption never does and is an error, because
+//!   treating an older vote as the newest would allow a double vote.
+//! - A record returned by `open` is durable, even if it had only been in the page cache.
+//! - After a failed write or fsync, nothing is written until the file is reopened.
 
 mod format;
 
@@ -25,21 +26,21 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The longest record.
+/// Maximum size of a record.
 pub const PAYLOAD_BYTES_MAX: usize = 4_096;
 
-/// Why a slot file was not opened or written.
+/// An error in opening or writing a slot file.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SlotError {
-    /// An I/O operation failed. If it was a write, the file takes nothing until opened again.
+    /// An I/O operation failed. After a failed write, the file must be reopened.
     #[error("cannot {what} {path}: {source}", path = path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
-        /// On which file or directory.
+        /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
     /// Another holder has the file open.
@@ -49,30 +50,30 @@ pub enum SlotError {
         /// The lock file.
         path: PathBuf,
     },
-    /// The record cannot be trusted. The file is left as it is.
-    #[error("{path} is damaged: {fault}; an older copy of it would be worse than none, since \
-        what was signed after it would be forgotten", path = path.display())]
+    /// The record is corrupt. The file is left unchanged.
+    #[error("{path} is damaged: {fault}; do not restore an older copy, because it would omit what \
+        was signed since", path = path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// The kind of damage.
         fault: SlotFault,
     },
     /// The record is too long. Nothing was written.
-    #[error("the record has {found_bytes} bytes, at most {PAYLOAD_BYTES_MAX} fit")]
+    #[error("the record has {found_bytes} bytes; at most {PAYLOAD_BYTES_MAX} are allowed")]
     TooLarge {
-        /// Its length.
+        /// The record's size.
         found_bytes: usize,
     },
-    /// An earlier write or sync failed; nothing is known about what reached the disk.
-    #[error("the file accepts nothing since an earlier failure ({cause}); open it again")]
+    /// An earlier write or fsync failed, so it is unknown what reached the disk.
+    #[error("the file rejects writes after an earlier failure ({cause}); open it again")]
     Poisoned {
-        /// The failure.
+        /// The original failure.
         cause: String,
     },
 }
 
-/// A record on disk, held by one owner.
+/// An exclusively locked file that holds one durable record.
 pub struct SlotFile {
     file: Arc<dyn DiskFile>,
     path: PathBuf,
@@ -83,14 +84,14 @@ pub struct SlotFile {
 }
 
 impl SlotFile {
-    /// Opens the file, or makes it, and returns the newest record if there is one. The lock
-    /// is `path` with `.lock` behind it.
+    /// Opens or creates the file, and returns its newest record, if any. The lock file is `path`
+    /// with `.lock` appended.
     pub fn open(disk: Arc<dyn Disk>, path: &Path) -> Result<(Self, Option<Vec<u8>>), SlotError> {
         let dir = match path.parent() {
             Some(parent) if !parent.as_os_str().is_empty() => parent,
             _ => Path::new("."),
         };
-        create_dir_durably(&*disk, dir).map_err(at("create", dir))?;
+        create_dir_durably(&*disk, dir).map_err(io_error("create", dir))?;
         let lock_path = with_suffix(path, ".lock");
         let lock = disk.lock(&lock_path).map_err(|source| match source.kind() {
             io::ErrorKind::WouldBlock => SlotError::Locked { path: lock_path.clone() },
@@ -98,22 +99,22 @@ impl SlotFile {
         })?;
         let file = match disk.open(path) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => create(&*disk, path)?,
-            opened => opened.map_err(at("open", path))?,
+            opened => opened.map_err(io_error("open", path))?,
         };
-        // A process may have died between the rename and the sync that makes it durable.
-        disk.sync_dir(dir).map_err(at("sync", dir))?;
+        // A previous process may have crashed between the rename and the directory sync.
+        disk.sync_dir(dir).map_err(io_error("sync", dir))?;
         let record = read(&*file, path)?;
         if let Some(record) = &record {
-            // It may be in the page cache only, left there by a failed sync, and somebody is
-            // about to act on it: a sync alone would not save it.
+            // Rewrite the record before the caller acts on it. After a failed fsync it may exist
+            // only in the page cache, marked clean, so an fsync alone would not persist it.
             let bytes = format::encode(record.sequence, &record.payload);
             file.write_all_at(&bytes, format::slot_offset(record.sequence))
                 .and_then(|()| file.sync_data())
-                .map_err(at("make durable", path))?;
+                .map_err(io_error("persist", path))?;
         }
         let last = record.as_ref().map_or(0, |record| record.sequence);
         let Some(next_sequence) = last.checked_add(1) else {
-            let fault = SlotFault::Content("the last sequence there is");
+            let fault = SlotFault::Content("sequence number overflow");
             return Err(SlotError::Damaged { path: path.to_owned(), fault });
         };
         let path = path.to_owned();
@@ -121,7 +122,7 @@ impl SlotFile {
         Ok((slots, record.map(|record| record.payload)))
     }
 
-    /// Replaces the record. When this returns `Ok` it is durable.
+    /// Atomically replaces the record. It is durable once this returns `Ok`.
     pub fn write(&mut self, payload: &[u8]) -> Result<(), SlotError> {
         if let Some(cause) = &self.poisoned {
             return Err(SlotError::Poisoned { cause: cause.clone() });
@@ -132,20 +133,20 @@ impl SlotFile {
         let sequence = self.next_sequence;
         let bytes = format::encode(sequence, payload);
         let offset = format::slot_offset(sequence);
-        let written = self.file.write_all_at(&bytes, offset).map_err(at("write", &self.path));
+        let written = self.file.write_all_at(&bytes, offset).map_err(io_error("write", &self.path));
         let synced = written
-            .and_then(|()| self.file.sync_data().map_err(at("sync", &self.path)))
+            .and_then(|()| self.file.sync_data().map_err(io_error("sync", &self.path)))
             .inspect_err(|error| self.poisoned = Some(error.to_string()));
         synced.map(|()| self.next_sequence = sequence.saturating_add(1))
     }
 
-    /// Whether only opening again helps.
+    /// Returns whether an earlier failure requires the file to be reopened.
     pub fn is_poisoned(&self) -> bool {
         self.poisoned.is_some()
     }
 }
 
-fn at(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SlotError {
+fn io_error(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SlotError {
     let path = path.to_owned();
     move |source| SlotError::Io { what, path, source }
 }
@@ -156,24 +157,25 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// Makes the file full of zeros under a temporary name, so that one with its name is whole.
+/// Creates a zero-filled file under a temporary name and renames it, so that it is never seen
+/// partial.
 fn create(disk: &dyn Disk, path: &Path) -> Result<Arc<dyn DiskFile>, SlotError> {
     let temporary = with_suffix(path, ".tmp");
-    let file = disk.create(&temporary).map_err(at("create", &temporary))?;
+    let file = disk.create(&temporary).map_err(io_error("create", &temporary))?;
     file.write_all_at(&[0; FILE_BYTES], 0)
         .and_then(|()| file.sync_data())
-        .map_err(at("allocate", &temporary))?;
-    disk.rename(&temporary, path).map_err(at("name", path))?;
+        .map_err(io_error("allocate", &temporary))?;
+    disk.rename(&temporary, path).map_err(io_error("name", path))?;
     Ok(file)
 }
 
 fn read(file: &dyn DiskFile, path: &Path) -> Result<Option<SlotRecord>, SlotError> {
     let damaged = |fault| SlotError::Damaged { path: path.to_owned(), fault };
-    let found = file.byte_len().map_err(at("read", path))?;
+    let found = file.byte_len().map_err(io_error("read", path))?;
     if found != FILE_BYTES as u64 {
         return Err(damaged(SlotFault::Length(found)));
     }
     let mut bytes = vec![0; FILE_BYTES];
-    file.read_exact_at(&mut bytes, 0).map_err(at("read", path))?;
+    file.read_exact_at(&mut bytes, 0).map_err(io_error("read", path))?;
     decode(&bytes).map_err(damaged)
 }

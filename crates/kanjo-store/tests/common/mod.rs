@@ -1,4 +1,4 @@
-//! What the tests of the log share.
+//! Shared helpers for the log tests.
 #![allow(dead_code, clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
 
 use kanjo_store::disk::Disk;
@@ -20,7 +20,7 @@ pub fn open(disk: &FaultyDisk, segment_bytes: u64) -> Result<(BlockLog, OpenRepo
     BlockLog::open(disk, Path::new(DIR), CHAIN, options(segment_bytes))
 }
 
-/// A block whose content follows from its height; some are long, some full of zeros.
+/// Returns a pseudo-random block determined by `height` and `salt`. Some are long, some all zeros.
 pub fn block(height: u64, salt: u64) -> Block {
     let mut rng = SeededRng::new(height ^ (salt << 32));
     let len_max = if rng.below(4) == 0 { 2_500 } else { 300 };
@@ -42,7 +42,7 @@ pub fn append(log: &mut BlockLog, blocks: &[Block]) -> Result<(), AppendError> {
     log.append(&refs).map(|locations| assert_eq!(locations.len(), blocks.len()))
 }
 
-/// The log must hold exactly these blocks.
+/// Asserts that the log contains exactly these blocks.
 pub fn assert_holds(log: &BlockLog, blocks: &[Block], context: &str) {
     assert_eq!(log.next_height(), blocks.len() as u64, "{context}: next height");
     let read: Vec<Block> = log.iter_from(0).map(|b| b.expect(context)).collect();

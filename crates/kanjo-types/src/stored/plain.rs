@@ -1,27 +1,27 @@
-//! A plain payment as the log keeps it: without what every one of them has in the same place.
+//! Compact log encoding of a simple transfer, which omits the bytes that all of them share.
 //!
 //! ```text
-//! plain := author:16 valid_until:8 salt:8 token:Compact from:16 to:16 amount:Compact
-//!          length:Compact reference signature:64
+//! transfer := author:16 valid_until:8 salt:8 token:Compact from:16 to:16 amount:Compact
+//!             length:Compact reference signature:64
 //! ```
-//! It stands for one transfer with one signature, by the author's first key.
+//! It applies to a transaction with one transfer and one signature, made by the author's first key.
 
-use super::{Compact, Reading, append_parts, invalid, take, take_count, take_value};
+use super::{Compact, ReadResult, append_parts, invalid, take, take_count, take_value};
 use crate::codec;
 use crate::id::ChainId;
 use crate::transaction::BODY_VERSION;
 
-/// One operation, a transfer: what follows the salt.
+/// The bytes after the salt: an operation count of 1 and the tag of a transfer.
 const TRANSFER: &[u8] = &[1, 0, 0, 0, 5];
-/// One signature, by key 0: what follows the reference.
+/// The bytes after the reference: a signature count of 1 and key index 0.
 const SIGNED: &[u8] = &[1, 0, 0, 0, 0];
-/// Where the author stands: behind the version and the chain id.
-const AUTHOR_AT: usize = 33;
+/// Offset of the author, which follows the version and the chain id.
+const AUTHOR_OFFSET: usize = 33;
 
-/// Appends a signed transaction in the short form, behind a length of 0; false, and nothing
-/// appended, when it has none.
+/// Appends a length of 0 and the compact form of a signed transaction. Returns `false` and appends
+/// nothing if the transaction has no compact form.
 pub(super) fn append(raw: &[u8], out: &mut Vec<u8>) -> bool {
-    let Some(plain) = Plain::of(raw) else { return false };
+    let Some(plain) = CompactTransfer::parse(raw) else { return false };
     out.push(0);
     out.extend_from_slice(plain.head);
     codec::append(&Compact(u128::from(plain.token)), out);
@@ -33,15 +33,16 @@ pub(super) fn append(raw: &[u8], out: &mut Vec<u8>) -> bool {
     true
 }
 
-/// Has a signed transaction a short form?
-pub(super) fn is_plain(raw: &[u8]) -> bool {
-    Plain::of(raw).is_some()
+/// Returns whether a signed transaction has a compact form.
+pub(super) fn is_compact(raw: &[u8]) -> bool {
+    CompactTransfer::parse(raw).is_some()
 }
 
-/// Reads the short form and appends the canonical bytes.
-pub(super) fn read(input: &mut &[u8], chain: ChainId, out: &mut Vec<u8>) -> Reading<()> {
-    let plain = Plain::read(input)?;
-    let length = u32::try_from(plain.reference.len()).map_err(|_| invalid("a long reference"))?;
+/// Reads the compact form and appends the canonical bytes.
+pub(super) fn read(input: &mut &[u8], chain: ChainId, out: &mut Vec<u8>) -> ReadResult<()> {
+    let plain = CompactTransfer::read(input)?;
+    let length =
+        u32::try_from(plain.reference.len()).map_err(|_| invalid("the reference is too long"))?;
     let parts: [&[u8]; 11] = [
         &[BODY_VERSION],
         &chain.0.0,
@@ -59,27 +60,27 @@ pub(super) fn read(input: &mut &[u8], chain: ChainId, out: &mut Vec<u8>) -> Read
     Ok(())
 }
 
-/// Passes over the short form.
-pub(super) fn skip(input: &mut &[u8]) -> Reading<()> {
-    Plain::read(input).map(|_| ())
+/// Skips the compact form.
+pub(super) fn skip(input: &mut &[u8]) -> ReadResult<()> {
+    CompactTransfer::read(input).map(|_| ())
 }
 
-/// What differs from one plain payment to the next.
-struct Plain<'a> {
-    /// Author, valid until, salt.
+/// The variable fields of a simple transfer.
+struct CompactTransfer<'a> {
+    /// Author, `valid_until_ms` and salt.
     head: &'a [u8],
     token: u32,
-    /// The paying one, then the receiving one.
+    /// The paying wallet, then the receiving wallet.
     wallets: &'a [u8],
     amount: u128,
     reference: &'a [u8],
     signature: &'a [u8],
 }
 
-impl<'a> Plain<'a> {
-    /// From canonical bytes.
-    fn of(raw: &'a [u8]) -> Option<Self> {
-        let (version, rest) = raw.split_at_checked(AUTHOR_AT)?;
+impl<'a> CompactTransfer<'a> {
+    /// Parses the canonical bytes of a transaction.
+    fn parse(raw: &'a [u8]) -> Option<Self> {
+        let (version, rest) = raw.split_at_checked(AUTHOR_OFFSET)?;
         let (head, rest) = rest.split_at_checked(32)?;
         let (token, rest) = rest.strip_prefix(TRANSFER)?.split_first_chunk()?;
         let (wallets, rest) = rest.split_at_checked(32)?;
@@ -88,8 +89,8 @@ impl<'a> Plain<'a> {
         let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;
         let (reference, rest) = rest.split_at_checked(length)?;
         let signature = rest.strip_prefix(SIGNED)?;
-        let is_plain = version.first() == Some(&BODY_VERSION) && signature.len() == 64;
-        is_plain.then(|| Self {
+        let is_compact = version.first() == Some(&BODY_VERSION) && signature.len() == 64;
+        is_compact.then(|| Self {
             head,
             token: u32::from_le_bytes(*token),
             wallets,
@@ -99,8 +100,8 @@ impl<'a> Plain<'a> {
         })
     }
 
-    /// From the short form.
-    fn read(input: &mut &'a [u8]) -> Reading<Self> {
+    /// Reads the compact form.
+    fn read(input: &mut &'a [u8]) -> ReadResult<Self> {
         let head = take(input, 32)?;
         let token = Compact::read_u32(input)?;
         let wallets = take(input, 32)?;
@@ -142,17 +143,17 @@ mod tests {
     }
 
     #[test]
-    fn only_one_transfer_signed_by_the_first_key_is_plain() {
-        assert!(is_plain(&payment(1, "", 0, 1)));
-        assert!(!is_plain(&payment(1, "", 1, 1)));
-        assert!(!is_plain(&payment(1, "", 0, 2)));
-        assert!(!is_plain(&payment(1, "", 0, 0)));
+    fn only_one_transfer_signed_by_the_first_key_is_compact() {
+        assert!(is_compact(&payment(1, "", 0, 1)));
+        assert!(!is_compact(&payment(1, "", 1, 1)));
+        assert!(!is_compact(&payment(1, "", 0, 2)));
+        assert!(!is_compact(&payment(1, "", 0, 0)));
     }
 
     #[test]
-    fn a_plain_payment_in_full_is_refused_since_a_block_has_one_encoding() {
+    fn a_simple_transfer_stored_in_full_is_rejected() {
         let mut raw = payment(1, "", 0, 1);
-        raw.drain(1..AUTHOR_AT);
+        raw.drain(1..AUTHOR_OFFSET);
         let mut long = codec::to_bytes(&Compact(raw.len() as u128));
         long.append(&mut raw);
         let error = read_raw(&mut long.as_slice(), ChainId::default()).unwrap_err();
@@ -161,7 +162,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_plain_payment_comes_back_as_it_was(amount in any::<u128>(), reference in ".{0,16}") {
+        fn a_compact_transfer_round_trips(amount in any::<u128>(), reference in ".{0,16}") {
             let raw = payment(amount, &reference, 0, 1);
             let mut short = Vec::new();
             prop_assert!(append(&raw, &mut short));

@@ -1,25 +1,25 @@
-//! Reading of a block what is wanted, and passing over the rest.
+//! Partial block decoding: reads only the needed fields and skips the rest.
 
 use super::{
-    Compact, DecodeError, Hash, Header, Reading, Record, ResultCode, StateExtra, invalid,
+    Compact, DecodeError, Hash, Header, ReadResult, Record, ResultCode, StateExtra, invalid,
     read_head, read_raw_into, skip_raw, take, take_count, take_location, take_value,
 };
 use crate::id::ChainId;
 use borsh::io::Error;
 use bytes::Bytes;
 
-/// Reads the header and the canonical bytes of the transactions of a block, and passes over what
-/// came of them: for a replica, which computes that itself. They share one buffer.
+/// Decodes the header and the canonical bytes of each transaction, skipping the results, which a
+/// replica recomputes. The returned transactions share one buffer.
 ///
 /// # Errors
-/// [`DecodeError`] when the bytes are not the encoding of one block.
+/// Returns [`DecodeError`] if the bytes are not the encoding of a block.
 pub fn decode_transactions(
     bytes: &[u8],
     chain: ChainId,
 ) -> Result<(Header, Vec<Bytes>), DecodeError> {
-    // Of a payment, what was signed is more than half.
+    // The signed transaction makes up more than half of a payment's entry.
     let (mut all, mut ranges) = (Vec::with_capacity(bytes.len() / 3 * 2), Vec::new());
-    let header = skip_through(bytes, |input| {
+    let header = scan_entries(bytes, |input| {
         let start = all.len();
         read_raw_into(input, chain, &mut all)?;
         ranges.push(start..all.len());
@@ -29,32 +29,34 @@ pub fn decode_transactions(
     Ok((header, ranges.into_iter().map(|range| all.slice(range)).collect()))
 }
 
-/// Did the block make a membership? Nothing is hashed, and nothing kept: for a witness, which wants
-/// to know no more of nearly every block.
+/// Returns whether the block creates a membership row, without hashing or retaining anything. This
+/// is all that a witness needs from most blocks.
 ///
 /// # Errors
-/// [`DecodeError`] when the bytes are not the encoding of one block.
-pub fn makes_membership(bytes: &[u8]) -> Result<bool, DecodeError> {
-    let mut is_made = false;
-    let mut look = |record: Record| is_made |= matches!(record, Record::Membership(_));
-    skip_through(bytes, |input| {
+/// Returns [`DecodeError`] if the bytes are not the encoding of a block.
+pub fn changes_membership(bytes: &[u8]) -> Result<bool, DecodeError> {
+    let mut found = false;
+    let mut visit = |record: Record| found |= matches!(record, Record::Membership(_));
+    scan_entries(bytes, |input| {
         skip_raw(input)?;
-        skip_outcome(input, &mut look)
+        skip_outcome(input, &mut visit)
     })?;
-    Ok(is_made)
+    Ok(found)
 }
 
-/// Reads a block's header, and its entries with `read`.
-fn skip_through(
+/// Decodes a block's header and calls `read` for each entry.
+fn scan_entries(
     bytes: &[u8],
-    mut read: impl FnMut(&mut &[u8]) -> Reading<()>,
+    mut read: impl FnMut(&mut &[u8]) -> ReadResult<()>,
 ) -> Result<Header, DecodeError> {
     let malformed = |error: Error| DecodeError::Malformed(error.to_string());
     let mut input = bytes;
     let (header, _) = read_head(&mut input).map_err(malformed)?;
     let count = take_count(&mut input).map_err(malformed)?;
     if count as u128 != u128::from(header.transactions) {
-        return Err(DecodeError::Malformed("another number of transactions".to_owned()));
+        return Err(DecodeError::Malformed(
+            "the transaction count differs from the header".to_owned(),
+        ));
     }
     for _ in 0..count {
         read(&mut input).map_err(malformed)?;
@@ -62,8 +64,9 @@ fn skip_through(
     Ok(header)
 }
 
-/// Passes over what came of a transaction. `look` gets the records that are there in full.
-fn skip_outcome(input: &mut &[u8], look: &mut impl FnMut(Record)) -> Reading<()> {
+/// Skips the result and effects of a transaction. Calls `visit` for each record that is stored in
+/// full.
+fn skip_outcome(input: &mut &[u8], visit: &mut impl FnMut(Record)) -> ReadResult<()> {
     take_value::<ResultCode>(input)?;
     Compact::read_u64(input)?;
     take_value::<Hash>(input)?;
@@ -71,16 +74,16 @@ fn skip_outcome(input: &mut &[u8], look: &mut impl FnMut(Record)) -> Reading<()>
     let bytes = spent.checked_mul(32).ok_or_else(|| invalid("too many spent states"))?;
     take(input, bytes)?;
     for _ in 0..take_count(input)? {
-        skip_row(input, look)?;
+        skip_row(input, visit)?;
     }
     Ok(())
 }
 
-fn skip_row(input: &mut &[u8], look: &mut impl FnMut(Record)) -> Reading<()> {
+fn skip_row(input: &mut &[u8], visit: &mut impl FnMut(Record)) -> ReadResult<()> {
     match take_value::<u8>(input)? {
         0 => {}
         1 => {
-            look(take_value::<Record>(input)?);
+            visit(take_value::<Record>(input)?);
             take_location(input)?;
             return Ok(());
         }
@@ -89,7 +92,7 @@ fn skip_row(input: &mut &[u8], look: &mut impl FnMut(Record)) -> Reading<()> {
             Compact::read_u32(input)?;
             take_value::<Option<Box<StateExtra>>>(input)?;
         }
-        kind => return Err(invalid(format!("row of kind {kind}"))),
+        kind => return Err(invalid(format!("unknown row kind {kind}"))),
     }
     let version = Compact::read_u64(input)?;
     take_value::<Compact>(input)?;

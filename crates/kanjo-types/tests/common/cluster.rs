@@ -1,10 +1,10 @@
-//! Arbitrary memberships, changes and notices.
+//! Proptest strategies for memberships, membership changes and notices.
 
 use super::{bytes, certificate, hash, text, vote};
-use kanjo_types::genesis::{Cluster, Link};
+use kanjo_types::genesis::{Cluster, VoterEndpoint};
 use kanjo_types::membership::{
     Attestor, Measurement, Member, MemberKind, MemberStatus, Membership, MembershipChange,
-    NodeCertificate, Notice, Register, Statement,
+    NodeCertificate, Notice, NoticeSignature, Register,
 };
 use kanjo_types::standing::Links;
 use kanjo_types::transaction::Operation;
@@ -15,9 +15,9 @@ pub fn kind() -> impl Strategy<Value = MemberKind> {
     proptest::sample::select(vec![MemberKind::Executor, MemberKind::Witness])
 }
 
-pub fn link() -> impl Strategy<Value = Link> {
+pub fn link() -> impl Strategy<Value = VoterEndpoint> {
     let parts = (bytes::<32>(), text(12), text(12), attestor());
-    parts.prop_map(|(key, address, api, attestor)| Link { key, address, api, attestor })
+    parts.prop_map(|(key, address, api, attestor)| VoterEndpoint { key, address, api, attestor })
 }
 
 fn attestor() -> impl Strategy<Value = Option<Attestor>> {
@@ -121,7 +121,7 @@ fn notice() -> impl Strategy<Value = Notice> {
 
 pub fn operation() -> impl Strategy<Value = Operation> {
     let statement = (any::<u16>(), bytes::<64>())
-        .prop_map(|(member, signature)| Statement { member, signature });
+        .prop_map(|(member, signature)| NoticeSignature { member, signature });
     prop_oneof![
         change().prop_map(|change| Operation::ChangeMembership { change }),
         (notice(), vec(statement, 0..3)).prop_map(|(notice, statements)| Operation::TakeNotice {

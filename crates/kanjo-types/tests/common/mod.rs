@@ -1,5 +1,4 @@
-//! What the tests of this crate share: arbitrary values, seeds that never change, and the vector
-//! files.
+//! Shared test helpers: proptest strategies, fixed seeds and access to the test vector files.
 #![allow(dead_code, missing_docs, reason = "each test file uses a part of it")]
 
 pub mod cluster;
@@ -9,9 +8,9 @@ pub mod standing;
 
 use kanjo_types::access::{Access, KeySignature, PublicKey};
 use kanjo_types::block::{Certificate, Header, Receipt, SupplyChange, TokenAmount, Vote};
-use kanjo_types::genesis::{FirstToken, FirstUser, FirstWallet, Genesis, Rules, Voter};
+use kanjo_types::genesis::{Genesis, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter};
 use kanjo_types::record::{
-    Record, Spent, TokenRecord, TransactionRecord, UserRecord, WalletRecord, WalletStateRecord,
+    Record, SpentState, TokenRecord, TransactionRecord, UserRecord, WalletRecord, WalletStateRecord,
 };
 use kanjo_types::transaction::{Operation, SignedTransaction, TransactionBody};
 use kanjo_types::{Amount, ChainId, Hash, ResultCode, TokenId, TransactionId, UserId, WalletId};
@@ -21,7 +20,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use std::path::PathBuf;
 
-/// A property run with a seed of its own: the same cases on every machine.
+/// Returns a proptest configuration with a fixed seed, so that every machine runs the same cases.
 pub fn config(cases: u32, seed: u64) -> ProptestConfig {
     ProptestConfig {
         cases,
@@ -31,7 +30,7 @@ pub fn config(cases: u32, seed: u64) -> ProptestConfig {
     }
 }
 
-/// A file under `vectors/`.
+/// Returns the path of a file under `vectors/`.
 pub fn vector_path(name: &str) -> PathBuf {
     [env!("CARGO_MANIFEST_DIR"), "..", "..", "vectors", name].iter().collect()
 }
@@ -67,7 +66,7 @@ fn token() -> impl Strategy<Value = TokenId> {
     any::<u32>().prop_map(TokenId)
 }
 
-/// Amounts of every size: a uniform u128 is nearly always near its maximum.
+/// Generates amounts of every magnitude. A uniform `u128` is almost always close to its maximum.
 pub fn amount() -> impl Strategy<Value = Amount> {
     (any::<u128>(), 0u32..128).prop_map(|(value, shift)| Amount(value >> shift))
 }
@@ -169,7 +168,7 @@ pub fn record() -> impl Strategy<Value = Record> {
 }
 
 pub fn transaction_record() -> impl Strategy<Value = TransactionRecord> {
-    let spent = (hash(), hash()).prop_map(|(state, transaction)| Spent { state, transaction });
+    let spent = (hash(), hash()).prop_map(|(state, transaction)| SpentState { state, transaction });
     let hashes = (hash(), hash(), hash());
     (hashes, any::<(u64, u32, u64)>(), vec(spent, 0..4)).prop_map(
         |((id, witness, author_record), (height, position, time_ms), spent)| TransactionRecord {
@@ -310,9 +309,9 @@ pub fn genesis() -> impl Strategy<Value = Genesis> {
     );
     let voter = (text(8), bytes::<32>(), cluster::kind(), option::of(cluster::link()))
         .prop_map(|(name, key, kind, link)| Voter { name, key, kind, link });
-    let user = (text(8), access()).prop_map(|(name, access)| FirstUser { name, access });
+    let user = (text(8), access()).prop_map(|(name, access)| GenesisUser { name, access });
     let token = (text(8), text(8), any::<u8>(), text(8), money::policy()).prop_map(
-        |(symbol, name, decimals, issuer, policy)| FirstToken {
+        |(symbol, name, decimals, issuer, policy)| GenesisToken {
             symbol,
             name,
             decimals,
@@ -321,7 +320,7 @@ pub fn genesis() -> impl Strategy<Value = Genesis> {
         },
     );
     let wallet = (text(8), any::<u64>(), btree_map(text(6), amount(), 0..4))
-        .prop_map(|(owner, number, balances)| FirstWallet { owner, number, balances });
+        .prop_map(|(owner, number, balances)| GenesisWallet { owner, number, balances });
     let lists = (vec(voter, 0..4), vec(user, 0..4), vec(token, 0..3), vec(wallet, 0..4));
     (any::<u8>(), text(8), any::<u64>(), rules, cluster::cluster(), lists).prop_map(
         |(version, name, time_ms, rules, cluster, (voters, users, tokens, wallets))| Genesis {

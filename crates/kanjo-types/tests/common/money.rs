@@ -1,12 +1,12 @@
-//! Arbitrary values of the rules of money: policies, operations, acts, evidence.
+//! Proptest strategies for policies, operations, administrative actions and reversal proofs.
 
 use super::*;
 use kanjo_types::id::{ActId, BundleId, ClaimId, PendingId, ScheduleId};
 use kanjo_types::money::{
-    Act, Condition, Direction, Every, Evidence, FreezeTarget, Grant, Leg, Order, Reason, Role,
-    Scope, WhenShort,
+    ActionRequest, AdminAction, Condition, Direction, FreezeTarget, Grant, Leg,
+    OnInsufficientFunds, Reason, Recurrence, ReversalEvidence, Role, Scope,
 };
-use kanjo_types::policy::{ClassLimits, Fee, MovedOn, Policy, ReversalRule};
+use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
 use proptest::option::of;
 use proptest::sample::select;
 
@@ -31,7 +31,8 @@ pub fn claim_id() -> impl Strategy<Value = ClaimId> {
 }
 
 pub fn policy() -> impl Strategy<Value = Policy> {
-    let moved_on = select(vec![MovedOn::Refuse, MovedOn::Claim, MovedOn::Follow]);
+    let moved_on =
+        select(vec![ClawbackPolicy::Refuse, ClawbackPolicy::Claim, ClawbackPolicy::Follow]);
     let reversal = (any::<u64>(), moved_on)
         .prop_map(|(window_ms, moved_on)| ReversalRule { window_ms, moved_on });
     let fee = (amount(), any::<u16>(), wallet()).prop_map(|(flat, basis_points, receiver)| Fee {
@@ -85,22 +86,25 @@ pub fn leg() -> impl Strategy<Value = Leg> {
         .prop_map(|(token, from, to, amount, reference)| Leg { token, from, to, amount, reference })
 }
 
-pub fn every() -> impl Strategy<Value = Every> {
-    prop_oneof![any::<u64>().prop_map(Every::Milliseconds), any::<u16>().prop_map(Every::Months)]
+pub fn every() -> impl Strategy<Value = Recurrence> {
+    prop_oneof![
+        any::<u64>().prop_map(Recurrence::Milliseconds),
+        any::<u16>().prop_map(Recurrence::Months)
+    ]
 }
 
-pub fn when_short() -> impl Strategy<Value = WhenShort> {
+pub fn when_short() -> impl Strategy<Value = OnInsufficientFunds> {
     prop_oneof![
-        Just(WhenShort::Skip),
-        Just(WhenShort::Stop),
+        Just(OnInsufficientFunds::Skip),
+        Just(OnInsufficientFunds::Stop),
         (any::<u64>(), any::<u8>())
-            .prop_map(|(after_ms, times)| WhenShort::Retry { after_ms, times }),
-        any::<u8>().prop_map(|priority| WhenShort::Wait { priority }),
+            .prop_map(|(after_ms, times)| OnInsufficientFunds::Retry { after_ms, times }),
+        any::<u8>().prop_map(|priority| OnInsufficientFunds::Wait { priority }),
     ]
 }
 
 pub fn role() -> impl Strategy<Value = Role> {
-    select([&Role::OF_TOKENS[..], &[Role::Guardian]].concat())
+    select([&Role::TOKEN_ROLES[..], &[Role::Guardian]].concat())
 }
 
 pub fn scope() -> impl Strategy<Value = Scope> {
@@ -135,29 +139,30 @@ fn transaction_ids() -> impl Strategy<Value = Vec<TransactionId>> {
     vec(hash().prop_map(TransactionId), 0..4)
 }
 
-pub fn act() -> impl Strategy<Value = Act> {
+pub fn act() -> impl Strategy<Value = AdminAction> {
     prop_oneof![
-        (token(), wallet(), amount()).prop_map(|(token, to, amount)| Act::Issue {
+        (token(), wallet(), amount()).prop_map(|(token, to, amount)| AdminAction::Issue {
             token,
             to,
             amount
         }),
-        (token(), wallet(), amount()).prop_map(|(token, from, amount)| Act::Redeem {
+        (token(), wallet(), amount()).prop_map(|(token, from, amount)| AdminAction::Redeem {
             token,
             from,
             amount
         }),
         (token(), freeze_target(), direction(), any::<Option<u64>>()).prop_map(
-            |(token, target, direction, until_ms)| Act::Freeze {
+            |(token, target, direction, until_ms)| AdminAction::Freeze {
                 token,
                 target,
                 direction,
                 until_ms
             }
         ),
-        (token(), freeze_target()).prop_map(|(token, target)| Act::Unfreeze { token, target }),
+        (token(), freeze_target())
+            .prop_map(|(token, target)| AdminAction::Unfreeze { token, target }),
         (token(), wallet(), any::<bool>(), any::<u8>(), amount(), amount()).prop_map(
-            |(token, wallet, approved, class, credit, floor)| Act::SetTerms {
+            |(token, wallet, approved, class, credit, floor)| AdminAction::SetTerms {
                 token,
                 wallet,
                 approved,
@@ -167,13 +172,13 @@ pub fn act() -> impl Strategy<Value = Act> {
             }
         ),
         (token(), transaction_ids(), transaction_ids())
-            .prop_map(|(token, originals, trail)| Act::Reverse { token, originals, trail }),
+            .prop_map(|(token, originals, trail)| AdminAction::Reverse { token, originals, trail }),
         (token(), policy())
-            .prop_map(|(token, policy)| Act::SetPolicy { token, policy: Box::new(policy) }),
-        (token(), grant()).prop_map(|(token, grant)| Act::SetRole { token, grant }),
+            .prop_map(|(token, policy)| AdminAction::SetPolicy { token, policy: Box::new(policy) }),
+        (token(), grant()).prop_map(|(token, grant)| AdminAction::SetRole { token, grant }),
         (user(), access())
-            .prop_map(|(user, access)| Act::Recover { user, access: Box::new(access) }),
-        (token(), any::<u64>(), hash()).prop_map(|(token, height, header)| Act::Audit {
+            .prop_map(|(user, access)| AdminAction::Recover { user, access: Box::new(access) }),
+        (token(), any::<u64>(), hash()).prop_map(|(token, height, header)| AdminAction::Audit {
             token,
             height,
             header
@@ -181,18 +186,18 @@ pub fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-pub fn order() -> impl Strategy<Value = Order> {
-    (act(), reason(), any::<u64>()).prop_map(|(act, reason, expires_ms)| Order {
+pub fn order() -> impl Strategy<Value = ActionRequest> {
+    (act(), reason(), any::<u64>()).prop_map(|(act, reason, expires_ms)| ActionRequest {
         act,
         reason,
         expires_ms,
     })
 }
 
-pub fn evidence() -> impl Strategy<Value = Evidence> {
+pub fn evidence() -> impl Strategy<Value = ReversalEvidence> {
     let records = || vec(record(), 0..3);
     (header(), transaction_record(), receipt(), vec(hash(), 0..3), records(), records()).prop_map(
-        |(header, record, receipt, path, rows, before)| Evidence {
+        |(header, record, receipt, path, rows, before)| ReversalEvidence {
             header,
             record,
             receipt,
@@ -203,13 +208,13 @@ pub fn evidence() -> impl Strategy<Value = Evidence> {
     )
 }
 
-/// Operations beside the plain ones, without evidence: it is long.
+/// Generates the non-basic operations, without reversal proofs, which are large.
 pub fn operation() -> impl Strategy<Value = Operation> {
     prop_oneof![
         parties_and_payments(),
         bundles_and_schedules(),
-        acts(),
-        of_the_ledger(),
+        admin_operations(),
+        system_operation(),
         netting::operation()
     ]
 }
@@ -274,7 +279,7 @@ fn bundles_and_schedules() -> impl Strategy<Value = Operation> {
     ]
 }
 
-fn acts() -> impl Strategy<Value = Operation> {
+fn admin_operations() -> impl Strategy<Value = Operation> {
     prop_oneof![
         (user(), text(10), hash()).prop_map(|(user, name, commitment)| Operation::SetAttribute {
             user,
@@ -291,7 +296,7 @@ fn acts() -> impl Strategy<Value = Operation> {
     ]
 }
 
-pub fn of_the_ledger() -> impl Strategy<Value = Operation> {
+pub fn system_operation() -> impl Strategy<Value = Operation> {
     prop_oneof![
         pending_id().prop_map(|pending| Operation::ExpirePending { pending }),
         (schedule_id(), any::<u64>())
@@ -299,7 +304,7 @@ pub fn of_the_ledger() -> impl Strategy<Value = Operation> {
     ]
 }
 
-/// Operations that carry evidence.
+/// Generates operations that carry reversal proofs.
 pub fn reversal() -> impl Strategy<Value = Operation> {
     prop_oneof![
         (order(), vec(evidence(), 0..3))

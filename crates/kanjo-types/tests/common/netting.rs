@@ -1,4 +1,4 @@
-//! Arbitrary operations and records of netting.
+//! Proptest strategies for netting operations and records.
 
 use super::money::schedule_id;
 use super::standing::links;
@@ -88,11 +88,8 @@ pub fn record() -> impl Strategy<Value = Record> {
             }))
         },
     );
-    let owed = (any::<(u16, u64)>(), commitment()).prop_map(|((to, count), total)| Settled {
-        to,
-        count,
-        total,
-    });
+    let owed = (any::<(u16, u64)>(), commitment())
+        .prop_map(|((to, count), total)| SettledObligations { to, count, total });
     let account = (netting(), any::<u16>(), links(), member(), commitment(), vec(owed, 0..3));
     let account = account.prop_map(|(netting, number, links, member, balance, owes)| {
         let account = NettingAccount { netting, number, links, member, balance, owes };

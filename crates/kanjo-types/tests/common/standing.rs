@@ -1,8 +1,8 @@
-//! Arbitrary records of what stands beside the balances.
+//! Proptest strategies for the records of the auxiliary tables.
 
 use super::money::*;
 use super::*;
-use kanjo_types::policy::{ComingPolicy, TokenRules};
+use kanjo_types::policy::{ScheduledPolicy, TokenRules};
 use kanjo_types::record::StateExtra;
 use kanjo_types::standing::*;
 use proptest::option::of;
@@ -10,13 +10,13 @@ use proptest::sample::select;
 
 pub fn rules() -> impl Strategy<Value = Option<Box<TokenRules>>> {
     let coming =
-        (policy(), any::<u64>()).prop_map(|(policy, from_ms)| ComingPolicy { policy, from_ms });
+        (policy(), any::<u64>()).prop_map(|(policy, from_ms)| ScheduledPolicy { policy, from_ms });
     let rules = (policy(), policy(), of(coming))
         .prop_map(|(charter, policy, coming)| Box::new(TokenRules { charter, policy, coming }));
     of(rules)
 }
 
-/// Mostly none of it; otherwise anything, the one form or not.
+/// Generates `None` or arbitrary extra amounts, which need not be canonical.
 pub fn extra() -> impl Strategy<Value = Option<Box<StateExtra>>> {
     let amounts = (amount(), amount(), amount(), any::<u32>(), amount());
     let extra = amounts.prop_map(|(reserved, overdraft, claims, day, paid_today)| {
@@ -90,7 +90,7 @@ fn schedule() -> impl Strategy<Value = Record> {
         ScheduleStatus::Waiting,
     ]);
     let run = (any::<(u64, u64)>(), select(ResultCode::ALL))
-        .prop_map(|((due_ms, at_ms), result)| Run { due_ms, at_ms, result });
+        .prop_map(|((due_ms, at_ms), result)| ScheduleAttempt { due_ms, at_ms, result });
     let payment = (token(), wallet(), wallet(), amount(), text(20));
     let plan = (of(every()), any::<Option<u32>>(), when_short());
     let progress = (any::<(u64, u32, u8, u64, u32)>(), of(run), status);
@@ -154,17 +154,17 @@ fn authority() -> impl Strategy<Value = Record> {
 
 fn act_record() -> impl Strategy<Value = Record> {
     let status = prop_oneof![
-        Just(ActStatus::Proposed),
-        any::<u64>().prop_map(ActStatus::Waiting),
-        Just(ActStatus::Done),
-        Just(ActStatus::Rejected),
+        Just(ActionStatus::Proposed),
+        any::<u64>().prop_map(ActionStatus::Waiting),
+        Just(ActionStatus::Done),
+        Just(ActionStatus::Rejected),
     ];
     let what = (act_id(), links(), act(), reason(), any::<u64>());
     let who = (user(), vec(user(), 0..3), of(user()));
     (what, who, hash(), hash(), status).prop_map(
         |(what, (maker, agreed, rejected_by), authority, token_record, status)| {
             let (id, links, act, reason, expires_ms) = what;
-            Record::Act(Box::new(ActRecord {
+            Record::Act(Box::new(ActionRecord {
                 id,
                 links,
                 act,

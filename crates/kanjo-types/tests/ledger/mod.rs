@@ -1,16 +1,16 @@
-//! A small ledger that makes consistent stored blocks. It knows balances, versions and links, and
-//! nothing of permissions: enough for the block format, which stores what the rules decided.
+//! A minimal ledger that produces consistent stored blocks. It tracks balances, versions and hash
+//! links but not permissions, which is enough to test the block format.
 #![allow(dead_code, missing_docs, reason = "each test file uses a part of it")]
 
 use kanjo_types::access::{Access, PublicKey};
 use kanjo_types::block::{Certificate, Header, SupplyChange, TokenAmount, Vote};
 use kanjo_types::codec;
 use kanjo_types::record::{
-    Record, Spent, StateExtra, TokenRecord, TransactionRecord, UserRecord, WalletRecord,
+    Record, SpentState, StateExtra, TokenRecord, TransactionRecord, UserRecord, WalletRecord,
     WalletStateRecord,
 };
 use kanjo_types::standing::{Links, PendingRecord, PendingStatus};
-use kanjo_types::stored::{Block, Entry, Location, Named, Row, spent_states};
+use kanjo_types::stored::{Block, Entry, ImpliedKeys, Location, Row, spent_states};
 use kanjo_types::transaction::{LEDGER, Operation, SignedTransaction, TransactionBody};
 use kanjo_types::{
     Amount, ChainId, Hash, KeySignature, PendingId, ResultCode, TokenId, UserId, WalletId,
@@ -22,9 +22,9 @@ type StateKey = (WalletId, TokenId);
 
 pub const START_MS: u64 = 1_767_225_600_000;
 
-/// A version that stands, where it was made, and by which transaction record.
+/// The current version of a row, with its location and the record hash of the creating transaction.
 #[derive(Clone)]
-struct Standing {
+struct StoredRow {
     record: Record,
     version: u64,
     hash: Hash,
@@ -32,10 +32,10 @@ struct Standing {
     made_by: Hash,
 }
 
-/// Rows by the canonical bytes of their place.
+/// Rows, keyed by the canonical encoding of their table and key.
 #[derive(Default)]
 pub struct Ledger {
-    rows: BTreeMap<Vec<u8>, Standing>,
+    rows: BTreeMap<Vec<u8>, StoredRow>,
     height: u64,
     tokens: u32,
     last_header: Hash,
@@ -53,7 +53,7 @@ pub fn key(n: u8) -> Access {
     Access::Single(PublicKey::Ed25519([n; 32]))
 }
 
-/// Pending payments of this ledger are numbered.
+/// Returns the id of the `n`-th pending payment. This ledger numbers them sequentially.
 pub fn pending(n: u8) -> PendingId {
     PendingId([n; 16])
 }
@@ -75,7 +75,7 @@ pub fn expire(n: u8) -> Operation {
     Operation::ExpirePending { pending: pending(n) }
 }
 
-/// Pays one unit to each.
+/// Returns an interest payment, which in this ledger pays one unit to each wallet.
 pub fn interest(token: u32, from: u8, to: &[u8]) -> Operation {
     let to = to.iter().map(|n| wallet(*n)).collect();
     let (token, from) = (TokenId(token), wallet(from));
@@ -92,8 +92,8 @@ pub fn pay(token: u32, from: u8, to: u8, amount: u128, reference: &str) -> Opera
     }
 }
 
-fn place(record: &Record) -> Vec<u8> {
-    codec::to_bytes(&record.place().expect("a row"))
+fn map_key(record: &Record) -> Vec<u8> {
+    codec::to_bytes(&record.table_and_key().expect("a row"))
 }
 
 fn state_of(wallet: WalletId, token: TokenId) -> Record {
@@ -127,7 +127,7 @@ fn set_links(record: &mut Record, new_version: u64, new_previous: Hash, new_tran
 }
 
 impl Ledger {
-    /// Block 0: users 1 … 4 with wallets 1 … 4, token 1, and money in wallets 1 and 2.
+    /// Creates block 0: users 1 … 4 with wallets 1 … 4, token 1, and funds in wallets 1 and 2.
     pub fn genesis() -> (Self, Block) {
         let mut ledger = Self::default();
         let token = Self::token_record(TokenId(1), "JPY", "Japanese yen", 0, user(1));
@@ -179,22 +179,22 @@ impl Ledger {
         }))
     }
 
-    /// Makes the next version of a row.
+    /// Stores the next version of a row.
     fn put(&mut self, mut record: Record, transaction: Hash, at: Location) -> Row {
-        let place = place(&record);
-        let (version, previous, previous_at) = match self.rows.get(&place) {
-            Some(standing) => (standing.version + 1, standing.hash, standing.made_at),
+        let map_key = map_key(&record);
+        let (version, previous, previous_at) = match self.rows.get(&map_key) {
+            Some(stored) => (stored.version + 1, stored.hash, stored.made_at),
             None => (1, Hash::ZERO, Location::default()),
         };
         set_links(&mut record, version, previous, transaction);
         let hash = record.hash();
         let (made_at, made_by, copy) = (at, transaction, record.clone());
-        self.rows.insert(place, Standing { record: copy, version, hash, made_at, made_by });
-        Row { record, hash, previous_at, named: false }
+        self.rows.insert(map_key, StoredRow { record: copy, version, hash, made_at, made_by });
+        Row { record, hash, previous_at, implied: false }
     }
 
     fn current(&self, fallback: Record) -> Record {
-        self.rows.get(&place(&fallback)).map_or(fallback, |standing| standing.record.clone())
+        self.rows.get(&map_key(&fallback)).map_or(fallback, |stored| stored.record.clone())
     }
 
     fn block(&mut self, entries: Vec<Entry>, genesis_rows: Vec<Row>) -> Block {
@@ -223,14 +223,14 @@ impl Ledger {
         Block { header, certificate: Certificate { epoch: 0, votes }, entries, genesis_rows }
     }
 
-    /// Goes on at a greater height.
+    /// Skips ahead to a greater height.
     pub fn skip_to(&mut self, height: u64) {
         assert!(height >= self.height);
         self.height = height;
     }
 
-    /// The next block, of these transactions. One whose operations can't all be done is recorded as
-    /// failed.
+    /// Builds the next block from these transactions. A transaction whose operations cannot all
+    /// succeed is recorded as failed.
     pub fn next(&mut self, transactions: Vec<Vec<Operation>>) -> Block {
         let entries = transactions.into_iter().zip(0..);
         let entries = entries.map(|(operations, at)| self.entry(operations, at)).collect();
@@ -238,22 +238,22 @@ impl Ledger {
     }
 
     fn entry(&mut self, operations: Vec<Operation>, position: u32) -> Entry {
-        let of_the_ledger = matches!(operations.first(), Some(Operation::ExpirePending { .. }));
+        let is_system = matches!(operations.first(), Some(Operation::ExpirePending { .. }));
         let body = TransactionBody {
             version: 1,
             chain: CHAIN,
-            author: if of_the_ledger { LEDGER } else { user(1) },
+            author: if is_system { LEDGER } else { user(1) },
             valid_until_ms: START_MS + 60_000,
             salt: self.height * 1_000 + u64::from(position),
             operations: operations.into(),
         };
         let signature = KeySignature { key: 0, signature: [0x66; 64] };
-        let signatures = if of_the_ledger { vec![] } else { vec![signature] };
+        let signatures = if is_system { vec![] } else { vec![signature] };
         let signed = SignedTransaction { body, signatures: signatures.into() };
         let operations = &signed.body.operations;
-        let outcome = Trial::of(self, operations);
-        let (spent, named) = match &outcome {
-            Ok(trial) => self.spent(operations, trial),
+        let outcome = WriteSet::execute(self, operations);
+        let (spent, implied) = match &outcome {
+            Ok(writes) => self.spent(operations, writes),
             Err(_) => (vec![], vec![]),
         };
         let record = Record::Transaction(Box::new(TransactionRecord {
@@ -262,44 +262,44 @@ impl Ledger {
             height: self.height,
             position,
             time_ms: START_MS + self.height,
-            author_record: if of_the_ledger { Hash::ZERO } else { Hash([0xa0; 32]) },
+            author_record: if is_system { Hash::ZERO } else { Hash([0xa0; 32]) },
             spent: spent.into(),
         }));
         let hash = record.hash();
         let Record::Transaction(record) = record else { panic!("a transaction") };
         let at = Location { height: self.height, position };
         let (result, failed_operation, rows) = match outcome {
-            Ok(trial) => (ResultCode::Ok, None, self.take(trial, &named, hash, at)),
+            Ok(writes) => (ResultCode::Ok, None, self.commit(writes, &implied, hash, at)),
             Err(failed) => (ResultCode::InsufficientFunds, Some(failed), vec![]),
         };
         let raw = codec::to_bytes(&signed).into();
         Entry { raw, record: *record, hash, result, failed_operation, rows: rows.into() }
     }
 
-    /// Makes new versions of all that a transaction changes.
-    fn take(&mut self, trial: Trial, named: &[bool], hash: Hash, at: Location) -> Vec<Row> {
-        let others = trial.others.into_iter().map(|record| self.put(record, hash, at));
+    /// Stores new versions of all rows in the write set.
+    fn commit(&mut self, writes: WriteSet, implied: &[bool], hash: Hash, at: Location) -> Vec<Row> {
+        let others = writes.others.into_iter().map(|record| self.put(record, hash, at));
         let mut rows: Vec<Row> = others.collect();
-        for (state, named) in trial.states.into_iter().zip(named) {
+        for (state, implied) in writes.states.into_iter().zip(implied) {
             let row = self.put(Record::WalletState(state), hash, at);
-            rows.push(Row { named: *named, ..row });
+            rows.push(Row { implied: *implied, ..row });
         }
         rows
     }
 
-    /// The states that are spent, with the transactions that made them, and which of the changed
-    /// states the operations name.
-    fn spent(&self, operations: &[Operation], trial: &Trial) -> (Vec<Spent>, Vec<bool>) {
-        let mut walk = Named::new(operations);
-        let keys = || trial.states.iter().map(|state| (state.wallet, state.token));
-        let named: Vec<bool> = keys().map(|key| walk.is_next(key)).collect();
-        let short = trial.states.iter().zip(&named);
-        let short = short.map(|(state, named)| *named && state.extra.is_none());
+    /// Returns the spent states with their creating transactions, and for each changed state
+    /// whether the operations imply its key.
+    fn spent(&self, operations: &[Operation], writes: &WriteSet) -> (Vec<SpentState>, Vec<bool>) {
+        let mut walk = ImpliedKeys::new(operations);
+        let keys = || writes.states.iter().map(|state| (state.wallet, state.token));
+        let implied: Vec<bool> = keys().map(|key| walk.is_next(key)).collect();
+        let short = writes.states.iter().zip(&implied);
+        let short = short.map(|(state, implied)| *implied && state.extra.is_none());
         let spent = spent_states(operations, keys().zip(short)).into_iter();
         let found =
-            spent.filter_map(|(wallet, token)| self.rows.get(&place(&state_of(wallet, token))));
-        let spent = found.map(|row| Spent { state: row.hash, transaction: row.made_by });
-        (spent.collect(), named)
+            spent.filter_map(|(wallet, token)| self.rows.get(&map_key(&state_of(wallet, token))));
+        let spent = found.map(|row| SpentState { state: row.hash, transaction: row.made_by });
+        (spent.collect(), implied)
     }
 
     fn made_by(&self, operation: &Operation, earlier: usize) -> Record {
@@ -332,21 +332,21 @@ impl Ledger {
     }
 }
 
-/// New values in the order of the format.
+/// The uncommitted changes of a transaction, in the order of the block format.
 #[derive(Default)]
-struct Trial {
+struct WriteSet {
     others: Vec<Record>,
     states: Vec<WalletStateRecord>,
 }
 
-impl Trial {
-    /// What the operations make, or the one that can't be done.
-    fn of(ledger: &Ledger, operations: &[Operation]) -> Result<Self, u32> {
-        let mut trial = Self::default();
+impl WriteSet {
+    /// Executes the operations, or returns the index of the first that fails.
+    fn execute(ledger: &Ledger, operations: &[Operation]) -> Result<Self, u32> {
+        let mut writes = Self::default();
         for (operation, at) in operations.iter().zip(0u32..) {
-            trial.apply(ledger, operation).ok_or(at)?;
+            writes.apply(ledger, operation).ok_or(at)?;
         }
-        Ok(trial)
+        Ok(writes)
     }
 
     fn state(&mut self, ledger: &Ledger, key: StateKey) -> &mut WalletStateRecord {
@@ -360,20 +360,20 @@ impl Trial {
         &mut self.states[position]
     }
 
-    fn take(&mut self, ledger: &Ledger, key: StateKey, amount: Amount) -> Option<()> {
+    fn debit(&mut self, ledger: &Ledger, key: StateKey, amount: Amount) -> Option<()> {
         let state = self.state(ledger, key);
         state.balance = state.balance.checked_sub(amount)?;
         Some(())
     }
 
-    fn give(&mut self, ledger: &Ledger, key: StateKey, amount: Amount) -> Option<()> {
+    fn credit(&mut self, ledger: &Ledger, key: StateKey, amount: Amount) -> Option<()> {
         let state = self.state(ledger, key);
         state.balance = state.balance.checked_add(amount)?;
         Some(())
     }
 
-    /// Sets what is reserved in a wallet.
-    fn hold(&mut self, ledger: &Ledger, key: StateKey, change: impl Fn(&mut StateExtra)) {
+    /// Modifies the extra amounts of a wallet state, such as its reserved funds.
+    fn update_extra(&mut self, ledger: &Ledger, key: StateKey, change: impl Fn(&mut StateExtra)) {
         let state = self.state(ledger, key);
         let mut extra = state.extra();
         change(&mut extra);
@@ -382,18 +382,18 @@ impl Trial {
 
     fn apply(&mut self, ledger: &Ledger, operation: &Operation) -> Option<()> {
         match operation {
-            Operation::Issue { token, to, amount } => self.give(ledger, (*to, *token), *amount),
+            Operation::Issue { token, to, amount } => self.credit(ledger, (*to, *token), *amount),
             Operation::Redeem { token, from, amount } => {
-                self.take(ledger, (*from, *token), *amount)
+                self.debit(ledger, (*from, *token), *amount)
             }
             Operation::Transfer { token, from, to, amount, .. } => {
-                self.take(ledger, (*from, *token), *amount)?;
-                self.give(ledger, (*to, *token), *amount)
+                self.debit(ledger, (*from, *token), *amount)?;
+                self.credit(ledger, (*to, *token), *amount)
             }
             Operation::PayInterest { token, from, to, .. } => {
                 for to in to {
-                    self.take(ledger, (*from, *token), Amount(1))?;
-                    self.give(ledger, (*to, *token), Amount(1))?;
+                    self.debit(ledger, (*from, *token), Amount(1))?;
+                    self.credit(ledger, (*to, *token), Amount(1))?;
                 }
                 Some(())
             }
@@ -411,12 +411,12 @@ impl Trial {
         else {
             return None;
         };
-        self.take(ledger, (*from, *token), *amount)?;
-        self.hold(ledger, (*from, *token), |extra| extra.reserved.0 += amount.0);
-        // The number after all that there are.
-        let made = |record: &Record| matches!(record, Record::Pending(_));
-        let before = ledger.rows.values().filter(|standing| made(&standing.record)).count();
-        let here = self.others.iter().filter(|record| made(record)).count();
+        self.debit(ledger, (*from, *token), *amount)?;
+        self.update_extra(ledger, (*from, *token), |extra| extra.reserved.0 += amount.0);
+        // Assign the next free number.
+        let is_pending = |record: &Record| matches!(record, Record::Pending(_));
+        let before = ledger.rows.values().filter(|stored| is_pending(&stored.record)).count();
+        let here = self.others.iter().filter(|record| is_pending(record)).count();
         let id = pending(u8::try_from(before + here + 1).ok()?);
         self.others.push(Record::Pending(Box::new(PendingRecord {
             id,
@@ -438,7 +438,7 @@ impl Trial {
     }
 
     fn expire(&mut self, ledger: &Ledger, id: PendingId) -> Option<()> {
-        let mut found = ledger.rows.values().find_map(|standing| match &standing.record {
+        let mut found = ledger.rows.values().find_map(|stored| match &stored.record {
             Record::Pending(pending) if pending.id == id => Some(pending.clone()),
             _ => None,
         })?;
@@ -447,8 +447,8 @@ impl Trial {
             return None;
         }
         let (key, amount) = ((found.from, found.token), found.amount);
-        self.hold(ledger, key, |extra| extra.reserved.0 -= amount.0);
-        self.give(ledger, key, amount)?;
+        self.update_extra(ledger, key, |extra| extra.reserved.0 -= amount.0);
+        self.credit(ledger, key, amount)?;
         found.status = PendingStatus::Expired;
         self.others.push(Record::Pending(found));
         Some(())

@@ -1,4 +1,5 @@
-//! What the rules of money refuse by shape, each at its limit and one beyond.
+//! Validation scenarios for the money and governance operations, each at its limit and just beyond
+//! it.
 
 use super::{ALICE, BOB, Scenario, off_curve, token};
 use kanjo_types::access::Access;
@@ -6,7 +7,9 @@ use kanjo_types::block::{Header, Receipt};
 use kanjo_types::id::{ActId, BundleId, ClaimId, NettingId, PendingId, ScheduleId};
 use kanjo_types::money::*;
 use kanjo_types::netting::{NettingMember, NettingTimes};
-use kanjo_types::policy::{ClassLimits, DURATION_MAX_MS, Fee, MovedOn, Policy, ReversalRule};
+use kanjo_types::policy::{
+    ClassLimits, ClawbackPolicy, DURATION_MAX_MS, Fee, Policy, ReversalRule,
+};
 use kanjo_types::record::TransactionRecord;
 use kanjo_types::transaction::Operation;
 use kanjo_types::{
@@ -15,7 +18,7 @@ use kanjo_types::{
 
 const TOKEN: TokenId = TokenId(1);
 
-/// `count` users, ascending.
+/// Returns `count` users in ascending order.
 pub fn users(count: u8) -> Vec<UserId> {
     (1..=count).map(|n| UserId([n; 16])).collect()
 }
@@ -42,7 +45,7 @@ fn fee(flat: u128, basis_points: u16) -> Policy {
 }
 
 fn window(window_ms: u64) -> Policy {
-    let reversal = Some(ReversalRule { window_ms, moved_on: MovedOn::Follow });
+    let reversal = Some(ReversalRule { window_ms, moved_on: ClawbackPolicy::Follow });
     Policy { reversal, ..Policy::default() }
 }
 
@@ -54,7 +57,7 @@ fn notice(notice_ms: u64) -> Policy {
     Policy { notice_ms, ..Policy::default() }
 }
 
-/// As a new token's charter and as an act.
+/// Tests each policy as the charter of a new token and in a `set_policy` action.
 fn policies() -> Vec<Scenario> {
     let cases = [
         ("highest fee", fee(u128::MAX, 10_000), None),
@@ -75,8 +78,8 @@ fn policies() -> Vec<Scenario> {
     for (name, policy, field) in cases {
         let create = field.map(|field| (Refusal::InvalidPolicy, field));
         all.push((name, with_policy(policy.clone()), create));
-        let act = Act::SetPolicy { token: TOKEN, policy: Box::new(policy) };
-        // The same below `order.act`.
+        let act = AdminAction::SetPolicy { token: TOKEN, policy: Box::new(policy) };
+        // The same field, nested under `order.act`.
         let within = field.map(|field| (Refusal::InvalidPolicy, below_act(field)));
         all.push((name, order(act), within));
     }
@@ -114,9 +117,9 @@ fn roles() -> Vec<Scenario> {
     let role = |field| refused(Refusal::InvalidRole, field);
     let one = |role| grant(role, users(1), 1);
     let backwards = users(2).into_iter().rev().collect();
-    let every_role = Role::OF_TOKENS.map(one).to_vec();
+    let every_role = Role::TOKEN_ROLES.map(one).to_vec();
     let guardians = |grant, delay_ms| Operation::SetGuardians { grant, delay_ms };
-    let set = |grant| order(Act::SetRole { token: TOKEN, grant });
+    let set = |grant| order(AdminAction::SetRole { token: TOKEN, grant });
     let (longest, threshold) = (DURATION_MAX_MS, "grants[0].threshold");
     vec![
         ("every role granted", granting(every_role), None),
@@ -136,11 +139,11 @@ fn roles() -> Vec<Scenario> {
             set(grant(Issuer, vec![UserId([1; 16]); 2], 1)),
             role("order.act.grant.holders"),
         ),
-        ("nobody need agree", granting(vec![grant(Issuer, users(2), 0)]), role(threshold)),
+        ("threshold zero", granting(vec![grant(Issuer, users(2), 0)]), role(threshold)),
         ("3 of 2", granting(vec![grant(Issuer, users(2), 3)]), role(threshold)),
-        ("2 of 2 by act", set(grant(Issuer, users(2), 2)), None),
-        ("3 of 2 by act", set(grant(Issuer, users(2), 3)), role("order.act.grant.threshold")),
-        ("a guardian of a token by act", set(one(Guardian)), role("order.act.grant.role")),
+        ("2 of 2 by action", set(grant(Issuer, users(2), 2)), None),
+        ("3 of 2 by action", set(grant(Issuer, users(2), 3)), role("order.act.grant.threshold")),
+        ("a guardian of a token by action", set(one(Guardian)), role("order.act.grant.role")),
         ("guardians", guardians(grant(Guardian, users(3), 2), longest), None),
         ("guardians without delay", guardians(one(Guardian), 0), None),
         ("delay too long", guardians(one(Guardian), longest + 1), role("delay_ms")),
@@ -149,7 +152,7 @@ fn roles() -> Vec<Scenario> {
     ]
 }
 
-// ---- Payments in two steps, bundles, schedules ----
+// ---- Pending payments, bundles and schedules ----
 
 fn reserve(to: WalletId, amount: u128, reference: &str) -> Operation {
     Operation::Reserve {
@@ -215,7 +218,11 @@ fn payments() -> Vec<Scenario> {
     ]
 }
 
-fn schedule(every: Option<Every>, times: Option<u32>, when_short: WhenShort) -> Operation {
+fn schedule(
+    every: Option<Recurrence>,
+    times: Option<u32>,
+    when_short: OnInsufficientFunds,
+) -> Operation {
     Operation::Schedule {
         token: TOKEN,
         from: ALICE,
@@ -238,14 +245,14 @@ fn changed_schedule(to: WalletId, amount: u128, reference: &str) -> Operation {
         first_ms: 0,
         every: None,
         times: None,
-        when_short: WhenShort::Skip,
+        when_short: OnInsufficientFunds::Skip,
         reference: reference.to_owned(),
     }
 }
 
 fn schedules() -> Vec<Scenario> {
-    use Every::{Milliseconds, Months};
-    use WhenShort::{Retry, Skip, Stop, Wait};
+    use OnInsufficientFunds::{Retry, Skip, Stop, Wait};
+    use Recurrence::{Milliseconds, Months};
     let wait = Wait { priority: 0 };
     let waiting = |amount| {
         let mut operation = schedule(None, None, wait);
@@ -267,48 +274,67 @@ fn schedules() -> Vec<Scenario> {
         ("121 months", every(Months(121)), invalid("every.months")),
         ("for ever", schedule(Some(Months(1)), None, Skip), None),
         ("never", schedule(Some(Months(1)), Some(0), Skip), invalid("times")),
-        ("once, twice", schedule(None, Some(2), Skip), invalid("times")),
+        ("times without every", schedule(None, Some(2), Skip), invalid("times")),
         ("retry", retry(60_000, 1), None),
         ("retry too soon", retry(59_999, 1), invalid("when_short")),
         ("retry never", retry(60_000, 0), invalid("when_short")),
         ("wait", schedule(None, None, Wait { priority: 255 }), None),
-        ("wait again and again", schedule(Some(Months(1)), None, wait), invalid("when_short")),
-        ("wait with the most", waiting(1 << 106), None),
-        ("wait with more", waiting((1 << 106) + 1), invalid("when_short")),
-        ("nothing later", changed_schedule(BOB, 0, ""), refused(Refusal::ZeroAmount, "amount")),
-        ("oneself later", changed_schedule(ALICE, 1, ""), refused(Refusal::SameWallet, "to")),
         (
-            "zero byte later",
+            "wait on a recurring payment",
+            schedule(Some(Months(1)), None, wait),
+            invalid("when_short"),
+        ),
+        ("wait with the maximum amount", waiting(1 << 106), None),
+        ("wait above the maximum amount", waiting((1 << 106) + 1), invalid("when_short")),
+        (
+            "scheduled zero amount",
+            changed_schedule(BOB, 0, ""),
+            refused(Refusal::ZeroAmount, "amount"),
+        ),
+        (
+            "scheduled payment to oneself",
+            changed_schedule(ALICE, 1, ""),
+            refused(Refusal::SameWallet, "to"),
+        ),
+        (
+            "zero byte in a scheduled reference",
             changed_schedule(BOB, 1, "\0"),
             refused(Refusal::InvalidReference, "reference"),
         ),
         (
-            "interval goes before times",
+            "interval takes precedence over times",
             schedule(Some(Months(0)), Some(0), Retry { after_ms: 0, times: 0 }),
             invalid("every.months"),
         ),
     ]
 }
 
-// ---- Acts ----
+// ---- Administrative actions ----
 
-fn order_for(act: Act, code: &str, reference: &str) -> Operation {
+fn order_for(act: AdminAction, code: &str, reference: &str) -> Operation {
     let reason = Reason { code: code.to_owned(), reference: reference.to_owned() };
-    let order = Box::new(Order { act, reason, expires_ms: 0 });
+    let order = Box::new(ActionRequest { act, reason, expires_ms: 0 });
     Operation::Act { order, evidence: vec![] }
 }
 
-fn order(act: Act) -> Operation {
+fn order(act: AdminAction) -> Operation {
     order_for(act, "COURT_ORDER", "file 7")
 }
 
-fn issue(amount: u128) -> Act {
-    Act::Issue { token: TOKEN, to: ALICE, amount: Amount(amount) }
+fn issue(amount: u128) -> AdminAction {
+    AdminAction::Issue { token: TOKEN, to: ALICE, amount: Amount(amount) }
 }
 
 fn terms(class: u8, credit: u128, floor: u128) -> Operation {
     let (credit, floor) = (Amount(credit), Amount(floor));
-    order(Act::SetTerms { token: TOKEN, wallet: ALICE, approved: true, class, credit, floor })
+    order(AdminAction::SetTerms {
+        token: TOKEN,
+        wallet: ALICE,
+        approved: true,
+        class,
+        credit,
+        floor,
+    })
 }
 
 fn transactions(from: u16, count: u16) -> Vec<TransactionId> {
@@ -320,11 +346,11 @@ fn transactions(from: u16, count: u16) -> Vec<TransactionId> {
     (from..from + count).map(id).collect()
 }
 
-fn reverse(originals: Vec<TransactionId>, trail: Vec<TransactionId>) -> Act {
-    Act::Reverse { token: TOKEN, originals, trail }
+fn reverse(originals: Vec<TransactionId>, trail: Vec<TransactionId>) -> AdminAction {
+    AdminAction::Reverse { token: TOKEN, originals, trail }
 }
 
-pub fn evidence() -> Evidence {
+pub fn evidence() -> ReversalEvidence {
     let zero = Hash::ZERO;
     let header = Header {
         version: 1,
@@ -358,7 +384,7 @@ pub fn evidence() -> Evidence {
         rows_root: zero,
         rows: 0,
     };
-    Evidence { header, record, receipt, path: vec![], rows: vec![], before: vec![] }
+    ReversalEvidence { header, record, receipt, path: vec![], rows: vec![], before: vec![] }
 }
 
 fn with_evidence(operation: Operation, count: usize) -> Operation {
@@ -374,14 +400,16 @@ fn acts() -> Vec<Scenario> {
     let reason = refused(Refusal::InvalidReason, "order.reason.code");
     let invalid_terms = |field| refused(Refusal::InvalidTerms, field);
     let amount = refused(Refusal::ZeroAmount, "order.act.amount");
-    let redeem = |amount| Act::Redeem { token: TOKEN, from: ALICE, amount: Amount(amount) };
-    let recover = |access| order(Act::Recover { user: UserId([1; 16]), access: Box::new(access) });
-    let audit = Act::Audit { token: TOKEN, height: u64::MAX, header: Hash::ZERO };
+    let redeem = |amount| AdminAction::Redeem { token: TOKEN, from: ALICE, amount: Amount(amount) };
+    let recover =
+        |access| order(AdminAction::Recover { user: UserId([1; 16]), access: Box::new(access) });
+    let audit = AdminAction::Audit { token: TOKEN, height: u64::MAX, header: Hash::ZERO };
     let target = FreezeTarget::Token;
-    let freeze = Act::Freeze { token: TOKEN, target, direction: Direction::Both, until_ms: None };
+    let freeze =
+        AdminAction::Freeze { token: TOKEN, target, direction: Direction::Both, until_ms: None };
     let line_break = order_for(issue(1), "A", "\n");
     vec![
-        ("issue by act", order_for(issue(1), "A234567890_23456", ""), None),
+        ("issue by action", order_for(issue(1), "A234567890_23456", ""), None),
         ("a code of 17", order_for(issue(1), "A2345678901234567", ""), reason),
         ("no code", order_for(issue(1), "", ""), reason),
         ("lower case", order_for(issue(1), "court", ""), reason),
@@ -391,10 +419,10 @@ fn acts() -> Vec<Scenario> {
             line_break,
             refused(Refusal::InvalidReference, "order.reason.reference"),
         ),
-        ("reason goes before the act", order_for(issue(0), "", ""), reason),
-        ("issue nothing by act", order(issue(0)), amount),
-        ("redeem by act", order(redeem(1)), None),
-        ("redeem nothing by act", order(redeem(0)), amount),
+        ("reason takes precedence over the action", order_for(issue(0), "", ""), reason),
+        ("issue nothing by action", order(issue(0)), amount),
+        ("redeem by action", order(redeem(1)), None),
+        ("redeem nothing by action", order(redeem(0)), amount),
         ("last class", terms(7, 0, 0), None),
         ("class 8", terms(8, 0, 0), invalid_terms("order.act.class")),
         ("credit", terms(0, u128::MAX, 0), None),
@@ -408,7 +436,7 @@ fn acts() -> Vec<Scenario> {
         ),
         ("audit", order(audit), None),
         ("freeze", order(freeze), None),
-        ("unfreeze", order(Act::Unfreeze { token: TOKEN, target }), None),
+        ("unfreeze", order(AdminAction::Unfreeze { token: TOKEN, target }), None),
     ]
 }
 
@@ -429,15 +457,15 @@ fn reversals() -> Vec<Scenario> {
         ("none", order(reverse(vec![], transactions(0, 1))), originals),
         ("one twice", order(reverse(twice, vec![])), originals),
         ("one in both", order(reverse(transactions(0, 2), transactions(1, 1))), originals),
-        ("256 pieces of evidence", with_evidence(one(), 256), None),
-        ("257 pieces of evidence", with_evidence(one(), 257), evidence),
+        ("256 reversal proofs", with_evidence(one(), 256), None),
+        ("257 reversal proofs", with_evidence(one(), 257), evidence),
         ("256 with an approval", with_evidence(approve(), 256), None),
         ("257 with an approval", with_evidence(approve(), 257), evidence),
-        ("evidence for an issue", with_evidence(order(issue(1)), 1), evidence),
+        ("a reversal proof on an issue", with_evidence(order(issue(1)), 1), evidence),
     ]
 }
 
-// ---- The rest ----
+// ---- Other operations ----
 
 fn attribute(name: &str) -> [Operation; 2] {
     let (user, commitment) = (UserId([1; 16]), Hash::ZERO);
@@ -498,8 +526,8 @@ fn plain() -> Vec<Scenario> {
         ("reject", Operation::RejectAct { act: ActId([1; 16]) }, None),
         ("finish", Operation::FinishAct { act: ActId([1; 16]) }, None),
         ("settle", Operation::SettleClaim { claim: ClaimId([1; 16]) }, None),
-        ("expiry from outside", Operation::ExpirePending { pending }, ledger_only),
-        ("a run from outside", run, ledger_only),
+        ("expiry submitted by a user", Operation::ExpirePending { pending }, ledger_only),
+        ("schedule run submitted by a user", run, ledger_only),
     ]
 }
 
@@ -545,8 +573,8 @@ fn nettings() -> Vec<Scenario> {
         ("a key of P-256", p256, invalid("members")),
         ("no time to gather", netting(2, [0, 1, 2]), invalid("times")),
         ("no time to prove", netting(2, [1, 0, 2]), invalid("times")),
-        ("no room for both", netting(2, [1, 2, 2]), invalid("times")),
-        ("times without end", netting(2, [u64::MAX, 1, 2]), invalid("times")),
+        ("phases longer than the round", netting(2, [1, 2, 2]), invalid("times")),
+        ("phase times overflow", netting(2, [u64::MAX, 1, 2]), invalid("times")),
         ("more than a day", netting(2, [1, 1, 86_400_001]), invalid("times")),
         ("longest message", post(65_536), None),
         ("message too long", post(65_537), invalid("message")),

@@ -1,10 +1,10 @@
-//! A membership, its changes and notices.
+//! Fixed test values: a membership, membership changes and notices.
 
 use super::{certificate, filled, genesis, header, secret};
 use kanjo_types::block::{Vote, vote_digest};
 use kanjo_types::membership::{
     Attestor, Measurement, Member, MemberKind, MemberStatus, Membership, MembershipChange,
-    NodeCertificate, Notice, Register, Statement, notice_digest,
+    NodeCertificate, Notice, NoticeSignature, Register, notice_digest,
 };
 use kanjo_types::signature::KeyKind;
 use kanjo_types::standing::Links;
@@ -22,7 +22,7 @@ pub fn software() -> Attestor {
     Attestor::Software { key }
 }
 
-/// The generator of P-256: a point like any other.
+/// Returns a TPM attestor that uses the P-256 generator as an arbitrary valid key.
 pub fn tpm2() -> Attestor {
     let hex = "6b17d1f2e12c4247f8bce6e563a440f277037d812deb33a0f4a13945d898c296\
                4fe342e2fe1a7f9b8ee7eb4a7c0f9e162bce33576b315ececbb6406837bf51f5";
@@ -47,7 +47,7 @@ pub fn node() -> NodeCertificate {
 }
 
 pub fn membership() -> Membership {
-    let mut membership = Membership::of_genesis(&genesis());
+    let mut membership = Membership::from_genesis(&genesis());
     membership.epoch = 2;
     membership.links = Links { version: 1, previous: Hash::ZERO, transaction: filled(0x22) };
     membership.height = 7;
@@ -93,11 +93,11 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
     ]
 }
 
-/// Taken by the ledger.
+/// Returns the system operations that apply notices.
 pub fn notices() -> Vec<(&'static str, Operation)> {
     let take = |notice: Notice, signers: &[u16]| {
         let digest = notice_digest(genesis().chain_id(), 0, &notice);
-        let sign = |member: &u16| Statement {
+        let sign = |member: &u16| NoticeSignature {
             member: *member,
             signature: secret(KeyKind::Ed25519, 101 + *member as u8).sign(&digest),
         };

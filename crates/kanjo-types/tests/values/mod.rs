@@ -1,5 +1,4 @@
-//! The values that the vectors are made of. They never change: `vectors/encoding.json` is made anew
-//! from them.
+//! Fixed test values from which `vectors/encoding.json` is generated. They must never change.
 #![allow(dead_code, missing_docs, reason = "each test file uses a part of it")]
 
 pub mod cluster;
@@ -13,13 +12,13 @@ use kanjo_types::block::{
     Certificate, Header, Receipt, SupplyChange, TokenAmount, Vote, vote_digest,
 };
 use kanjo_types::genesis::{
-    Cluster, FirstToken, FirstUser, FirstWallet, Genesis, Link, Rules, Voter,
+    Cluster, Genesis, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter, VoterEndpoint,
 };
 use kanjo_types::membership::MemberKind;
 use kanjo_types::money::Role;
-use kanjo_types::policy::{ComingPolicy, Policy, TokenRules};
+use kanjo_types::policy::{Policy, ScheduledPolicy, TokenRules};
 use kanjo_types::record::{
-    Record, Spent, StateExtra, TokenRecord, TransactionRecord, UserRecord, WalletRecord,
+    Record, SpentState, StateExtra, TokenRecord, TransactionRecord, UserRecord, WalletRecord,
     WalletStateRecord,
 };
 use kanjo_types::signature::{KeyKind, SecretKey};
@@ -50,7 +49,7 @@ pub fn genesis() -> Genesis {
         PublicKey::Ed25519(key) => key,
         _ => [0; 32],
     };
-    let user = |name: &str, access| FirstUser { name: name.to_owned(), access };
+    let user = |name: &str, access| GenesisUser { name: name.to_owned(), access };
     let balances = BTreeMap::from([("JPY".to_owned(), Amount(1_000_000))]);
     Genesis {
         version: 1,
@@ -67,7 +66,7 @@ pub fn genesis() -> Genesis {
                 name: format!("node-{n}"),
                 key: vote_key(100 + n),
                 kind: if n == 3 { MemberKind::Witness } else { MemberKind::Executor },
-                link: Some(Link {
+                link: Some(VoterEndpoint {
                     key: [0xc0 + n; 32],
                     address: format!("node-{n}.example:7100"),
                     api: format!("https://node-{n}.example"),
@@ -81,7 +80,7 @@ pub fn genesis() -> Genesis {
             measurements: vec![cluster::measurement()],
         },
         users: vec![user("bank", bank()), user("alice", alice()), user("board", board())],
-        tokens: vec![FirstToken {
+        tokens: vec![GenesisToken {
             symbol: "JPY".to_owned(),
             name: "Japanese yen".to_owned(),
             decimals: 0,
@@ -89,8 +88,8 @@ pub fn genesis() -> Genesis {
             policy: Policy::default(),
         }],
         wallets: vec![
-            FirstWallet { owner: "bank".to_owned(), number: 0, balances },
-            FirstWallet { owner: "alice".to_owned(), number: 0, balances: BTreeMap::new() },
+            GenesisWallet { owner: "bank".to_owned(), number: 0, balances },
+            GenesisWallet { owner: "alice".to_owned(), number: 0, balances: BTreeMap::new() },
         ],
     }
 }
@@ -151,14 +150,14 @@ pub fn payment() -> SignedTransaction {
     body(vec![pay(from, to, 1_250)]).sign(&secret(KeyKind::Ed25519, 1))
 }
 
-/// The board is a party of the bundle already.
-fn not_of_the_board((_, operation): &(&str, Operation)) -> bool {
+/// Excludes the bundle proposal, which lists the board as a party and so cannot have it as author.
+fn board_can_author((_, operation): &(&str, Operation)) -> bool {
     !matches!(operation, Operation::ProposeBundle { .. })
 }
 
 pub fn by_the_board() -> SignedTransaction {
     let all = operations().into_iter().chain(money::operations()).chain(cluster::operations());
-    let mut body = body(all.filter(not_of_the_board).map(|(_, operation)| operation).collect());
+    let mut body = body(all.filter(board_can_author).map(|(_, operation)| operation).collect());
     body.author = genesis().user_id("board").expect("board");
     let id = body.id();
     let sign = |key, kind| KeySignature { key, signature: secret(kind, 3).sign(&id.0) };
@@ -214,7 +213,7 @@ pub fn records() -> Vec<(&'static str, Record)> {
         transaction,
         issuer_record,
     };
-    let coming = Some(ComingPolicy { policy: Policy::default(), from_ms: money::LATER_MS });
+    let coming = Some(ScheduledPolicy { policy: Policy::default(), from_ms: money::LATER_MS });
     let (charter, policy) = (money::policy(), money::policy());
     let rules = Some(Box::new(TokenRules { charter, policy, coming }));
     let ruled_token = TokenRecord { rules, ..token_record.clone() };
@@ -233,7 +232,7 @@ pub fn records() -> Vec<(&'static str, Record)> {
         position: 3,
         time_ms: 1_767_225_601_500,
         author_record: filled(0x66),
-        spent: vec![Spent { state: filled(0x77), transaction: filled(0x88) }].into(),
+        spent: vec![SpentState { state: filled(0x77), transaction: filled(0x88) }].into(),
     };
     vec![
         ("user", Record::User(user_record)),

@@ -1,11 +1,11 @@
-//! One operation of every kind beside the plain ones, and what they carry.
+//! Fixed test values: the money and governance operations and their payloads.
 
 use super::*;
 use kanjo_types::money::{
-    Act, Condition, Direction, Every, Evidence, FreezeTarget, Grant, Leg, Order, Reason, Role,
-    WhenShort, attribute_commitment,
+    ActionRequest, AdminAction, Condition, Direction, FreezeTarget, Grant, Leg,
+    OnInsufficientFunds, Reason, Recurrence, ReversalEvidence, Role, attribute_commitment,
 };
-use kanjo_types::policy::{ClassLimits, Fee, MovedOn, Policy, ReversalRule};
+use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::{ActId, BundleId, ClaimId, PendingId, ScheduleId};
 
@@ -31,7 +31,7 @@ pub fn claim_id() -> ClaimId {
     ClaimId::derive(TransactionId(filled(0xc1)), 3, 1)
 }
 
-/// The users of the genesis, ascending.
+/// Returns the genesis users in ascending order.
 pub fn all_users() -> Vec<UserId> {
     let genesis = genesis();
     let mut users: Vec<UserId> =
@@ -40,7 +40,7 @@ pub fn all_users() -> Vec<UserId> {
     users
 }
 
-/// Those beside the bank.
+/// Returns the genesis users other than the bank.
 pub fn others() -> Vec<UserId> {
     let bank = genesis().user_id("bank").expect("bank");
     all_users().into_iter().filter(|user| *user != bank).collect()
@@ -55,7 +55,7 @@ pub fn policy() -> Policy {
     Policy {
         supply_cap: Some(Amount(1_000_000_000)),
         freezable: true,
-        reversal: Some(ReversalRule { window_ms: 259_200_000, moved_on: MovedOn::Claim }),
+        reversal: Some(ReversalRule { window_ms: 259_200_000, moved_on: ClawbackPolicy::Claim }),
         fee: Some(Fee { flat: Amount(3), basis_points: 25, receiver: ids().2 }),
         allow_list: false,
         credit: true,
@@ -98,48 +98,48 @@ pub fn reason() -> Reason {
     Reason { code: "COURT_ORDER".to_owned(), reference: "file 7/2026".to_owned() }
 }
 
-pub fn acts() -> Vec<(&'static str, Act)> {
+pub fn acts() -> Vec<(&'static str, AdminAction)> {
     let (_, user, wallet, _) = ids();
     let (token, amount) = (TokenId(1), Amount(1_250));
     let (direction, until_ms) = (Direction::Outgoing, Some(LATER_MS));
-    let freeze = |target| Act::Freeze { token, target, direction, until_ms };
+    let freeze = |target| AdminAction::Freeze { token, target, direction, until_ms };
     let (credit, floor) = (Amount::ZERO, Amount(500));
     let (originals, trail) = (vec![TransactionId(filled(1))], vec![TransactionId(filled(2))]);
     vec![
-        ("act: issue", Act::Issue { token, to: wallet, amount }),
-        ("act: redeem", Act::Redeem { token, from: wallet, amount }),
+        ("act: issue", AdminAction::Issue { token, to: wallet, amount }),
+        ("act: redeem", AdminAction::Redeem { token, from: wallet, amount }),
         ("act: freeze a wallet", freeze(FreezeTarget::Wallet(wallet))),
         ("act: freeze a user", freeze(FreezeTarget::User(user))),
         (
             "act: freeze the token",
-            Act::Freeze {
+            AdminAction::Freeze {
                 token,
                 target: FreezeTarget::Token,
                 direction: Direction::Both,
                 until_ms: None,
             },
         ),
-        ("act: unfreeze", Act::Unfreeze { token, target: FreezeTarget::Token }),
+        ("act: unfreeze", AdminAction::Unfreeze { token, target: FreezeTarget::Token }),
         (
             "act: set_terms",
-            Act::SetTerms { token, wallet, approved: true, class: 1, credit, floor },
+            AdminAction::SetTerms { token, wallet, approved: true, class: 1, credit, floor },
         ),
-        ("act: reverse", Act::Reverse { token, originals, trail }),
-        ("act: set_policy", Act::SetPolicy { token, policy: Box::new(policy()) }),
-        ("act: set_role", Act::SetRole { token, grant: grant(Role::Reverser) }),
-        ("act: recover", Act::Recover { user, access: Box::new(alice()) }),
-        ("act: audit", Act::Audit { token, height: 7, header: header().hash() }),
+        ("act: reverse", AdminAction::Reverse { token, originals, trail }),
+        ("act: set_policy", AdminAction::SetPolicy { token, policy: Box::new(policy()) }),
+        ("act: set_role", AdminAction::SetRole { token, grant: grant(Role::Reverser) }),
+        ("act: recover", AdminAction::Recover { user, access: Box::new(alice()) }),
+        ("act: audit", AdminAction::Audit { token, height: 7, header: header().hash() }),
     ]
 }
 
-pub fn evidence() -> Evidence {
+pub fn evidence() -> ReversalEvidence {
     let records = records();
     let of = |name: &str| {
         let found = records.iter().find(|(of, _)| *of == name);
         found.map(|(_, record)| record.clone()).expect("a record of this name")
     };
     let Record::Transaction(record) = of("transaction") else { panic!("a transaction") };
-    Evidence {
+    ReversalEvidence {
         header: header(),
         record: *record,
         receipt: receipts().swap_remove(0).1,
@@ -149,9 +149,9 @@ pub fn evidence() -> Evidence {
     }
 }
 
-/// All that users can order after the first place.
+/// Returns the user operations that may appear at any position in a transaction.
 pub fn operations() -> Vec<(&'static str, Operation)> {
-    let order = |act| Box::new(Order { act, reason: reason(), expires_ms: LATER_MS });
+    let order = |act| Box::new(ActionRequest { act, reason: reason(), expires_ms: LATER_MS });
     let mut all = vec![("require", Operation::Require { condition: conditions()[0] })];
     all.extend(payments());
     all.extend(attributes());
@@ -202,22 +202,29 @@ fn payments() -> Vec<(&'static str, Operation)> {
         ),
         ("agree_bundle", Operation::AgreeBundle { bundle }),
         ("decline_bundle", Operation::DeclineBundle { bundle }),
-        ("schedule", plan(None, None, WhenShort::Skip)),
-        ("schedule each day", plan(Some(Every::Milliseconds(86_400_000)), None, WhenShort::Stop)),
+        ("schedule", plan(None, None, OnInsufficientFunds::Skip)),
+        (
+            "schedule each day",
+            plan(Some(Recurrence::Milliseconds(86_400_000)), None, OnInsufficientFunds::Stop),
+        ),
         (
             "schedule each month",
             plan(
-                Some(Every::Months(1)),
+                Some(Recurrence::Months(1)),
                 Some(12),
-                WhenShort::Retry { after_ms: 3_600_000, times: 3 },
+                OnInsufficientFunds::Retry { after_ms: 3_600_000, times: 3 },
             ),
         ),
-        ("schedule that may wait", plan(None, None, WhenShort::Wait { priority: 3 })),
+        ("schedule that may wait", plan(None, None, OnInsufficientFunds::Wait { priority: 3 })),
         ("cancel_schedule", Operation::CancelSchedule { schedule }),
     ]
 }
 
-fn plan(every: Option<Every>, times: Option<u32>, when_short: WhenShort) -> Operation {
+fn plan(
+    every: Option<Recurrence>,
+    times: Option<u32>,
+    when_short: OnInsufficientFunds,
+) -> Operation {
     let (_, _, from, to) = ids();
     Operation::Schedule {
         token: TokenId(1),
@@ -250,7 +257,7 @@ pub fn of_the_ledger() -> Vec<(&'static str, Operation)> {
     ]
 }
 
-/// The bank and the board sign together: key 0 is the bank's, keys 1 to 3 are the board's.
+/// Returns a transaction that the bank (key 0) and the board (keys 1 to 3) sign together.
 pub fn by_bank_and_board() -> SignedTransaction {
     let (_, _, from, to) = ids();
     let board = genesis().user_id("board").expect("board");
@@ -268,7 +275,7 @@ pub fn by_bank_and_board() -> SignedTransaction {
     SignedTransaction { body, signatures: signatures.into() }
 }
 
-/// A transaction of the ledger itself: nobody signs it.
+/// Returns a system transaction, which has no signatures.
 pub fn by_the_ledger() -> SignedTransaction {
     let (_, run) = of_the_ledger().swap_remove(1);
     let mut body = body(vec![run]);

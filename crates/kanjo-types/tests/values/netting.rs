@@ -1,4 +1,4 @@
-//! Netting: operations, and what they make.
+//! Fixed test values: netting operations and records.
 
 use super::money::{LATER_MS, schedule_id};
 use super::{alice, filled, ids, secret};
@@ -11,7 +11,7 @@ const TOKEN: TokenId = TokenId(1);
 const TIMES: NettingTimes =
     NettingTimes { gathering_ms: 5_000, proving_ms: 5_000, round_ms: 60_000 };
 
-/// The netting of a roster with this digest.
+/// Returns the id of the netting for a fixed roster digest.
 pub fn netting_id() -> NettingId {
     NettingId::derive(&filled(0xd1), TOKEN)
 }
@@ -79,7 +79,7 @@ pub fn records() -> Vec<(&'static str, Record)> {
         links,
         member: members()[1],
         balance: Commitment([0xd9; 32]),
-        owes: vec![Settled { to: 0, count: 12, total: Commitment([0xda; 32]) }],
+        owes: vec![SettledObligations { to: 0, count: 12, total: Commitment([0xda; 32]) }],
     };
     let limit = NettingLimit {
         token: TOKEN,

@@ -1,8 +1,8 @@
-//! One record of every table beside users, wallets, tokens and states.
+//! Fixed test values: records of the auxiliary tables.
 
 use super::money::*;
 use super::*;
-use kanjo_types::money::{Direction, Every, FreezeTarget, Role, Scope, WhenShort};
+use kanjo_types::money::{Direction, FreezeTarget, OnInsufficientFunds, Recurrence, Role, Scope};
 use kanjo_types::standing::*;
 
 fn links(version: u64) -> Links {
@@ -38,10 +38,14 @@ fn pending(status: PendingStatus, members: Vec<kanjo_types::PendingId>) -> Recor
     }))
 }
 
-fn schedule(every: Option<Every>, when_short: WhenShort, status: ScheduleStatus) -> Record {
+fn schedule(
+    every: Option<Recurrence>,
+    when_short: OnInsufficientFunds,
+    status: ScheduleStatus,
+) -> Record {
     let (_, _, from, to) = ids();
     let result = ResultCode::InsufficientFunds;
-    let run = Run { due_ms: LATER_MS, at_ms: LATER_MS + 5, result };
+    let run = ScheduleAttempt { due_ms: LATER_MS, at_ms: LATER_MS + 5, result };
     Record::Schedule(Box::new(ScheduleRecord {
         id: schedule_id(),
         links: links(3),
@@ -65,7 +69,7 @@ fn schedule(every: Option<Every>, when_short: WhenShort, status: ScheduleStatus)
 
 fn payments() -> Vec<(&'static str, Record)> {
     let other = kanjo_types::PendingId::derive(TransactionId(filled(0xc1)), 1, 0);
-    let retry = WhenShort::Retry { after_ms: 3_600_000, times: 3 };
+    let retry = OnInsufficientFunds::Retry { after_ms: 3_600_000, times: 3 };
     let claim = ClaimRecord {
         id: claim_id(),
         links: links(2),
@@ -81,11 +85,11 @@ fn payments() -> Vec<(&'static str, Record)> {
         ("posted payment", pending(PendingStatus::Posted(Amount(1_000)), vec![])),
         ("voided payment", pending(PendingStatus::Voided, vec![])),
         ("expired payment", pending(PendingStatus::Expired, vec![])),
-        ("schedule", schedule(Some(Every::Months(1)), retry, ScheduleStatus::Active)),
-        ("ended schedule", schedule(None, WhenShort::Stop, ScheduleStatus::Ended)),
+        ("schedule", schedule(Some(Recurrence::Months(1)), retry, ScheduleStatus::Active)),
+        ("ended schedule", schedule(None, OnInsufficientFunds::Stop, ScheduleStatus::Ended)),
         (
             "waiting payment",
-            schedule(None, WhenShort::Wait { priority: 3 }, ScheduleStatus::Waiting),
+            schedule(None, OnInsufficientFunds::Wait { priority: 3 }, ScheduleStatus::Waiting),
         ),
         ("claim", Record::Claim(Box::new(claim))),
     ]
@@ -119,16 +123,16 @@ fn authority(scope: Scope, role: Role, delay_ms: u64) -> Record {
     }))
 }
 
-fn act_record(act: kanjo_types::money::Act, status: ActStatus) -> Record {
+fn act_record(act: kanjo_types::money::AdminAction, status: ActionStatus) -> Record {
     let bank = ids().1;
-    Record::Act(Box::new(ActRecord {
+    Record::Act(Box::new(ActionRecord {
         id: act_id(),
         links: links(2),
         act,
         reason: reason(),
         maker: bank,
         agreed: vec![bank],
-        rejected_by: (status == ActStatus::Rejected).then_some(bank),
+        rejected_by: (status == ActionStatus::Rejected).then_some(bank),
         expires_ms: LATER_MS,
         authority: filled(0xa5),
         token_record: filled(0xa6),
@@ -170,10 +174,10 @@ fn administration() -> Vec<(&'static str, Record)> {
     vec![
         ("authority of a token", authority(Scope::Token(token), Role::Reverser, 0)),
         ("guardians", authority(Scope::User(user), Role::Guardian, 604_800_000)),
-        ("proposed act", act(ActStatus::Proposed)),
-        ("waiting act", act(ActStatus::Waiting(LATER_MS))),
-        ("done act", act(ActStatus::Done)),
-        ("rejected act", act(ActStatus::Rejected)),
+        ("proposed act", act(ActionStatus::Proposed)),
+        ("waiting act", act(ActionStatus::Waiting(LATER_MS))),
+        ("done act", act(ActionStatus::Done)),
+        ("rejected act", act(ActionStatus::Rejected)),
         ("terms", Record::Terms(Box::new(terms))),
         ("frozen wallet", freeze(FreezeTarget::Wallet(wallet), Some(outgoing))),
         ("frozen user", freeze(FreezeTarget::User(user), Some(outgoing))),

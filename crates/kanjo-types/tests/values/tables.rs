@@ -1,4 +1,4 @@
-//! Tables of users: definitions, rows, and changes of both.
+//! Fixed test values: definitions and rows of user-defined tables, and changes to both.
 
 use super::{filled, ids};
 use kanjo_types::expression::{Expression, Step};
@@ -11,7 +11,7 @@ use kanjo_types::{Hash, Operation, Record, RelationId};
 
 const INVOICES: RelationId = RelationId(3);
 
-/// One of each kind; numeric with scale 2.
+/// Returns one value of each type. The numeric has scale 2.
 pub fn values() -> Vec<(ColumnType, Value)> {
     vec![
         (ColumnType::Bigint, Value::Integer(-7)),
@@ -28,7 +28,7 @@ pub fn values() -> Vec<(ColumnType, Value)> {
     ]
 }
 
-/// Every step, in an order that no table would take.
+/// Returns an expression with every kind of step. It is not well-typed.
 fn expression() -> Expression {
     use Step::*;
     let kind = ColumnType::Numeric { precision: 10, scale: 2 };
@@ -56,14 +56,14 @@ pub fn definition() -> Definition {
         target,
         on_delete,
     };
-    let rows = Target::Rows { relation: INVOICES, columns: vec![0] };
+    let rows = ForeignKeyTarget::Rows { relation: INVOICES, columns: vec![0] };
     let unique = |text, nulls_distinct| Constraint::Unique {
         name: name(text),
         columns: vec![2, 4],
         nulls_distinct,
     };
-    let wallets = Target::Ledger(LedgerTable::Wallets);
-    let tokens = Target::Ledger(LedgerTable::Tokens);
+    let wallets = ForeignKeyTarget::Ledger(LedgerTable::Wallets);
+    let tokens = ForeignKeyTarget::Ledger(LedgerTable::Tokens);
     Definition {
         columns: columns.collect(),
         primary: vec![0, 5],
@@ -89,7 +89,7 @@ fn index() -> Index {
     Index { name: "by_c4".to_owned(), columns: vec![4, 8] }
 }
 
-/// The key of the row: its primary key has columns 0 and 5.
+/// Returns the key of the sample row, whose primary key is columns 0 and 5.
 pub fn key() -> RowKey {
     let values = values();
     row_key(INVOICES, [&values[0].1, &values[5].1]).expect("no null in it")

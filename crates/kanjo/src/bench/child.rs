@@ -1,43 +1,43 @@
-//! The node under test: a process of its own, this program run as `kanjo node`.
+//! The node under test, run as a child process (`kanjo node`).
 
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use serde::Deserialize;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{self, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Longest wait for the node to stop: it copies the whole state to disk.
-const STOP_MAX: Duration = Duration::from_secs(900);
+/// Timeout for a clean shutdown, which checkpoints the whole state.
+const STOP_TIMEOUT: Duration = Duration::from_secs(900);
 
-/// A running node process. It stops when this process ends, however that comes about.
-pub struct Child {
+/// A running node process. The node exits when this process does, even after a crash.
+pub struct NodeProcess {
     process: process::Child,
     api: String,
     sql: Option<String>,
 }
 
 #[derive(Deserialize)]
-struct Announced {
+struct StartupInfo {
     api: String,
     sql: Option<String>,
 }
 
-impl Child {
-    /// Starts a node on a data directory, on a free loopback port.
-    pub fn start(data: &Path) -> Done<Self> {
+impl NodeProcess {
+    /// Starts a node on the data directory `data`, listening on a free loopback port.
+    pub fn start(data: &Path) -> CliResult<Self> {
         Self::start_with(data, &[])
     }
 
-    /// Starts a node with more options.
-    pub fn start_with(data: &Path, more: &[&str]) -> Done<Self> {
+    /// Starts a node with additional command-line options.
+    pub fn start_with(data: &Path, extra_args: &[&str]) -> CliResult<Self> {
         let fail =
-            |error: std::io::Error| Fail::new("child", format!("can't start a node: {error}"));
+            |error: std::io::Error| CliError::new("child", format!("cannot start a node: {error}"));
         let program = std::env::current_exe().map_err(fail)?;
         let mut process = Command::new(program)
             .args(["node", "--json", "--stop-with-stdin", "--listen", "127.0.0.1:0", "--data"])
             .arg(data)
-            .args(more)
+            .args(extra_args)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -46,60 +46,62 @@ impl Child {
         if let Some(out) = process.stdout.as_mut() {
             BufReader::new(out).read_line(&mut line).map_err(fail)?;
         }
-        match serde_json::from_str::<Announced>(&line) {
-            Ok(Announced { api, sql }) => Ok(Self { process, api, sql }),
+        match serde_json::from_str::<StartupInfo>(&line) {
+            Ok(StartupInfo { api, sql }) => Ok(Self { process, api, sql }),
             Err(_) => {
-                // It may have ended by itself already.
+                // The process may have exited already.
                 let _ = process.kill();
                 let _ = process.wait();
-                Err(Fail::new("child", format!("the node did not start: {}", line.trim())))
+                Err(CliError::new("child", format!("the node did not start: {}", line.trim())))
             }
         }
     }
 
-    /// Address of its API.
+    /// Returns the address of the node's HTTP API.
     pub fn api(&self) -> &str {
         &self.api
     }
 
-    /// Where it serves SQL.
+    /// Returns the node's SQL URL, if it serves SQL.
     #[cfg_attr(not(feature = "sql"), allow(dead_code))]
     pub fn sql(&self) -> Option<&str> {
         self.sql.as_deref()
     }
 
-    /// Its process id.
+    /// Returns the process id.
     pub fn id(&self) -> u32 {
         self.process.id()
     }
 
-    /// Stops it cleanly.
-    pub fn stop(mut self) -> Done {
+    /// Shuts the node down cleanly.
+    pub fn stop(mut self) -> CliResult {
         self.finish()
     }
 
-    /// As [`Self::stop`], for one that another takes the place of.
-    pub fn finish(&mut self) -> Done {
+    /// Shuts the node down like [`Self::stop`], but by reference, so that the caller can replace
+    /// it.
+    pub fn finish(&mut self) -> CliResult {
         drop(self.process.stdin.take());
         let start = Instant::now();
-        while start.elapsed() < STOP_MAX {
+        while start.elapsed() < STOP_TIMEOUT {
             match self.process.try_wait() {
                 Ok(Some(status)) if status.success() => return Ok(()),
                 Ok(Some(status)) => {
-                    return Err(Fail::new("child", format!("the node ended with {status}")));
+                    return Err(CliError::new("child", format!("the node exited with {status}")));
                 }
                 Ok(None) => std::thread::sleep(Duration::from_millis(20)),
-                Err(error) => return Err(Fail::new("child", error)),
+                Err(error) => return Err(CliError::new("child", error)),
             }
         }
-        Err(Fail::new("child", "the node did not stop within 15 minutes"))
+        Err(CliError::new("child", "the node did not stop within 15 minutes"))
     }
 }
 
-impl Drop for Child {
+impl Drop for NodeProcess {
     fn drop(&mut self) {
         if matches!(self.process.try_wait(), Ok(None)) {
-            // After a clean stop it is gone; here something failed, and its data is temporary.
+            // Still running, so something failed. The data is temporary, so killing the node is
+            // harmless.
             let _ = self.process.kill();
             let _ = self.process.wait();
         }

@@ -1,9 +1,9 @@
-//! The figures of a cluster, for people and as JSON.
+//! Results of the cluster benchmark, as text and as JSON.
 
-use super::accounts::Shape;
-use super::members::Used;
+use super::accounts::WorkloadConfig;
+use super::members::CpuUsage;
 use crate::context::{Context, print_json};
-use crate::fail::{Done, Fail, SILENT};
+use crate::fail::{ALREADY_REPORTED, CliError, CliResult};
 use crate::figures;
 use crate::load::Outcome;
 use crate::say;
@@ -12,68 +12,68 @@ use kanjo_api::cluster::TableRoots;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// One phase.
-pub struct PhaseFigures {
-    /// For people.
+/// Results of one phase.
+pub struct PhaseResults {
+    /// Human-readable name of the phase.
     pub title: String,
-    /// Payments per second that were sent; as many as were answered when `None`.
+    /// Offered load in payments per second, or `None` for a closed loop.
     pub rate: Option<u64>,
-    /// What came of it.
+    /// Counts and latencies from the load generator.
     pub phase: Outcome,
-    /// Processor time by member.
-    pub used: Vec<Used>,
-    /// Processor time of this process, the load.
-    pub load: f64,
-    /// Energy of the whole machine, where it can be read.
+    /// CPU time per member.
+    pub cpu: Vec<CpuUsage>,
+    /// CPU seconds used by the load generator (this process).
+    pub load_cpu: f64,
+    /// Energy used by the whole machine, if RAPL is readable.
     pub microjoules: Option<u64>,
 }
 
-/// Everything measured.
-pub struct Figures {
-    /// Nodes that execute.
+/// Results of a cluster benchmark.
+pub struct ClusterResults {
+    /// Number of executors.
     pub nodes: u64,
-    /// Witnesses.
+    /// Number of witnesses.
     pub witnesses: u64,
-    /// Did all payments go to one node?
+    /// Whether all payments were sent to one node.
     pub all_to_one: bool,
     /// Names of the members.
     pub names: Vec<String>,
-    /// Who led at the end.
+    /// Name of the leader at the end of the run.
     pub leader: String,
-    /// Accounts through the ledger and payments signed.
+    /// Time taken to create accounts and sign payments.
     pub setup: Duration,
-    /// In their order.
-    pub phases: Vec<PhaseFigures>,
-    /// What the receivers hold together, as each node says.
+    /// The phases, in the order they ran.
+    pub phases: Vec<PhaseResults>,
+    /// Total balance of the receivers, as reported by each executor.
     pub received: Vec<u128>,
-    /// Roots of all tables, the same on all nodes.
+    /// Roots of all tables, identical on all executors.
     pub tables: TableRoots,
 }
 
-impl PhaseFigures {
-    fn sum(&self, part: impl Fn(&Used) -> f64) -> f64 {
-        self.used.iter().map(part).sum()
+impl PhaseResults {
+    fn sum(&self, part: impl Fn(&CpuUsage) -> f64) -> f64 {
+        self.cpu.iter().map(part).sum()
     }
 
-    /// Microseconds for a payment, of all members.
-    fn us(&self, part: impl Fn(&Used) -> f64) -> f64 {
-        figures::us_each(self.sum(part), self.phase.payments)
+    /// Returns CPU microseconds per payment, summed over all members.
+    fn us(&self, part: impl Fn(&CpuUsage) -> f64) -> f64 {
+        figures::us_per_item(self.sum(part), self.phase.payments)
     }
 
-    /// Seconds of processor time for a million payments: as many as microseconds for one.
+    /// Returns total CPU microseconds per payment, which equals CPU seconds per million payments.
     fn total_us(&self) -> f64 {
         self.us(|used| figures::sum(used.node, used.sentinel))
     }
 
     fn ms(&self, quantile: f64) -> f64 {
-        figures::ms_of_us(self.phase.latency_at(quantile))
+        figures::us_to_ms(self.phase.latency_at(quantile))
     }
 
     fn to_json(&self, names: &[String]) -> Value {
         let phase = &self.phase;
         let payments = phase.payments;
-        let us = |seconds| figures::us_each(seconds, payments);
-        let member = |(name, used): (&String, &Used)| {
+        let us = |seconds| figures::us_per_item(seconds, payments);
+        let member = |(name, used): (&String, &CpuUsage)| {
             json!({ "name": name, "node": us(used.node), "of_it_certificates": us(used.certificate),
                 "sentinel": us(used.sentinel) })
         };
@@ -90,9 +90,9 @@ impl PhaseFigures {
             "payments_per_second": figures::per_second(payments, phase.elapsed),
             "finality_ms": { "p50": self.ms(0.50), "p99": self.ms(0.99) },
             "cpu_us_per_payment": {
-                "members": names.iter().zip(&self.used).map(member).collect::<Vec<_>>(),
+                "members": names.iter().zip(&self.cpu).map(member).collect::<Vec<_>>(),
                 "all": self.total_us(),
-                "load_process": us(self.load),
+                "load_process": us(self.load_cpu),
             },
             "share_percent": {
                 "certificates": figures::percent(certificates, total),
@@ -105,9 +105,9 @@ impl PhaseFigures {
     }
 }
 
-impl Figures {
-    /// Shows the figures; fails when sums are wrong.
-    pub fn show(&self, ctx: &Context, shape: &Shape) -> Done {
+impl ClusterResults {
+    /// Prints the results. Fails if a payment failed or a total is wrong.
+    pub fn show(&self, ctx: &Context, shape: &WorkloadConfig) -> CliResult {
         let sum_ok = self.received.iter().all(|received| *received == shape.sum());
         let payments: u64 = self.phases.iter().map(|phase| phase.phase.payments).sum();
         if ctx.json {
@@ -115,20 +115,20 @@ impl Figures {
         } else {
             self.print(shape, sum_ok);
         }
-        if sum_ok && payments == shape.paid() {
+        if sum_ok && payments == shape.total_payments() {
             return Ok(());
         }
         let failures = self.phases.iter().find_map(|phase| phase.phase.first_failure.clone());
         let message = format!(
-            "{} of {} payments were done; {}",
+            "only {} of {} payments succeeded; {}",
             grouped(payments),
-            grouped(shape.paid()),
+            grouped(shape.total_payments()),
             failures.unwrap_or_default()
         );
-        Err(Fail::new(if ctx.json { SILENT } else { "bench" }, message))
+        Err(CliError::new(if ctx.json { ALREADY_REPORTED } else { "bench" }, message))
     }
 
-    fn to_json(&self, shape: &Shape, sum_ok: bool) -> Value {
+    fn to_json(&self, shape: &WorkloadConfig, sum_ok: bool) -> Value {
         let received: Vec<String> = self.received.iter().map(ToString::to_string).collect();
         json!({
             "nodes": self.nodes,
@@ -137,7 +137,7 @@ impl Figures {
             "leader": self.leader,
             "accounts": shape.accounts,
             "times": shape.times,
-            "batch": shape.legs,
+            "batch": shape.batch_size,
             "setup_seconds": figures::seconds(self.setup),
             "phases": self.phases.iter().map(|p| p.to_json(&self.names)).collect::<Vec<_>>(),
             "received": received,
@@ -147,22 +147,22 @@ impl Figures {
             "height": self.tables.height,
             "state_root": self.tables.state_root,
             "energy": if self.phases.iter().any(|phase| phase.microjoules.is_some()) {
-                "RAPL, the whole machine, the load included"
+                "RAPL, whole machine, including the load generator"
             } else {
-                "not readable here: CPU-seconds only"
+                "not readable on this machine: CPU seconds only"
             },
         })
     }
 
-    fn print(&self, shape: &Shape, sum_ok: bool) {
+    fn print(&self, shape: &WorkloadConfig, sum_ok: bool) {
         let witnesses = match self.witnesses {
             0 => String::new(),
             count => format!(", {count} witnesses"),
         };
-        let load = if self.all_to_one { "all to one node" } else { "spread over all" };
+        let load = if self.all_to_one { "all to one node" } else { "spread over all nodes" };
         say!();
         say!("  {}", bold(&format!("{} nodes{witnesses}, {load}", self.nodes)));
-        if let Some(legs) = shape.legs {
+        if let Some(legs) = shape.batch_size {
             let legs = grouped(legs);
             say!("  batches of {legs}, one signature each, all accounts owned by the operator");
         }
@@ -187,56 +187,56 @@ impl Figures {
         say!();
         say!(
             "  {}",
-            dim(
-                "time to finality from when a payment was due; CPU of all nodes and sentinels a payment,"
-            )
+            dim("latency: scheduled send time to finality; CPU: per payment, all nodes and \
+                    sentinels,")
         );
         say!(
             "  {}",
-            dim("and of it for votes and certificates, and of the sentinels (proof of integrity)")
+            dim("with the shares of votes and certificates, and of sentinels (proof of integrity)")
         );
         say!();
         if let Some(last) = self.phases.last() {
             self.print_members(last);
         }
         let sum = format!(
-            "{} received as every node says, {}",
+            "{} received according to every node, {}",
             grouped(self.received.first().copied().unwrap_or_default()),
-            shape.reckoned()
+            shape.sum_equation()
         );
-        fact("sum", &format!("{} {sum}", if sum_ok { green("✓") } else { red("✗") }));
+        print_field("sum", &format!("{} {sum}", if sum_ok { green("✓") } else { red("✗") }));
         let (height, root) = (grouped(self.tables.height), self.tables.state_root);
-        fact("tables", &format!("{} identical at height {height}: {root}", green("✓")));
-        fact(
+        print_field("tables", &format!("{} identical at height {height}: {root}", green("✓")));
+        print_field(
             "setup",
-            &format!("{} s for accounts and signatures before", figures::seconds(self.setup)),
+            &format!("{} s to create accounts and sign payments", figures::seconds(self.setup)),
         );
         say!();
     }
 
-    fn print_members(&self, last: &PhaseFigures) {
+    fn print_members(&self, last: &PhaseResults) {
         let payments = last.phase.payments;
-        let us = |seconds| figures::us_each(seconds, payments);
-        for (name, used) in self.names.iter().zip(&last.used) {
-            let leads = if *name == self.leader { " (leads)" } else { "" };
+        let us = |seconds| figures::us_per_item(seconds, payments);
+        for (name, used) in self.names.iter().zip(&last.cpu) {
+            let leads = if *name == self.leader { " (leader)" } else { "" };
             let text = format!(
-                "{} µs a payment at the maximum, its sentinel {}{leads}",
+                "{} µs per payment at maximum load, sentinel {}{leads}",
                 us(used.node),
                 us(used.sentinel)
             );
-            fact(name, &text);
+            print_field(name, &text);
         }
-        fact("load", &format!("{} µs a payment, on the same cores", us(last.load)));
-        fact(
+        print_field("load", &format!("{} µs per payment, on the same cores", us(last.load_cpu)));
+        print_field(
             "energy",
             &match last.microjoules {
                 Some(energy) => format!(
-                    "{} CPU-seconds, {} J a million payments (the whole machine, the load included)",
+                    "{} CPU seconds, {} J per million payments (whole machine, including \
+                        the load generator)",
                     last.total_us(),
                     figures::ratio_of(energy, payments)
                 ),
                 None => format!(
-                    "{} CPU-seconds a million payments; joules can't be read here",
+                    "{} CPU seconds per million payments; energy counters are not readable",
                     last.total_us()
                 ),
             },
@@ -244,6 +244,6 @@ impl Figures {
     }
 }
 
-fn fact(title: &str, text: &str) {
+fn print_field(title: &str, text: &str) {
     say!("  {} {text}", dim(&format!("{title:<10}")));
 }

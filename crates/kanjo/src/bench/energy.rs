@@ -1,19 +1,19 @@
-//! Joules, where the processor tells them (RAPL).
+//! Energy measurement through the CPU's RAPL counters, where available.
 
 use std::path::{Path, PathBuf};
 
-/// Where the system shows counters of energy.
+/// The sysfs directory of the energy counters.
 const POWERCAP: &str = "/sys/class/powercap";
 
-/// Counters of all processor packages at one moment.
+/// A reading of the energy counters of all CPU packages.
 #[derive(Debug, Clone)]
-pub struct Energy(Vec<Counter>);
+pub struct EnergyReading(Vec<Counter>);
 
 #[derive(Debug, Clone)]
 struct Counter {
     path: PathBuf,
     microjoules: u64,
-    /// Where it begins anew.
+    /// The value at which the counter wraps around.
     range: u64,
 }
 
@@ -21,17 +21,17 @@ fn number(path: &Path) -> Option<u64> {
     std::fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
-impl Energy {
-    /// Reads them; `None` where there are none, or this user may not read them.
-    pub fn take() -> Option<Self> {
-        Self::take_from(Path::new(POWERCAP))
+impl EnergyReading {
+    /// Reads the counters. Returns `None` if there are none or this user may not read them.
+    pub fn read() -> Option<Self> {
+        Self::read_from(Path::new(POWERCAP))
     }
 
-    fn take_from(dir: &Path) -> Option<Self> {
+    fn read_from(dir: &Path) -> Option<Self> {
         let mut counters = Vec::new();
         for entry in std::fs::read_dir(dir).ok()?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
-            // Packages alone, `intel-rapl:0`: what is below them is part of them.
+            // Count only packages (`intel-rapl:0`), which already include their subdomains.
             if name.starts_with("intel-rapl:") && name.matches(':').count() == 1 {
                 let path = entry.path();
                 let microjoules = number(&path.join("energy_uj"))?;
@@ -42,7 +42,7 @@ impl Energy {
         (!counters.is_empty()).then_some(Self(counters))
     }
 
-    /// Microjoules of all packages since an earlier moment, at most one turn of a counter ago.
+    /// Returns the microjoules used by all packages since `before`. Tolerates one wraparound.
     pub fn microjoules_since(&self, before: &Self) -> u64 {
         let used = |now: &Counter| {
             let earlier = before.0.iter().find(|earlier| earlier.path == now.path);
@@ -68,16 +68,16 @@ mod tests {
     }
 
     #[test]
-    fn packages_are_added_up_also_when_a_counter_begins_anew() {
+    fn packages_are_summed_across_a_counter_wraparound() {
         let dir = tempfile::tempdir().expect("a directory");
-        assert!(Energy::take_from(dir.path()).is_none());
+        assert!(EnergyReading::read_from(dir.path()).is_none());
         set(dir.path(), "intel-rapl:0", 100);
         set(dir.path(), "intel-rapl:1", 900);
         set(dir.path(), "intel-rapl:0:0", 7);
-        let before = Energy::take_from(dir.path()).expect("readable");
+        let before = EnergyReading::read_from(dir.path()).expect("readable");
         set(dir.path(), "intel-rapl:0", 150);
         set(dir.path(), "intel-rapl:1", 20);
-        let after = Energy::take_from(dir.path()).expect("readable");
+        let after = EnergyReading::read_from(dir.path()).expect("readable");
         assert_eq!(after.microjoules_since(&before), 50 + 120);
     }
 }

@@ -1,4 +1,4 @@
-//! Signed payments kept in a file.
+//! On-disk cache of signed payments.
 //!
 //! ```text
 //! file    := header line (JSON, '\n')  request*  end
@@ -6,9 +6,9 @@
 //! end     := 0xffffffff
 //! ```
 
-use super::accounts::{Bench, VALID_FOR};
-use crate::fail::{Done, Fail};
-use crate::load::{Ready, Request, Source};
+use super::accounts::{VALID_FOR, Workload};
+use crate::fail::{CliError, CliResult};
+use crate::load::{PreparedRequest, Request, Source};
 use kanjo_client::now_ms;
 use kanjo_types::ChainId;
 use serde::{Deserialize, Serialize};
@@ -21,8 +21,8 @@ use std::sync::Mutex;
 
 const VERSION: u32 = 2;
 const END: u32 = u32::MAX;
-/// Signed payments with less time left than this are signed anew.
-const LEFT_MS_MIN: u64 = 3_600_000;
+/// Cached payments with less validity left than this are signed again.
+const REMAINING_VALIDITY_MS_MIN: u64 = 3_600_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Header {
@@ -39,8 +39,8 @@ struct Header {
 }
 
 impl Header {
-    fn of(bench: &Bench) -> Self {
-        let shape = &bench.shape;
+    fn for_workload(bench: &Workload) -> Self {
+        let shape = &bench.config;
         let valid_for_ms = u64::try_from(VALID_FOR.as_millis()).unwrap_or(u64::MAX);
         Self {
             kanjo_bench: VERSION,
@@ -48,87 +48,90 @@ impl Header {
             accounts: shape.accounts,
             payments: shape.payments,
             times: shape.times,
-            legs: shape.legs,
-            frame: shape.frame,
+            legs: shape.batch_size,
+            frame: shape.payments_per_request,
             receivers: shape.receivers,
             valid_until_ms: now_ms().saturating_add(valid_for_ms),
         }
     }
 }
 
-/// A file that is written.
+/// Writer of a payment file.
 pub struct Writer {
     path: PathBuf,
     out: Mutex<BufWriter<File>>,
 }
 
 impl Writer {
-    /// Starts the file anew.
-    pub fn create(path: &Path, bench: &Bench) -> Done<Self> {
-        let fail = |error: std::io::Error| Fail::file(path, error);
+    /// Creates the file, truncating an existing one, and writes its header.
+    pub fn create(path: &Path, bench: &Workload) -> CliResult<Self> {
+        let fail = |error: std::io::Error| CliError::file(path, error);
         let mut out = BufWriter::new(File::create(path).map_err(fail)?);
-        let header =
-            serde_json::to_string(&Header::of(bench)).map_err(|error| Fail::file(path, error))?;
+        let header = serde_json::to_string(&Header::for_workload(bench))
+            .map_err(|error| CliError::file(path, error))?;
         writeln!(out, "{header}").map_err(fail)?;
         Ok(Self { path: path.to_path_buf(), out: Mutex::new(out) })
     }
 
-    /// Adds requests.
-    pub fn append(&self, requests: &[Ready]) -> Done {
+    /// Appends requests.
+    pub fn append(&self, requests: &[PreparedRequest]) -> CliResult {
         let mut out =
-            self.out.lock().map_err(|_| Fail::new("file", "a writing thread panicked"))?;
+            self.out.lock().map_err(|_| CliError::new("file", "a writer thread panicked"))?;
         for request in requests {
             let numbers =
                 [request.payments, request.transactions as u64, request.bytes.len() as u64];
             let mut head = Vec::with_capacity(12);
             for number in numbers {
-                let number = u32::try_from(number).map_err(|e| Fail::file(&self.path, e))?;
+                let number = u32::try_from(number).map_err(|e| CliError::file(&self.path, e))?;
                 head.extend_from_slice(&number.to_le_bytes());
             }
             out.write_all(&head)
                 .and_then(|()| out.write_all(&request.bytes))
-                .map_err(|error| Fail::file(&self.path, error))?;
+                .map_err(|error| CliError::file(&self.path, error))?;
         }
         Ok(())
     }
 
-    /// Marks the file as whole. It is on the disk then: the system would write it while payments
-    /// are measured, and their blocks would wait.
-    pub fn finish(self) -> Done {
-        let fail = |error: std::io::Error| Fail::file(&self.path, error);
+    /// Writes the end marker and fsyncs. Otherwise kernel writeback would run during the
+    /// measurement and delay the node's block writes.
+    pub fn finish(self) -> CliResult {
+        let fail = |error: std::io::Error| CliError::file(&self.path, error);
         let out = self.out.into_inner();
-        let mut out = out.map_err(|_| Fail::new("file", "a writing thread panicked"))?;
+        let mut out = out.map_err(|_| CliError::new("file", "a writer thread panicked"))?;
         out.write_all(&END.to_le_bytes()).and_then(|()| out.flush()).map_err(fail)?;
         out.get_ref().sync_data().map_err(fail)
     }
 }
 
-struct Place {
+struct RequestLocation {
     offset: u64,
     length: usize,
     transactions: usize,
     payments: u64,
 }
 
-/// A whole file, read request by request.
+/// A complete payment file, read one request at a time.
 pub struct PaymentFile {
     path: PathBuf,
     file: File,
-    places: Vec<Place>,
+    locations: Vec<RequestLocation>,
 }
 
-/// The file changed under us.
-pub fn damaged(path: &Path) -> Fail {
-    Fail::file(path, "not the payments that were written; remove the file and run again")
+/// Returns the error for a file that was modified after it was written.
+pub fn damaged(path: &Path) -> CliError {
+    CliError::file(
+        path,
+        "the file no longer holds the payments that were written; remove it and run again",
+    )
 }
 
 impl PaymentFile {
-    /// Opens the payments when they are whole, for this experiment, and valid for a while;
-    /// otherwise `None`.
-    pub fn open(path: &Path, bench: &Bench) -> Done<Option<Self>> {
+    /// Opens a payment file. Returns `None` if it is missing, incomplete, for another workload or
+    /// about to expire. Fails if `path` holds some other kind of file.
+    pub fn open(path: &Path, bench: &Workload) -> CliResult<Option<Self>> {
         let file = match File::open(path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            other => other.map_err(|error| Fail::file(path, error))?,
+            other => other.map_err(|error| CliError::file(path, error))?,
         };
         let mut reader = BufReader::new(&file);
         let mut line = String::new();
@@ -137,26 +140,35 @@ impl PaymentFile {
             return if read.is_ok_and(|read| read == 0) {
                 Ok(None)
             } else {
-                Err(Fail::file(path, "it exists and is no file of payments; it is not overwritten")
-                    .next("choose another --file"))
+                Err(CliError::file(
+                    path,
+                    "the file exists and is not a payment file; refusing to overwrite it",
+                )
+                .hint("choose another --file"))
             };
         };
-        let wanted = Header { valid_until_ms: header.valid_until_ms, ..Header::of(bench) };
-        if header != wanted || header.valid_until_ms < now_ms().saturating_add(LEFT_MS_MIN) {
+        let wanted =
+            Header { valid_until_ms: header.valid_until_ms, ..Header::for_workload(bench) };
+        if header != wanted
+            || header.valid_until_ms < now_ms().saturating_add(REMAINING_VALIDITY_MS_MIN)
+        {
             return Ok(None);
         }
-        let Ok(Some(places)) = read_places(&mut reader, line.len() as u64) else { return Ok(None) };
+        let Ok(Some(locations)) = read_locations(&mut reader, line.len() as u64) else {
+            return Ok(None);
+        };
         drop(reader);
-        Ok(Some(Self { path: path.to_path_buf(), file, places }))
+        Ok(Some(Self { path: path.to_path_buf(), file, locations }))
     }
 }
 
-/// `None` when the file ends before its end mark.
-fn read_places(
+/// Scans the file for the location of every request. Returns `None` or an error if the end marker
+/// is missing.
+fn read_locations(
     reader: &mut BufReader<&File>,
     mut offset: u64,
-) -> std::io::Result<Option<Vec<Place>>> {
-    let mut places = Vec::new();
+) -> std::io::Result<Option<Vec<RequestLocation>>> {
+    let mut locations = Vec::new();
     let next = |reader: &mut BufReader<&File>| -> std::io::Result<u32> {
         let mut number = [0u8; 4];
         reader.read_exact(&mut number)?;
@@ -165,12 +177,12 @@ fn read_places(
     loop {
         let payments = next(reader)?;
         if payments == END {
-            return Ok(Some(places));
+            return Ok(Some(locations));
         }
         let (transactions, length) = (next(reader)? as usize, next(reader)?);
         offset += 12;
         let payments = u64::from(payments);
-        places.push(Place { offset, length: length as usize, transactions, payments });
+        locations.push(RequestLocation { offset, length: length as usize, transactions, payments });
         offset += u64::from(length);
         if reader.seek(SeekFrom::Start(offset)).is_err() {
             return Ok(None);
@@ -179,16 +191,16 @@ fn read_places(
 }
 
 impl Source for PaymentFile {
-    fn request(&self, position: usize) -> Done<Option<Request<'_>>> {
-        let Some(place) = self.places.get(position) else { return Ok(None) };
-        let mut bytes = vec![0u8; place.length];
+    fn request(&self, position: usize) -> CliResult<Option<Request<'_>>> {
+        let Some(location) = self.locations.get(position) else { return Ok(None) };
+        let mut bytes = vec![0u8; location.length];
         self.file
-            .read_exact_at(&mut bytes, place.offset)
-            .map_err(|error| Fail::file(&self.path, error))?;
+            .read_exact_at(&mut bytes, location.offset)
+            .map_err(|error| CliError::file(&self.path, error))?;
         Ok(Some(Request {
             bytes: Cow::Owned(bytes),
-            transactions: place.transactions,
-            payments: place.payments,
+            transactions: location.transactions,
+            payments: location.payments,
         }))
     }
 }
@@ -196,15 +208,22 @@ impl Source for PaymentFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::accounts::{self, Shape};
+    use crate::bench::accounts::{self, WorkloadConfig};
 
     #[test]
-    fn payments_come_back_as_they_were_kept() {
+    fn payments_round_trip_through_the_file() {
         let (accounts, payments, times) = (3_000, 3_000, 1);
-        let shape = Shape { accounts, payments, times, legs: None, frame: 500, receivers: 2 };
+        let shape = WorkloadConfig {
+            accounts,
+            payments,
+            times,
+            batch_size: None,
+            payments_per_request: 500,
+            receivers: 2,
+        };
         let operator = accounts::operator().expect("key");
         let genesis = accounts::plan(&operator).expect("plan").genesis().expect("genesis");
-        let bench = Bench::new(&genesis, operator, &shape).expect("bench");
+        let bench = Workload::new(&genesis, operator, &shape).expect("bench");
         let directory = tempfile::tempdir().expect("temp dir");
         let path = directory.path().join("payments");
         assert!(PaymentFile::open(&path, &bench).expect("absent").is_none());
@@ -212,15 +231,18 @@ mod tests {
         let requests = bench.chunk(0, true).expect("made").payments;
         writer.append(&requests).expect("written");
         writer.out.lock().expect("lock").flush().expect("flushed");
-        assert!(PaymentFile::open(&path, &bench).expect("cut").is_none(), "without its end mark");
+        assert!(
+            PaymentFile::open(&path, &bench).expect("cut").is_none(),
+            "a file without its end marker is incomplete"
+        );
         writer.finish().expect("finished");
-        let kept = PaymentFile::open(&path, &bench).expect("read").expect("whole");
+        let cached = PaymentFile::open(&path, &bench).expect("read").expect("whole");
         for (position, request) in requests.iter().enumerate() {
-            let back = kept.request(position).expect("read").expect("there");
+            let back = cached.request(position).expect("read").expect("there");
             assert_eq!(back.bytes.as_ref(), request.bytes);
             assert_eq!(back.payments, request.payments);
         }
-        assert!(kept.request(requests.len()).expect("read").is_none());
+        assert!(cached.request(requests.len()).expect("read").is_none());
         std::fs::write(&path, "my thesis").expect("written");
         assert!(PaymentFile::open(&path, &bench).is_err(), "not overwritten");
     }

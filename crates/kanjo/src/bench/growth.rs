@@ -1,20 +1,20 @@
-//! `kanjo bench growth`: what a payment costs as accounts and history grow.
+//! `kanjo bench growth`: the cost of a payment as the number of accounts and the history grow.
 //!
 //! ```text
-//!  for each number of accounts        a new ledger: all accounts pay, until enough is measured
-//!  for each length of the history     one ledger goes on, round after round; its last round counts
-//!  after each                         stop, start again: how long, how much memory, how much disk
+//!  for each account count     on a new ledger, all accounts pay until enough is measured
+//!  for each history length    the largest ledger runs more rounds; the last one is measured
+//!  after each                 restart the node; measure stop and start time, memory and disk
 //! ```
 
-use super::accounts::{self, Bench, Shape};
-use super::child::Child;
-use super::measure::Measure;
+use super::accounts::{self, Workload, WorkloadConfig};
+use super::child::NodeProcess;
+use super::measure::MetricsSample;
 use super::{bar, prepare};
-use crate::commands::Plan;
+use crate::commands::GenesisPlan;
 use crate::context::{Context, print_json};
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::figures;
-use crate::load::{self, Sending};
+use crate::load::{self, LoadOptions};
 use crate::say;
 use crate::text::{bold, grouped};
 use clap::Args;
@@ -25,46 +25,46 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Payments in a request, and receiving wallets.
-const FRAME: u64 = 1_000;
+/// Payments per request, and number of receiving wallets.
+const PAYMENTS_PER_REQUEST: u64 = 1_000;
 const RECEIVERS: u64 = 1_000;
-/// More accounts than this have their payments in a file rather than in memory.
+/// Above this many accounts, signed payments are kept in a file instead of in memory.
 const IN_MEMORY_MAX: u64 = 3_000_000;
 
 /// Options of `kanjo bench growth`.
 #[derive(Debug, Args)]
 pub struct GrowthArgs {
-    /// Numbers of accounts, each on a ledger of its own.
+    /// Account counts to measure, each on a new ledger.
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "10000,100000,1000000",
         value_parser = clap::value_parser!(u64).range(1_000..=100_000_000))]
     accounts: Vec<u64>,
-    /// Payments measured at each of them, at least: small ledgers pay several times.
+    /// Minimum number of payments to measure at each size; small ledgers run several rounds.
     #[arg(long, value_name = "N", default_value_t = 300_000,
         value_parser = clap::value_parser!(u64).range(1_000..))]
     measured: u64,
-    /// Lengths of the history, in payments, on the ledger with the most accounts.
+    /// History lengths to measure, in payments, on the ledger with the most accounts.
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "10000000",
         value_parser = clap::value_parser!(u64).range(1_000..))]
     payments: Vec<u64>,
-    /// Payments under one signature of the operator, who then owns all accounts; one by one, each
-    /// signed by its account, when left out.
+    /// Send batches of N payments signed once by the operator, who then owns all accounts. By
+    /// default each account signs its own payment.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=8_190))]
     batch: Option<u64>,
     /// Connections, each with one request in flight.
     #[arg(long, value_name = "N", default_value_t = 16,
         value_parser = clap::value_parser!(u64).range(1..=256))]
     connections: u64,
-    /// Directory for the ledgers; a temporary one when left out.
+    /// Directory for the ledgers (default: a temporary directory).
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 }
 
-/// What was measured at one size.
-struct Line {
+/// Results for one ledger size.
+struct SizeResult {
     accounts: u64,
-    /// All payments of the ledger so far.
+    /// Total number of payments in the ledger.
     history: u64,
-    /// Those that were measured.
+    /// Number of payments measured.
     payments: u64,
     per_second: u64,
     p50_us: u64,
@@ -78,151 +78,159 @@ struct Line {
     rss_started_bytes: u64,
 }
 
-/// A ledger that is paid on, round after round.
+/// A ledger that receives successive rounds of payments.
 struct Ledger<'a> {
     ctx: &'a Context,
     connections: usize,
     data: PathBuf,
-    bench: Bench,
-    node: Child,
+    bench: Workload,
+    node: NodeProcess,
     history: u64,
 }
 
 /// Runs `kanjo bench growth`.
-pub fn run(ctx: &Context, args: &GrowthArgs) -> Done {
-    let temporary = tempfile::tempdir().map_err(|error| Fail::new("file", error))?;
+pub fn run(ctx: &Context, args: &GrowthArgs) -> CliResult {
+    let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
     crate::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
     let dir = args.data.clone().unwrap_or_else(|| temporary.path().to_path_buf());
-    let most = args.accounts.iter().copied().max().unwrap_or_default();
+    let max_accounts = args.accounts.iter().copied().max().unwrap_or_default();
     let mut lines = Vec::new();
     for accounts in &args.accounts {
         let data = dir.join(format!("accounts-{accounts}"));
         let mut ledger = Ledger::start(ctx, &data, *accounts, args)?;
         lines.push(ledger.measure(args.measured)?);
         if !ctx.json {
-            lines.iter().rev().take(1).for_each(Line::tell);
+            lines.iter().rev().take(1).for_each(SizeResult::print);
         }
-        if *accounts == most {
+        if *accounts == max_accounts {
             let mut lengths = args.payments.clone();
             lengths.sort_unstable();
             for length in lengths {
                 let Some(line) = ledger.grow_to(length)? else { continue };
                 if !ctx.json {
-                    line.tell();
+                    line.print();
                 }
                 lines.push(line);
             }
         }
         ledger.node.stop()?;
         if args.data.is_none() {
-            std::fs::remove_dir_all(&data).map_err(|error| Fail::file(&data, error))?;
+            std::fs::remove_dir_all(&data).map_err(|error| CliError::file(&data, error))?;
         }
     }
     if ctx.json {
-        print_json(&json!({ "sizes": lines.iter().map(Line::to_json).collect::<Vec<_>>() }));
+        print_json(&json!({ "sizes": lines.iter().map(SizeResult::to_json).collect::<Vec<_>>() }));
     }
     Ok(())
 }
 
 impl<'a> Ledger<'a> {
-    fn start(ctx: &'a Context, data: &Path, accounts: u64, args: &GrowthArgs) -> Done<Self> {
+    fn start(ctx: &'a Context, data: &Path, accounts: u64, args: &GrowthArgs) -> CliResult<Self> {
         let operator = accounts::operator()?;
         let plan = accounts::plan(&operator)?;
-        let genesis: Genesis = Plan::create(&plan, data)?;
+        let genesis: Genesis = GenesisPlan::create(&plan, data)?;
         let (payments, legs) = (accounts, args.batch);
         let times = 1;
-        let shape = Shape { accounts, payments, times, legs, frame: FRAME, receivers: RECEIVERS };
+        let shape = WorkloadConfig {
+            accounts,
+            payments,
+            times,
+            batch_size: legs,
+            payments_per_request: PAYMENTS_PER_REQUEST,
+            receivers: RECEIVERS,
+        };
         Ok(Self {
             ctx,
             connections: usize::try_from(args.connections).unwrap_or(1),
             data: data.to_owned(),
-            bench: Bench::new(&genesis, operator, &shape)?,
-            node: Child::start(data)?,
+            bench: Workload::new(&genesis, operator, &shape)?,
+            node: NodeProcess::start(data)?,
             history: 0,
         })
     }
 
-    fn client(&self) -> Done<Client> {
+    fn client(&self) -> CliResult<Client> {
         let limits = Limits { submit: Duration::from_secs(600), ..Limits::default() };
         Ok(Client::with_limits(self.node.api(), limits)?)
     }
 
-    /// All accounts pay once. Adds time, payments and what the node used to `sums`.
-    fn round(&mut self, sums: &mut Sums) -> Done {
-        let accounts = self.bench.shape.accounts;
+    /// Runs one round in which every account pays once, and adds its measurements to `totals`.
+    fn run_round(&mut self, totals: &mut Totals) -> CliResult {
+        let accounts = self.bench.config.accounts;
         let client = self.client()?;
         let file = self.data.with_extension("payments");
         let file = (accounts > IN_MEMORY_MAX).then_some(file);
-        let made = bar(self.ctx, "Signing", accounts);
-        let prepared = prepare::run(&self.bench, &client, file.as_deref(), &made);
-        made.finish_and_clear();
+        let signing_bar = bar(self.ctx, "Signing", accounts);
+        let prepared = prepare::run(&self.bench, &client, file.as_deref(), &signing_bar);
+        signing_bar.finish_and_clear();
         let requests = prepared?.requests;
-        let before = Measure::take(&client, &self.node)?;
+        let before = MetricsSample::fetch_from_child(&client, &self.node)?;
         let paid = bar(self.ctx, "Payments", accounts);
         let clients = std::slice::from_ref(&client);
-        let sending = Sending { clients, connections: self.connections, pace: None };
+        let sending = LoadOptions { clients, connections: self.connections, pace: None };
         let outcome =
             load::run(&sending, &*requests, &|answered| paid.set_position(answered.total));
         paid.finish_and_clear();
         let outcome = outcome?;
-        let after = Measure::take(&client, &self.node)?;
+        let after = MetricsSample::fetch_from_child(&client, &self.node)?;
         let received = prepare::received(&self.bench, &client)?;
-        if outcome.payments != accounts || received != self.bench.shape.sum() {
+        if outcome.payments != accounts || received != self.bench.config.sum() {
             let why = outcome.first_failure.clone().unwrap_or_default();
-            let message = format!("{received} received of {}; {why}", self.bench.shape.sum());
-            return Err(Fail::new("bench", message));
+            let message =
+                format!("received {received}, expected {}; {why}", self.bench.config.sum());
+            return Err(CliError::new("bench", message));
         }
         if let Some(file) = file {
-            std::fs::remove_file(&file).map_err(|error| Fail::file(&file, error))?;
+            std::fs::remove_file(&file).map_err(|error| CliError::file(&file, error))?;
         }
         self.bench.round += 1;
         self.history += accounts;
-        sums.add(&before, &after, outcome);
+        totals.add(&before, &after, outcome);
         Ok(())
     }
 
-    fn measure(&mut self, least: u64) -> Done<Line> {
-        let mut sums = Sums::default();
-        while sums.payments < least {
-            self.round(&mut sums)?;
+    fn measure(&mut self, min_payments: u64) -> CliResult<SizeResult> {
+        let mut totals = Totals::default();
+        while totals.payments < min_payments {
+            self.run_round(&mut totals)?;
         }
-        self.line(&sums)
+        self.restart_and_report(&totals)
     }
 
-    /// Goes on until the ledger has so many payments, and measures the last round; nothing when it
-    /// has them already.
-    fn grow_to(&mut self, length: u64) -> Done<Option<Line>> {
-        let mut sums = Sums::default();
+    /// Runs rounds until the ledger holds `length` payments and measures the last round. Returns
+    /// `None` if the ledger is already that long.
+    fn grow_to(&mut self, length: u64) -> CliResult<Option<SizeResult>> {
+        let mut totals = Totals::default();
         while self.history < length {
-            sums = Sums::default();
-            self.round(&mut sums)?;
+            totals = Totals::default();
+            self.run_round(&mut totals)?;
         }
-        if sums.payments == 0 { Ok(None) } else { self.line(&sums).map(Some) }
+        if totals.payments == 0 { Ok(None) } else { self.restart_and_report(&totals).map(Some) }
     }
 
-    /// Stops the node and starts it again, and puts everything together.
-    fn line(&mut self, sums: &Sums) -> Done<Line> {
+    /// Restarts the node, timing stop and start, and assembles the results.
+    fn restart_and_report(&mut self, totals: &Totals) -> CliResult<SizeResult> {
         let from = Instant::now();
-        let disk = |dir: &Path| disk_bytes(dir).map_err(|error| Fail::file(dir, error));
+        let disk = |dir: &Path| disk_bytes(dir).map_err(|error| CliError::file(dir, error));
         let disk_bytes = disk(&self.data)?;
-        // There is one node at a time, so the old one is replaced by the new one after its end.
+        // The old node must exit before the new one opens the same data directory.
         self.node.finish()?;
         let stop = from.elapsed();
         let from = Instant::now();
-        self.node = Child::start(&self.data)?;
+        self.node = NodeProcess::start(&self.data)?;
         let start = from.elapsed();
-        let started = Measure::take(&self.client()?, &self.node)?;
-        let (p50_us, p99_us) = sums.latency();
-        Ok(Line {
-            accounts: self.bench.shape.accounts,
+        let started = MetricsSample::fetch_from_child(&self.client()?, &self.node)?;
+        let (p50_us, p99_us) = totals.latency();
+        Ok(SizeResult {
+            accounts: self.bench.config.accounts,
             history: self.history,
-            payments: sums.payments,
-            per_second: figures::per_second(sums.payments, sums.elapsed),
+            payments: totals.payments,
+            per_second: figures::per_second(totals.payments, totals.elapsed),
             p50_us,
             p99_us,
-            cpu_us: figures::us_each(sums.cpu, sums.payments),
-            log_bytes: figures::ratio(sums.log_bytes, sums.payments),
-            rss_bytes: sums.rss_bytes,
+            cpu_us: figures::us_per_item(totals.cpu, totals.payments),
+            log_bytes: figures::ratio(totals.log_bytes, totals.payments),
+            rss_bytes: totals.rss_bytes,
             disk_bytes,
             stop,
             start,
@@ -231,9 +239,9 @@ impl<'a> Ledger<'a> {
     }
 }
 
-/// Several rounds together.
+/// Measurements accumulated over several rounds.
 #[derive(Default)]
-struct Sums {
+struct Totals {
     payments: u64,
     elapsed: Duration,
     cpu: f64,
@@ -242,8 +250,8 @@ struct Sums {
     latency_us: Option<hdrhistogram::Histogram<u64>>,
 }
 
-impl Sums {
-    fn add(&mut self, before: &Measure, after: &Measure, outcome: load::Outcome) {
+impl Totals {
+    fn add(&mut self, before: &MetricsSample, after: &MetricsSample, outcome: load::Outcome) {
         self.payments += outcome.payments;
         self.elapsed += outcome.elapsed;
         self.cpu = figures::sum(self.cpu, figures::increase(before.cpu, after.cpu));
@@ -251,7 +259,7 @@ impl Sums {
         self.log_bytes = figures::sum(self.log_bytes, log_bytes);
         self.rss_bytes = after.rss_bytes;
         match &mut self.latency_us {
-            // Both have the same bounds, so everything fits.
+            // Cannot fail: both histograms have the same bounds.
             Some(all) => all.add(&outcome.latency_us).unwrap_or_default(),
             none => *none = Some(outcome.latency_us),
         }
@@ -265,20 +273,21 @@ impl Sums {
     }
 }
 
-/// What the files of a directory take on disk.
+/// Returns the disk space allocated to the files under `dir`, in bytes.
 pub fn disk_bytes(dir: &Path) -> std::io::Result<u64> {
     let mut bytes = 0;
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
-        let found = entry.metadata()?;
-        bytes += if found.is_dir() { disk_bytes(&entry.path())? } else { found.blocks() * 512 };
+        let metadata = entry.metadata()?;
+        bytes +=
+            if metadata.is_dir() { disk_bytes(&entry.path())? } else { metadata.blocks() * 512 };
     }
     Ok(bytes)
 }
 
-impl Line {
-    fn tell(&self) {
-        let ms = figures::ms_of_us;
+impl SizeResult {
+    fn print(&self) {
+        let ms = figures::us_to_ms;
         say!();
         say!(
             "  {} accounts, {} payments so far",
@@ -286,7 +295,7 @@ impl Line {
             bold(&grouped(self.history))
         );
         say!(
-            "    {} payments/s over {}, p50 {} ms, p99 {} ms, {} µs of the node each",
+            "    {} payments/s over {} payments, p50 {} ms, p99 {} ms, {} µs node CPU each",
             grouped(self.per_second),
             grouped(self.payments),
             ms(self.p50_us),
@@ -294,7 +303,7 @@ impl Line {
             self.cpu_us
         );
         say!(
-            "    memory {}, after a start {}; disk {}, log {} bytes a payment",
+            "    memory {}, {} after restart; disk {}, log {} bytes per payment",
             figures::bytes(self.rss_bytes),
             figures::bytes(self.rss_started_bytes),
             figures::bytes(self.disk_bytes),
@@ -314,8 +323,8 @@ impl Line {
             "payments_measured": self.payments,
             "payments_per_second": self.per_second,
             "latency_ms": {
-                "p50": figures::ms_of_us(self.p50_us),
-                "p99": figures::ms_of_us(self.p99_us),
+                "p50": figures::us_to_ms(self.p50_us),
+                "p99": figures::us_to_ms(self.p99_us),
             },
             "cpu_us_per_payment": self.cpu_us,
             "log_bytes_per_payment": self.log_bytes,

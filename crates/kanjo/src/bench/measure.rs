@@ -1,48 +1,48 @@
-//! What the node says it used: processor time by stage, log bytes, memory.
+//! Resource usage scraped from a node's metrics: CPU time per stage, log bytes and memory.
 
-use super::child::Child;
-use crate::fail::{Done, Fail};
+use super::child::NodeProcess;
+use crate::fail::{CliError, CliResult};
 use crate::figures;
 use kanjo_client::Client;
 use std::collections::BTreeMap;
 
-/// Readings at one moment.
+/// A node's metrics at one point in time.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Measure {
-    /// Seconds of processor time of the whole process.
+pub struct MetricsSample {
+    /// CPU seconds of the whole process.
     pub cpu: f64,
-    /// Seconds of processor time by stage.
+    /// CPU seconds per pipeline stage.
     pub stages: BTreeMap<String, f64>,
     /// Bytes appended to the block log.
     pub log_bytes: f64,
-    /// Final blocks.
+    /// Number of final blocks.
     pub blocks: f64,
-    /// Resident memory.
+    /// Resident memory in bytes.
     pub rss_bytes: u64,
-    /// Up to here checkpoints hold all state.
+    /// Height up to which checkpoints cover all state.
     pub checkpointed: u64,
 }
 
-impl Measure {
-    /// Reads the metrics of a node at `client`.
-    pub fn of(client: &Client) -> Done<Self> {
+impl MetricsSample {
+    /// Fetches the metrics of the node behind `client`.
+    pub fn fetch(client: &Client) -> CliResult<Self> {
         Ok(parse(&client.metrics()?))
     }
 
-    /// Reads the node's metrics.
-    pub fn take(client: &Client, node: &Child) -> Done<Self> {
-        let mut measure = Self::of(client)?;
+    /// Fetches the metrics of a child node, falling back to `/proc` for its total CPU time. Fails
+    /// if the node reports no per-stage CPU time.
+    pub fn fetch_from_child(client: &Client, node: &NodeProcess) -> CliResult<Self> {
+        let mut measure = Self::fetch(client)?;
         if measure.cpu == 0.0 {
             measure.cpu = process_cpu(node.id());
         }
         if measure.stages.is_empty() {
-            return Err(Fail::new("metrics", "the node tells no processor time by stage"));
+            return Err(CliError::new("metrics", "the node does not report CPU time per stage"));
         }
         Ok(measure)
     }
 
-    /// What was used between an earlier reading and this one: by stage in the order of a payment's
-    /// way.
+    /// Returns the CPU seconds each stage used since `before`, in pipeline order.
     pub fn stages_since(&self, before: &Self) -> Vec<(String, f64)> {
         const ORDER: [&str; 6] = ["network", "signature", "execution", "tree", "log", "background"];
         let rank =
@@ -60,8 +60,8 @@ impl Measure {
     }
 }
 
-fn parse(text: &str) -> Measure {
-    let mut measure = Measure::default();
+fn parse(text: &str) -> MetricsSample {
+    let mut measure = MetricsSample::default();
     for line in text.lines().filter(|line| !line.starts_with('#')) {
         let Some((name, value)) = line.rsplit_once(' ') else { continue };
         let Ok(value) = value.parse::<f64>() else { continue };
@@ -84,12 +84,12 @@ fn parse(text: &str) -> Measure {
     measure
 }
 
-/// Seconds of processor time that this process has used.
+/// Returns the CPU seconds this process has used.
 pub fn own_cpu() -> f64 {
     process_cpu(std::process::id())
 }
 
-/// User and system time of a process from /proc, for nodes that don't tell it.
+/// Returns the user plus system CPU seconds of process `id`, read from `/proc`.
 pub fn process_cpu(id: u32) -> f64 {
     let stat = std::fs::read_to_string(format!("/proc/{id}/stat")).unwrap_or_default();
     let after_name = stat.rsplit_once(") ").map_or("", |(_, rest)| rest);
@@ -109,13 +109,13 @@ mod tests {
         let measure = parse(text);
         assert_eq!(measure.rss_bytes, 4096);
         assert!((measure.cpu - 2.25).abs() < 1e-9);
-        let since = measure.stages_since(&Measure::default());
+        let since = measure.stages_since(&MetricsSample::default());
         let names: Vec<&str> = since.iter().map(|(name, _)| name.as_str()).collect();
         assert_eq!(names, ["network", "tree"]);
     }
 
     #[test]
-    fn this_process_has_used_a_processor() {
+    fn own_cpu_time_is_readable() {
         assert!(own_cpu() >= 0.0);
     }
 }

@@ -1,24 +1,24 @@
-//! `kanjo bench netting`: what it costs not to have a centre.
+//! `kanjo bench netting`: the cost of decentralised netting, compared with a central solver.
 //!
 //! ```text
-//!  obligations ─▶ signed by both banks ─▶ all seen: Bech–Soramäki ─▶ the floor
+//!  obligations ─▶ signed by both banks ─▶ central solver (Bech–Soramäki): the baseline
 //!                                      ├▶ ring, masked ring
-//!                                      └▶ round: tallies ─▶ proofs ─▶ settlement, checked
-//!                                                  └─ some banks gone ─▶ the others' round
+//!                                      └▶ round: tallies ─▶ proofs ─▶ settlement, verified
+//!                                                  └─ some banks drop out ─▶ the rest recover
 //! ```
 
 use super::bar;
 use crate::context::{Context, print_json};
-use crate::fail::{Done, Fail};
-use crate::figures::{bytes, ms_of_us, per_second, seconds};
+use crate::fail::{CliError, CliResult};
+use crate::figures::{bytes, per_second, seconds, us_to_ms};
 use crate::load::on_all_cores;
 use crate::netting::Banks;
 use crate::say;
 use crate::text::{Align, Table, bold, grouped};
 use clap::Args;
-use kanjo_netting::gridlock::{Limits, Queued, resolve};
+use kanjo_netting::gridlock::{Limits, QueuedPayment, resolve};
 use kanjo_netting::obligation::{Saving, positions};
-use kanjo_netting::round::{Message, Phase, Refused, Round, Times};
+use kanjo_netting::round::{Message, MessageError, Phase, Round, Timeouts};
 use kanjo_netting::{Obligation, Party, ring};
 use kanjo_types::codec;
 use rand_chacha::ChaCha8Rng;
@@ -27,57 +27,57 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// Largest obligation, in smallest units.
+/// Largest obligation, in base units.
 const AMOUNT_MAX: u64 = 1_000_000;
-/// Phases end when all have answered; nobody waits for the clock here.
-const TIMES: Times = Times { gathering_ms: 1, proving_ms: 1 };
+/// Nominal phase timeouts. Here a phase ends when all banks have responded, not by the clock.
+const TIMES: Timeouts = Timeouts { gathering_ms: 1, proving_ms: 1 };
 
 /// Options of `kanjo bench netting`.
 #[derive(Debug, Args)]
 pub struct NettingArgs {
-    /// Banks; several with commas.
+    /// Number of banks; a comma-separated list runs several sizes.
     #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [4, 32, 100],
         value_parser = clap::value_parser!(u16).range(2..=2_000))]
     banks: Vec<u16>,
-    /// Obligations among them, as many numbers as for --banks.
+    /// Number of obligations, one value for each value of --banks.
     #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [1_000, 40_000, 1_000_000],
         value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     obligations: Vec<u64>,
-    /// Obligations to one bank that are signed together.
+    /// Number of obligations to one bank that are signed as a batch.
     #[arg(long, value_name = "N", default_value_t = 10,
         value_parser = clap::value_parser!(u16).range(1..=10_000))]
     together: u16,
-    /// Banks that vanish in a second round, after they posted what they owe.
+    /// Number of banks that drop out of a second round after posting what they owe.
     #[arg(long, value_name = "N", default_value_t = 1)]
     lost: u16,
 }
 
-/// One way to net.
-struct Way {
+/// Results for one netting protocol.
+struct ProtocolResult {
     name: &'static str,
-    /// Messages one after the other.
+    /// Number of sequential communication steps.
     steps: u64,
-    /// Bytes that a bank sends, on average.
-    bytes_each: u64,
-    /// From the first message to the result, all banks on this machine.
+    /// Average bytes sent per bank.
+    bytes_per_bank: u64,
+    /// Time from the first message to the result, with all banks on this machine.
     time: Duration,
 }
 
-/// Everything about one number of banks.
-struct Measured {
+/// Results for one number of banks.
+struct NettingResults {
     banks: u16,
     obligations: u64,
     saving: Saving,
     signed_per_second: u64,
-    ways: Vec<Way>,
-    /// Until the others have settled, without the time that is waited for the lost ones.
+    protocols: Vec<ProtocolResult>,
+    /// Time for the remaining banks to settle after a dropout, excluding the timeout.
     recovery: Duration,
 }
 
 /// Runs `kanjo bench netting`.
-pub fn run(ctx: &Context, args: &NettingArgs) -> Done {
+pub fn run(ctx: &Context, args: &NettingArgs) -> CliResult {
     if args.banks.len() != args.obligations.len() {
-        return Err(Fail::usage(
+        return Err(CliError::usage(
             "--banks and --obligations must have the same number of values, such as 4,32 and 1000,40000",
         ));
     }
@@ -85,20 +85,22 @@ pub fn run(ctx: &Context, args: &NettingArgs) -> Done {
     for (banks, obligations) in args.banks.iter().zip(&args.obligations) {
         let measured = measure(ctx, args, *banks, *obligations)?;
         if !ctx.json {
-            measured.tell();
+            measured.print();
         }
         all.push(measured);
     }
     if ctx.json {
-        print_json(&json!({ "netting": all.iter().map(Measured::to_json).collect::<Vec<_>>() }));
+        print_json(
+            &json!({ "netting": all.iter().map(NettingResults::to_json).collect::<Vec<_>>() }),
+        );
     }
     Ok(())
 }
 
-/// Random pairs and amounts; the same in every run.
-fn draw(banks: u16, count: u64) -> Vec<Obligation> {
+/// Generates obligations with pseudo-random parties and amounts, identical in every run.
+fn random_obligations(banks: u16, count: u64) -> Vec<Obligation> {
     let mut random = ChaCha8Rng::seed_from_u64(count);
-    let mut below = |most: u64| random.next_u64() % most;
+    let mut below = |bound: u64| random.next_u64() % bound;
     let one = |_| {
         let payer = below(u64::from(banks));
         let payee = (payer + 1 + below(u64::from(banks) - 1)) % u64::from(banks);
@@ -108,56 +110,63 @@ fn draw(banks: u16, count: u64) -> Vec<Obligation> {
     (0..count).map(one).collect()
 }
 
-fn measure(ctx: &Context, args: &NettingArgs, banks: u16, count: u64) -> Done<Measured> {
-    let obligations = draw(banks, count);
+fn measure(ctx: &Context, args: &NettingArgs, banks: u16, count: u64) -> CliResult<NettingResults> {
+    let obligations = random_obligations(banks, count);
     let positions = positions(&obligations);
-    // Each bank has what it must pay in the end, and nothing more.
+    // Fund each bank with exactly its net debit.
     let fund = |party| {
         let position = positions.get(&Party(party)).copied().unwrap_or(0);
         u64::try_from(-position.min(0)).unwrap_or(u64::MAX)
     };
     let funds: Vec<u64> = (0..banks).map(fund).collect();
-    let mut ways = vec![see_all(&obligations, &funds)?];
+    let mut protocols = vec![measure_central(&obligations, &funds)?];
     let in_order: Vec<(Party, i128)> = positions.into_iter().collect();
     for (name, mask) in [("ring", None), ("masked ring", Some(i128::MAX / 3))] {
-        ways.push(around(name, &in_order, mask)?);
+        protocols.push(measure_ring(name, &in_order, mask)?);
     }
-    let world = Banks::new(&funds)?;
+    let network = Banks::new(&funds)?;
     let signing = Instant::now();
-    sign(ctx, &world, &obligations, usize::from(args.together))?;
+    sign(ctx, &network, &obligations, usize::from(args.together))?;
     let signed_per_second = per_second(count, signing.elapsed());
-    ways.push(hidden(&world)?);
-    let recovery = lose(&world, args.lost)?;
+    protocols.push(measure_hidden_round(&network)?);
+    let recovery = measure_dropout(&network, args.lost)?;
     let saving = Saving::of(&obligations);
-    Ok(Measured { banks, obligations: count, saving, signed_per_second, ways, recovery })
+    Ok(NettingResults { banks, obligations: count, saving, signed_per_second, protocols, recovery })
 }
 
-/// The floor: one who sees everything.
-fn see_all(obligations: &[Obligation], funds: &[u64]) -> Done<Way> {
-    let queue: Vec<Queued<Party>> = obligations.iter().map(Queued::from).collect();
+/// Measures the baseline: a central solver that sees all obligations.
+fn measure_central(obligations: &[Obligation], funds: &[u64]) -> CliResult<ProtocolResult> {
+    let queue: Vec<QueuedPayment<Party>> = obligations.iter().map(QueuedPayment::from).collect();
     let funds = (0..).map(Party).zip(funds.iter().map(|funds| u128::from(*funds))).collect();
     let limits = Limits { funds, ..Limits::default() };
     let start = Instant::now();
     let resolution = resolve(&queue, &limits);
     let time = start.elapsed();
     if !resolution.settles.iter().all(|settles| *settles) {
-        return Err(Fail::new("gridlock", "banks with enough money could not settle everything"));
+        return Err(CliError::new(
+            "gridlock",
+            "sufficiently funded banks could not settle all obligations",
+        ));
     }
     let all: usize = obligations.iter().map(codec::length).sum();
-    let bytes_each = (all / limits.funds.len().max(1)) as u64;
-    Ok(Way { name: "one sees all", steps: 1, bytes_each, time })
+    let bytes_per_bank = (all / limits.funds.len().max(1)) as u64;
+    Ok(ProtocolResult { name: "central solver", steps: 1, bytes_per_bank, time })
 }
 
-fn around(name: &'static str, positions: &[(Party, i128)], mask: Option<i128>) -> Done<Way> {
+fn measure_ring(
+    name: &'static str,
+    positions: &[(Party, i128)],
+    mask: Option<i128>,
+) -> CliResult<ProtocolResult> {
     let start = Instant::now();
-    let sent = ring::run(1, positions, mask).map_err(|error| Fail::new("ring", error))?;
+    let sent = ring::run(1, positions, mask).map_err(|error| CliError::new("ring", error))?;
     let time = start.elapsed();
-    let bytes_each = sent.first().map_or(0, codec::length) as u64;
-    Ok(Way { name, steps: sent.len() as u64, bytes_each, time })
+    let bytes_per_bank = sent.first().map_or(0, codec::length) as u64;
+    Ok(ProtocolResult { name, steps: sent.len() as u64, bytes_per_bank, time })
 }
 
-/// Every obligation, by payer and payee, signed by both.
-fn sign(ctx: &Context, world: &Banks, all: &[Obligation], together: usize) -> Done {
+/// Has every obligation signed by both payer and payee.
+fn sign(ctx: &Context, network: &Banks, all: &[Obligation], together: usize) -> CliResult {
     let mut pairs: BTreeMap<(Party, Party), Vec<Obligation>> = BTreeMap::new();
     for one in all {
         pairs.entry((one.payer, one.payee)).or_default().push(one.clone());
@@ -167,7 +176,7 @@ fn sign(ctx: &Context, world: &Banks, all: &[Obligation], together: usize) -> Do
     on_all_cores(pairs.len(), |position| {
         let Some(((payer, payee), owed)) = pairs.get(position) else { return Ok(()) };
         for part in owed.chunks(together) {
-            world.owe(*payer, *payee, part.to_vec())?;
+            network.owe(*payer, *payee, part.to_vec())?;
             signed.inc(part.len() as u64);
         }
         Ok(())
@@ -176,56 +185,64 @@ fn sign(ctx: &Context, world: &Banks, all: &[Obligation], together: usize) -> Do
     Ok(())
 }
 
-/// All that are `in_it` answer; each computes on a core, as if they were many machines on two.
-fn step(world: &Banks, round: &mut Round, in_it: u16, sent: &mut u64) -> Done {
-    let answers: Vec<Option<Message>> = on_all_cores(usize::from(in_it), |position| {
-        world.answer(Party(u16::try_from(position).unwrap_or_default()), round)
+/// Runs one protocol step in which the first `participants` banks respond, in parallel on all
+/// cores.
+fn step(network: &Banks, round: &mut Round, participants: u16, sent: &mut u64) -> CliResult {
+    let answers: Vec<Option<Message>> = on_all_cores(usize::from(participants), |position| {
+        network.next_message(Party(u16::try_from(position).unwrap_or_default()), round)
     })?;
     for (party, message) in (0..).map(Party).zip(answers) {
         let Some(message) = message else { continue };
         *sent += codec::length(&message) as u64;
-        match round.take(party, message, 0) {
-            // Another answer of this step changed its balance: it answers again in the next.
-            Ok(()) | Err(Refused::Outdated(_)) => {}
-            Err(error) => return Err(Fail::new("round", error)),
+        match round.apply(party, message, 0) {
+            // Another response in this step changed the bank's balance. It responds again in the
+            // next step.
+            Ok(()) | Err(MessageError::Outdated(_)) => {}
+            Err(error) => return Err(CliError::new("round", error)),
         }
     }
     Ok(())
 }
 
-fn hidden(world: &Banks) -> Done<Way> {
-    let banks = world.count();
+fn measure_hidden_round(network: &Banks) -> CliResult<ProtocolResult> {
+    let banks = network.count();
     let start = Instant::now();
-    let mut round = Round::open(world.books.clone(), 1, TIMES, 0);
+    let mut round = Round::open(network.books.clone(), 1, TIMES, 0);
     let (mut sent, mut steps) = (0, 0);
     while round.phase() <= Phase::Proving {
-        step(world, &mut round, banks, &mut sent)?;
+        step(network, &mut round, banks, &mut sent)?;
         steps += 1;
     }
-    let settlement = round.settlement().ok_or_else(|| Fail::new("round", "nothing settled"))?;
+    let settlement = round.settlement().ok_or_else(|| CliError::new("round", "nothing settled"))?;
     let time = start.elapsed();
-    // Not part of the time: what an outsider does who was not there.
-    world.books.settle(1, &settlement).map_err(|error| Fail::new("settlement", error))?;
-    Ok(Way { name: "hidden round", steps, bytes_each: sent / u64::from(banks.max(1)), time })
+    // Verify as an outside observer would. This is not timed.
+    network.books.settle(1, &settlement).map_err(|error| CliError::new("settlement", error))?;
+    Ok(ProtocolResult {
+        name: "hidden round",
+        steps,
+        bytes_per_bank: sent / u64::from(banks.max(1)),
+        time,
+    })
 }
 
-/// The same obligations, but the last `lost` banks vanish before they prove anything.
-fn lose(world: &Banks, lost: u16) -> Done<Duration> {
-    let (banks, mut sent) = (world.count(), 0);
+/// Runs a round in which the last `lost` banks drop out before sending proofs, and returns the
+/// recovery time.
+fn measure_dropout(network: &Banks, lost: u16) -> CliResult<Duration> {
+    let (banks, mut sent) = (network.count(), 0);
     let rest = banks.saturating_sub(lost).max(2);
-    let mut round = Round::open(world.books.clone(), 1, TIMES, 0);
-    step(world, &mut round, banks, &mut sent)?;
-    step(world, &mut round, rest, &mut sent)?;
+    let mut round = Round::open(network.books.clone(), 1, TIMES, 0);
+    step(network, &mut round, banks, &mut sent)?;
+    step(network, &mut round, rest, &mut sent)?;
     let start = Instant::now();
-    round.tick(round.until_ms());
+    round.tick(round.deadline_ms());
     while round.phase() <= Phase::Proving {
-        step(world, &mut round, rest, &mut sent)?;
+        step(network, &mut round, rest, &mut sent)?;
     }
     Ok(start.elapsed())
 }
 
-impl Measured {
-    fn tell(&self) {
+impl NettingResults {
+    fn print(&self) {
         let efficiency = self.saving.efficiency().unwrap_or(0);
         say!(
             "{}",
@@ -236,40 +253,40 @@ impl Measured {
             ))
         );
         say!(
-            "  netting efficiency {}.{} %: {} move instead of {}",
+            "  netting efficiency {}.{} %: {} net instead of {} gross",
             efficiency / 10,
             efficiency % 10,
             grouped(self.saving.net),
             grouped(self.saving.gross)
         );
-        say!("  {} obligations signed by both banks a second", grouped(self.signed_per_second));
+        say!("  {} obligations per second signed by both banks", grouped(self.signed_per_second));
         let mut table = Table::new(&[
             ("way", Align::Left),
             ("steps", Align::Right),
-            ("sent by a bank", Align::Right),
+            ("sent per bank", Align::Right),
             ("ms", Align::Right),
         ])
         .indented(2);
-        for way in &self.ways {
-            let sent = if way.bytes_each < 1 << 20 {
-                format!("{} B", grouped(way.bytes_each))
+        for protocol in &self.protocols {
+            let sent = if protocol.bytes_per_bank < 1 << 20 {
+                format!("{} B", grouped(protocol.bytes_per_bank))
             } else {
-                bytes(way.bytes_each)
+                bytes(protocol.bytes_per_bank)
             };
-            let time = ms_of_us(u64::try_from(way.time.as_micros()).unwrap_or(u64::MAX));
-            table.row([way.name.to_owned(), grouped(way.steps), sent, time.to_string()]);
+            let time = us_to_ms(u64::try_from(protocol.time.as_micros()).unwrap_or(u64::MAX));
+            table.row([protocol.name.to_owned(), grouped(protocol.steps), sent, time.to_string()]);
         }
         table.print();
-        say!("  after banks vanished, the others settled in {} s\n", seconds(self.recovery));
+        say!("  after the dropout, the remaining banks settled in {} s\n", seconds(self.recovery));
     }
 
     fn to_json(&self) -> Value {
-        let way = |way: &Way| {
+        let protocol = |protocol: &ProtocolResult| {
             json!({
-                "way": way.name,
-                "steps": way.steps,
-                "bytes_a_bank": way.bytes_each,
-                "us": u64::try_from(way.time.as_micros()).unwrap_or(u64::MAX),
+                "way": protocol.name,
+                "steps": protocol.steps,
+                "bytes_a_bank": protocol.bytes_per_bank,
+                "us": u64::try_from(protocol.time.as_micros()).unwrap_or(u64::MAX),
             })
         };
         json!({
@@ -279,7 +296,7 @@ impl Measured {
             "net": self.saving.net.to_string(),
             "efficiency_thousandths": self.saving.efficiency(),
             "signed_per_second": self.signed_per_second,
-            "ways": self.ways.iter().map(way).collect::<Vec<_>>(),
+            "ways": self.protocols.iter().map(protocol).collect::<Vec<_>>(),
             "recovery_seconds": seconds(self.recovery),
         })
     }

@@ -1,31 +1,31 @@
-//! Prepared payments, in requests of the size that a rate asks for.
+//! Regroups pre-signed payments into requests sized for a target rate.
 
-use crate::fail::{Done, Fail};
-use crate::load::{Ready, Source};
+use crate::fail::{CliError, CliResult};
+use crate::load::{PreparedRequest, Source};
 use kanjo_api::frames;
 use std::collections::VecDeque;
 
-/// Prepared payments, taken one after the other in requests of any size.
-pub struct Payments {
+/// A queue of pre-signed payments that can be taken in requests of any size.
+pub struct PaymentQueue {
     source: Box<dyn Source>,
     position: usize,
     frames: VecDeque<Vec<u8>>,
 }
 
-impl Payments {
-    /// All payments of `source`; each of its transactions must be one payment.
+impl PaymentQueue {
+    /// Wraps `source`, in which every transaction must be exactly one payment.
     pub fn new(source: Box<dyn Source>) -> Self {
         Self { source, position: 0, frames: VecDeque::new() }
     }
 
-    /// The next `count` payments in requests of `each`; fewer when there are no more.
-    pub fn take(&mut self, count: u64, each: u64) -> Done<Vec<Ready>> {
-        let mut requests: Vec<Ready> = Vec::new();
+    /// Takes the next `count` payments, or all that remain, in requests of `per_request`.
+    pub fn take(&mut self, count: u64, per_request: u64) -> CliResult<Vec<PreparedRequest>> {
+        let mut requests: Vec<PreparedRequest> = Vec::new();
         for _ in 0..count {
             let Some(frame) = self.next()? else { break };
-            let has_room = requests.last().is_some_and(|last| last.payments < each.max(1));
-            if !has_room {
-                requests.push(Ready { bytes: Vec::new(), transactions: 0, payments: 0 });
+            let fits = requests.last().is_some_and(|last| last.payments < per_request.max(1));
+            if !fits {
+                requests.push(PreparedRequest { bytes: Vec::new(), transactions: 0, payments: 0 });
             }
             if let Some(last) = requests.last_mut() {
                 frames::append(&frame, &mut last.bytes);
@@ -36,12 +36,12 @@ impl Payments {
         Ok(requests)
     }
 
-    fn next(&mut self) -> Done<Option<Vec<u8>>> {
+    fn next(&mut self) -> CliResult<Option<Vec<u8>>> {
         if self.frames.is_empty() {
             let Some(request) = self.source.request(self.position)? else { return Ok(None) };
             self.position += 1;
             let ranges = frames::split(&request.bytes)
-                .map_err(|error| Fail::new("bench", format!("{error:?}")))?;
+                .map_err(|error| CliError::new("bench", format!("{error:?}")))?;
             let slices = ranges.into_iter().filter_map(|range| request.bytes.get(range));
             self.frames.extend(slices.map(<[u8]>::to_vec));
         }

@@ -1,9 +1,9 @@
-//! The figures, for people and as JSON.
+//! Results of the single-node benchmark, as text and as JSON.
 
-use super::accounts::Shape;
-use super::measure::Measure;
+use super::accounts::WorkloadConfig;
+use super::measure::MetricsSample;
 use crate::context::{Context, print_json};
-use crate::fail::{Done, Fail, SILENT};
+use crate::fail::{ALREADY_REPORTED, CliError, CliResult};
 use crate::figures;
 use crate::load::Outcome;
 use crate::say;
@@ -12,37 +12,37 @@ use serde_json::{Map, Value, json};
 use std::path::Path;
 use std::time::Duration;
 
-/// Everything measured.
-pub struct Figures {
-    /// Accounts through the ledger and payments signed.
+/// Results of a single-node benchmark.
+pub struct NodeResults {
+    /// Time taken to create accounts and sign payments.
     pub setup: Duration,
-    /// Were the signed payments those of an earlier run?
+    /// Whether the signed payments were reused from an earlier run.
     pub reused: bool,
-    /// The load.
+    /// Counts and latencies from the load generator.
     pub outcome: Outcome,
-    /// Seconds of processor time that this process, the load, used meanwhile.
+    /// CPU seconds used by the load generator (this process).
     pub load_cpu: f64,
-    /// The node before it.
-    pub before: Measure,
-    /// The node after it.
-    pub after: Measure,
-    /// What the receivers hold together.
+    /// The node's metrics before the run.
+    pub before: MetricsSample,
+    /// The node's metrics after the run.
+    pub after: MetricsSample,
+    /// Total balance of the receivers.
     pub received: u128,
-    /// How long the node took to stop.
+    /// Time the node took to shut down.
     pub stop: Duration,
 }
 
-impl Figures {
+impl NodeResults {
     fn cpu_us(&self) -> Vec<(String, f64)> {
         let payments = self.outcome.payments;
         let mut list: Vec<(String, f64)> = self
             .after
             .stages_since(&self.before)
             .into_iter()
-            .map(|(stage, seconds)| (stage, figures::us_each(seconds, payments)))
+            .map(|(stage, seconds)| (stage, figures::us_per_item(seconds, payments)))
             .collect();
         let total = figures::increase(self.before.cpu, self.after.cpu);
-        list.push(("total".to_owned(), figures::us_each(total, payments)));
+        list.push(("total".to_owned(), figures::us_per_item(total, payments)));
         list
     }
 
@@ -51,16 +51,16 @@ impl Figures {
         figures::ratio(bytes, self.outcome.payments)
     }
 
-    /// Shows the figures; fails when the sum is wrong.
+    /// Prints the results. Fails if a payment failed or the total is wrong.
     pub fn show(
         &self,
         ctx: &Context,
-        shape: &Shape,
+        shape: &WorkloadConfig,
         connections: u64,
         data: Option<&Path>,
-    ) -> Done {
+    ) -> CliResult {
         let sum_ok = self.received == shape.sum();
-        let all_paid = self.outcome.failed == 0 && self.outcome.payments == shape.paid();
+        let all_paid = self.outcome.failed == 0 && self.outcome.payments == shape.total_payments();
         if ctx.json {
             print_json(&self.to_json(shape, connections, sum_ok));
         } else {
@@ -71,16 +71,16 @@ impl Figures {
         }
         let why = self.outcome.first_failure.clone().unwrap_or_default();
         let message = format!(
-            "{} of {} payments were done, {} received of {}; {why}",
+            "{} of {} payments succeeded; received {}, expected {}; {why}",
             grouped(self.outcome.payments),
-            grouped(shape.paid()),
+            grouped(shape.total_payments()),
             grouped(self.received),
             grouped(shape.sum())
         );
-        Err(Fail::new(if ctx.json { SILENT } else { "bench" }, message))
+        Err(CliError::new(if ctx.json { ALREADY_REPORTED } else { "bench" }, message))
     }
 
-    fn to_json(&self, shape: &Shape, connections: u64, sum_ok: bool) -> Value {
+    fn to_json(&self, shape: &WorkloadConfig, connections: u64, sum_ok: bool) -> Value {
         let outcome = &self.outcome;
         let cpu: Map<String, Value> =
             self.cpu_us().into_iter().map(|(stage, us)| (stage, json!(us))).collect();
@@ -90,20 +90,20 @@ impl Figures {
             "times": shape.times,
             "payments": outcome.payments,
             "failed": outcome.failed,
-            "batch": shape.legs,
-            "signatures": if shape.legs.is_some() { "one for each batch, by the operator" }
+            "batch": shape.batch_size,
+            "signatures": if shape.batch_size.is_some() { "one for each batch, by the operator" }
                 else { "one for each payment, by its account's key" },
             "connections": connections,
-            "payments_per_request": shape.frame.max(shape.legs.unwrap_or(0)),
+            "payments_per_request": shape.payments_per_request.max(shape.batch_size.unwrap_or(0)),
             "receivers": shape.receivers,
             "seconds": figures::seconds(outcome.elapsed),
             "payments_per_second": figures::per_second(outcome.payments, outcome.elapsed),
             "latency_ms": {
-                "p50": figures::ms_of_us(outcome.latency_at(0.50)),
-                "p99": figures::ms_of_us(outcome.latency_at(0.99)),
+                "p50": figures::us_to_ms(outcome.latency_at(0.50)),
+                "p99": figures::us_to_ms(outcome.latency_at(0.99)),
             },
             "cpu_us_per_payment": cpu,
-            "load_process_cpu_us_per_payment": figures::us_each(self.load_cpu, outcome.payments),
+            "load_process_cpu_us_per_payment": figures::us_per_item(self.load_cpu, outcome.payments),
             "bytes_per_payment": self.bytes_per_payment(),
             "blocks": blocks as u64,
             "rss_bytes": self.after.rss_bytes,
@@ -120,55 +120,58 @@ impl Figures {
         })
     }
 
-    fn print(&self, shape: &Shape, connections: u64, sum_ok: bool, data: Option<&Path>) {
+    fn print(&self, shape: &WorkloadConfig, connections: u64, sum_ok: bool, data: Option<&Path>) {
         let outcome = &self.outcome;
         let rate = grouped(figures::per_second(outcome.payments, outcome.elapsed));
         say!();
-        say!("  {}", bold(&format!("{rate} payments a second")));
+        say!("  {}", bold(&format!("{rate} payments per second")));
         say!();
-        let signed = match shape.legs {
-            None => "each with its own account's signature".to_owned(),
+        let signed = match shape.batch_size {
+            None => "each signed by its own account".to_owned(),
             Some(legs) => format!(
                 "in batches of {}, one signature each, all accounts owned by the operator",
                 grouped(legs)
             ),
         };
-        fact("payments", &format!("{}, {signed}", grouped(outcome.payments)));
+        print_field("payments", &format!("{}, {signed}", grouped(outcome.payments)));
         let times = match shape.times {
             1 => String::new(),
             times => format!(", {times} times over"),
         };
-        fact("accounts", &format!("{} with balances 1 … N{times}", grouped(shape.accounts)));
+        print_field("accounts", &format!("{} with balances 1 … N{times}", grouped(shape.accounts)));
         let load = format!(
-            "{connections} connections, about {} payments a request, {} s",
-            grouped(shape.frame.max(shape.legs.unwrap_or(0))),
+            "{connections} connections, about {} payments per request, {} s",
+            grouped(shape.payments_per_request.max(shape.batch_size.unwrap_or(0))),
             figures::seconds(outcome.elapsed)
         );
-        fact("load", &load);
-        let ms = |quantile| figures::ms_of_us(outcome.latency_at(quantile));
-        fact("latency", &format!("p50 {} ms, p99 {} ms, sent to final", ms(0.50), ms(0.99)));
+        print_field("load", &load);
+        let ms = |quantile| figures::us_to_ms(outcome.latency_at(quantile));
+        print_field(
+            "latency",
+            &format!("p50 {} ms, p99 {} ms, from send to finality", ms(0.50), ms(0.99)),
+        );
         let cpu: Vec<String> =
             self.cpu_us().iter().map(|(stage, us)| format!("{stage} {us}")).collect();
-        fact("node CPU", &format!("µs a payment: {}", cpu.join(", ")));
-        let load_cpu = figures::us_each(self.load_cpu, outcome.payments);
-        fact("load CPU", &format!("{load_cpu} µs a payment, on the same cores"));
-        fact("log", &format!("{} bytes a payment", grouped(self.bytes_per_payment())));
-        fact("memory", &format!("{} resident", figures::bytes(self.after.rss_bytes)));
-        let signing = if self.reused { "payments from the file" } else { "payments signed" };
+        print_field("node CPU", &format!("µs per payment: {}", cpu.join(", ")));
+        let load_cpu = figures::us_per_item(self.load_cpu, outcome.payments);
+        print_field("load CPU", &format!("{load_cpu} µs per payment, on the same cores"));
+        print_field("log", &format!("{} bytes per payment", grouped(self.bytes_per_payment())));
+        print_field("memory", &format!("{} resident", figures::bytes(self.after.rss_bytes)));
+        let signing = if self.reused { "load payments from the file" } else { "sign payments" };
         let setup = format!(
-            "{} s for accounts made and {signing}, before the clock started",
+            "{} s to create accounts and {signing} (not timed)",
             figures::seconds(self.setup)
         );
-        fact("setup", &setup);
-        let sum = format!("{} received, {}", grouped(self.received), shape.reckoned());
-        fact("sum", &format!("{} {sum}", if sum_ok { green("✓") } else { red("✗") }));
+        print_field("setup", &setup);
+        let sum = format!("{} received, {}", grouped(self.received), shape.sum_equation());
+        print_field("sum", &format!("{} {sum}", if sum_ok { green("✓") } else { red("✗") }));
         if let Some(data) = data {
-            fact("data", &format!("{} (check it: kanjo verify)", data.display()));
+            print_field("data", &format!("{} (check it with: kanjo verify)", data.display()));
         }
         say!();
     }
 }
 
-fn fact(title: &str, text: &str) {
+fn print_field(title: &str, text: &str) {
     say!("  {} {text}", dim(&format!("{title:<10}")));
 }

@@ -1,12 +1,12 @@
-//! `kanjo access`: who may log in to a node's SQL with a password, and what its record says.
+//! `kanjo access`: manages SQL login roles and TLS certificates, and verifies the audit log.
 
 use crate::context::Context;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::say;
 use crate::sql::access_path;
 use crate::text::{Align, Table, bold, dim, green, grouped};
 use clap::{Args, Subcommand};
-use kanjo_access::chain::{Lines, RecordError};
+use kanjo_access::chain::{AuditError, AuditReader};
 use kanjo_access::custody::{Kind, Limits};
 use kanjo_access::door::roles_path;
 use kanjo_access::roles::{RoleEntry, RoleFile, RolesError, Verifier};
@@ -18,20 +18,20 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// Who may log in to a node's SQL: roles with passwords, a certificate, the access record.
+/// Manage SQL access to a node: roles and passwords, TLS certificate, audit log.
 #[derive(Debug, Subcommand)]
 pub enum AccessCommand {
-    /// Let a role log in with a password, or change what holds for it. Only what checks the
-    /// password is kept. From the first role on, nobody comes in without one.
+    /// Add or update a login role. Only a verifier of the password is stored. Once a role exists,
+    /// every login requires a password.
     Add(AddArgs),
-    /// The roles that may log in.
+    /// List the login roles.
     #[command(after_help = "Example:\n  kanjo access list --data ./bank")]
     List {
         /// Data directory of the node.
         #[arg(long, value_name = "DIR")]
         data: PathBuf,
     },
-    /// Let a role log in no more. Its key signs nothing from then on.
+    /// Remove a login role. Its custodial key can no longer sign.
     #[command(after_help = "Example:\n  kanjo access remove shop --data ./bank")]
     Remove {
         /// Name of the role.
@@ -40,25 +40,25 @@ pub enum AccessCommand {
         #[arg(long, value_name = "DIR")]
         data: PathBuf,
     },
-    /// Make a certificate that vouches for itself, for development: OUT/sql.crt and OUT/sql.key.
+    /// Generate a self-signed certificate for development: OUT/sql.crt and OUT/sql.key.
     #[command(after_help = "Example:\n  kanjo access certificate localhost 127.0.0.1 --out ./tls")]
     Certificate {
-        /// Names and addresses under which clients reach the node.
+        /// Host names and addresses at which clients reach the node.
         #[arg(required = true, value_name = "HOST")]
         hosts: Vec<String>,
-        /// Directory for both files.
+        /// Output directory for both files.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
     },
-    /// Check that no line of the access record was removed or changed.
+    /// Verify that no line of the audit log was removed or modified.
     #[command(after_help = "Example:\n  kanjo access check --data ./bank\n\n\
-        Lines that were cut off at the end leave no trace in the file: keep the last hash that this\n\
-        prints elsewhere, and look for it with --contains later.")]
+        Truncation of the log cannot be detected from the file alone. Store the last hash that\n\
+        this command prints somewhere else, and pass it to --contains later.")]
     Check {
         /// Data directory of the node.
         #[arg(long, value_name = "DIR")]
         data: PathBuf,
-        /// A hash that was the last one once; it must still be in the record.
+        /// A hash printed by an earlier check. Fails if it is no longer in the audit log.
         #[arg(long, value_name = "HASH")]
         contains: Option<kanjo_types::Hash>,
     },
@@ -75,32 +75,34 @@ pub struct AddArgs {
     /// Data directory of the node.
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
-    /// A key that the node keeps for it, by name or path, and whose it is when the user's keys have
-    /// changed since it was registered. Without one the role only reads.
+    /// Custodial key that the node holds for the role, by name or path. Append @USER if the user's
+    /// keys have changed since registration. Without a key the role is read-only.
     #[arg(long, value_name = "KEY[@USER]")]
     key: Option<String>,
-    /// What the key may sign: pay, write, define, grant; everything when left out.
+    /// Kinds of statement that the key may sign: pay, write, define, grant. Default: all.
     #[arg(long, value_delimiter = ',', value_name = "KIND")]
     signs: Vec<Kind>,
-    /// Most money of one payment; tokens that are not named are not paid. Repeat it for several.
+    /// Maximum amount per payment; repeat for several tokens. Tokens that are not listed cannot be
+    /// paid.
     #[arg(long, value_name = "TOKEN=AMOUNT", value_parser = limit)]
     payment_max: Vec<(String, String)>,
-    /// Most money of one day (UTC), in the same way.
+    /// Maximum amount per day (UTC); used like --payment-max.
     #[arg(long, value_name = "TOKEN=AMOUNT", value_parser = limit)]
     day_max: Vec<(String, String)>,
-    /// File that holds the password; otherwise it is asked for.
+    /// File containing the password. By default you are prompted for it.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
 }
 
 fn limit(text: &str) -> Result<(String, String), String> {
-    let (token, amount) = text.split_once('=').ok_or("write TOKEN=AMOUNT, such as JPY=1000")?;
-    // More places than the token has are found when the limit is looked at.
+    let (token, amount) = text.split_once('=').ok_or("expected TOKEN=AMOUNT, such as JPY=1000")?;
+    // The token's decimals are unknown here; excess precision is detected when the limit is
+    // applied.
     Amount::parse_decimal(amount, 18).map_err(|error| error.to_string())?;
     Ok((token.to_ascii_uppercase(), amount.to_owned()))
 }
 
-/// A key and its user, as the command line names them.
+/// Parses `KEY[@USER]` into a key name or path and an optional user id.
 pub fn key_and_user(text: &str) -> Result<(String, Option<UserId>), String> {
     match text.rsplit_once("@kju1") {
         Some((key, user)) => {
@@ -111,12 +113,12 @@ pub fn key_and_user(text: &str) -> Result<(String, Option<UserId>), String> {
     }
 }
 
-fn unusable(error: &RolesError) -> Fail {
-    Fail::new("access", error)
+fn roles_error(error: &RolesError) -> CliError {
+    CliError::new("access", error)
 }
 
 /// Runs `kanjo access`.
-pub fn access(ctx: &Context, command: &AccessCommand) -> Done {
+pub fn access(ctx: &Context, command: &AccessCommand) -> CliResult {
     match command {
         AccessCommand::Add(args) => add(ctx, args),
         AccessCommand::List { data } => list(ctx, data),
@@ -126,24 +128,25 @@ pub fn access(ctx: &Context, command: &AccessCommand) -> Done {
     }
 }
 
-fn is_ledger(data: &Path) -> Done<PathBuf> {
+fn access_directory(data: &Path) -> CliResult<PathBuf> {
     if !data.join("genesis.json").exists() {
-        let message = format!("{} holds no ledger (no genesis.json)", data.display());
-        return Err(Fail::new("no_ledger", message).next("give the data directory of the node"));
+        let message = format!("{} does not contain a ledger (no genesis.json)", data.display());
+        return Err(CliError::new("no_ledger", message).hint("pass the node's data directory"));
     }
     Ok(access_path(data))
 }
 
-fn add(ctx: &Context, args: &AddArgs) -> Done {
-    let path = roles_path(&is_ledger(&args.data)?);
+fn add(ctx: &Context, args: &AddArgs) -> CliResult {
+    let path = roles_path(&access_directory(&args.data)?);
     let (key, user) = match &args.key {
         Some(text) => {
-            let (key, user) = key_and_user(text).map_err(Fail::usage)?;
-            // It must be there, and be found by a node that has another home.
+            let (key, user) = key_and_user(text).map_err(CliError::usage)?;
+            // Check that the key exists, and store an absolute path because the node may use a
+            // different home directory.
             let name = ctx.key(&key)?.name().to_owned();
             let is_path = key.contains('/') || Path::new(&key).is_file();
             let file = if is_path { PathBuf::from(key) } else { ctx.home.keys().path(&name)? };
-            let file = file.canonicalize().map_err(|error| Fail::file(&file, error))?;
+            let file = file.canonicalize().map_err(|error| CliError::file(&file, error))?;
             (Some(file), user)
         }
         None => (None, None),
@@ -154,29 +157,29 @@ fn add(ctx: &Context, args: &AddArgs) -> Done {
         payment_max: args.payment_max.iter().cloned().collect(),
         day_max: args.day_max.iter().cloned().collect(),
     };
-    let password = Verifier::of(&password).map_err(|error| unusable(&error))?;
+    let password = Verifier::from_password(&password).map_err(|error| roles_error(&error))?;
     let has_key = key.is_some();
     let role = RoleEntry { password, key, user, limits };
-    let known = RoleFile::load(&path).map_err(|error| unusable(&error))?;
-    let mut file = match known {
+    let existing = RoleFile::load(&path).map_err(|error| roles_error(&error))?;
+    let mut file = match existing {
         Some(file) => file,
-        None => RoleFile::new().map_err(|error| unusable(&error))?,
+        None => RoleFile::new().map_err(|error| roles_error(&error))?,
     };
     let is_new = file.roles.insert(args.name.clone(), role).is_none();
     let is_first = is_new && file.roles.len() == 1;
-    file.save(&path).map_err(|error| unusable(&error))?;
-    ctx.answer(&json!({ "role": args.name, "new": is_new, "file": path }), || {
-        let done = if is_new { "may log in now" } else { "has been changed" };
+    file.save(&path).map_err(|error| roles_error(&error))?;
+    ctx.output(&json!({ "role": args.name, "new": is_new, "file": path }), || {
+        let done = if is_new { "can now log in" } else { "was updated" };
         say!("Role {} {done}.", bold(&args.name));
         if has_key || is_first {
-            say!("{}", dim("A node that is running takes this in when it starts again."));
+            say!("{}", dim("Restart a running node to apply this change."));
         }
     })
 }
 
-fn list(ctx: &Context, data: &Path) -> Done {
-    let path = roles_path(&is_ledger(data)?);
-    let file = RoleFile::load(&path).map_err(|error| unusable(&error))?;
+fn list(ctx: &Context, data: &Path) -> CliResult {
+    let path = roles_path(&access_directory(data)?);
+    let file = RoleFile::load(&path).map_err(|error| roles_error(&error))?;
     let roles = file.map(|file| file.roles).unwrap_or_default();
     let shown: BTreeMap<&String, _> = roles
         .iter()
@@ -184,9 +187,9 @@ fn list(ctx: &Context, data: &Path) -> Done {
             (name, json!({ "key": role.key, "user": role.user, "limits": role.limits }))
         })
         .collect();
-    ctx.answer(&shown, || {
+    ctx.output(&shown, || {
         if roles.is_empty() {
-            say!("No role has a password: whoever reaches SQL comes in.");
+            say!("No login roles are defined: anyone who can reach the SQL port can connect.");
             return;
         }
         let columns = [("role", Align::Left), ("signs", Align::Left), ("key", Align::Left)];
@@ -199,7 +202,7 @@ fn list(ctx: &Context, data: &Path) -> Done {
     })
 }
 
-/// What a role's key signs, in words.
+/// Describes what a role's key may sign, including its limits.
 fn signs(role: &RoleEntry) -> String {
     let Limits { signs, payment_max, day_max } = &role.limits;
     if role.key.is_none() {
@@ -209,76 +212,76 @@ fn signs(role: &RoleEntry) -> String {
     if words.is_empty() {
         words.push("everything".to_owned());
     }
-    let most = |of: &BTreeMap<String, String>, when: &str| -> Vec<String> {
+    let describe_limits = |of: &BTreeMap<String, String>, when: &str| -> Vec<String> {
         of.iter().map(|(token, amount)| format!("≤ {amount} {token} {when}")).collect()
     };
-    words.extend(most(payment_max, "a payment"));
-    words.extend(most(day_max, "a day"));
+    words.extend(describe_limits(payment_max, "per payment"));
+    words.extend(describe_limits(day_max, "per day"));
     words.join(", ")
 }
 
-fn remove(ctx: &Context, name: &str, data: &Path) -> Done {
-    let path = roles_path(&is_ledger(data)?);
-    let file = RoleFile::load(&path).map_err(|error| unusable(&error))?;
+fn remove(ctx: &Context, name: &str, data: &Path) -> CliResult {
+    let path = roles_path(&access_directory(data)?);
+    let file = RoleFile::load(&path).map_err(|error| roles_error(&error))?;
     let unknown = || {
-        Fail::new("unknown_role", format!("there is no role '{name}' with a password"))
-            .next(format!("see them: kanjo access list --data {}", data.display()))
+        CliError::new("unknown_role", format!("there is no login role '{name}'"))
+            .hint(format!("list the roles: kanjo access list --data {}", data.display()))
     };
     let mut file = file.ok_or_else(unknown)?;
     file.roles.remove(name).ok_or_else(unknown)?;
-    file.save(&path).map_err(|error| unusable(&error))?;
+    file.save(&path).map_err(|error| roles_error(&error))?;
     let left = file.roles.len();
-    ctx.answer(&json!({ "role": name, "left": left }), || {
-        say!("Role {} logs in no more, and its key signs nothing.", bold(name));
+    ctx.output(&json!({ "role": name, "left": left }), || {
+        say!("Removed role {}. It can no longer log in or sign.", bold(name));
         if left == 0 {
             let path = path.display();
-            say!("{}", dim(&format!("Nobody can log in now. Without {path} everybody can.")));
+            say!("{}", dim(&format!("Nobody can log in now. If {path} is deleted, anyone can.")));
         }
     })
 }
 
-fn certificate(ctx: &Context, hosts: &[String], out: &Path) -> Done {
+fn certificate(ctx: &Context, hosts: &[String], out: &Path) -> CliResult {
     let (certificate, key) =
-        tls::self_signed(hosts).map_err(|error| Fail::new("certificate", error))?;
-    std::fs::create_dir_all(out).map_err(|error| Fail::file(out, error))?;
+        tls::self_signed(hosts).map_err(|error| CliError::new("certificate", error))?;
+    std::fs::create_dir_all(out).map_err(|error| CliError::file(out, error))?;
     let write = |name: &str, text: &str, mode| {
         let path = out.join(name);
         let mut options = std::fs::OpenOptions::new();
         let opened = options.write(true).create_new(true).mode(mode).open(&path);
         let written = opened.and_then(|mut file| file.write_all(text.as_bytes()));
-        written.map_err(|error| Fail::file(&path, error)).map(|()| path)
+        written.map_err(|error| CliError::file(&path, error)).map(|()| path)
     };
     let key = write("sql.key", &key, 0o600)?;
     let certificate = write("sql.crt", &certificate, 0o644)?;
-    ctx.answer(&json!({ "certificate": certificate, "key": key }), || {
+    ctx.output(&json!({ "certificate": certificate, "key": key }), || {
         let (certificate, key) = (certificate.display(), key.display());
-        say!("Certificate for {}.", bold(&hosts.join(", ")));
+        say!("Generated a certificate for {}.", bold(&hosts.join(", ")));
         say!("  node     --sql-tls-cert {certificate} --sql-tls-key {key}");
         say!("  clients  kanjo sql --ca {certificate}");
-        say!("{}", dim("It vouches for itself: for production take one of your own authority."));
+        say!("{}", dim("The certificate is self-signed. In production, use one from your own CA."));
     })
 }
 
-fn check(ctx: &Context, data: &Path, contains: Option<kanjo_types::Hash>) -> Done {
-    let directory = is_ledger(data)?;
-    let wrong = |error: RecordError| match &error {
-        RecordError::Broken { .. } => Fail::new("record_broken", error)
-            .next("keep the files as they are, and compare them with your copies"),
-        RecordError::Io { .. } => Fail::new("file", error),
+fn check(ctx: &Context, data: &Path, contains: Option<kanjo_types::Hash>) -> CliResult {
+    let directory = access_directory(data)?;
+    let to_cli_error = |error: AuditError| match &error {
+        AuditError::Broken { .. } => CliError::new("record_broken", error)
+            .hint("leave the files unchanged and compare them with your backups"),
+        AuditError::Io { .. } => CliError::new("file", error),
     };
-    let mut lines = Lines::open(&directory).map_err(wrong)?;
+    let mut lines = AuditReader::open(&directory).map_err(to_cli_error)?;
     let (mut count, mut found) = (0u64, false);
     while let Some(line) = lines.next() {
-        line.map_err(wrong)?;
+        line.map_err(to_cli_error)?;
         count += 1;
         found |= contains.is_some() && lines.hash() == contains;
     }
     if let Some(hash) = contains.filter(|_| !found) {
-        let message = format!("no line has the hash {hash}: the end of the record was cut off");
-        return Err(Fail::new("record_broken", message));
+        let message = format!("no line has the hash {hash}: the audit log was truncated");
+        return Err(CliError::new("record_broken", message));
     }
     let last = lines.hash();
-    ctx.answer(&json!({ "ok": true, "lines": count, "last": last }), || {
+    ctx.output(&json!({ "ok": true, "lines": count, "last": last }), || {
         say!("{} {}", green("✓"), bold("No line is missing or changed."));
         say!("  lines  {}", grouped(count));
         if let Some(last) = last {

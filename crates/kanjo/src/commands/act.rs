@@ -1,50 +1,50 @@
-//! `kanjo act`: administrative acts, and the agreement of several holders of a role.
+//! `kanjo act`: administrative actions and their maker-checker approval by role holders.
 
 use super::listing::{self, ListArgs};
 use crate::context::{Context, Session};
-use crate::describe::{Labels, act_text};
-use crate::fail::{Done, Fail};
+use crate::describe::{Labels, action_text};
+use crate::fail::{CliError, CliResult};
 use crate::orders::{
-    MoveArgs, OrderArgs, Ordered, act_record, are_enough, holders_of, move_on, order, status_word,
-    tell_open,
+    ActionOutcome, ApprovalArgs, ProposalArgs, advance_proposal, fetch_action, holders_of,
+    meets_threshold, order, print_action_status, status_label,
 };
 use crate::say;
 use crate::text::{Align, Table, bold, clipped, dim};
 use clap::{Args, Subcommand};
-use kanjo_types::money::{Act, Evidence};
+use kanjo_types::money::{AdminAction, ReversalEvidence};
 use kanjo_types::record::{Record, Table as Rows};
-use kanjo_types::standing::{ActRecord, ActStatus};
+use kanjo_types::standing::{ActionRecord, ActionStatus};
 use kanjo_types::{ActId, Hash, Operation, UserId};
 use serde_json::json;
 
-/// Administrative acts.
+/// Administrative actions.
 #[derive(Debug, Subcommand)]
 pub enum ActCommand {
-    /// The acts of a token or a user, newest first.
+    /// List the actions concerning a token or a user, newest first.
     #[command(after_help = "Example:\n  kanjo act list GBP\n  kanjo act list GBP --open")]
     List {
         #[command(flatten)]
         list: ListArgs,
-        /// Only those that are not done or rejected yet.
+        /// Only list actions that have been neither executed nor rejected.
         #[arg(long)]
         open: bool,
     },
-    /// One act: what, why, by whom, and who must still agree.
+    /// Show an action: its content, reason, proposer and outstanding approvals.
     #[command(after_help = "Example:\n  kanjo act show kja1…")]
     Show {
-        /// Which.
+        /// Action id.
         act: ActId,
     },
-    /// Agree to an act, as a holder of its role; the last one needed makes it done.
+    /// Approve a proposal as a holder of the required role. The last required approval executes it.
     #[command(after_help = "Example:\n  kanjo act approve kja1… --as bob")]
-    Approve(MoveArgs),
-    /// Reject an act: as a holder of its role, as who ordered it, or as the user it would give new
-    /// keys.
+    Approve(ApprovalArgs),
+    /// Reject a proposal, as a holder of the required role, as its proposer, or as the user whose
+    /// keys it would replace.
     #[command(after_help = "Example:\n  kanjo act reject kja1… --as bob")]
-    Reject(MoveArgs),
-    /// Do an act whose delay has passed.
+    Reject(ApprovalArgs),
+    /// Execute an approved action whose delay has passed.
     #[command(after_help = "Example:\n  kanjo act finish kja1… --as alice")]
-    Finish(MoveArgs),
+    Finish(ApprovalArgs),
     /// Record on the ledger that a block was audited, as an auditor of a token.
     #[command(
         after_help = "Example:\n  kanjo verify --data ./copy     # prints the last header's hash\n  \
@@ -56,20 +56,20 @@ pub enum ActCommand {
 /// Options of `kanjo act audit`.
 #[derive(Debug, Args)]
 pub struct AuditArgs {
-    /// Token symbol or number: its auditor speaks.
+    /// Symbol or number of the token whose auditor signs.
     token: String,
     /// Height of the block.
     #[arg(long)]
     height: u64,
-    /// Hash of its header, as the audit found it.
+    /// Hash of the block's header, as computed by the audit.
     #[arg(long, value_name = "HASH")]
     header: Hash,
     #[command(flatten)]
-    order: OrderArgs,
+    order: ProposalArgs,
 }
 
 /// Runs `kanjo act`.
-pub fn act(ctx: &Context, command: ActCommand) -> Done {
+pub fn act(ctx: &Context, command: ActCommand) -> CliResult {
     match command {
         ActCommand::List { list, open } => show_list(ctx, &list, open),
         ActCommand::Show { act } => show(ctx, act),
@@ -80,37 +80,38 @@ pub fn act(ctx: &Context, command: ActCommand) -> Done {
     }
 }
 
-fn audit(ctx: &Context, args: &AuditArgs) -> Done {
+fn audit(ctx: &Context, args: &AuditArgs) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let (height, header) = (args.height, args.header);
     let on_ledger = session.client.block(height)?.hash;
     if on_ledger != header {
         let found = format!("block {height} of this ledger has header {on_ledger}, not {header}");
-        return Err(Fail::new("other_header", found)
-            .next("check height and hash; if both are right, this node shows another history"));
+        return Err(CliError::new("other_header", found).hint(
+            "check the height and hash; if both are correct, this node has a different history",
+        ));
     }
-    let act = Act::Audit { token: token.id, height, header };
-    let ordered = order(ctx, &session, act, Vec::new(), &args.order, Some("AUDIT"))?;
+    let act = AdminAction::Audit { token: token.id, height, header };
+    let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("AUDIT"))?;
     if ctx.json {
         let extra = json!({ "height": height, "header": header });
-        return ctx.answer(&ordered.json(extra), || {});
+        return ctx.output(&outcome.json(extra), || {});
     }
     let done = format!("{} header {header}.", bold(&format!("Audited: block {height},")));
-    ordered.tell(ctx, &session, &done)
+    outcome.print(ctx, &session, &done)
 }
 
-/// Most characters of an act in a list; 'act show' has them all.
+/// Maximum width of an action's description in a list, in characters. `act show` prints it in full.
 const WIDTH_MAX: usize = 72;
 
-fn show_list(ctx: &Context, list: &ListArgs, open: bool) -> Done {
+fn show_list(ctx: &Context, list: &ListArgs, open: bool) -> CliResult {
     let session = ctx.session()?;
     let labels = Labels::of(&session)?;
     let mut page = listing::page(&session, Rows::Acts, list)?;
     if open {
         page.records.retain(|view| match &view.record {
             Record::Act(act) => {
-                matches!(act.status, ActStatus::Proposed | ActStatus::Waiting(_))
+                matches!(act.status, ActionStatus::Proposed | ActionStatus::Waiting(_))
             }
             _ => false,
         });
@@ -122,25 +123,25 @@ fn show_list(ctx: &Context, list: &ListArgs, open: bool) -> Done {
         ("reason", Align::Left),
         ("what", Align::Left),
     ]);
-    listing::answer(ctx, &page, table, |record| match record {
+    listing::print_page(ctx, &page, table, |record| match record {
         Record::Act(act) => Some(vec![
             act.id.to_string(),
-            status_word(act.status).to_owned(),
+            status_label(act.status).to_owned(),
             session.user_label(act.maker),
             act.reason.code.clone(),
-            clipped(&act_text(&act.act, &labels), WIDTH_MAX),
+            clipped(&action_text(&act.act, &labels), WIDTH_MAX),
         ]),
         _ => None,
     })
 }
 
-fn show(ctx: &Context, id: ActId) -> Done {
+fn show(ctx: &Context, id: ActId) -> CliResult {
     let session = ctx.session()?;
-    let record = act_record(&session, id)?;
+    let record = fetch_action(&session, id)?;
     if ctx.json {
-        return ctx.answer(&record, || {});
+        return ctx.output(&record, || {});
     }
-    let next = tell_open(&session, id, &record)?;
+    let next = print_action_status(&session, id, &record)?;
     say!("  role    {}", record.act.role().name());
     say!("  maker   {}", session.user_label(record.maker));
     let reference = &record.reason.reference;
@@ -149,91 +150,105 @@ fn show(ctx: &Context, id: ActId) -> Done {
     if let Some(user) = record.rejected_by {
         say!("  rejected by {}", session.user_label(user));
     }
-    next.iter().for_each(|next| ctx.next(next));
+    next.iter().for_each(|next| ctx.suggest(next));
     Ok(())
 }
 
-/// Who may agree and has not.
-fn still_to_agree(session: &Session, record: &ActRecord) -> Done<Vec<UserId>> {
+/// Returns the role holders who have not approved yet.
+fn remaining_approvers(session: &Session, record: &ActionRecord) -> CliResult<Vec<UserId>> {
     let (holders, _) = holders_of(session, &record.act)?;
     let open: Vec<UserId> =
         holders.iter().copied().filter(|user| !record.agreed.contains(user)).collect();
-    // When all have agreed, the ledger says so better than a missing key would.
+    // If all have approved, let the ledger fail the request: its error is clearer than "no key".
     Ok(if open.is_empty() { holders } else { open })
 }
 
-/// What agreeing must bring: to a reversal that is done by it, the evidence of its transactions.
-fn evidence_for(session: &Session, record: &ActRecord, signers: &[UserId]) -> Done<Vec<Evidence>> {
-    let Act::Reverse { originals, trail, .. } = &record.act else { return Ok(Vec::new()) };
+/// Returns the inclusion proofs that an approval must carry. Only the approval that executes a
+/// reversal needs any.
+fn reversal_proofs(
+    session: &Session,
+    record: &ActionRecord,
+    signers: &[UserId],
+) -> CliResult<Vec<ReversalEvidence>> {
+    let AdminAction::Reverse { originals, trail, .. } = &record.act else { return Ok(Vec::new()) };
     let (holders, threshold) = holders_of(session, &record.act)?;
     let agreed: Vec<UserId> = record.agreed.iter().chain(signers).copied().collect();
-    if !are_enough(&holders, threshold, &agreed) {
+    if !meets_threshold(&holders, threshold, &agreed) {
         return Ok(Vec::new());
     }
     let ids: Vec<_> = originals.iter().chain(trail).copied().collect();
     Ok(session.client.evidence_of(&ids)?)
 }
 
-fn answer(ctx: &Context, session: &Session, ordered: &Ordered, done: &str) -> Done {
+fn print_outcome(
+    ctx: &Context,
+    session: &Session,
+    outcome: &ActionOutcome,
+    done: &str,
+) -> CliResult {
     if ctx.json {
-        return ctx.answer(&ordered.json(json!({})), || {});
+        return ctx.output(&outcome.json(json!({})), || {});
     }
-    ordered.tell(ctx, session, done)
+    outcome.print(ctx, session, done)
 }
 
-/// Agrees to an act.
-pub fn approve(ctx: &Context, args: &MoveArgs) -> Done {
+/// Approves a proposal.
+pub fn approve(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     let session = ctx.session()?;
-    let record = act_record(&session, args.act)?;
+    let record = fetch_action(&session, args.act)?;
     let labels = Labels::of(&session)?;
-    let may = still_to_agree(&session, &record)?;
-    let moved = move_on(ctx, &session, &may, args, |signers| {
-        let evidence = evidence_for(&session, &record, signers)?;
+    let candidates = remaining_approvers(&session, &record)?;
+    let outcome = advance_proposal(ctx, &session, &candidates, args, |signers| {
+        let evidence = reversal_proofs(&session, &record, signers)?;
         Ok(Operation::ApproveAct { act: args.act, evidence })
     })?;
-    let done = format!("{}: {}.", bold("Agreed and done"), act_text(&record.act, &labels));
-    answer(ctx, &session, &moved, &done)
+    let done = format!("{}: {}.", bold("Approved and executed"), action_text(&record.act, &labels));
+    print_outcome(ctx, &session, &outcome, &done)
 }
 
-/// Rejects an act.
-pub fn reject(ctx: &Context, args: &MoveArgs) -> Done {
+/// Rejects a proposal.
+pub fn reject(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     let session = ctx.session()?;
-    let record = act_record(&session, args.act)?;
-    let (mut may, _) = holders_of(&session, &record.act)?;
-    may.insert(0, record.maker);
-    if let Act::Recover { user, .. } = &record.act {
-        may.insert(0, *user);
+    let record = fetch_action(&session, args.act)?;
+    let (mut candidates, _) = holders_of(&session, &record.act)?;
+    candidates.insert(0, record.maker);
+    if let AdminAction::Recover { user, .. } = &record.act {
+        candidates.insert(0, *user);
     }
-    reject_as(ctx, &session, &record, &may, args)
+    reject_as(ctx, &session, &record, &candidates, args)
 }
 
-/// Rejects an act as one of `may`.
+/// Rejects a proposal, signing as one of `candidates`.
 pub fn reject_as(
     ctx: &Context,
     session: &Session,
-    record: &ActRecord,
-    may: &[UserId],
-    args: &MoveArgs,
-) -> Done {
-    let moved = move_on(ctx, session, may, args, |_| Ok(Operation::RejectAct { act: args.act }))?;
+    record: &ActionRecord,
+    candidates: &[UserId],
+    args: &ApprovalArgs,
+) -> CliResult {
+    let outcome = advance_proposal(ctx, session, candidates, args, |_| {
+        Ok(Operation::RejectAct { act: args.act })
+    })?;
     let labels = Labels::of(session)?;
-    ctx.answer(&moved.json(json!({})), || {
-        if moved.record.is_some() {
-            say!("{}: {}.", bold("Rejected"), act_text(&record.act, &labels));
+    ctx.output(&outcome.json(json!({})), || {
+        if outcome.record.is_some() {
+            say!("{}: {}.", bold("Rejected"), action_text(&record.act, &labels));
         }
-        say!("  {}", dim(&moved.sent.sentence()));
+        say!("  {}", dim(&outcome.sent.summary()));
     })
 }
 
-/// Does an act whose delay has passed.
-pub fn finish(ctx: &Context, args: &MoveArgs) -> Done {
+/// Executes an approved action whose delay has passed.
+pub fn finish(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     let session = ctx.session()?;
-    let record = act_record(&session, args.act)?;
+    let record = fetch_action(&session, args.act)?;
     let labels = Labels::of(&session)?;
-    // Anyone may: those concerned first, then whoever's name is known here.
-    let (mut may, _) = holders_of(&session, &record.act)?;
-    may.extend(session.book.users.values().copied());
-    let moved = move_on(ctx, &session, &may, args, |_| Ok(Operation::FinishAct { act: args.act }))?;
-    let done = format!("{}: {}.", bold("Done"), act_text(&record.act, &labels));
-    answer(ctx, &session, &moved, &done)
+    // Any user may do this: try the role holders first, then everyone in the address book.
+    let (mut candidates, _) = holders_of(&session, &record.act)?;
+    candidates.extend(session.book.users.values().copied());
+    let outcome = advance_proposal(ctx, &session, &candidates, args, |_| {
+        Ok(Operation::FinishAct { act: args.act })
+    })?;
+    let done = format!("{}: {}.", bold("Done"), action_text(&record.act, &labels));
+    print_outcome(ctx, &session, &outcome, &done)
 }

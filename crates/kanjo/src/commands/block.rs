@@ -1,7 +1,7 @@
-//! `kanjo block`: the explorer's table (mission C6) and single blocks.
+//! `kanjo block`: lists recent blocks and shows single blocks.
 
 use crate::context::Context;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::say;
 use crate::text::{Align, Table, bold, dim, group_digits, grouped, utc};
 use clap::Subcommand;
@@ -12,38 +12,38 @@ use kanjo_types::block::TokenAmount;
 /// Blocks: list, show.
 #[derive(Debug, Subcommand)]
 pub enum BlockCommand {
-    /// Height, time, producer, transactions and fees of the newest blocks.
+    /// List the newest blocks with their height, time, producer, transaction count and fees.
     #[command(after_help = "Example:\n  kanjo block list --limit 5")]
     List {
-        /// How many.
+        /// Maximum number of blocks to list.
         #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=1000))]
         limit: u16,
-        /// Only blocks before this height.
+        /// Only list blocks below this height.
         #[arg(long, value_name = "HEIGHT")]
         before: Option<u64>,
     },
-    /// One block: header, certificate, transactions.
+    /// Show a block's header, certificate and transactions.
     #[command(after_help = "Example:\n  kanjo block show 7")]
     Show {
-        /// Height.
+        /// Block height.
         height: u64,
     },
 }
 
 /// Runs `kanjo block`.
-pub fn block(ctx: &Context, command: &BlockCommand) -> Done {
+pub fn block(ctx: &Context, command: &BlockCommand) -> CliResult {
     match command {
         BlockCommand::List { limit, before } => list(ctx, usize::from(*limit), *before),
         BlockCommand::Show { height } => show(ctx, *height),
     }
 }
 
-fn list(ctx: &Context, limit: usize, before: Option<u64>) -> Done {
+fn list(ctx: &Context, limit: usize, before: Option<u64>) -> CliResult {
     let client = ctx.client()?;
     let page = client.blocks(Page { before, limit: Some(limit) })?;
     let with_fees = page.blocks.iter().any(|block| !block.fees.is_empty());
     let tokens = if with_fees { client.tokens()? } else { Vec::new() };
-    ctx.answer(&page, || {
+    ctx.output(&page, || {
         table(&page.blocks, &tokens).print();
         if let Some(before) = page.next_before {
             say!();
@@ -85,20 +85,20 @@ fn fees(fees: &[TokenAmount], tokens: &[TokenView]) -> String {
     shown.collect::<Vec<_>>().join(", ")
 }
 
-/// More transactions than this are counted, not listed.
+/// Maximum number of transaction ids that `block show` prints.
 const TRANSACTIONS_SHOWN_MAX: usize = 20;
 
-fn show(ctx: &Context, height: u64) -> Done {
+fn show(ctx: &Context, height: u64) -> CliResult {
     let client = ctx.client()?;
     let view = client.block(height).map_err(|error| {
         if error.is_not_found() {
-            Fail::new("unknown_block", format!("there is no block {height} yet"))
-                .next("see the newest: kanjo block list --limit 1")
+            CliError::new("unknown_block", format!("there is no block {height} yet"))
+                .hint("show the latest block: kanjo block list --limit 1")
         } else {
             error.into()
         }
     })?;
-    ctx.answer(&view, || {
+    ctx.output(&view, || {
         let header = &view.header;
         say!("Block {}", bold(&grouped(header.height)));
         say!("  hash          {}", view.hash);

@@ -1,19 +1,19 @@
-//! `kanjo bundle`: payments of several parties, all or nothing. Signed offline in a file by all, or
-//! agreed to on the ledger one after the other.
+//! `kanjo bundle`: atomic payments between several parties. The parties either all sign one file
+//! offline, or agree one by one on the ledger.
 
 use super::listing::{self, ListArgs};
 use super::tx::{sign_file, submit_file};
 use super::wallet;
 use crate::author::{
-    Sent, SignArgs, cosigning, operation_number, pick_signer, send_together, with_parties,
+    SendOutcome, SignArgs, cosigning, operation_number, pick_signer, send_cosigned, with_parties,
     write_draft,
 };
 use crate::context::{Context, Session};
 use crate::describe::{Labels, condition_text, describe, leg_text};
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::say;
 use crate::text::{Align, Table, bold, dim, parse_duration, utc};
-use crate::typed::{ConditionText, LegText, parse_condition, parse_leg};
+use crate::typed::{ConditionArg, LegArg, parse_condition, parse_leg};
 use clap::{Args, Subcommand};
 use kanjo_client::now_ms;
 use kanjo_types::money::{Condition, Leg};
@@ -27,31 +27,31 @@ use std::time::Duration;
 /// Bundles.
 #[derive(Debug, Subcommand)]
 pub enum BundleCommand {
-    /// Write payments of several parties to a file that all of them sign.
+    /// Write a bundle of payments to a file for all parties to sign.
     #[command(after_help = "Example:\n  \
         kanjo bundle new --leg \"alice pays 100 JPY to bob\" --leg \"bob pays 1 VSM to alice\" \
         --out swap.json\n  \
         kanjo bundle sign swap.json --key alice\n  \
         kanjo bundle sign swap.json --key bob\n  \
         kanjo bundle send swap.json\n\n\
-        All payments are made at once, or none is.")]
+        The bundle is atomic: either all payments are made or none is.")]
     New(NewArgs),
-    /// Sign a bundle's file, having seen what it says. Works offline.
+    /// Display and sign a bundle file. Works offline.
     #[command(after_help = "Example:\n  kanjo bundle sign swap.json --key alice")]
     Sign {
-        /// The file.
+        /// The bundle file.
         file: PathBuf,
-        /// Key that signs, by name or path; those found in the home directory when left out.
+        /// Signing key, by name or path. Default: the matching keys in the home directory.
         #[arg(long = "key", value_name = "KEY")]
         keys: Vec<String>,
     },
-    /// Send a bundle's file that all parties have signed.
+    /// Submit a bundle file that all parties have signed.
     #[command(after_help = "Example:\n  kanjo bundle send swap.json")]
     Send {
-        /// The file.
+        /// The bundle file.
         file: PathBuf,
     },
-    /// Put a bundle on the ledger; it is paid when the last party agrees.
+    /// Propose a bundle on the ledger. It executes when the last party agrees.
     #[command(after_help = "Example:\n  \
         kanjo bundle propose --leg \"alice pays 100 JPY to bob\" \
         --leg \"bob pays 1 VSM to alice\" --expires-in 2d")]
@@ -59,30 +59,30 @@ pub enum BundleCommand {
     /// Agree to a bundle on the ledger, as one of its parties.
     #[command(after_help = "Example:\n  kanjo bundle agree kjb1… --as bob")]
     Agree(PartyArgs),
-    /// End an open bundle, as one of its parties.
+    /// Decline an open bundle, as one of its parties.
     #[command(after_help = "Example:\n  kanjo bundle decline kjb1… --as bob")]
     Decline(PartyArgs),
-    /// One bundle on the ledger.
+    /// Show a bundle on the ledger.
     #[command(after_help = "Example:\n  kanjo bundle show kjb1…")]
     Show {
-        /// Which.
+        /// Bundle id.
         bundle: BundleId,
     },
-    /// The bundles that a user is a party of, newest first.
+    /// List the bundles that a user is party to, newest first.
     #[command(after_help = "Example:\n  kanjo bundle list alice")]
     List(ListArgs),
 }
 
-/// What is paid, and when.
+/// The payments and conditions of a bundle.
 #[derive(Debug, Args)]
 pub struct ContentArgs {
-    /// A payment, as "alice pays 100 JPY to bob"; repeat it, in order.
+    /// A payment, such as "alice pays 100 JPY to bob". Repeat for each payment, in order.
     #[arg(long = "leg", value_name = "PAYMENT", required = true, value_parser = parse_leg)]
-    legs: Vec<LegText>,
-    /// What must hold, such as "alice balance>=500 JPY", "bob approved JPY" or
-    /// "time<=2026-12-01T00:00:00Z"; repeat it for more.
+    legs: Vec<LegArg>,
+    /// A precondition, such as "alice balance>=500 JPY", "bob approved JPY" or
+    /// "time<=2026-12-01T00:00:00Z". Can be repeated.
     #[arg(long, value_name = "CONDITION", value_parser = parse_condition)]
-    require: Vec<ConditionText>,
+    require: Vec<ConditionArg>,
 }
 
 /// Options of `kanjo bundle new`.
@@ -90,7 +90,7 @@ pub struct ContentArgs {
 pub struct NewArgs {
     #[command(flatten)]
     content: ContentArgs,
-    /// Where to write it.
+    /// Output file.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     /// How long the parties have to sign and send it.
@@ -103,42 +103,42 @@ pub struct NewArgs {
 pub struct ProposeArgs {
     #[command(flatten)]
     content: ContentArgs,
-    /// A user that must agree though it pays nothing; repeat it for more.
+    /// A user who must agree without being a payer. Can be repeated.
     #[arg(long = "party", value_name = "USER")]
     parties: Vec<String>,
     /// How long the parties have to agree.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "7d")]
     expires_in: Duration,
-    /// Who proposes it, when it is not the first party whose key is here.
+    /// The proposer. Default: the first party with a local key.
     #[arg(long = "as", value_name = "USER")]
     author: Option<String>,
     #[command(flatten)]
     sign: SignArgs,
 }
 
-/// Which bundle, and who speaks.
+/// Options that select a bundle and the party who signs.
 #[derive(Debug, Args)]
 pub struct PartyArgs {
-    /// Which.
+    /// Bundle id.
     bundle: BundleId,
-    /// The party, when it is not the first one whose key is here.
+    /// The party who signs. Default: the first party with a local key.
     #[arg(long = "as", value_name = "USER")]
     author: Option<String>,
     #[command(flatten)]
     sign: SignArgs,
 }
 
-struct Content {
+struct ResolvedBundle {
     legs: Vec<Leg>,
     conditions: Vec<Condition>,
     /// Owners of the paying wallets, in the order of the legs.
     payers: Vec<UserId>,
 }
 
-fn resolve(session: &Session, args: &ContentArgs) -> Done<Content> {
-    let legs = args.legs.iter().map(|leg| leg.resolve(session)).collect::<Done<Vec<_>>>()?;
+fn resolve(session: &Session, args: &ContentArgs) -> CliResult<ResolvedBundle> {
+    let legs = args.legs.iter().map(|leg| leg.resolve(session)).collect::<CliResult<Vec<_>>>()?;
     let conditions =
-        args.require.iter().map(|one| one.resolve(session, None)).collect::<Done<Vec<_>>>()?;
+        args.require.iter().map(|one| one.resolve(session, None)).collect::<CliResult<Vec<_>>>()?;
     let mut payers = Vec::new();
     for leg in &legs {
         let owner = wallet::find(session, leg.from)?.owner;
@@ -146,11 +146,11 @@ fn resolve(session: &Session, args: &ContentArgs) -> Done<Content> {
             payers.push(owner);
         }
     }
-    Ok(Content { legs, conditions, payers })
+    Ok(ResolvedBundle { legs, conditions, payers })
 }
 
 /// Runs `kanjo bundle`.
-pub fn bundle(ctx: &Context, command: BundleCommand) -> Done {
+pub fn bundle(ctx: &Context, command: BundleCommand) -> CliResult {
     match command {
         BundleCommand::New(args) => new(ctx, &args),
         BundleCommand::Sign { file, keys } => {
@@ -158,14 +158,14 @@ pub fn bundle(ctx: &Context, command: BundleCommand) -> Done {
         }
         BundleCommand::Send { file } => submit_file(ctx, &file),
         BundleCommand::Propose(args) => propose(ctx, &args),
-        BundleCommand::Agree(args) => answer_as(ctx, &args, true),
-        BundleCommand::Decline(args) => answer_as(ctx, &args, false),
+        BundleCommand::Agree(args) => respond(ctx, &args, true),
+        BundleCommand::Decline(args) => respond(ctx, &args, false),
         BundleCommand::Show { bundle } => show(ctx, bundle),
         BundleCommand::List(list) => show_list(ctx, &list),
     }
 }
 
-fn new(ctx: &Context, args: &NewArgs) -> Done {
+fn new(ctx: &Context, args: &NewArgs) -> CliResult {
     let session = ctx.session()?;
     let content = resolve(&session, &args.content)?;
     let conditions =
@@ -187,14 +187,14 @@ fn new(ctx: &Context, args: &NewArgs) -> Done {
         "file": args.out, "id": file.id(), "needed": needed,
         "signers": file.progress_by_signer(),
     });
-    ctx.answer(&json, || {
+    ctx.output(&json, || {
         say!("Bundle written to {}.", bold(&args.out.display().to_string()));
         describe(file.body(), &labels);
-        ctx.next(&format!("bundle sign {} (by each party)", args.out.display()));
+        ctx.suggest(&format!("bundle sign {} (by each party)", args.out.display()));
     })
 }
 
-fn propose(ctx: &Context, args: &ProposeArgs) -> Done {
+fn propose(ctx: &Context, args: &ProposeArgs) -> CliResult {
     let session = ctx.session()?;
     let content = resolve(&session, &args.content)?;
     let mut parties = content.payers;
@@ -206,8 +206,8 @@ fn propose(ctx: &Context, args: &ProposeArgs) -> Done {
     parties.sort_unstable();
     parties.dedup();
     if parties.is_empty() {
-        return Err(Fail::usage(
-            "nobody else has to agree: pay it with 'kanjo pay', or name a --party",
+        return Err(CliError::usage(
+            "the bundle has no other party: use 'kanjo pay', or add one with --party",
         ));
     }
     let expires_in = u64::try_from(args.expires_in.as_millis()).unwrap_or(u64::MAX);
@@ -218,73 +218,73 @@ fn propose(ctx: &Context, args: &ProposeArgs) -> Done {
         legs: content.legs.clone(),
         expires_ms,
     };
-    let sent = send_together(ctx, &session, &[author], vec![operation], &args.sign)?;
+    let sent = send_cosigned(ctx, &session, &[author], vec![operation], &args.sign)?;
     let id = BundleId::derive(sent.id(), operation_number(&[author], 0), 0);
     let labels = Labels::of(&session)?;
     let json = json!({
         "bundle": id, "open": parties, "expires_ms": expires_ms, "sent": sent,
     });
-    ctx.answer(&json, || {
-        if matches!(sent, Sent::Recorded { .. }) {
-            say!("{}", bold("Proposed; nothing is paid yet:"));
+    ctx.output(&json, || {
+        if matches!(sent, SendOutcome::Recorded { .. }) {
+            say!("{}", bold("Proposed; nothing has been paid yet:"));
             content.legs.iter().for_each(|leg| say!("  {}", leg_text(leg, &labels)));
             say!("  bundle  {id}");
             let names: Vec<String> = parties.iter().map(|one| session.user_label(*one)).collect();
             say!("  open    until {}: {}", utc(expires_ms), names.join(", "));
         }
-        say!("  {}", dim(&sent.sentence()));
-        if matches!(sent, Sent::Recorded { .. }) {
-            ctx.next(&format!("bundle agree {id} --as PARTY"));
+        say!("  {}", dim(&sent.summary()));
+        if matches!(sent, SendOutcome::Recorded { .. }) {
+            ctx.suggest(&format!("bundle agree {id} --as PARTY"));
         }
     })
 }
 
-fn read(session: &Session, id: BundleId) -> Done<BundleRecord> {
+fn read(session: &Session, id: BundleId) -> CliResult<BundleRecord> {
     let what = format!("bundle {id}");
     match listing::record(session, Rows::Bundles, RowKey::item(id.0), &what)? {
         Record::Bundle(record) => Ok(*record),
-        _ => Err(listing::other_record()),
+        _ => Err(listing::unexpected_record()),
     }
 }
 
-fn answer_as(ctx: &Context, args: &PartyArgs, agree: bool) -> Done {
+fn respond(ctx: &Context, args: &PartyArgs, agree: bool) -> CliResult {
     let session = ctx.session()?;
     let before = read(&session, args.bundle)?;
-    // Those that have not agreed yet go first.
+    // Prefer parties that have not agreed yet.
     let mut parties = before.parties.clone();
     parties.sort_by_key(|party| party.agreed);
-    let may: Vec<UserId> = parties.iter().map(|party| party.user).collect();
-    let author = pick_signer(ctx, &session, &may, args.author.as_ref(), &args.sign)?;
+    let candidates: Vec<UserId> = parties.iter().map(|party| party.user).collect();
+    let author = pick_signer(ctx, &session, &candidates, args.author.as_ref(), &args.sign)?;
     let operation = if agree {
         Operation::AgreeBundle { bundle: args.bundle }
     } else {
         Operation::DeclineBundle { bundle: args.bundle }
     };
-    let sent = send_together(ctx, &session, &[author], vec![operation], &args.sign)?;
+    let sent = send_cosigned(ctx, &session, &[author], vec![operation], &args.sign)?;
     let after = match &sent {
-        Sent::Recorded { .. } => Some(read(&session, args.bundle)?),
-        Sent::Drafted { .. } => None,
+        SendOutcome::Recorded { .. } => Some(read(&session, args.bundle)?),
+        SendOutcome::Drafted { .. } => None,
     };
     let labels = Labels::of(&session)?;
     let status = after.as_ref().map(|record| record.status);
-    ctx.answer(&json!({ "bundle": args.bundle, "status": status, "sent": sent }), || {
+    ctx.output(&json!({ "bundle": args.bundle, "status": status, "sent": sent }), || {
         if let Some(record) = &after {
-            tell(&session, record, &labels);
+            print_bundle(&session, record, &labels);
         }
-        say!("  {}", dim(&sent.sentence()));
+        say!("  {}", dim(&sent.summary()));
     })
 }
 
-fn status_word(status: BundleStatus) -> &'static str {
+fn status_label(status: BundleStatus) -> &'static str {
     match status {
         BundleStatus::Open => "open",
-        BundleStatus::Done => "done, all is paid",
+        BundleStatus::Done => "done, all payments made",
         BundleStatus::Declined => "declined, nothing was paid",
     }
 }
 
-fn tell(session: &Session, record: &BundleRecord, labels: &Labels<'_>) {
-    say!("Bundle {}: {}.", bold(&record.id.to_string()), status_word(record.status));
+fn print_bundle(session: &Session, record: &BundleRecord, labels: &Labels<'_>) {
+    say!("Bundle {}: {}.", bold(&record.id.to_string()), status_label(record.status));
     for leg in &record.legs {
         say!("  {}", leg_text(leg, labels));
     }
@@ -292,22 +292,22 @@ fn tell(session: &Session, record: &BundleRecord, labels: &Labels<'_>) {
         say!("  only if {}", condition_text(condition, labels));
     }
     for party in &record.parties {
-        let said = if party.agreed { "has agreed" } else { "has not agreed" };
-        say!("  {} {said}", session.user_label(party.user));
+        let agreement = if party.agreed { "has agreed" } else { "has not agreed" };
+        say!("  {} {agreement}", session.user_label(party.user));
     }
 }
 
-fn show(ctx: &Context, id: BundleId) -> Done {
+fn show(ctx: &Context, id: BundleId) -> CliResult {
     let session = ctx.session()?;
     let record = read(&session, id)?;
     let labels = Labels::of(&session)?;
-    ctx.answer(&record, || {
-        tell(&session, &record, &labels);
+    ctx.output(&record, || {
+        print_bundle(&session, &record, &labels);
         say!("  until {}", utc(record.expires_ms));
     })
 }
 
-fn show_list(ctx: &Context, list: &ListArgs) -> Done {
+fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
     let labels = Labels::of(&session)?;
     let page = listing::page(&session, Rows::Bundles, list)?;
@@ -318,13 +318,13 @@ fn show_list(ctx: &Context, list: &ListArgs) -> Done {
         ("until", Align::Left),
         ("payments", Align::Left),
     ]);
-    listing::answer(ctx, &page, table, |record| match record {
+    listing::print_page(ctx, &page, table, |record| match record {
         Record::Bundle(one) => {
             let agreed = one.parties.iter().filter(|party| party.agreed).count();
             let legs: Vec<String> = one.legs.iter().map(|leg| leg_text(leg, &labels)).collect();
             Some(vec![
                 one.id.to_string(),
-                status_word(one.status).to_owned(),
+                status_label(one.status).to_owned(),
                 format!("{agreed} of {}", one.parties.len()),
                 utc(one.expires_ms),
                 legs.join("; "),

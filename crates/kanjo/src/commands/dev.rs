@@ -1,10 +1,10 @@
-//! `kanjo dev`: a ledger of one's own on this machine.
+//! `kanjo dev`: runs a single-node development ledger on this machine.
 
-use crate::commands::init::{development_plan, remember};
-use crate::commands::node::{ListenArgs, Told, log_to_stderr, run_until_told, start};
+use crate::commands::init::{development_plan, save_genesis_names};
+use crate::commands::node::{ListenArgs, ShutdownSignal, log_to_stderr, run_until_shutdown, start};
 use crate::context::Context;
-use crate::fail::Done;
-use crate::home::{Book, Home};
+use crate::fail::CliResult;
+use crate::home::{AddressBook, Home};
 use crate::say;
 use crate::sql::{DevServeArgs, Sql};
 use crate::text::{bold, dim, grouped};
@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 /// Options of `kanjo dev`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo dev\n\n\
-    Makes a ledger with open registration and an unencrypted operator key on the first run, and\n\
-    continues it on the next. Keys and names are kept in DIR/home. Ctrl-C stops it cleanly.")]
+    The first run creates a ledger with open registration and an unencrypted operator key. Later\n\
+    runs resume it. Keys and names are stored in DIR/home. Ctrl-C stops the node cleanly.")]
 pub struct DevArgs {
     /// Data directory.
     #[arg(long, value_name = "DIR", default_value = "./kanjo-dev")]
@@ -29,7 +29,7 @@ pub struct DevArgs {
 }
 
 /// Runs `kanjo dev`.
-pub fn dev(ctx: &Context, args: &DevArgs) -> Done {
+pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     let listen = args.listen.checked()?;
     let mut sql = args.sql.listen(ctx, &args.data)?;
     let home = if ctx.home_given { ctx.home.clone() } else { Home::new(args.data.join("home")) };
@@ -44,23 +44,24 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> Done {
     log_to_stderr();
     let mut config = Config::new(&args.data);
     config.listen = listen;
-    config.view = sql.is_wanted();
+    config.mvcc = sql.is_wanted();
     let node = start(config, &mut sql)?;
-    // Before anybody is told that it runs: who stops it at once shall stop it cleanly.
-    let told = Told::listen(false)?;
+    // Install the signal handlers before announcing readiness, so that an immediate signal still
+    // causes a clean shutdown.
+    let shutdown = ShutdownSignal::listen(false)?;
     let book = ctx.home.book(node.chain())?;
     announce(ctx, args, &node, &sql, &book, is_new);
-    run_until_told(node, sql, &told)?;
+    run_until_shutdown(node, sql, &shutdown)?;
     if !ctx.json {
         say!();
-        say!("Stopped. The next 'kanjo dev' continues here.");
+        say!("Stopped. Run 'kanjo dev' again to resume.");
     }
     Ok(())
 }
 
-fn create(ctx: &Context, data: &Path) -> Done {
+fn create(ctx: &Context, data: &Path) -> CliResult {
     let genesis = development_plan(ctx, "Kanjo development ledger")?.create(data)?;
-    remember(ctx, &genesis)
+    save_genesis_names(ctx, &genesis)
 }
 
 fn announce(
@@ -68,7 +69,7 @@ fn announce(
     args: &DevArgs,
     node: &RunningNode,
     sql: &Sql,
-    book: &Book,
+    book: &AddressBook,
     is_new: bool,
 ) {
     let api = format!("http://{}", node.address());
@@ -85,38 +86,38 @@ fn announce(
     let state = if is_new {
         "new".to_owned()
     } else {
-        format!("continued at height {}", grouped(node.height()))
+        format!("resumed at height {}", grouped(node.height()))
     };
     say!();
-    say!("  {}  {}", bold("kanjo dev"), dim("one node on this machine, data kept on disk"));
+    say!("  {}  {}", bold("kanjo dev"), dim("one node on this machine, with data stored on disk"));
     say!();
     say!("  ledger    {data} ({state})");
     say!("  API       {api}/v1, described at {api}/v1/openapi.json");
     if let Some(url) = sql.url() {
-        say!("  SQL       {url}, for psql and others");
+        say!("  SQL       {url}, for psql and other clients");
     }
     say!("  chain     {}", node.chain());
     say!("  operator  an unencrypted key in {}/keys", ctx.home.directory().display());
     say!();
     say!("  {}", bold("Try next, from this directory in another terminal"));
     say!();
-    for (what, command) in suggestions(ctx, args, &api, sql, book) {
-        if !what.is_empty() {
-            say!("  {}", dim(&format!("# {what}")));
+    for (caption, command) in suggestions(ctx, args, &api, sql, book) {
+        if !caption.is_empty() {
+            say!("  {}", dim(&format!("# {caption}")));
         }
         say!("  {command}");
     }
     say!();
-    say!("  {}", dim("Ctrl-C stops it; the next 'kanjo dev' continues."));
+    say!("  {}", dim("Ctrl-C stops the node; the next 'kanjo dev' resumes the ledger."));
 }
 
-/// Commands that work as they stand against this node.
+/// Returns example commands that can be pasted unchanged, each with a caption.
 fn suggestions(
     ctx: &Context,
     args: &DevArgs,
     api: &str,
     sql: &Sql,
-    book: &Book,
+    book: &AddressBook,
 ) -> Vec<(String, String)> {
     let mut prefix = ctx.program_with_home();
     let program = ctx.program();
@@ -125,38 +126,35 @@ fn suggestions(
     }
     let data = args.data.display();
     let mut list: Vec<(String, String)> = Vec::new();
-    let mut add = |what: &str, command: String| list.push((what.to_owned(), command));
+    let mut add = |caption: &str, command: String| list.push((caption.to_owned(), command));
     if !book.wallets.contains_key("alice") {
         if !ctx.home.keys().path("alice").is_ok_and(|path| path.exists()) {
             add(
-                "a user with a key and a wallet of her own",
+                "create a user with her own key and wallet",
                 format!("{prefix}key new alice --no-passphrase"),
             );
         }
         add("", format!("{prefix}user create alice --key alice --with-wallet"));
     }
     add(
-        "a payment, signed here and final when it answers",
+        "make a payment: it is signed locally and final when the command returns",
         format!("{prefix}pay operator alice 12.50 --token VSM"),
     );
-    add("yen, issued by the operator", format!("{prefix}token issue JPY alice 50000"));
-    add("what came of it", format!("{prefix}wallet history alice --token VSM"));
+    add("issue yen as the operator", format!("{prefix}token issue JPY alice 50000"));
+    add("look at the results", format!("{prefix}wallet history alice --token VSM"));
     add("", format!("{prefix}block list"));
     if let Some(url) = sql.url() {
-        let question = "SELECT symbol, count(*) AS wallets, max(amount) AS most FROM balances \
+        let query = "SELECT symbol, count(*) AS wallets, max(amount) AS most FROM balances \
                         GROUP BY symbol";
-        add(
-            "what all wallets hold, in SQL",
-            format!("{program} sql --url {url} -c \"{question}\""),
-        );
+        add("query all balances in SQL", format!("{program} sql --url {url} -c \"{query}\""));
     }
     add(
-        "a proof of her balance, checked from the genesis alone, offline",
+        "fetch a proof of her balance and verify it offline against the genesis",
         format!("{prefix}proof state alice VSM --out alice.proof"),
     );
     add("", format!("{program} proof check alice.proof --genesis {data}/genesis.json"));
     add(
-        "after Ctrl-C: recompute the whole ledger from its genesis",
+        "after Ctrl-C: re-execute the whole ledger from its genesis",
         format!("{program} verify --data {data}"),
     );
     list

@@ -1,14 +1,14 @@
-//! `kanjo freeze` and `kanjo unfreeze`.
+//! `kanjo freeze` and `kanjo unfreeze`: block and unblock payments of a wallet, user or token.
 
 use super::listing::{self, ListArgs};
 use crate::context::{Context, Session};
 use crate::describe::{Labels, direction_text, target_text};
-use crate::fail::{Done, Fail};
-use crate::orders::{OrderArgs, order};
-use crate::text::{Align, Table, When, bold, parse_when, utc};
+use crate::fail::{CliError, CliResult};
+use crate::orders::{ProposalArgs, order};
+use crate::text::{Align, Table, TimeArg, bold, parse_when, utc};
 use clap::{Args, Subcommand};
 use kanjo_client::now_ms;
-use kanjo_types::money::{Act, Direction, FreezeTarget};
+use kanjo_types::money::{AdminAction, Direction, FreezeTarget};
 use kanjo_types::record::{Record, Table as Rows};
 use serde_json::json;
 
@@ -21,7 +21,7 @@ use serde_json::json;
     after_help = "Example:\n  kanjo freeze alice --token GBP --reason FRAUD --reference \"case 7\"\n  \
     kanjo freeze alice --user --token GBP --reason FRAUD --outgoing --until 30d\n  \
     kanjo freeze --token-wide --token GBP --reason INCIDENT\n  kanjo freeze list GBP\n\n\
-    A freeze stops payments; it never takes money, and what was reserved still goes back."
+    A freeze blocks payments. It never takes funds, and reserved funds can still be released."
 )]
 pub struct FreezeArgs {
     #[command(subcommand)]
@@ -32,7 +32,7 @@ pub struct FreezeArgs {
 
 #[derive(Debug, Subcommand)]
 enum FreezeCommand {
-    /// The freezes that concern a token, a wallet or a user.
+    /// List the freezes concerning a token, a wallet or a user.
     #[command(after_help = "Example:\n  kanjo freeze list GBP\n  kanjo freeze list alice")]
     List(ListArgs),
 }
@@ -44,29 +44,29 @@ struct NewFreeze {
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL", required = true)]
     token: Option<String>,
-    /// Only payments to it.
+    /// Only block incoming payments.
     #[arg(long, conflicts_with = "outgoing")]
     incoming: bool,
-    /// Only payments from it.
+    /// Only block outgoing payments.
     #[arg(long)]
     outgoing: bool,
-    /// Up to when: a time (2026-12-01T00:00:00Z) or a duration (30d); without end when left out.
+    /// End of the freeze: a time (2026-12-01T00:00:00Z) or a duration (30d). Default: indefinite.
     #[arg(long, value_name = "WHEN", value_parser = parse_when)]
-    until: Option<When>,
+    until: Option<TimeArg>,
     #[command(flatten)]
-    order: OrderArgs,
+    order: ProposalArgs,
 }
 
-/// What is frozen, in which token.
+/// The target of a freeze.
 #[derive(Debug, Args)]
 struct TargetArgs {
     /// A wallet or a user, by id or local name.
     #[arg(value_name = "WALLET|USER", required_unless_present = "token_wide")]
     target: Option<String>,
-    /// The name is a user's: all its wallets.
+    /// Treat the name as a user, covering all of their wallets.
     #[arg(long)]
     user: bool,
-    /// Everything in the token.
+    /// Apply to the whole token.
     #[arg(long, conflicts_with = "target")]
     token_wide: bool,
 }
@@ -82,11 +82,11 @@ pub struct UnfreezeArgs {
     #[arg(long, value_name = "SYMBOL")]
     token: String,
     #[command(flatten)]
-    order: OrderArgs,
+    order: ProposalArgs,
 }
 
 impl TargetArgs {
-    fn resolve(&self, session: &Session) -> Done<FreezeTarget> {
+    fn resolve(&self, session: &Session) -> CliResult<FreezeTarget> {
         let Some(text) = &self.target else { return Ok(FreezeTarget::Token) };
         let known_user = session.book.users.contains_key(text);
         let known_wallet = session.book.wallets.contains_key(text);
@@ -98,15 +98,15 @@ impl TargetArgs {
 }
 
 /// Runs `kanjo freeze`.
-pub fn freeze(ctx: &Context, args: &FreezeArgs) -> Done {
+pub fn freeze(ctx: &Context, args: &FreezeArgs) -> CliResult {
     match &args.command {
         Some(FreezeCommand::List(list)) => show_list(ctx, list),
         None => start(ctx, &args.freeze),
     }
 }
 
-fn start(ctx: &Context, args: &NewFreeze) -> Done {
-    let symbol = args.token.as_deref().ok_or_else(|| Fail::usage("give --token SYMBOL"))?;
+fn start(ctx: &Context, args: &NewFreeze) -> CliResult {
+    let symbol = args.token.as_deref().ok_or_else(|| CliError::usage("pass --token SYMBOL"))?;
     let session = ctx.session()?;
     let token = session.token(symbol)?;
     let target = args.target.resolve(&session)?;
@@ -116,11 +116,11 @@ fn start(ctx: &Context, args: &NewFreeze) -> Done {
         _ => Direction::Both,
     };
     let until_ms = args.until.map(|until| until.ms(now_ms()));
-    let act = Act::Freeze { token: token.id, target, direction, until_ms };
-    let ordered = order(ctx, &session, act, Vec::new(), &args.order, None)?;
+    let act = AdminAction::Freeze { token: token.id, target, direction, until_ms };
+    let outcome = order(ctx, &session, act, Vec::new(), &args.order, None)?;
     if ctx.json {
         let extra = json!({ "target": target, "direction": direction, "until_ms": until_ms });
-        return ctx.answer(&ordered.json(extra), || {});
+        return ctx.output(&outcome.json(extra), || {});
     }
     let labels = Labels::of(&session)?;
     let until = until_ms.map_or_else(String::new, |until| format!(" until {}", utc(until)));
@@ -130,25 +130,25 @@ fn start(ctx: &Context, args: &NewFreeze) -> Done {
         token.symbol,
         direction_text(direction)
     );
-    ordered.tell(ctx, &session, &done)
+    outcome.print(ctx, &session, &done)
 }
 
 /// Runs `kanjo unfreeze`.
-pub fn unfreeze(ctx: &Context, args: &UnfreezeArgs) -> Done {
+pub fn unfreeze(ctx: &Context, args: &UnfreezeArgs) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let target = args.target.resolve(&session)?;
-    let act = Act::Unfreeze { token: token.id, target };
-    let ordered = order(ctx, &session, act, Vec::new(), &args.order, Some("CLEARED"))?;
+    let act = AdminAction::Unfreeze { token: token.id, target };
+    let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("CLEARED"))?;
     if ctx.json {
-        return ctx.answer(&ordered.json(json!({ "target": target })), || {});
+        return ctx.output(&outcome.json(json!({ "target": target })), || {});
     }
     let labels = Labels::of(&session)?;
     let target = bold(&format!("No longer frozen: {}", target_text(target, &labels)));
-    ordered.tell(ctx, &session, &format!("{target} in {}.", token.symbol))
+    outcome.print(ctx, &session, &format!("{target} in {}.", token.symbol))
 }
 
-fn show_list(ctx: &Context, list: &ListArgs) -> Done {
+fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
     let labels = Labels::of(&session)?;
     let page = listing::page(&session, Rows::Freezes, list)?;
@@ -161,10 +161,10 @@ fn show_list(ctx: &Context, list: &ListArgs) -> Done {
         ("reason", Align::Left),
         ("act", Align::Left),
     ]);
-    listing::answer(ctx, &page, table, |record| match record {
+    listing::print_page(ctx, &page, table, |record| match record {
         Record::Freeze(freeze) => {
             let in_force = freeze.at(now);
-            let shown = in_force.map_or("not frozen any more", |one| direction_text(one.direction));
+            let shown = in_force.map_or("no longer frozen", |one| direction_text(one.direction));
             let until = in_force.and_then(|one| one.until_ms).map_or_else(String::new, utc);
             Some(vec![
                 labels.symbol(freeze.token),

@@ -1,8 +1,8 @@
-//! `kanjo gateway`: clients speak to it as to a node; it finds the leader.
+//! `kanjo gateway`: runs a proxy that serves the node API and routes submissions to the leader.
 
-use crate::commands::node::{ListenArgs, Told};
+use crate::commands::node::{ListenArgs, ShutdownSignal};
 use crate::context::Context;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::say;
 use crate::text::{bold, dim};
 use clap::Args;
@@ -11,61 +11,63 @@ use serde_json::json;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// How often it is looked whether to stop.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// Interval between checks for a shutdown request.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Options of `kanjo gateway`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
     kanjo gateway --nodes http://10.0.0.1:8480,http://10.0.0.2:8480,http://10.0.0.3:8480\n\n\
-    Submissions go to the leader, and to the next one when it falls, exactly once; questions to any\n\
-    node in turn. It holds no keys and no data. KANJO_LOG sets what it logs; with --json it logs one\n\
-    JSON object a line, on standard error. Ctrl-C stops it.")]
+    Submissions go to the leader and are retried after a failover, taking effect exactly once.\n\
+    Queries go to the nodes round-robin. The gateway holds no keys and no data. It logs to\n\
+    standard error: KANJO_LOG sets the level, and --json logs one JSON object per line. Ctrl-C\n\
+    stops it.")]
 pub struct GatewayArgs {
-    /// Nodes of one cluster, with commas between them.
+    /// Comma-separated API addresses of the cluster's nodes.
     #[arg(long, value_name = "URL,URL,…", value_delimiter = ',', required = true)]
     nodes: Vec<String>,
-    /// Where it listens; port 0 takes a free one.
+    /// Listen address; port 0 picks a free port.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8470")]
     listen: SocketAddr,
-    /// Allow an address that other machines reach. The API has no access control of its own.
+    /// Allow a listen address that other machines can reach. The API has no access control.
     #[arg(long)]
     allow_remote: bool,
-    /// Longest time for one submission, in seconds; clients should wait longer.
+    /// Timeout for one submission, in seconds. Clients should use a longer one.
     #[arg(long, value_name = "SECONDS", default_value_t = 30,
         value_parser = clap::value_parser!(u64).range(1..=3_600))]
     deadline: u64,
-    /// Most connections at one time, half of them from one address; more wait, or are closed.
+    /// Maximum concurrent connections; one address may use half of them. Further connections wait
+    /// or are closed.
     #[arg(long, value_name = "N", default_value_t = 4_096,
         value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     connections: u32,
-    /// Stop when standard input ends: for programs that run a gateway of their own.
+    /// Stop when standard input closes. For programs that run the gateway as a child process.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
 }
 
 /// Runs `kanjo gateway`.
-pub fn gateway(ctx: &Context, args: &GatewayArgs) -> Done {
+pub fn gateway(ctx: &Context, args: &GatewayArgs) -> CliResult {
     let mut config = Config::new(args.nodes.clone());
     let listen = ListenArgs { listen: args.listen, allow_remote: args.allow_remote };
     config.listen = listen.checked()?;
     config.deadline = Duration::from_secs(args.deadline);
     config.connections_max = usize::try_from(args.connections).unwrap_or(usize::MAX);
-    log(ctx);
-    let told = Told::listen(args.stop_with_stdin)?;
+    init_logging(ctx);
+    let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .thread_name("kanjo-gateway")
         .enable_all()
         .build()
-        .map_err(|error| Fail::new("start", error))?;
+        .map_err(|error| CliError::new("start", error))?;
     runtime.block_on(async {
-        let gateway = kanjo_gateway::start(config).await.map_err(not_started)?;
+        let gateway = kanjo_gateway::start(config).await.map_err(start_error)?;
         announce(ctx, args, gateway.address());
-        while !told.is_told() {
-            tokio::time::sleep(LOOK_EVERY).await;
+        while !shutdown.is_requested() {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         gateway.stop().await;
-        Done::Ok(())
+        CliResult::Ok(())
     })?;
     if !ctx.json {
         say!("Stopped.");
@@ -73,12 +75,12 @@ pub fn gateway(ctx: &Context, args: &GatewayArgs) -> Done {
     Ok(())
 }
 
-fn not_started(error: StartError) -> Fail {
+fn start_error(error: StartError) -> CliError {
     match &error {
         StartError::Listen { .. } => {
-            Fail::new("start", error).next("choose another address: --listen 127.0.0.1:0")
+            CliError::new("start", error).hint("choose another address: --listen 127.0.0.1:0")
         }
-        StartError::NoNodes | StartError::BadNode(_) => Fail::usage(error),
+        StartError::NoNodes | StartError::BadNode(_) => CliError::usage(error),
     }
 }
 
@@ -91,17 +93,17 @@ fn announce(ctx: &Context, args: &GatewayArgs, address: SocketAddr) {
     }
     say!("Gateway to {} nodes.", bold(&args.nodes.len().to_string()));
     say!("  API  {api}");
-    say!("{}", dim("Use it as a node: kanjo --node URL … . Ctrl-C stops it."));
+    say!("{}", dim("Use it like a node: kanjo --node URL … . Ctrl-C stops it."));
 }
 
-/// Messages go to standard error: as text, or one JSON object a line.
-fn log(ctx: &Context) {
+/// Sets up logging to standard error, as text or as one JSON object per line.
+fn init_logging(ctx: &Context) {
     if !ctx.json {
         return super::node::log_to_stderr();
     }
     let filter = tracing_subscriber::EnvFilter::try_from_env("KANJO_LOG")
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info"));
-    // A second call, as in tests, keeps the first setting.
+    // Ignore the error if a subscriber is already installed, as in tests.
     let _ = tracing_subscriber::fmt()
         .json()
         .with_env_filter(filter)

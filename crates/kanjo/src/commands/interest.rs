@@ -1,9 +1,9 @@
-//! `kanjo interest`.
+//! `kanjo interest`: pays interest on wallet balances.
 
-use crate::author::{Sent, SignArgs, pick_signer, send_together};
+use crate::author::{SendOutcome, SignArgs, pick_signer, send_cosigned};
 use crate::commands::wallet;
 use crate::context::Context;
-use crate::fail::Done;
+use crate::fail::CliResult;
 use crate::say;
 use crate::text::{bold, dim};
 use crate::typed::parse_rate;
@@ -15,7 +15,7 @@ use serde_json::json;
 /// Interest on balances.
 #[derive(Debug, Subcommand)]
 pub enum InterestCommand {
-    /// Pay interest on what wallets hold now; the issuer signs, and the owner of the paying wallet.
+    /// Pay interest on current balances. The issuer and the owner of the paying wallet both sign.
     Pay(PayArgs),
 }
 
@@ -27,7 +27,7 @@ pub enum InterestCommand {
     Each wallet gets balance × rate × days / year, rounded down to the smallest unit."
 )]
 pub struct PayArgs {
-    /// Who gets interest: wallet ids or local names.
+    /// Wallets that receive interest: ids or local names.
     #[arg(value_name = "WALLET", required = true)]
     to: Vec<String>,
     /// Token symbol or number.
@@ -36,16 +36,16 @@ pub struct PayArgs {
     /// Paying wallet: id or local name.
     #[arg(long, value_name = "WALLET")]
     from: String,
-    /// Yearly rate, such as 2.5%.
+    /// Annual rate, such as 2.5%.
     #[arg(long, value_name = "PERCENT", value_parser = parse_rate)]
     rate: u32,
-    /// For how many days.
+    /// Length of the interest period, in days.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     days: u16,
-    /// Days of a year.
+    /// Days per year: 360, 365 or 366.
     #[arg(long, default_value = "365", value_parser = parse_year)]
     year: u16,
-    /// The issuer that signs, when it is not the first whose key is here.
+    /// The issuer who signs. Default: the first issuer with a local key.
     #[arg(long = "as", value_name = "USER")]
     signers: Vec<String>,
     #[command(flatten)]
@@ -62,18 +62,18 @@ fn parse_year(text: &str) -> Result<u16, String> {
 }
 
 /// Runs `kanjo interest`.
-pub fn interest(ctx: &Context, command: &InterestCommand) -> Done {
+pub fn interest(ctx: &Context, command: &InterestCommand) -> CliResult {
     let InterestCommand::Pay(args) = command;
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let from = session.book.wallet(&args.from)?;
-    let to = args.to.iter().map(|to| session.book.wallet(to)).collect::<Done<Vec<_>>>()?;
+    let to = args.to.iter().map(|to| session.book.wallet(to)).collect::<CliResult<Vec<_>>>()?;
     let holders = token.authorities.iter().find(|one| one.role == Role::Issuer);
     let holders = holders.map_or_else(|| vec![token.issuer], |one| one.holders.clone());
     let mut signers = if args.signers.is_empty() {
         vec![pick_signer(ctx, &session, &holders, None, &args.sign)?]
     } else {
-        args.signers.iter().map(|user| session.book.user(user)).collect::<Done<Vec<_>>>()?
+        args.signers.iter().map(|user| session.book.user(user)).collect::<CliResult<Vec<_>>>()?
     };
     signers.push(wallet::find(&session, from)?.owner);
     let operation = Operation::PayInterest {
@@ -84,16 +84,16 @@ pub fn interest(ctx: &Context, command: &InterestCommand) -> Done {
         days: args.days,
         year: args.year,
     };
-    let sent = send_together(ctx, &session, &signers, vec![operation], &args.sign)?;
+    let sent = send_cosigned(ctx, &session, &signers, vec![operation], &args.sign)?;
     let json = json!({
         "token": token.id, "from": from, "to": to, "rate_ppm": args.rate, "days": args.days,
         "year": args.year, "sent": sent,
     });
-    ctx.answer(&json, || {
-        if matches!(sent, Sent::Recorded { .. }) {
+    ctx.output(&json, || {
+        if matches!(sent, SendOutcome::Recorded { .. }) {
             let (count, symbol) = (to.len(), &token.symbol);
             say!("{}", bold(&format!("Interest paid in {symbol} to {count} wallets.")));
         }
-        say!("  {}", dim(&sent.sentence()));
+        say!("  {}", dim(&sent.summary()));
     })
 }

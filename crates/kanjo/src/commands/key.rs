@@ -1,42 +1,43 @@
-//! `kanjo key`: draw, list, show.
+//! `kanjo key`: generates, lists, shows and exports keys.
 
 use crate::context::Context;
-use crate::fail::Done;
+use crate::fail::CliResult;
 use crate::say;
 use crate::text::{Align, Table, bold, note};
 use clap::{Subcommand, ValueEnum};
-use kanjo_client::keys::{Cost, KeyFile, Protection};
+use kanjo_client::keys::{KdfCost, KeyFile, Protection};
 use kanjo_types::signature::KeyKind;
 use serde::Serialize;
 use serde_json::json;
 use std::path::PathBuf;
 
-/// Keys: draw, list, show.
+/// Keys: generate, list, show.
 #[derive(Debug, Subcommand)]
 pub enum KeyCommand {
-    /// Draw a new key and keep it in the home directory, encrypted.
+    /// Generate a key and store it, encrypted, in the home directory.
     #[command(after_help = "Example:\n  kanjo key new alice\n  \
         kanjo key new till-7 --kind p256 --passphrase-file secret.txt")]
     New {
-        /// Name of the key, and of its file.
+        /// Name of the key and of its file.
         name: String,
-        /// What kind of key.
-        #[arg(long, value_enum, default_value_t = Kind::Ed25519)]
-        kind: Kind,
-        /// Don't encrypt it. Whoever reads the file owns the key: for development only.
+        /// Signature algorithm.
+        #[arg(long, value_enum, default_value_t = KeyKindArg::Ed25519)]
+        kind: KeyKindArg,
+        /// Store the key unencrypted, so that anyone who can read the file can use it. For
+        /// development only.
         #[arg(long)]
         no_passphrase: bool,
     },
-    /// The keys in the home directory.
+    /// List the keys in the home directory.
     #[command(after_help = "Example:\n  kanjo key list")]
     List,
-    /// One key's public half and where it is kept.
+    /// Show a key's public key and whether it is encrypted.
     #[command(after_help = "Example:\n  kanjo key show alice")]
     Show {
         /// Name or path of the key.
         name: String,
     },
-    /// Print the public half, to give to others.
+    /// Print the public key, to share with others.
     #[command(after_help = "Example:\n  kanjo key export-public alice --out alice.pub")]
     ExportPublic {
         /// Name or path of the key.
@@ -47,10 +48,10 @@ pub enum KeyCommand {
     },
 }
 
-/// Kinds of keys.
+/// Supported signature algorithms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Kind {
-    /// Fast, the default.
+pub enum KeyKindArg {
+    /// Ed25519: fast, and the default.
     Ed25519,
     /// NIST P-256: passkeys and hardware security modules.
     P256,
@@ -58,12 +59,12 @@ pub enum Kind {
     Secp256k1,
 }
 
-impl From<Kind> for KeyKind {
-    fn from(kind: Kind) -> Self {
+impl From<KeyKindArg> for KeyKind {
+    fn from(kind: KeyKindArg) -> Self {
         match kind {
-            Kind::Ed25519 => Self::Ed25519,
-            Kind::P256 => Self::P256,
-            Kind::Secp256k1 => Self::Secp256k1,
+            KeyKindArg::Ed25519 => Self::Ed25519,
+            KeyKindArg::P256 => Self::P256,
+            KeyKindArg::Secp256k1 => Self::Secp256k1,
         }
     }
 }
@@ -90,21 +91,21 @@ impl KeyView {
 }
 
 /// Runs `kanjo key`.
-pub fn key(ctx: &Context, command: KeyCommand) -> Done {
+pub fn key(ctx: &Context, command: KeyCommand) -> CliResult {
     match command {
         KeyCommand::New { name, kind, no_passphrase } => {
             let (key, path) = new_key(ctx, &name, kind.into(), no_passphrase)?;
-            ctx.answer(&KeyView::of(ctx, &key), || {
-                say!("Key {} drawn.", bold(&name));
+            ctx.output(&KeyView::of(ctx, &key), || {
+                say!("Generated key {}.", bold(&name));
                 say!("  public  {}", key.public());
-                say!("  kept    {}", path.display());
-                ctx.next(&format!("user create {name} --key {name} --with-wallet"));
+                say!("  file    {}", path.display());
+                ctx.suggest(&format!("user create {name} --key {name} --with-wallet"));
             })
         }
         KeyCommand::List => list(ctx),
         KeyCommand::Show { name } => {
             let key = ctx.key(&name)?;
-            ctx.answer(&KeyView::of(ctx, &key), || {
+            ctx.output(&KeyView::of(ctx, &key), || {
                 say!("{}", bold(key.name()));
                 say!("  public     {}", key.public());
                 say!("  encrypted  {}", if key.is_encrypted() { "yes" } else { "no" });
@@ -114,9 +115,9 @@ pub fn key(ctx: &Context, command: KeyCommand) -> Done {
             let public = ctx.key(&name)?.public().to_string();
             if let Some(path) = &out {
                 std::fs::write(path, format!("{public}\n"))
-                    .map_err(|error| crate::fail::Fail::file(path, error))?;
+                    .map_err(|error| crate::fail::CliError::file(path, error))?;
             }
-            ctx.answer(&json!({ "public": public, "file": out }), || match &out {
+            ctx.output(&json!({ "public": public, "file": out }), || match &out {
                 Some(path) => say!("Public key written to {}.", path.display()),
                 None => say!("{public}"),
             })
@@ -124,37 +125,38 @@ pub fn key(ctx: &Context, command: KeyCommand) -> Done {
     }
 }
 
-/// Draws a key and keeps it.
+/// Generates a key, saves it in the home directory and returns it with its path.
 pub fn new_key(
     ctx: &Context,
     name: &str,
     kind: KeyKind,
     no_passphrase: bool,
-) -> Done<(KeyFile, PathBuf)> {
+) -> CliResult<(KeyFile, PathBuf)> {
     let store = ctx.home.keys();
     if store.path(name)?.exists() {
         return Err(kanjo_client::keys::KeyError::Exists(name.to_owned()).into());
     }
     let key = if no_passphrase {
         note(&format!(
-            "warning: the key '{name}' is kept unencrypted; whoever reads its file owns it"
+            "warning: the key '{name}' is stored unencrypted; anyone who can read its file \
+                can use it"
         ));
         KeyFile::generate(name, kind, Protection::Plain)?
     } else {
         let passphrase = ctx.new_passphrase(name)?;
-        KeyFile::generate(name, kind, Protection::Passphrase(&passphrase, Cost::default()))?
+        KeyFile::generate(name, kind, Protection::Passphrase(&passphrase, KdfCost::default()))?
     };
     let path = store.save(&key)?;
     Ok((key, path))
 }
 
-fn list(ctx: &Context) -> Done {
+fn list(ctx: &Context) -> CliResult {
     let keys = ctx.home.keys().list()?;
     let views: Vec<KeyView> = keys.iter().map(|key| KeyView::of(ctx, key)).collect();
-    ctx.answer(&views, || {
+    ctx.output(&views, || {
         if keys.is_empty() {
             say!("No keys in {}.", ctx.home.keys().directory().display());
-            ctx.next("key new NAME");
+            ctx.suggest("key new NAME");
             return;
         }
         let columns = [("name", Align::Left), ("encrypted", Align::Left), ("public", Align::Left)];

@@ -1,66 +1,67 @@
-//! Listings of rows that concern a wallet, a user or a token.
+//! Shared helpers for paginated listings of the rows that concern a wallet, a user or a token.
 
 use crate::context::{Context, Session};
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::say;
 use crate::text::{Table as TextTable, dim};
 use crate::typed::resolve_subject;
 use clap::Args;
 use kanjo_api::RecordPage;
-use kanjo_client::Of;
+use kanjo_client::Subject;
 use kanjo_types::record::{Record, RowKey, Table};
 
-/// Whose rows, and which part of them.
+/// The subject and page of a listing.
 #[derive(Debug, Args)]
 pub struct ListArgs {
-    /// Whom or what they concern: a wallet, a user or a token, by name, symbol or id.
+    /// The wallet, user or token to list for, by name, symbol or id.
     #[arg(value_name = "WALLET|USER|TOKEN")]
     pub subject: String,
-    /// The name is a user's, where a wallet has the same.
+    /// Treat the name as a user even if a wallet has the same name.
     #[arg(long)]
     pub user: bool,
-    /// How many.
+    /// Maximum number of rows.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=999))]
     pub limit: u16,
-    /// Where the page before ended.
+    /// Cursor printed by the previous page.
     #[arg(long, value_name = "CURSOR")]
     pub cursor: Option<String>,
 }
 
-/// A page of a table.
-pub fn page(session: &Session, table: Table, args: &ListArgs) -> Done<RecordPage> {
-    // Rows of these tables are found by their users only, whatever wallets have the same name.
+/// Fetches one page of `table` for the subject in `args`.
+pub fn page(session: &Session, table: Table, args: &ListArgs) -> CliResult<RecordPage> {
+    // These tables are indexed only by user, so a wallet with the same name is irrelevant.
     let user_first = args.user || matches!(table, Table::Bundles | Table::Attributes);
-    let of = resolve_subject(session, &args.subject, user_first)?;
-    check_kind(table, of)?;
+    let subject = resolve_subject(session, &args.subject, user_first)?;
+    check_kind(table, subject)?;
     let limit = usize::from(args.limit);
-    Ok(session.client.records(table, of, limit, args.cursor.as_deref())?)
+    Ok(session.client.records(table, subject, limit, args.cursor.as_deref())?)
 }
 
-/// What rows of a table can be found by: otherwise the list would be empty without a word.
-fn check_kind(table: Table, of: Of) -> Done {
-    let (fine, by) = match table {
-        Table::Bundles | Table::Attributes => (matches!(of, Of::User(_)), "user"),
+/// Rejects a subject by which `table` is not indexed. The listing would otherwise be silently
+/// empty.
+fn check_kind(table: Table, subject: Subject) -> CliResult {
+    let (is_indexed, by) = match table {
+        Table::Bundles | Table::Attributes => (matches!(subject, Subject::User(_)), "user"),
         Table::Schedules | Table::Claims | Table::Terms => {
-            (!matches!(of, Of::User(_)), "wallet or token")
+            (!matches!(subject, Subject::User(_)), "wallet or token")
         }
         Table::Pendings => (true, "wallet, token or agent"),
         _ => (true, "wallet, user or token"),
     };
-    if fine {
+    if is_indexed {
         return Ok(());
     }
-    Err(Fail::usage(format!("these are listed by {by}: give a {by} by its name or id")))
+    Err(CliError::usage(format!("these records are listed by {by}: pass the name or id of a {by}")))
 }
 
-/// Answers with a page: as JSON, or with a table that `row` fills.
-pub fn answer(
+/// Prints a page as JSON, or as a table whose cells `row` produces.
+pub fn print_page(
     ctx: &Context,
     page: &RecordPage,
     mut table: TextTable,
     row: impl Fn(&Record) -> Option<Vec<String>>,
-) -> Done {
-    ctx.answer(page, || {
+) -> CliResult {
+    ctx.output(page, || {
         if page.records.is_empty() && page.next_cursor.is_none() {
             say!("None.");
             return;
@@ -75,20 +76,21 @@ pub fn answer(
     })
 }
 
-/// The newest version of a row, or a failure that says what there is none of.
-pub fn record(session: &Session, table: Table, key: RowKey, what: &str) -> Done<Record> {
+/// Fetches the latest version of a row. `what` names the row in the not-found error.
+pub fn record(session: &Session, table: Table, key: RowKey, what: &str) -> CliResult<Record> {
     let view = session.client.record(table, key).map_err(|error| {
         if error.is_not_found() {
             let message = format!("there is no {what} on this ledger");
-            Fail::new("not_found", message).next("check the id; 'list' shows what there is")
+            CliError::new("not_found", message)
+                .hint("check the id; the 'list' subcommand shows the existing ones")
         } else {
-            Fail::from(error)
+            CliError::from(error)
         }
     })?;
     Ok(view.record)
 }
 
-/// What the node should not have answered.
-pub fn other_record() -> Fail {
-    Fail::new("bad_answer", "the node answered with a record of another kind")
+/// Returns the error for a response that contains the wrong type of record.
+pub fn unexpected_record() -> CliError {
+    CliError::new("bad_answer", "the node returned an unexpected type of record")
 }

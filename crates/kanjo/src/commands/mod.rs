@@ -1,4 +1,4 @@
-//! The commands, one module for each noun.
+//! The subcommands, one module each.
 
 #[cfg(feature = "sql")]
 mod access;
@@ -38,7 +38,7 @@ mod user;
 mod verify;
 mod wallet;
 
-pub use self::wallet::{WalletCommand, history_lines, wallet};
+pub use self::wallet::{WalletCommand, history_table, wallet};
 #[cfg(feature = "sql")]
 pub use access::{AccessCommand, access, key_and_user};
 pub use act::{ActCommand, act};
@@ -48,12 +48,12 @@ pub use block::{BlockCommand, block};
 pub use bundle::{BundleCommand, bundle};
 pub use claim::{ClaimCommand, claim};
 pub use cluster::{
-    ClusterCommand, ClusterPlan, NodePlan, cluster, free_places, own_measurement, wait_ready,
+    ClusterCommand, ClusterPlan, NodePlan, cluster, free_endpoints, own_measurement, wait_ready,
 };
 pub use dev::{DevArgs, dev};
 pub use freeze::{FreezeArgs, UnfreezeArgs, freeze, unfreeze};
 pub use gateway::{GatewayArgs, gateway};
-pub use init::{InitArgs, Plan, init, vsm_and_jpy};
+pub use init::{GenesisPlan, InitArgs, init, vsm_and_jpy};
 pub use interest::{InterestCommand, interest};
 pub use key::{KeyCommand, key};
 pub use netting::{NettingCommand, netting};

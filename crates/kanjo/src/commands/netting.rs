@@ -1,42 +1,45 @@
-//! `kanjo netting`: how netting without a centre works, drawn.
+//! `kanjo netting`: demonstrates decentralised netting and creates netting arrangements on the
+//! ledger.
 
-use crate::author::{SignArgs, send_together};
+use crate::author::{SignArgs, send_cosigned};
 use crate::context::{Context, print_json};
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::netting::Banks;
 use crate::say;
 use crate::text::{Align, Table, bold, dim, green, grouped};
 use clap::{Args, Subcommand};
 use kanjo_netting::obligation::{Saving, example, positions};
 use kanjo_netting::ring::{self, NettingTransaction};
-use kanjo_netting::round::{Phase, Round, Times};
+use kanjo_netting::round::{Phase, Round, Timeouts};
 use kanjo_netting::{Obligation, Party};
 use kanjo_terminal::arrangement::{Arrangement, read_json};
 use kanjo_types::{NettingId, Operation};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
-/// Netting between banks without a centre.
+/// Decentralised netting between banks.
 #[derive(Debug, Subcommand)]
 pub enum NettingCommand {
-    /// Eight payments between four banks, netted in a ring, under a mask, and hidden.
+    /// Net eight payments between four banks in three ways: plain ring, masked ring and hidden
+    /// round.
     #[command(after_help = "Example:\n  kanjo netting demo\n\n\
-        Runs the example of patent JP 6971127 and then the same payments in a hidden round, with\n\
-        real signatures, commitments and proofs. What each way reveals is in docs/netting.md.")]
+        Runs the example from patent JP 6971127, then nets the same payments in a hidden round\n\
+        with real signatures, commitments and proofs. See docs/netting.md for what each method\n\
+        reveals.")]
     Demo,
-    /// Put an arrangement of banks on the ledger, so that they can settle there.
+    /// Register an arrangement of banks on the ledger, so that they can settle there.
     #[command(after_help = "Example:\n  kanjo netting create arrangement.json\n\n\
-        By the issuer of the token. The terminals of all banks must have run before: each makes\n\
-        its bank's user and wallet.")]
+        The token's issuer signs. Every bank's terminal must have run at least once, because it\n\
+        creates that bank's user and wallet.")]
     Create(CreateArgs),
 }
 
 /// Options of `kanjo netting create`.
 #[derive(Debug, Args)]
 pub struct CreateArgs {
-    /// As written by 'kanjo terminal arrange --token'.
+    /// The file written by 'kanjo terminal arrange --token'.
     arrangement: PathBuf,
-    /// Who signs, when it is not the token's issuer.
+    /// The signer. Default: the token's issuer.
     #[arg(long = "as", value_name = "USER")]
     author: Option<String>,
     #[command(flatten)]
@@ -44,63 +47,63 @@ pub struct CreateArgs {
 }
 
 /// Runs `kanjo netting`.
-pub fn netting(ctx: &Context, command: &NettingCommand) -> Done {
+pub fn netting(ctx: &Context, command: &NettingCommand) -> CliResult {
     match command {
         NettingCommand::Demo => demo(ctx),
         NettingCommand::Create(args) => create(ctx, args),
     }
 }
 
-fn create(ctx: &Context, args: &CreateArgs) -> Done {
-    let failed = |error| Fail::new("arrangement", error);
-    let all: Arrangement = read_json(&args.arrangement).map_err(failed)?;
-    all.check().map_err(failed)?;
-    let ledger = all.ledger.ok_or_else(|| {
-        Fail::new("arrangement", "these banks don't settle on a ledger")
-            .next("write the arrangement anew: kanjo terminal arrange --token SYMBOL")
+fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
+    let failed = |error| CliError::new("arrangement", error);
+    let arrangement: Arrangement = read_json(&args.arrangement).map_err(failed)?;
+    arrangement.check().map_err(failed)?;
+    let ledger = arrangement.ledger.ok_or_else(|| {
+        CliError::new("arrangement", "this arrangement does not settle on a ledger")
+            .hint("recreate the arrangement: kanjo terminal arrange --token SYMBOL")
     })?;
     let session = ctx.session()?;
     if ledger.chain != session.status.chain {
-        return Err(Fail::new("wrong_chain", "the arrangement is for another ledger"));
+        return Err(CliError::new("wrong_chain", "the arrangement is for another ledger"));
     }
     let signer = match &args.author {
         Some(name) => session.book.user(name)?,
         None => {
             let tokens = session.client.tokens()?;
             let token = tokens.iter().find(|token| token.id == ledger.token);
-            token.ok_or_else(|| Fail::new("unknown_token", "there is no such token"))?.issuer
+            token.ok_or_else(|| CliError::new("unknown_token", "there is no such token"))?.issuer
         }
     };
-    let netting = NettingId::derive(all.roster().id(), ledger.token);
+    let netting = NettingId::derive(arrangement.roster().id(), ledger.token);
     let create = Operation::CreateNetting {
         token: ledger.token,
-        context: all.context(),
-        members: all.members(),
+        context: arrangement.context(),
+        members: arrangement.members(),
         times: ledger.times,
     };
-    let sent = send_together(ctx, &session, &[signer], vec![create], &args.sign)?;
-    ctx.answer(&json!({ "netting": netting, "transaction": sent }), || {
-        say!("{} {} banks can settle in netting {netting}", green("✓"), all.banks.len());
-        say!("  {}", dim(&sent.sentence()));
+    let sent = send_cosigned(ctx, &session, &[signer], vec![create], &args.sign)?;
+    ctx.output(&json!({ "netting": netting, "transaction": sent }), || {
+        say!("{} {} banks can settle in netting {netting}", green("✓"), arrangement.banks.len());
+        say!("  {}", dim(&sent.summary()));
     })
 }
 
-/// What banks 1 to 4 have paid in: enough for what they owe in the end.
+/// Deposits of banks 1 to 4, enough to cover their net obligations.
 const FUNDS: [u64; 4] = [0, 80, 0, 20];
 
 fn number(party: Party) -> u32 {
     u32::from(party.0) + 1
 }
 
-fn demo(ctx: &Context) -> Done {
+fn demo(ctx: &Context) -> CliResult {
     let payments = example();
     let nets: Vec<(Party, i128)> = positions(&payments).into_iter().collect();
     let mut random = [0; 16];
-    getrandom::fill(&mut random).map_err(|error| Fail::new("random", error))?;
+    getrandom::fill(&mut random).map_err(|error| CliError::new("random", error))?;
     let mask = i128::from_le_bytes(random);
-    let around = |mask| ring::run(1, &nets, mask).map_err(|error| Fail::new("ring", error));
-    let (plain, masked) = (around(None)?, around(Some(mask))?);
-    let after = hidden(&payments)?;
+    let run_ring = |mask| ring::run(1, &nets, mask).map_err(|error| CliError::new("ring", error));
+    let (plain, masked) = (run_ring(None)?, run_ring(Some(mask))?);
+    let after = run_hidden_round(&payments)?;
     if ctx.json {
         let amounts = |sent: &[NettingTransaction]| -> Vec<String> {
             sent.iter().map(|one| one.amount.to_string()).collect()
@@ -117,31 +120,39 @@ fn demo(ctx: &Context) -> Done {
         return Ok(());
     }
     let saving = Saving::of(&payments);
-    say!("{}", bold("Eight payments between four banks. Each bank sees its own."));
-    tell_positions(&payments, &nets);
-    say!("  {} would move; {} are enough.\n", grouped(saving.gross), grouped(saving.net));
-    say!("{}", bold("Ring: each takes its position off and sends the rest on."));
-    say!("  {}", drawn(&plain, None));
+    say!("{}", bold("Eight payments between four banks. Each bank sees only its own."));
+    print_positions(&payments, &nets);
+    say!(
+        "  Gross settlement would move {}; netting needs only {}.\n",
+        grouped(saving.gross),
+        grouped(saving.net)
+    );
+    say!("{}", bold("Ring: each bank subtracts its net position and forwards the result."));
+    say!("  {}", render_ring(&plain, None));
     say!(
         "  {}\n",
-        dim("−: a claim. Bank 4 is left with 0: everything cancels. But bank 2 saw 40.")
+        dim("− marks a claim. Bank 4 ends with 0, so the positions cancel. But bank 2 saw 40.")
     );
-    say!("{}", bold("Masked ring: the first adds a random r, which comes back."));
-    say!("  {}", drawn(&masked, Some(mask)));
+    say!("{}", bold("Masked ring: the first bank adds a random mask r, which returns to it."));
+    say!("  {}", render_ring(&masked, Some(mask)));
     say!("  {}", dim(&format!("bank 2 gets {}", masked.first().map_or(0, |one| one.amount))));
     say!(
         "  {}\n",
-        dim("It tells nothing. But banks 2 and 4 together still learn that bank 3 gets 60.")
+        dim("That value reveals nothing. But banks 2 and 4 can collude to learn that bank 3 \
+            gets 60.")
     );
-    say!("{}", bold("Hidden round: sums of commitments, and a proof from each that it can pay."));
-    let mut table =
-        Table::new(&[("bank", Align::Right), ("paid in", Align::Right), ("has now", Align::Right)])
-            .indented(2);
+    say!("{}", bold("Hidden round: commitments are summed, and each bank proves that it can pay."));
+    let mut table = Table::new(&[
+        ("bank", Align::Right),
+        ("paid in", Align::Right),
+        ("new balance", Align::Right),
+    ])
+    .indented(2);
     for ((party, before), after) in (0..).map(Party).zip(FUNDS).zip(&after) {
         table.row([number(party).to_string(), grouped(before), after.to_string()]);
     }
     table.print();
-    say!("  {} settled at once; each bank knows only its own line", green("✓"));
+    say!("  {} settled atomically; each bank knows only its own row", green("✓"));
     Ok(())
 }
 
@@ -149,7 +160,7 @@ fn payment_json(one: &Obligation) -> Value {
     json!({ "from": number(one.payer), "to": number(one.payee), "amount": one.amount })
 }
 
-fn tell_positions(payments: &[Obligation], nets: &[(Party, i128)]) {
+fn print_positions(payments: &[Obligation], nets: &[(Party, i128)]) {
     let mut table = Table::new(&[
         ("payment", Align::Right),
         ("bank 1", Align::Right),
@@ -174,8 +185,9 @@ fn tell_positions(payments: &[Obligation], nets: &[(Party, i128)]) {
     table.print();
 }
 
-/// The messages as arrows; with `mask` taken out of the numbers and written as r.
-fn drawn(sent: &[NettingTransaction], mask: Option<i128>) -> String {
+/// Renders the ring's messages as arrows. If there is a `mask`, it is removed from the amounts and
+/// shown as `r`.
+fn render_ring(sent: &[NettingTransaction], mask: Option<i128>) -> String {
     let mut out = String::new();
     for one in sent {
         let shown = match mask {
@@ -190,27 +202,27 @@ fn drawn(sent: &[NettingTransaction], mask: Option<i128>) -> String {
     out + &sent.last().map_or(0, |last| number(last.receiver)).to_string()
 }
 
-/// A round with everything in it; what each bank has afterwards.
-fn hidden(payments: &[Obligation]) -> Done<Vec<i128>> {
+/// Runs a hidden netting round over `payments` and returns each bank's resulting balance.
+fn run_hidden_round(payments: &[Obligation]) -> CliResult<Vec<i128>> {
     let banks = Banks::new(&FUNDS)?;
     for one in payments {
         banks.owe(one.payer, one.payee, vec![one.clone()])?;
     }
-    let times = Times { gathering_ms: 1, proving_ms: 1 };
+    let times = Timeouts { gathering_ms: 1, proving_ms: 1 };
     let mut round = Round::open(banks.books.clone(), 1, times, 0);
     let parties = || (0..).map(Party).take(FUNDS.len());
     while round.phase() <= Phase::Proving {
         for party in parties() {
-            if let Some(message) = banks.answer(party, &round)? {
-                round.take(party, message, 0).map_err(|error| Fail::new("round", error))?;
+            if let Some(message) = banks.next_message(party, &round)? {
+                round.apply(party, message, 0).map_err(|error| CliError::new("round", error))?;
             }
         }
     }
-    let settlement = round.settlement().ok_or_else(|| Fail::new("round", "nothing settled"))?;
-    banks.books.settle(1, &settlement).map_err(|error| Fail::new("settlement", error))?;
+    let settlement = round.settlement().ok_or_else(|| CliError::new("round", "nothing settled"))?;
+    banks.books.settle(1, &settlement).map_err(|error| CliError::new("settlement", error))?;
     let after = parties().map(|party| {
         let mut terminal = banks.terminal(party)?;
-        terminal.settle(&settlement).map_err(|error| Fail::new("terminal", error))?;
+        terminal.settle(&settlement).map_err(|error| CliError::new("terminal", error))?;
         Ok(terminal.balance())
     });
     after.collect()

@@ -1,14 +1,14 @@
-//! `kanjo node`: run a node until it is told to stop.
+//! `kanjo node`: runs a node until shutdown is requested.
 
-use super::archive::KeepArgs;
+use super::archive::RetentionArgs;
 use super::node_member::{self, JoinArgs, LeaveArgs};
 use crate::context::Context;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::say;
 use crate::sql::{ServeArgs, Sql};
 use crate::text::{bold, dim, note};
 use clap::{Args, Subcommand};
-use kanjo_node::{Config, Ended, RunningNode, StartError};
+use kanjo_node::{Config, RunningNode, StartError, StopReason};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -18,19 +18,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// How often a running node is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// Interval at which a running node is polled for shutdown or failure.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Options of `kanjo node`.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 #[command(after_help = "Example:\n  kanjo node --data ./bank\n\n\
-    Ctrl-C or SIGTERM stops it cleanly; a member of a cluster leaves the quorum first, and a second\n\
-    Ctrl-C does not wait for that. KANJO_LOG sets what it logs (error, warn, info, debug).")]
+    Ctrl-C or SIGTERM stops the node cleanly. A cluster member leaves the quorum first; a second\n\
+    Ctrl-C skips that step. KANJO_LOG sets the log level (error, warn, info, debug).")]
 pub struct NodeArgs {
     #[command(subcommand)]
     command: Option<NodeCommand>,
-    /// Data directory made by 'kanjo init', 'kanjo cluster init' or 'kanjo node join'.
+    /// Data directory created by 'kanjo init', 'kanjo cluster init' or 'kanjo node join'.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     #[command(flatten)]
@@ -38,73 +38,74 @@ pub struct NodeArgs {
     #[command(flatten)]
     sql: ServeArgs,
     #[command(flatten)]
-    keep: KeepArgs,
-    /// A block is cut at the latest this many milliseconds after its first transaction.
+    keep: RetentionArgs,
+    /// Close a block at most this many milliseconds after its first transaction.
     #[arg(long, value_name = "MS")]
     block_interval_ms: Option<u64>,
-    /// A block is cut at this many transactions.
+    /// Close a block when it has this many transactions.
     #[arg(long, value_name = "N")]
     block_transactions: Option<usize>,
-    /// Threads that check signatures; one for each core when left out. Half as many hash the trees
-    /// of a large block.
+    /// Number of signature verification threads (default: one per core). Half as many hash the
+    /// Merkle trees of a large block.
     #[arg(long, value_name = "N")]
     verify_threads: Option<usize>,
-    /// Reach a member of the cluster at another address than its certificate says, as through a
-    /// tunnel or an address translation; repeat it for several.
-    #[arg(long = "link-via", value_name = "NAME=HOST:PORT", value_parser = member_elsewhere)]
+    /// Connect to a member at a different address than its certificate gives, for example through a
+    /// tunnel or NAT. Can be repeated.
+    #[arg(long = "link-via", value_name = "NAME=HOST:PORT", value_parser = parse_peer_override)]
     link_via: Vec<(String, String)>,
-    /// When this member comes back, check every signature it missed, also those that more than half
-    /// of the executors have checked.
+    /// Verify every signature during catch-up, including those that a majority of executors have
+    /// already verified.
     #[arg(long)]
     check_all_signatures: bool,
-    /// Size of a segment of the block log: for tests.
+    /// Size of a block log segment, in bytes. For tests.
     #[arg(long, hide = true)]
     segment_bytes: Option<u64>,
-    /// Seconds between two checkpoints of a partition: for tests.
+    /// Seconds between checkpoints of a partition. For tests.
     #[arg(long, hide = true)]
     checkpoint_interval_s: Option<u64>,
-    /// Stop when standard input ends: for programs that run a node of their own.
+    /// Stop when standard input closes. For programs that run the node as a child process.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
 }
 
-/// What a node does beside running.
+/// Subcommands of `kanjo node`.
 #[derive(Debug, Subcommand)]
 enum NodeCommand {
-    /// Make the directory of a node that is to join a cluster, and the certificate that governors
-    /// admit.
+    /// Prepare a node to join a cluster: create its directory and a certificate for the governors
+    /// to admit.
     Join(JoinArgs),
-    /// Have a running member leave the quorum, before it is stopped.
+    /// Make a running member leave the quorum before it is stopped.
     Leave(LeaveArgs),
 }
 
-/// Where an API listens unless told otherwise.
+/// Default listen address of the HTTP API.
 const LISTEN_DEFAULT: &str = "127.0.0.1:8480";
 
-/// Where the API listens.
+/// Listen options of the HTTP API.
 #[derive(Debug, Args)]
 pub struct ListenArgs {
-    /// Address of the HTTP API; port 0 takes a free one.
+    /// Listen address of the HTTP API; port 0 picks a free port.
     #[arg(long, value_name = "ADDR", default_value = LISTEN_DEFAULT)]
     pub listen: SocketAddr,
-    /// Allow an address that other machines reach. The API has no access control of its own.
+    /// Allow a listen address that other machines can reach. The API has no access control.
     #[arg(long)]
     pub allow_remote: bool,
 }
 
 impl ListenArgs {
-    /// The address, when it is safe or explicitly allowed.
-    pub fn checked(&self) -> Done<SocketAddr> {
+    /// Returns the address if it is a loopback address or `--allow-remote` was given, and a usage
+    /// error otherwise.
+    pub fn checked(&self) -> CliResult<SocketAddr> {
         if self.listen.ip().is_loopback() {
             return Ok(self.listen);
         }
         if !self.allow_remote {
-            return Err(Fail::usage(format!(
+            return Err(CliError::usage(format!(
                 "{} is reachable from other machines, and the API has no access control or \
                  encryption of its own",
                 self.listen
             ))
-            .next("listen on 127.0.0.1, or add --allow-remote behind a firewall and a TLS proxy"));
+            .hint("listen on 127.0.0.1, or add --allow-remote behind a firewall and a TLS proxy"));
         }
         note(&format!(
             "warning: {} is reachable from other machines; the API has no access control and no \
@@ -116,73 +117,78 @@ impl ListenArgs {
 }
 
 /// Runs `kanjo node`.
-pub fn node(ctx: &Context, args: &NodeArgs) -> Done {
+pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
     match &args.command {
         Some(NodeCommand::Join(join)) => return node_member::join(ctx, join),
         Some(NodeCommand::Leave(leave)) => return node_member::leave(ctx, leave),
         None => {}
     }
-    let data = args.data.as_ref().ok_or_else(|| Fail::usage("which node? give --data DIR"))?;
+    let data = args
+        .data
+        .as_ref()
+        .ok_or_else(|| CliError::usage("no data directory specified; pass --data DIR"))?;
     log_to_stderr();
     if crate::member::is_member(data) {
         return node_member::run(ctx, data, args);
     }
     let mut sql = args.sql.listen(ctx, data)?;
     let mut config = args.config(data, args.listen.checked()?)?;
-    config.view = sql.is_wanted();
+    config.mvcc = sql.is_wanted();
     let node = start(config, &mut sql)?;
-    // Before anybody is told that it runs: who stops it at once shall stop it cleanly.
-    let told = Told::listen(args.stop_with_stdin)?;
+    // Install the signal handlers before announcing readiness, so that an immediate signal still
+    // causes a clean shutdown.
+    let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     announce(ctx, &node, data, &sql);
-    run_until_told(node, sql, &told)?;
+    run_until_shutdown(node, sql, &shutdown)?;
     if !ctx.json {
         say!("Stopped. Everything acknowledged is on disk.");
     }
     Ok(())
 }
 
-fn member_elsewhere(text: &str) -> Result<(String, String), String> {
-    let (name, address) = text.split_once('=').ok_or("write NAME=HOST:PORT")?;
+fn parse_peer_override(text: &str) -> Result<(String, String), String> {
+    let (name, address) = text.split_once('=').ok_or("expected NAME=HOST:PORT")?;
     let port = address.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
     if name.is_empty() || !matches!(port, Some(Ok(_))) {
-        return Err("write NAME=HOST:PORT".to_owned());
+        return Err("expected NAME=HOST:PORT".to_owned());
     }
     Ok((name.to_owned(), address.to_owned()))
 }
 
 impl NodeArgs {
-    /// Members that are reached elsewhere than their certificates say, by name.
+    /// Returns the peer address overrides, by member name.
     pub fn link_via(&self) -> BTreeMap<String, String> {
         self.link_via.iter().cloned().collect()
     }
 
-    /// Stop when standard input ends?
+    /// Returns whether the node should stop when standard input closes.
     pub fn stops_with_stdin(&self) -> bool {
         self.stop_with_stdin
     }
 
-    /// Where SQL is served.
-    pub fn sql(&self, ctx: &Context, data: &Path) -> Done<Sql> {
+    /// Binds the SQL listener, if SQL is enabled.
+    pub fn sql(&self, ctx: &Context, data: &Path) -> CliResult<Sql> {
         self.sql.listen(ctx, data)
     }
 
-    /// Where the API of a member listens: as its file says, unless told otherwise here.
-    pub fn member_listen(&self, listen: SocketAddr) -> Done<SocketAddr> {
+    /// Returns a member's API listen address: `listen` from its member file, unless `--listen`
+    /// overrides it.
+    pub fn member_listen(&self, listen: SocketAddr) -> CliResult<SocketAddr> {
         let is_default = LISTEN_DEFAULT.parse() == Ok(self.listen.listen);
         let listen = if is_default { listen } else { self.listen.listen };
         ListenArgs { listen, allow_remote: self.listen.allow_remote }.checked()
     }
 
-    /// Settings of the node.
-    pub fn config(&self, data: &Path, listen: SocketAddr) -> Done<Config> {
+    /// Builds the node's configuration.
+    pub fn config(&self, data: &Path, listen: SocketAddr) -> CliResult<Config> {
         let mut config = Config::new(data);
         config.listen = listen;
         config.archiving = self.keep.archiving()?;
-        self.tune(&mut config);
+        self.apply_overrides(&mut config);
         Ok(config)
     }
 
-    fn tune(&self, config: &mut Config) {
+    fn apply_overrides(&self, config: &mut Config) {
         let args = self;
         if let Some(interval) = args.block_interval_ms {
             config.block_interval_ms = interval;
@@ -203,7 +209,7 @@ impl NodeArgs {
     }
 }
 
-/// Tells where a node runs.
+/// Prints the running node's addresses, chain id and height.
 pub fn announce(ctx: &Context, node: &RunningNode, data: &Path, sql: &Sql) {
     let (address, chain, height) = (node.address(), node.chain(), node.height());
     let api = format!("http://{address}");
@@ -225,25 +231,28 @@ pub fn announce(ctx: &Context, node: &RunningNode, data: &Path, sql: &Sql) {
     say!("{}", dim("Ctrl-C stops it cleanly."));
 }
 
-/// Starts a node, and SQL where it is wanted; failures name the next step.
-pub fn start(config: Config, sql: &mut Sql) -> Done<RunningNode> {
+/// Starts a node, and its SQL server if enabled. Errors include a hint for the next step.
+pub fn start(config: Config, sql: &mut Sql) -> CliResult<RunningNode> {
     let data = config.data.display().to_string();
     if !config.data.join("genesis.json").exists() {
-        return Err(Fail::new("no_ledger", format!("{data} holds no ledger (no genesis.json)"))
-            .next(format!("make one: kanjo init {data}")));
+        return Err(CliError::new(
+            "no_ledger",
+            format!("{data} does not contain a ledger (no genesis.json)"),
+        )
+        .hint(format!("create one: kanjo init {data}")));
     }
     let node = kanjo_node::start(config).map_err(|error| {
         let next = match &error {
             StartError::Listen { .. } => "choose another address: --listen 127.0.0.1:0".to_owned(),
-            _ => format!("find out more: kanjo verify --data {data}"),
+            _ => format!("diagnose it: kanjo verify --data {data}"),
         };
-        Fail::new("start", error).next(next)
+        CliError::new("start", error).hint(next)
     })?;
     with_sql(node, sql)
 }
 
-/// Serves SQL of a node that has just started, where it is wanted.
-pub fn with_sql(node: RunningNode, sql: &mut Sql) -> Done<RunningNode> {
+/// Starts SQL, if enabled, on a node that has just started. Stops the node if that fails.
+pub fn with_sql(node: RunningNode, sql: &mut Sql) -> CliResult<RunningNode> {
     match sql.open(&node) {
         Ok(()) => Ok(node),
         Err(fail) => {
@@ -253,15 +262,15 @@ pub fn with_sql(node: RunningNode, sql: &mut Sql) -> Done<RunningNode> {
     }
 }
 
-/// What is logged unless KANJO_LOG says otherwise. The engine warns twenty times a second of a
-/// member that is gone; the node says once what comes of it.
-const LOGGED: &str = "warn,openraft=error";
+/// Log filter used when `KANJO_LOG` is not set. openraft warns twenty times a second about an
+/// unreachable member, whereas the node logs the consequence once.
+const DEFAULT_LOG_FILTER: &str = "warn,openraft=error";
 
-/// Messages of the node go to standard error.
+/// Sets up logging to standard error.
 pub fn log_to_stderr() {
     let filter = tracing_subscriber::EnvFilter::try_from_env("KANJO_LOG")
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(LOGGED));
-    // A second call, as in tests, keeps the first setting.
+        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(DEFAULT_LOG_FILTER));
+    // Ignore the error if a subscriber is already installed, as in tests.
     let _ = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
@@ -269,68 +278,69 @@ pub fn log_to_stderr() {
         .try_init();
 }
 
-/// Runs the node until the process is told to stop, or the node fails. SQL ends first.
-pub fn run_until_told(node: RunningNode, sql: Sql, told: &Told) -> Done {
-    let ended = wait(&node, told);
+/// Runs the node until shutdown is requested or the node fails. Stops SQL before the node.
+pub fn run_until_shutdown(node: RunningNode, sql: Sql, shutdown: &ShutdownSignal) -> CliResult {
+    let ended = wait(&node, shutdown);
     sql.end();
     let stopped = node.stop();
-    kanjo_node::wait_until_room_is_given_back();
+    kanjo_node::wait_for_cleanup();
     if let Some(ended) = ended {
-        return Err(stopped_by_itself(&ended));
+        return Err(unexpected_stop(&ended));
     }
-    stopped.map_err(|error| Fail::new("stop", error))
+    stopped.map_err(|error| CliError::new("stop", error))
 }
 
-/// The node has stopped without being told.
-pub fn stopped_by_itself(ended: &Ended) -> Fail {
-    Fail::new("node_stopped", format!("the node stopped by itself: {ended}"))
-        .next("nothing acknowledged is lost; see to the disk, then start it again")
+/// Returns the error for a node that stopped without being asked to.
+pub fn unexpected_stop(ended: &StopReason) -> CliError {
+    CliError::new("node_stopped", format!("the node stopped unexpectedly: {ended}"))
+        .hint("no acknowledged data was lost; check the disk, then restart the node")
 }
 
-/// Who told the process to stop, and how often.
+/// A handle that reports shutdown requests: SIGINT, SIGTERM or the end of standard input.
 #[derive(Clone)]
-pub struct Told(Arc<Signs>);
+pub struct ShutdownSignal(Arc<ShutdownState>);
 
 #[derive(Default)]
-struct Signs {
-    /// Ctrl-C and SIGTERM so far.
+struct ShutdownState {
+    /// Number of SIGINT and SIGTERM signals received.
     signals: AtomicUsize,
     stdin_ended: AtomicBool,
 }
 
-impl Told {
-    /// Listens from now on, on threads of its own.
-    pub fn listen(with_stdin: bool) -> Done<Self> {
-        let signs = Arc::new(Signs::default());
+impl ShutdownSignal {
+    /// Starts background threads that watch for signals and, if `with_stdin` is set, for the end of
+    /// standard input.
+    pub fn listen(with_stdin: bool) -> CliResult<Self> {
+        let state = Arc::new(ShutdownState::default());
         if with_stdin {
-            let signs = signs.clone();
+            let state = state.clone();
             std::thread::spawn(move || {
                 let mut rest = [0u8; 64];
                 while std::io::stdin().read(&mut rest).is_ok_and(|read| read > 0) {}
-                signs.stdin_ended.store(true, Ordering::Release);
+                state.stdin_ended.store(true, Ordering::Release);
             });
         }
-        listen_for_signals(signs.clone()).map_err(|error| Fail::new("signals", error))?;
-        Ok(Self(signs))
+        listen_for_signals(state.clone()).map_err(|error| CliError::new("signals", error))?;
+        Ok(Self(state))
     }
 
-    /// How many signals came.
+    /// Returns the number of signals received so far.
     pub fn signals(&self) -> usize {
         self.0.signals.load(Ordering::Acquire)
     }
 
-    /// Has standard input ended?
+    /// Returns whether standard input has closed.
     pub fn stdin_ended(&self) -> bool {
         self.0.stdin_ended.load(Ordering::Acquire)
     }
 
-    /// Is the process to stop?
-    pub fn is_told(&self) -> bool {
+    /// Returns whether shutdown has been requested.
+    pub fn is_requested(&self) -> bool {
         self.signals() > 0 || self.stdin_ended()
     }
 }
 
-fn listen_for_signals(signs: Arc<Signs>) -> std::io::Result<()> {
+fn listen_for_signals(state: Arc<ShutdownState>) -> std::io::Result<()> {
     use tokio::signal::unix::{SignalKind, signal};
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (mut interrupt, mut terminate) = runtime.block_on(async {
@@ -343,21 +353,20 @@ fn listen_for_signals(signs: Arc<Signs>) -> std::io::Result<()> {
                     _ = interrupt.recv() => {}
                     _ = terminate.recv() => {}
                 }
-                signs.signals.fetch_add(1, Ordering::AcqRel);
+                state.signals.fetch_add(1, Ordering::AcqRel);
             }
         });
     });
     Ok(())
 }
 
-/// Waits until the process is told to stop; `Some` with the reason when the node has stopped by
-/// itself before.
-pub fn wait(node: &RunningNode, told: &Told) -> Option<Ended> {
-    while !told.is_told() {
-        if let Some(ended) = node.ended() {
+/// Blocks until shutdown is requested. Returns the reason if the node stops by itself first.
+pub fn wait(node: &RunningNode, shutdown: &ShutdownSignal) -> Option<StopReason> {
+    while !shutdown.is_requested() {
+        if let Some(ended) = node.stop_reason() {
             return Some(ended);
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
     }
     None
 }

@@ -1,25 +1,26 @@
-//! A node that is a member of a cluster: running it, joining, leaving.
+//! Lifecycle of a cluster member: running, joining and leaving.
 //!
 //! ```text
-//!  start ──▶ runs ── told to stop ──▶ leaves the quorum ──▶ stops
-//!    ▲        └── must rewind ──▶ stops, marks the block as void ─┐
-//!    └────────────────────────────────────────────────────────────┘
+//!  start ──▶ running ── shutdown requested ──▶ leave the quorum ──▶ stop
+//!    ▲        └── rollback needed ──▶ stop, mark the block as void ─┐
+//!    └──────────────────────────────────────────────────────────────┘
 //! ```
-//! SQL, where it is served, ends before each stop and comes back after a rewind, at its address.
+//! The SQL server, if enabled, stops before the node does, and restarts on the same address after a
+//! rollback.
 
-use super::node::{NodeArgs, Told, announce, stopped_by_itself, wait, with_sql};
+use super::node::{NodeArgs, ShutdownSignal, announce, unexpected_stop, wait, with_sql};
 use crate::attestor::{AttestorArgs, AttestorChoice};
 use crate::context::Context;
-use crate::fail::{Done, Fail};
-use crate::member::{self, MemberFile, Places};
+use crate::fail::{CliError, CliResult};
+use crate::member::{self, Endpoints, MemberFile};
 use crate::say;
 use crate::sql::Sql;
 use crate::text::{bold, dim, note};
 use clap::Args;
 use kanjo_client::Client;
 use kanjo_node::clock::SystemClock;
-use kanjo_node::{Config, Ended, MemberOptions, RunningNode, StartError, StateLeft};
-use kanjo_proof::Trust;
+use kanjo_node::{Config, MemberOptions, RetainedState, RunningNode, StartError, StopReason};
+use kanjo_proof::LightClient;
 use kanjo_store::disk::RealDisk;
 use kanjo_types::membership::{MemberKind, MemberStatus};
 use kanjo_types::{Genesis, Hash};
@@ -31,27 +32,28 @@ use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-/// Longest wait for the cluster to let this node go.
-const LEAVE_MAX: Duration = Duration::from_secs(12);
-/// More rewinds than this within [`REWINDS_WITHIN`] are no accident.
-const REWINDS_MAX: usize = 20;
-/// See [`REWINDS_MAX`].
-const REWINDS_WITHIN: Duration = Duration::from_secs(60);
-/// After a rewind the addresses may still be taken for a moment.
-const ADDRESS_WAIT: Duration = Duration::from_secs(5);
+/// Timeout for leaving the quorum.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(12);
+/// Maximum number of rollbacks within [`ROLLBACK_WINDOW`]. More indicate a persistent fault.
+const ROLLBACKS_MAX: usize = 20;
+/// Sliding window for [`ROLLBACKS_MAX`].
+const ROLLBACK_WINDOW: Duration = Duration::from_secs(60);
+/// How long to retry a restart after a rollback, since the listen addresses may still be in use.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs the member in `data`.
-pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> Done {
+/// Runs the member whose directory is `data`.
+pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     let file = member::read(data)?;
-    let genesis = kanjo_node::data::load_genesis(data).map_err(|error| Fail::new("data", error))?;
+    let genesis =
+        kanjo_node::data::load_genesis(data).map_err(|error| CliError::new("data", error))?;
     let mut sql = args.sql(ctx, data)?;
     if sql.is_wanted() && file.certificate.kind == MemberKind::Witness {
-        return Err(Fail::usage("a witness holds no rows, so there is nothing to ask it in SQL")
-            .next("serve SQL at a node that executes, and run this one without --sql"));
+        return Err(CliError::usage("a witness stores no state, so it cannot serve SQL")
+            .hint("serve SQL from an executor node, and run this one without --sql"));
     }
     let mut config = args.config(data, args.member_listen(file.listen)?)?;
-    config.view = sql.is_wanted();
-    let parts = Parts {
+    config.mvcc = sql.is_wanted();
+    let supervisor = Supervisor {
         config,
         options: MemberOptions {
             link_via: args.link_via(),
@@ -61,25 +63,25 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> Done {
         data,
         file: &file,
     };
-    let told = Told::listen(args.stops_with_stdin())?;
-    let node = with_sql(parts.start(&BTreeSet::new(), &mut None)?, &mut sql)?;
+    let shutdown = ShutdownSignal::listen(args.stops_with_stdin())?;
+    let node = with_sql(supervisor.start(&BTreeSet::new(), &mut None)?, &mut sql)?;
     announce(ctx, &node, data, &sql);
-    let node = parts.tend(node, &mut sql, &told)?;
+    let node = supervisor.supervise(node, &mut sql, &shutdown)?;
     sql.end();
-    // Whoever closes standard input stops several nodes at once: then there is nobody to leave to.
-    if !told.stdin_ended() {
-        leave_first(&node, &told);
+    // Standard input is closed to stop a whole cluster at once, so no quorum remains to leave.
+    if !shutdown.stdin_ended() {
+        leave_quorum(&node, &shutdown);
     }
-    node.stop().map_err(|error| Fail::new("stop", error))?;
-    kanjo_node::wait_until_room_is_given_back();
+    node.stop().map_err(|error| CliError::new("stop", error))?;
+    kanjo_node::wait_for_cleanup();
     if !ctx.json {
         say!("Stopped. Everything acknowledged is on disk.");
     }
     Ok(())
 }
 
-/// What is needed to start the node, and to start it again.
-struct Parts<'a> {
+/// Starts a member's node, and restarts it after a rollback.
+struct Supervisor<'a> {
     config: Config,
     options: MemberOptions,
     genesis: &'a Genesis,
@@ -87,61 +89,61 @@ struct Parts<'a> {
     file: &'a MemberFile,
 }
 
-impl Parts<'_> {
+impl Supervisor<'_> {
     fn start(
         &self,
         void: &BTreeSet<(u64, Hash)>,
-        left: &mut Option<StateLeft>,
-    ) -> Done<RunningNode> {
+        left: &mut Option<RetainedState>,
+    ) -> CliResult<RunningNode> {
         let signer = self.file.signer(self.data, self.genesis.chain_id())?;
         let (disk, clock) = (Arc::new(RealDisk), Arc::new(SystemClock));
         let (config, void) = (self.config.clone(), void.clone());
         let node = kanjo_node::start_member(config, &self.options, signer, disk, clock, void, left)
-            .map_err(|error| self.not_started(&error))?;
-        let asking = self.file.asking(self.data, self.genesis);
-        if let (Some(asking), Some(bearings)) = (asking, node.bearings()) {
-            asking.watch(bearings);
+            .map_err(|error| self.start_error(&error))?;
+        let discovery = self.file.discovery(self.data, self.genesis);
+        if let (Some(discovery), Some(bearings)) = (discovery, node.membership_handle()) {
+            discovery.watch(bearings);
         }
         Ok(node)
     }
 
-    /// Ended by itself: broken, or removed by governors.
-    fn ended(&self, ended: &Ended, node: &RunningNode) -> Fail {
+    /// Returns the error for a node that stopped by itself, because it failed or governors removed
+    /// it.
+    fn ended(&self, ended: &StopReason, node: &RunningNode) -> CliError {
         let name = &self.file.certificate.name;
         let membership = node.membership();
         let me = membership.as_ref().and_then(|all| all.member(all.number_of(name)?));
         match me {
-            Some(me) if me.status == MemberStatus::Removed => Fail::new(
-                "removed",
-                format!("{name} ends: {ended}"),
-            )
-            .next(
-                "its number and keys never come back; a new node may join: kanjo node join --help",
-            ),
-            _ => stopped_by_itself(ended),
+            Some(me) if me.status == MemberStatus::Removed => {
+                CliError::new("removed", format!("{name} stopped: {ended}")).hint(
+                    "its member number and keys cannot be reused; join as a new node: kanjo \
+                    node join --help",
+                )
+            }
+            _ => unexpected_stop(ended),
         }
     }
 
-    fn not_started(&self, error: &StartError) -> Fail {
-        let fail = Fail::new("start", error);
+    fn start_error(&self, error: &StartError) -> CliError {
+        let fail = CliError::new("start", error);
         match error {
-            StartError::NoMember(_) => fail.next(format!(
+            StartError::NoMember(_) => fail.hint(format!(
                 "have a governor admit it: kanjo cluster add {}",
                 self.data.join("certificate.json").display()
             )),
-            _ => fail.next("its addresses are in member.json; is another node running there?"),
+            _ => fail.hint("check whether another node is using the addresses in member.json"),
         }
     }
 
-    fn start_again(
+    fn restart(
         &self,
         void: &BTreeSet<(u64, Hash)>,
-        mut left: Option<StateLeft>,
-    ) -> Done<RunningNode> {
-        let give_up_at = Instant::now() + ADDRESS_WAIT;
+        mut left: Option<RetainedState>,
+    ) -> CliResult<RunningNode> {
+        let deadline = Instant::now() + RESTART_TIMEOUT;
         loop {
             match self.start(void, &mut left) {
-                Err(_) if Instant::now() < give_up_at => {
+                Err(_) if Instant::now() < deadline => {
                     std::thread::sleep(Duration::from_millis(100));
                 }
                 started => return started,
@@ -149,58 +151,68 @@ impl Parts<'_> {
         }
     }
 
-    /// Keeps the node running until the process is told to stop.
-    fn tend(&self, mut node: RunningNode, sql: &mut Sql, told: &Told) -> Done<RunningNode> {
+    /// Keeps the node running until shutdown is requested, restarting it after each rollback.
+    fn supervise(
+        &self,
+        mut node: RunningNode,
+        sql: &mut Sql,
+        shutdown: &ShutdownSignal,
+    ) -> CliResult<RunningNode> {
         let mut void = BTreeSet::new();
-        let mut rewinds: Vec<Instant> = Vec::new();
+        let mut rollbacks: Vec<Instant> = Vec::new();
         loop {
-            let Some(ended) = wait(&node, told) else { return Ok(node) };
+            let Some(ended) = wait(&node, shutdown) else { return Ok(node) };
             let fail = self.ended(&ended, &node);
             sql.pause();
-            let stopped = node.stop_to_rewind();
-            let Ended::Rewind { reason, void: block } = ended else { return Err(fail) };
+            let stopped = node.stop_for_rollback();
+            let StopReason::Rollback { reason, void: block } = ended else { return Err(fail) };
             let left = stopped.unwrap_or_else(|error| {
                 note(&format!("while stopping: {error}"));
                 None
             });
-            rewinds.retain(|at| at.elapsed() < REWINDS_WITHIN);
-            rewinds.push(Instant::now());
-            if rewinds.len() > REWINDS_MAX {
-                let what =
-                    format!("the ledger went back {REWINDS_MAX} times within a minute: {reason}");
-                return Err(Fail::new("rewinds", what)
-                    .next("nothing acknowledged is lost; compare: kanjo cluster compare"));
+            rollbacks.retain(|at| at.elapsed() < ROLLBACK_WINDOW);
+            rollbacks.push(Instant::now());
+            if rollbacks.len() > ROLLBACKS_MAX {
+                let what = format!(
+                    "the ledger was rolled back {ROLLBACKS_MAX} times within a minute: {reason}"
+                );
+                return Err(CliError::new("rewinds", what).hint(
+                    "no acknowledged data was lost; compare the nodes: kanjo cluster compare",
+                ));
             }
-            note(&format!("going back to the last final block: {reason}"));
+            note(&format!("rolling back to the last final block: {reason}"));
             void.extend(block);
-            node = self.start_again(&void, left)?;
-            // The vote of a member is worth more than its SQL.
+            node = self.restart(&void, left)?;
+            // Keep running without SQL: the member's vote matters more.
             if let Err(fail) = sql.open(&node) {
-                note(&format!("SQL is not served any more: {}", fail.message));
+                note(&format!("SQL is no longer being served: {}", fail.message));
             }
         }
     }
 }
 
-/// Leaves the quorum, for a bounded time, and not when told a second time to stop.
-fn leave_first(node: &RunningNode, told: &Told) {
-    let before = told.signals();
+/// Leaves the quorum. Exits the process if that times out or another signal arrives.
+fn leave_quorum(node: &RunningNode, shutdown: &ShutdownSignal) {
+    let before = shutdown.signals();
     std::thread::scope(|scope| {
         let (sender, left) = channel();
         scope.spawn(move || {
             let _ = sender.send(node.leave());
         });
-        let give_up_at = Instant::now() + LEAVE_MAX;
+        let deadline = Instant::now() + LEAVE_TIMEOUT;
         loop {
             match left.recv_timeout(Duration::from_millis(50)) {
                 Ok(Ok(())) => return,
-                Ok(Err(why)) => return note(&format!("stopping without having left: {why}")),
+                Ok(Err(why)) => {
+                    return note(&format!("stopping without leaving the quorum: {why}"));
+                }
                 Err(RecvTimeoutError::Disconnected) => return,
                 Err(RecvTimeoutError::Timeout) => {}
             }
-            if told.signals() > before || Instant::now() > give_up_at {
-                note("stopping at once");
-                // The leave under way can't be called back; everything acknowledged is on disk.
+            if shutdown.signals() > before || Instant::now() > deadline {
+                note("stopping immediately");
+                // The leave request cannot be cancelled. Exiting is safe: everything acknowledged
+                // is on disk.
                 std::process::exit(0);
             }
         }
@@ -212,36 +224,37 @@ fn leave_first(node: &RunningNode, told: &Told) {
 #[command(
     after_help = "Example:\n  kanjo node join --contact http://10.0.0.1:8480 --data ./bank-4 \
     --name node-4 \\\n    --address 10.0.0.4:8490 --api http://10.0.0.4:8480\n\n\
-    Makes the directory, the sentinel's keys and DIR/certificate.json. Then a governor admits it with\n\
-    'kanjo cluster add', the sentinel is run, and 'kanjo node --data DIR' catches up and votes."
+    Creates the directory, the sentinel's keys and DIR/certificate.json. After a governor\n\
+    admits the node with 'kanjo cluster add', start its sentinel and run\n\
+    'kanjo node --data DIR'. The node catches up and then starts voting."
 )]
 pub struct JoinArgs {
-    /// API of any node of the cluster.
+    /// API address of any node in the cluster.
     #[arg(long, value_name = "URL")]
     contact: String,
     /// Directory of the new node.
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
-    /// Its name, unique in the cluster.
+    /// Name of the node, unique in the cluster.
     #[arg(long)]
     name: String,
-    /// Where other nodes reach it.
+    /// Address at which other nodes reach this node.
     #[arg(long, value_name = "HOST:PORT")]
     address: String,
-    /// Where clients reach it.
+    /// URL at which clients reach this node.
     #[arg(long, value_name = "URL")]
     api: String,
-    /// Where its API listens; the address in --api unless told otherwise.
+    /// Listen address of the API. Default: the address in --api.
     #[arg(long, value_name = "ADDR")]
     listen: Option<SocketAddr>,
-    /// Where its links listen; --address unless told otherwise.
+    /// Listen address for connections from other nodes. Default: --address.
     #[arg(long, value_name = "ADDR")]
     link_listen: Option<SocketAddr>,
-    /// It stores the log and holds no balances.
+    /// Join as a witness, which stores the log but holds no balances.
     #[arg(long)]
     witness: bool,
-    /// The genesis, from somebody you trust; otherwise the contact's is taken: compare its chain
-    /// id.
+    /// Genesis file from a source you trust. Without it the contact's genesis is used, and you
+    /// should check its chain id.
     #[arg(long, value_name = "FILE")]
     genesis: Option<PathBuf>,
     #[command(flatten)]
@@ -249,11 +262,11 @@ pub struct JoinArgs {
 }
 
 /// Runs `kanjo node join`.
-pub fn join(ctx: &Context, args: &JoinArgs) -> Done {
+pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
     let dir = &args.data;
     if member::is_member(dir) || dir.join("genesis.json").exists() {
-        let what = format!("{} already holds a node", dir.display());
-        return Err(Fail::new("already_there", what).next("choose another directory"));
+        let what = format!("{} already contains a node", dir.display());
+        return Err(CliError::new("already_there", what).hint("choose another directory"));
     }
     let client = Client::new(&args.contact)?;
     let genesis = match &args.genesis {
@@ -263,19 +276,25 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> Done {
     let chain = genesis.chain_id();
     let theirs = client.status()?.chain;
     if theirs != chain {
-        let what = format!("{} is of ledger {theirs}, the genesis of {chain}", args.contact);
-        return Err(Fail::new("other_ledger", what).next("check --contact and --genesis"));
+        let what =
+            format!("{} serves ledger {theirs}, but the genesis is for {chain}", args.contact);
+        return Err(CliError::new("other_ledger", what).hint("check --contact and --genesis"));
     }
-    let mut trust = Trust::new(&genesis).map_err(|error| Fail::new("genesis", error))?;
-    let memberships = member::fetch(&client, &mut trust, Vec::new())?;
-    let listen =
-        match args.listen {
-            Some(listen) => listen,
-            None => args.api.trim_start_matches("http://").trim_end_matches('/').parse().map_err(
-                |_| Fail::usage(format!("{} names no address; give --listen as well", args.api)),
-            )?,
-        };
-    let places = Places {
+    let mut light_client =
+        LightClient::new(&genesis).map_err(|error| CliError::new("genesis", error))?;
+    let memberships = member::fetch_proofs(&client, &mut light_client, Vec::new())?;
+    let listen = match args.listen {
+        Some(listen) => listen,
+        None => {
+            args.api.trim_start_matches("http://").trim_end_matches('/').parse().map_err(|_| {
+                CliError::usage(format!(
+                    "cannot derive a listen address from {}; pass --listen as well",
+                    args.api
+                ))
+            })?
+        }
+    };
+    let endpoints = Endpoints {
         address: args.address.clone(),
         api: args.api.clone(),
         listen,
@@ -284,40 +303,40 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> Done {
     let kind = if args.witness { MemberKind::Witness } else { MemberKind::Executor };
     let attestor = args.attestors.choices(&[&args.name])?.pop();
     let attestor = attestor.unwrap_or(AttestorChoice::SOFTWARE);
-    let mut new = member::new(dir, &args.name, kind, &places, &attestor)?;
+    let mut new = member::new(dir, &args.name, kind, &endpoints, &attestor)?;
     new.file.contact = Some(args.contact.clone());
     let certificate = &new.file.certificate;
-    certificate.check().map_err(|(refusal, field)| Fail {
+    certificate.check().map_err(|(refusal, field)| CliError {
         field: Some(field.to_owned()),
-        ..Fail::new(refusal.code(), refusal.sentence())
+        ..CliError::new(refusal.code(), refusal.sentence())
     })?;
     let file = dir.join("certificate.json");
-    let text = serde_json::to_string_pretty(certificate).map_err(|e| Fail::file(&file, e))?;
-    std::fs::write(&file, format!("{text}\n")).map_err(|error| Fail::file(&file, error))?;
-    member::keep(dir, &memberships)?;
+    let text = serde_json::to_string_pretty(certificate).map_err(|e| CliError::file(&file, e))?;
+    std::fs::write(&file, format!("{text}\n")).map_err(|error| CliError::file(&file, error))?;
+    member::store_proofs(dir, &memberships)?;
     new.create(dir, &genesis)?;
     let json = json!({
-        "chain": chain, "epoch": trust.epoch(), "certificate": certificate, "file": file,
+        "chain": chain, "epoch": light_client.epoch(), "certificate": certificate, "file": file,
         "data": dir,
     });
-    ctx.answer(&json, || {
+    ctx.output(&json, || {
         say!("{} may join {} once governors admit it.", bold(&args.name), bold(&genesis.name));
         say!("  chain        {chain}");
-        say!("  epoch        {}", trust.epoch());
+        say!("  epoch        {}", light_client.epoch());
         say!("  certificate  {}", file.display());
         if args.genesis.is_none() {
-            say!("{}", dim("Compare the chain id with one that you got from somebody you trust."));
+            say!("{}", dim("Check the chain id against one from a source you trust."));
         }
         say!();
-        say!("{}", dim("Next, a governor:"));
+        say!("{}", dim("Next, have a governor run:"));
         say!("  {}--node {} cluster add {}", ctx.program_with_home(), args.contact, file.display());
-        say!("{}", dim("Then, here, the sentinel and the node:"));
+        say!("{}", dim("Then start the sentinel and the node on this machine:"));
         say!("  {}", sentinel_command(dir, &new.file));
         say!("  {} node --data {}", ctx.program(), dir.display());
     })
 }
 
-/// How the sentinel of a member is run by hand.
+/// Returns the shell command that starts a member's sentinel.
 pub fn sentinel_command(dir: &Path, file: &MemberFile) -> String {
     format!(
         "kanjo-sentinel run --dir {} --socket {} --node-key {}",
@@ -330,25 +349,29 @@ pub fn sentinel_command(dir: &Path, file: &MemberFile) -> String {
 /// Options of `kanjo node leave`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo node leave --data ./bank-2\n\n\
-    The others go on with a smaller quorum. The node keeps running without a vote until it is\n\
-    stopped; started again, it comes back by itself. Stopping a node with Ctrl-C or SIGTERM leaves,\n\
-    too.")]
+    The other members continue with a smaller quorum. The node keeps running without a vote\n\
+    until it is stopped, and rejoins automatically when restarted. Stopping a node with Ctrl-C\n\
+    or SIGTERM also makes it leave.")]
 pub struct LeaveArgs {
-    /// Directory of the node; without it, the node at --node leaves.
+    /// Data directory of the node. Without it, the node at --node leaves.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 }
 
 /// Runs `kanjo node leave`.
-pub fn leave(ctx: &Context, args: &LeaveArgs) -> Done {
+pub fn leave(ctx: &Context, args: &LeaveArgs) -> CliResult {
     let client = match &args.data {
         Some(dir) => Client::new(&format!("http://{}", member::read(dir)?.listen))?,
         None => ctx.client()?,
     };
     let name = client.cluster()?.name;
     let left = client.leave(&name)?;
-    ctx.answer(&left, || {
-        say!("{} left the quorum; the membership is epoch {} now.", bold(&left.node), left.epoch);
-        say!("{}", dim("Stop it now; when it is started again it comes back by itself."));
+    ctx.output(&left, || {
+        say!(
+            "{} left the quorum; the membership is now at epoch {}.",
+            bold(&left.node),
+            left.epoch
+        );
+        say!("{}", dim("You can stop it now. It rejoins automatically when restarted."));
     })
 }

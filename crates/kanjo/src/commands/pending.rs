@@ -2,14 +2,14 @@
 
 use super::listing::{self, ListArgs};
 use super::wallet;
-use crate::author::{Sent, SignArgs, operation_number, pick_signer, send_together};
+use crate::author::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
 use crate::commands::parse_amount;
 use crate::context::{Context, Session};
 use crate::describe::Labels;
-use crate::fail::Done;
+use crate::fail::CliResult;
 use crate::say;
 use crate::text::{Align, Table, bold, dim, parse_duration, utc};
-use crate::typed::{LegText, parse_leg};
+use crate::typed::{LegArg, parse_leg};
 use clap::{Args, Subcommand};
 use kanjo_client::now_ms;
 use kanjo_types::money::Leg;
@@ -22,27 +22,27 @@ use std::time::Duration;
 /// Pending payments.
 #[derive(Debug, Subcommand)]
 pub enum PendingCommand {
-    /// Reserve money for a payment that its agent posts or voids later.
+    /// Reserve funds for a payment that its agent later posts or voids.
     #[command(after_help = "Example:\n  \
         kanjo pending reserve alice hotel 200 --token JPY --expires-in 2d\n  \
         kanjo pending reserve alice hotel 200 --token JPY --agent cardco \\\n    \
         --also \"alice pays 5 JPY to cardco\"\n\n\
-        With --also, all are posted or voided as one.")]
+        Payments linked with --also are posted or voided together.")]
     Reserve(ReserveArgs),
-    /// Pay a pending payment; its agent signs (the receiver, unless another was named).
+    /// Complete a pending payment. Its agent signs (the receiver, unless another agent was named).
     #[command(after_help = "Example:\n  kanjo pending post kjp1…\n  \
         kanjo pending post kjp1… --amount 180")]
     Post(PostArgs),
-    /// Give a pending payment back; its agent signs.
+    /// Cancel a pending payment and release the funds. Its agent signs.
     #[command(after_help = "Example:\n  kanjo pending void kjp1…")]
     Void(SettleArgs),
-    /// One pending payment.
+    /// Show a pending payment.
     #[command(after_help = "Example:\n  kanjo pending show kjp1…")]
     Show {
-        /// Which.
+        /// Pending payment id.
         pending: PendingId,
     },
-    /// The pending payments of a wallet, an agent or a token, newest first.
+    /// List the pending payments of a wallet, an agent or a token, newest first.
     #[command(after_help = "Example:\n  kanjo pending list alice")]
     List(ListArgs),
 }
@@ -54,23 +54,24 @@ pub struct ReserveArgs {
     from: String,
     /// Receiving wallet: id or local name.
     to: String,
-    /// How much, at most, can be posted, in whole tokens.
+    /// Maximum amount that can be posted, in whole tokens.
     amount: String,
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
-    /// How long it can be posted; then the money goes back by itself.
+    /// How long the payment can be posted. After that the funds are released automatically.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "7d")]
     expires_in: Duration,
-    /// Who posts or voids it; the receiver when left out.
+    /// The user who posts or voids the payment. Default: the receiver.
     #[arg(long, value_name = "USER")]
     agent: Option<String>,
-    /// What for, at most 64 bytes; public for ever, so no personal data.
+    /// Payment reference, at most 64 bytes. It is public and permanent: do not include personal
+    /// data.
     #[arg(long, value_name = "TEXT", default_value = "")]
     reference: String,
-    /// Another payment reserved with it, as "alice pays 5 JPY to bob"; repeat it for more.
+    /// A linked payment to reserve as well, such as "alice pays 5 JPY to bob". Can be repeated.
     #[arg(long, value_name = "PAYMENT", value_parser = parse_leg)]
-    also: Vec<LegText>,
+    also: Vec<LegArg>,
     #[command(flatten)]
     sign: SignArgs,
 }
@@ -78,9 +79,9 @@ pub struct ReserveArgs {
 /// Options of `kanjo pending void`.
 #[derive(Debug, Args)]
 pub struct SettleArgs {
-    /// Which: the first of its chain.
+    /// Pending payment id. For linked payments, the id of the first one.
     pending: PendingId,
-    /// Who signs, when it is not the agent whose key is here.
+    /// The signer. Default: the payment's agent.
     #[arg(long = "as", value_name = "USER")]
     author: Option<String>,
     #[command(flatten)]
@@ -92,13 +93,13 @@ pub struct SettleArgs {
 pub struct PostArgs {
     #[command(flatten)]
     settle: SettleArgs,
-    /// How much of it, in whole tokens; all when left out. The rest goes back.
+    /// Amount to post, in whole tokens (default: all). The remainder is released.
     #[arg(long, value_name = "AMOUNT")]
     amount: Option<String>,
 }
 
 /// Runs `kanjo pending`.
-pub fn pending(ctx: &Context, command: PendingCommand) -> Done {
+pub fn pending(ctx: &Context, command: PendingCommand) -> CliResult {
     match command {
         PendingCommand::Reserve(args) => reserve(ctx, &args),
         PendingCommand::Post(args) => settle(ctx, &args.settle, Some(args.amount.as_deref())),
@@ -108,7 +109,7 @@ pub fn pending(ctx: &Context, command: PendingCommand) -> Done {
     }
 }
 
-fn reserve(ctx: &Context, args: &ReserveArgs) -> Done {
+fn reserve(ctx: &Context, args: &ReserveArgs) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let first = Leg {
@@ -126,7 +127,7 @@ fn reserve(ctx: &Context, args: &ReserveArgs) -> Done {
     let expires_in = u64::try_from(args.expires_in.as_millis()).unwrap_or(u64::MAX);
     let expires_ms = now_ms().saturating_add(expires_in);
     let owners = legs.iter().map(|leg| Ok(wallet::find(&session, leg.from)?.owner));
-    let signers = owners.collect::<Done<Vec<UserId>>>()?;
+    let signers = owners.collect::<CliResult<Vec<UserId>>>()?;
     let operations = legs.iter().enumerate().map(|(number, leg)| Operation::Reserve {
         token: leg.token,
         from: leg.from,
@@ -137,39 +138,39 @@ fn reserve(ctx: &Context, args: &ReserveArgs) -> Done {
         linked: number > 0,
         reference: leg.reference.clone(),
     });
-    let sent = send_together(ctx, &session, &signers, operations.collect(), &args.sign)?;
+    let sent = send_cosigned(ctx, &session, &signers, operations.collect(), &args.sign)?;
     let id = |number| PendingId::derive(sent.id(), operation_number(&signers, number), 0);
     let ids: Vec<PendingId> = (0u32..).zip(&legs).map(|(number, _)| id(number)).collect();
     let head = id(0);
     let labels = Labels::of(&session)?;
     let json = json!({ "pending": head, "chain": ids, "expires_ms": expires_ms, "sent": sent });
-    ctx.answer(&json, || {
-        if matches!(sent, Sent::Recorded { .. }) {
+    ctx.output(&json, || {
+        if matches!(sent, SendOutcome::Recorded { .. }) {
             for leg in &legs {
                 let (from, to) = (session.wallet_label(leg.from), session.wallet_label(leg.to));
                 let money = bold(&labels.money(leg.token, leg.amount));
-                say!("Reserved {money} of {from} for {to}.");
+                say!("Reserved {money} from {from} for {to}.");
             }
             say!("  pending  {head}");
-            say!("  until    {}; then it goes back by itself", utc(expires_ms));
+            say!("  until    {}; then released automatically", utc(expires_ms));
         }
-        say!("  {}", dim(&sent.sentence()));
-        if matches!(sent, Sent::Recorded { .. }) {
-            ctx.next(&format!("pending post {head}"));
+        say!("  {}", dim(&sent.summary()));
+        if matches!(sent, SendOutcome::Recorded { .. }) {
+            ctx.suggest(&format!("pending post {head}"));
         }
     })
 }
 
-fn read(session: &Session, id: PendingId) -> Done<PendingRecord> {
+fn read(session: &Session, id: PendingId) -> CliResult<PendingRecord> {
     let what = format!("pending payment {id}");
     match listing::record(session, Rows::Pendings, RowKey::item(id.0), &what)? {
         Record::Pending(record) => Ok(*record),
-        _ => Err(listing::other_record()),
+        _ => Err(listing::unexpected_record()),
     }
 }
 
-/// Who must sign for a chain: the agent of each of its members.
-fn agents(session: &Session, head: &PendingRecord) -> Done<Vec<UserId>> {
+/// Returns the users who must sign for a chain of linked payments: the agent of each payment.
+fn agents(session: &Session, head: &PendingRecord) -> CliResult<Vec<UserId>> {
     let mut agents = Vec::new();
     let members = head.members.iter().map(|id| read(session, *id));
     for one in std::iter::once(Ok(head.clone())).chain(members) {
@@ -185,8 +186,9 @@ fn agents(session: &Session, head: &PendingRecord) -> Done<Vec<UserId>> {
     Ok(agents)
 }
 
-/// Posts (`Some`, with the amount if one was given) or voids.
-fn settle(ctx: &Context, args: &SettleArgs, post: Option<Option<&str>>) -> Done {
+/// Posts the payment if `post` is `Some` (with the amount, if one was given), and otherwise voids
+/// it.
+fn settle(ctx: &Context, args: &SettleArgs, post: Option<Option<&str>>) -> CliResult {
     let session = ctx.session()?;
     let before = read(&session, args.pending)?;
     let signers = match (&args.author, agents(&session, &before)?) {
@@ -203,21 +205,21 @@ fn settle(ctx: &Context, args: &SettleArgs, post: Option<Option<&str>>) -> Done 
         },
         None => Operation::Void { pending: args.pending },
     };
-    let sent = send_together(ctx, &session, &signers, vec![operation], &args.sign)?;
+    let sent = send_cosigned(ctx, &session, &signers, vec![operation], &args.sign)?;
     let after = match &sent {
-        Sent::Recorded { .. } => Some(read(&session, args.pending)?),
-        Sent::Drafted { .. } => None,
+        SendOutcome::Recorded { .. } => Some(read(&session, args.pending)?),
+        SendOutcome::Drafted { .. } => None,
     };
     let labels = Labels::of(&session)?;
     let status = after.as_ref().map(|record| record.status);
-    ctx.answer(&json!({ "pending": args.pending, "status": status, "sent": sent }), || {
+    ctx.output(&json!({ "pending": args.pending, "status": status, "sent": sent }), || {
         if let Some(record) = &after {
             say!("{}: {}.", bold("Done"), status_text(record, &labels));
             if !record.members.is_empty() {
                 say!("  with {} linked to it", record.members.len());
             }
         }
-        say!("  {}", dim(&sent.sentence()));
+        say!("  {}", dim(&sent.summary()));
     })
 }
 
@@ -225,17 +227,17 @@ fn status_text(record: &PendingRecord, labels: &Labels<'_>) -> String {
     match record.status {
         PendingStatus::Open => "open".to_owned(),
         PendingStatus::Posted(amount) => format!("posted {}", labels.money(record.token, amount)),
-        PendingStatus::Voided => "voided, the money went back".to_owned(),
-        PendingStatus::Expired => "expired, the money went back".to_owned(),
+        PendingStatus::Voided => "voided, funds released".to_owned(),
+        PendingStatus::Expired => "expired, funds released".to_owned(),
     }
 }
 
-fn show(ctx: &Context, id: PendingId) -> Done {
+fn show(ctx: &Context, id: PendingId) -> CliResult {
     let session = ctx.session()?;
     let record = read(&session, id)?;
     let labels = Labels::of(&session)?;
     let agents = agents(&session, &record)?;
-    ctx.answer(&record, || {
+    ctx.output(&record, || {
         say!("Pending payment {}", bold(&id.to_string()));
         say!("  status   {}", status_text(&record, &labels));
         say!("  from     {}", session.wallet_label(record.from));
@@ -246,7 +248,7 @@ fn show(ctx: &Context, id: PendingId) -> Done {
         }
         let names: Vec<String> = agents.iter().map(|agent| session.user_label(*agent)).collect();
         say!("  agent    {}", names.join(" and "));
-        say!("  made     {}", utc(record.created_ms));
+        say!("  created  {}", utc(record.created_ms));
         say!("  until    {}", utc(record.expires_ms));
         if !record.reference.is_empty() {
             say!("  for      {}", record.reference);
@@ -260,7 +262,7 @@ fn show(ctx: &Context, id: PendingId) -> Done {
     })
 }
 
-fn show_list(ctx: &Context, list: &ListArgs) -> Done {
+fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
     let labels = Labels::of(&session)?;
     let page = listing::page(&session, Rows::Pendings, list)?;
@@ -272,7 +274,7 @@ fn show_list(ctx: &Context, list: &ListArgs) -> Done {
         ("amount", Align::Right),
         ("until", Align::Left),
     ]);
-    listing::answer(ctx, &page, table, |record| match record {
+    listing::print_page(ctx, &page, table, |record| match record {
         Record::Pending(one) => Some(vec![
             one.id.to_string(),
             status_text(one, &labels),

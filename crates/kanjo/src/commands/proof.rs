@@ -1,12 +1,12 @@
-//! `kanjo proof`: get proofs from a node, check them from a genesis file alone.
+//! `kanjo proof`: fetches proofs from a node and verifies them offline against a genesis file.
 
 use crate::context::{Context, Session};
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::say;
 use crate::text::{bold, dim, green, group_digits};
 use crate::typed::{parse_role, resolve_subject};
 use clap::{Args, Subcommand};
-use kanjo_client::{Of, table_name};
+use kanjo_client::{Subject, table_name};
 use kanjo_proof::ProofFile;
 use kanjo_proof::statement::{Fact, Statement};
 use kanjo_types::id::ParseIdError;
@@ -21,18 +21,18 @@ use std::num::ParseIntError;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-/// Proofs: get one from a node, check one from a genesis file alone.
+/// Proofs: fetch one from a node, or verify one offline against a genesis file.
 #[derive(Debug, Subcommand)]
 pub enum ProofCommand {
-    /// That a wallet exists and holds what it holds, or that it does not exist.
+    /// Prove a wallet's existence and balances, or its absence.
     #[command(after_help = "Example:\n  kanjo proof wallet alice --out alice.proof")]
     Wallet {
         /// Wallet id or local name.
         wallet: String,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
-    /// A wallet's balance in one token, now or in an earlier version; or that it never held any.
+    /// Prove a wallet's current or past balance in one token, or that it never held the token.
     #[command(after_help = "Example:\n  kanjo proof state alice JPY --out alice-jpy.proof\n  \
         kanjo proof state alice JPY --version 3 --out then.proof")]
     State {
@@ -40,45 +40,46 @@ pub enum ProofCommand {
         wallet: String,
         /// Token symbol or number.
         token: String,
-        /// An earlier version of the balance.
+        /// Prove this earlier version of the balance.
         #[arg(long, value_name = "N")]
         version: Option<u64>,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
-    /// A user and its keys, or that it does not exist.
+    /// Prove a user's existence and keys, or the user's absence.
     #[command(after_help = "Example:\n  kanjo proof user alice --out alice-keys.proof")]
     User {
         /// User id or local name.
         user: String,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
-    /// A token and its supply.
+    /// Prove a token's definition and supply.
     #[command(after_help = "Example:\n  kanjo proof token JPY --out jpy.proof")]
     Token {
         /// Token symbol or number.
         token: String,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
-    /// That a transaction is in a final block, and what came of it.
+    /// Prove that a transaction is in a final block, with its result.
     #[command(after_help = "Example:\n  kanjo proof tx 9f3c… --out receipt.proof")]
     Tx {
         /// Transaction id.
         id: TransactionId,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
-    /// That a block is part of the ledger.
+    /// Prove that a block is part of the ledger.
     #[command(after_help = "Example:\n  kanjo proof block 7 --out block-7.proof")]
     Block {
-        /// Height.
+        /// Block height.
         height: u64,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
-    /// That the ledger at one height extends the ledger at an earlier one.
+    /// Prove that the ledger at one height extends the ledger at an earlier height (consistency
+    /// proof).
     #[command(after_help = "Example:\n  kanjo proof extends 7 90 --out extends.proof")]
     Extends {
         /// The earlier height.
@@ -86,9 +87,9 @@ pub enum ProofCommand {
         /// The later height.
         to: u64,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
-    /// A row of any table, or that there is none.
+    /// Prove the content or absence of a row in any table.
     #[command(after_help = "Example:\n  kanjo proof record acts kja1… --out act.proof\n  \
         kanjo proof record freezes JPY/alice --out frozen.proof\n\n\
         Keys: an id; WALLET/SYMBOL in wallet_states and terms; SYMBOL/ROLE or USER/guardian in\n\
@@ -101,9 +102,9 @@ pub enum ProofCommand {
         /// Key of the row.
         key: String,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
-    /// What a reversal did with a transaction, or that it was not reversed.
+    /// Prove how a transaction was reversed, or that it was not.
     #[command(after_help = "Example:\n  kanjo proof reversal 9f3c… --token JPY --out back.proof")]
     Reversal {
         /// Transaction id.
@@ -112,30 +113,30 @@ pub enum ProofCommand {
         #[arg(long, value_name = "SYMBOL")]
         token: String,
         #[command(flatten)]
-        out: Out,
+        out: OutputArgs,
     },
-    /// Check a proof, offline, trusting nothing but the genesis file.
+    /// Verify a proof offline, trusting only the genesis file.
     #[command(after_help = "Example:\n  kanjo proof check alice.proof --genesis genesis.json\n\n\
-        Exit code 0 when the proof holds, 1 when it does not.")]
+        Exits with 0 if the proof is valid, and with 1 if it is not.")]
     Check {
-        /// The proof.
+        /// The proof file.
         file: PathBuf,
-        /// The genesis of the ledger, from somebody you trust.
+        /// The ledger's genesis file, from a source you trust.
         #[arg(long, value_name = "FILE")]
         genesis: PathBuf,
     },
 }
 
-/// Where a proof goes.
+/// Output option of the commands that fetch a proof.
 #[derive(Debug, Args)]
-pub struct Out {
-    /// Write the proof to FILE; it is printed when left out.
+pub struct OutputArgs {
+    /// Write the proof to FILE instead of standard output.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }
 
 /// Runs `kanjo proof`.
-pub fn proof(ctx: &Context, command: &ProofCommand) -> Done {
+pub fn proof(ctx: &Context, command: &ProofCommand) -> CliResult {
     if let ProofCommand::Check { file, genesis } = command {
         return check(ctx, file, genesis);
     }
@@ -145,14 +146,17 @@ pub fn proof(ctx: &Context, command: &ProofCommand) -> Done {
         crate::text::line(text.trim_end());
         return Ok(());
     };
-    std::fs::write(path, &text).map_err(|error| Fail::file(path, error))?;
-    ctx.answer(&json!({ "file": path, "bytes": text.len() }), || {
+    std::fs::write(path, &text).map_err(|error| CliError::file(path, error))?;
+    ctx.output(&json!({ "file": path, "bytes": text.len() }), || {
         say!("Proof written to {}, {} bytes.", bold(&path.display().to_string()), text.len());
-        ctx.next(&format!("proof check {} --genesis GENESIS_FILE", path.display()));
+        ctx.suggest(&format!("proof check {} --genesis GENESIS_FILE", path.display()));
     })
 }
 
-fn fetch<'a>(session: &Session, command: &'a ProofCommand) -> Done<(String, Option<&'a PathBuf>)> {
+fn fetch<'a>(
+    session: &Session,
+    command: &'a ProofCommand,
+) -> CliResult<(String, Option<&'a PathBuf>)> {
     let client = &session.client;
     let (text, out) = match command {
         ProofCommand::Wallet { wallet, out } => {
@@ -180,7 +184,7 @@ fn fetch<'a>(session: &Session, command: &'a ProofCommand) -> Done<(String, Opti
         ProofCommand::Reversal { tx, token, out } => {
             (client.proof_of_reversal(*tx, session.token(token)?.id), out)
         }
-        ProofCommand::Check { .. } => return Err(Fail::usage("'check' needs no node")),
+        ProofCommand::Check { .. } => return Err(CliError::usage("'check' does not use a node")),
     };
     Ok((text?, out.out.as_ref()))
 }
@@ -189,16 +193,16 @@ fn parse_table(text: &str) -> Result<Table, String> {
     let found = Table::ALL.into_iter().find(|table| table_name(*table) == text);
     found.ok_or_else(|| {
         let names = Table::ALL.map(table_name).join(", ");
-        format!("'{text}' is no table; there are {names}")
+        format!("unknown table '{text}'; the tables are {names}")
     })
 }
 
-fn number<T: FromStr<Err = ParseIntError>>(text: &str) -> Done<T> {
-    text.parse().map_err(|error| Fail::usage(format!("'{text}': {error}")))
+fn number<T: FromStr<Err = ParseIntError>>(text: &str) -> CliResult<T> {
+    text.parse().map_err(|error| CliError::usage(format!("'{text}': {error}")))
 }
 
-/// The key of a row as typed.
-fn row_key(session: &Session, table: Table, text: &str) -> Done<RowKey> {
+/// Parses the command-line form of a row key for `table`.
+fn row_key(session: &Session, table: Table, text: &str) -> CliResult<RowKey> {
     if text.len() == 64
         && let Ok(key) = text.parse::<Hash>()
     {
@@ -206,11 +210,11 @@ fn row_key(session: &Session, table: Table, text: &str) -> Done<RowKey> {
     }
     let book = &session.book;
     let item = |id: Result<[u8; 16], ParseIdError>| {
-        id.map(RowKey::item).map_err(|error| Fail::new("bad_id", error))
+        id.map(RowKey::item).map_err(|error| CliError::new("bad_id", error))
     };
     let parts = || {
         text.split_once('/').ok_or_else(|| {
-            Fail::usage(format!(
+            CliError::usage(format!(
                 "a key of {} has two parts, such as alice/JPY: see 'kanjo help proof record'",
                 table_name(table)
             ))
@@ -229,14 +233,14 @@ fn row_key(session: &Session, table: Table, text: &str) -> Done<RowKey> {
         Table::Nettings => item(text.parse::<NettingId>().map(|id| id.0)),
         Table::NettingAccounts => {
             let (netting, member) = parts()?;
-            let netting = netting.parse().map_err(|error| Fail::new("bad_id", error))?;
+            let netting = netting.parse().map_err(|error| CliError::new("bad_id", error))?;
             Ok(RowKey::netting_account(netting, number(member)?))
         }
         Table::Memberships => Ok(RowKey::epoch(number(text)?)),
         Table::Relations => Ok(RowKey::relation(RelationId(number(text)?))),
         Table::Rows | Table::NettingLimits => {
             let table = table_name(table);
-            Err(Fail::usage(format!("a key of {table} has 64 hexadecimal digits")))
+            Err(CliError::usage(format!("a key of {table} must be 64 hexadecimal digits")))
         }
         Table::WalletStates | Table::Terms => {
             let (wallet, symbol) = parts()?;
@@ -248,7 +252,7 @@ fn row_key(session: &Session, table: Table, text: &str) -> Done<RowKey> {
             }
             (symbol, role) => {
                 let role = parse_role(role)
-                    .ok_or_else(|| Fail::usage(format!("'{role}' is no role of a token")))?;
+                    .ok_or_else(|| CliError::usage(format!("'{role}' is not a token role")))?;
                 Ok(RowKey::authority(Scope::Token(token(symbol)?), role))
             }
         },
@@ -257,16 +261,16 @@ fn row_key(session: &Session, table: Table, text: &str) -> Done<RowKey> {
             let target = match target {
                 "*" => FreezeTarget::Token,
                 name => match resolve_subject(session, name, false)? {
-                    Of::User(user) => FreezeTarget::User(user),
-                    Of::Wallet(wallet) => FreezeTarget::Wallet(wallet),
-                    Of::Token(_) => return Err(Fail::usage("write * for the whole token")),
+                    Subject::User(user) => FreezeTarget::User(user),
+                    Subject::Wallet(wallet) => FreezeTarget::Wallet(wallet),
+                    Subject::Token(_) => return Err(CliError::usage("use * for the whole token")),
                 },
             };
             Ok(RowKey::freeze(token(symbol)?, target))
         }
         Table::Reversals => {
             let (tx, symbol) = parts()?;
-            let tx = tx.parse().map_err(|error| Fail::new("bad_id", error))?;
+            let tx = tx.parse().map_err(|error| CliError::new("bad_id", error))?;
             Ok(RowKey::reversal(tx, token(symbol)?))
         }
         Table::Attributes => {
@@ -276,29 +280,29 @@ fn row_key(session: &Session, table: Table, text: &str) -> Done<RowKey> {
     }
 }
 
-/// Reads and checks a genesis file.
-pub fn read_genesis(path: &Path) -> Done<Genesis> {
+/// Reads and validates a genesis file.
+pub fn read_genesis(path: &Path) -> CliResult<Genesis> {
     kanjo_node::data::read_genesis(path).map_err(|error| {
-        Fail::new("genesis", error).next(
-            "it is genesis.json in the data directory of a node you trust; 'kanjo genesis --out \
-             FILE' gets it from a node",
+        CliError::new("genesis", error).hint(
+            "use genesis.json from the data directory of a node you trust, or fetch it \
+                with 'kanjo genesis --out FILE'",
         )
     })
 }
 
-fn check(ctx: &Context, file: &Path, genesis: &Path) -> Done {
+fn check(ctx: &Context, file: &Path, genesis: &Path) -> CliResult {
     let genesis = read_genesis(genesis)?;
-    let text = std::fs::read_to_string(file).map_err(|error| Fail::file(file, error))?;
+    let text = std::fs::read_to_string(file).map_err(|error| CliError::file(file, error))?;
     let proof = ProofFile::from_json(&text).map_err(|error| {
-        Fail::new("bad_proof", format!("{}: {error}", file.display()))
-            .next("get it again: kanjo proof … --out FILE")
+        CliError::new("bad_proof", format!("{}: {error}", file.display()))
+            .hint("fetch it again: kanjo proof … --out FILE")
     })?;
     let statement = proof.check(&genesis).map_err(|error| {
-        Fail::new("proof_fails", format!("The proof does not hold: {error}."))
-            .next("don't rely on it; get it again, or ask where it was changed")
+        CliError::new("proof_fails", format!("The proof is invalid: {error}."))
+            .hint("do not rely on it; fetch it again, or find out where it was modified")
     })?;
-    ctx.answer(&json!({ "ok": true, "statement": statement }), || {
-        say!("{} Proven from the genesis of {} alone:", green("✓"), bold(&genesis.name));
+    ctx.output(&json!({ "ok": true, "statement": statement }), || {
+        say!("{} Verified against the genesis of {}:", green("✓"), bold(&genesis.name));
         say!();
         statement.to_string().lines().for_each(|line| say!("  {line}"));
         for line in whole_tokens(&statement, &genesis) {
@@ -307,7 +311,8 @@ fn check(ctx: &Context, file: &Path, genesis: &Path) -> Done {
     })
 }
 
-/// Balances in whole tokens, for the tokens of the genesis: their decimals are beyond doubt.
+/// Formats the proven balances in whole tokens. Covers only genesis tokens, because the decimals of
+/// other tokens are not proven.
 fn whole_tokens(statement: &Statement, genesis: &Genesis) -> Vec<String> {
     let states: Vec<&WalletStateRecord> = match &statement.fact {
         Fact::State { record: Record::WalletState(state) }

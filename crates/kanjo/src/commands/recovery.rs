@@ -1,52 +1,53 @@
-//! `kanjo recovery`: guardians give a user that lost its keys new ones, after a delay in which the
-//! user can object.
+//! `kanjo recovery`: social key recovery. Guardians assign new keys to a user who lost theirs,
+//! after a delay during which the user can veto the change.
 
 use super::act::{approve, finish, reject_as};
 use super::user::{KeysArgs, access};
-use crate::author::{Sent, SignArgs, send_together};
+use crate::author::{SendOutcome, SignArgs, send_cosigned};
 use crate::context::Context;
 use crate::describe::{Labels, holders_text};
-use crate::fail::{Done, Fail};
-use crate::orders::{MoveArgs, OrderArgs, act_record, order};
+use crate::fail::{CliError, CliResult};
+use crate::orders::{ApprovalArgs, ProposalArgs, fetch_action, order};
 use crate::say;
 use crate::text::{bold, dim, duration, parse_duration};
-use crate::typed::{HoldersText, parse_holders};
+use crate::typed::{HoldersArg, parse_holders};
 use clap::{Args, Subcommand};
 use kanjo_types::Operation;
-use kanjo_types::money::{Act, Role};
+use kanjo_types::money::{AdminAction, Role};
 use serde_json::json;
 use std::time::Duration;
 
-/// New keys from guardians.
+/// Key recovery by guardians.
 #[derive(Debug, Subcommand)]
 pub enum RecoveryCommand {
-    /// Name the guardians who can give a user new keys; the user itself signs, in good time.
+    /// Appoint the guardians who can replace a user's keys. The user signs, so do this before the
+    /// keys are lost.
     #[command(after_help = "Example:\n  kanjo recovery guardians alice ann,ben,cleo:2 --delay 3d")]
     Guardians(GuardiansArgs),
-    /// Order new keys for a user, as one of its guardians.
+    /// Propose new keys for a user, as one of their guardians.
     #[command(after_help = "Example:\n  kanjo key new alice-2\n  \
         kanjo recovery start alice --new-key alice-2 --as ann")]
     Start(StartArgs),
-    /// Agree to new keys, as another guardian.
+    /// Approve the new keys, as another guardian.
     #[command(after_help = "Example:\n  kanjo recovery approve kja1… --as ben")]
-    Approve(MoveArgs),
-    /// Put the new keys in force when the delay has passed.
+    Approve(ApprovalArgs),
+    /// Activate the new keys once the delay has passed.
     #[command(after_help = "Example:\n  kanjo recovery finish kja1… --as ann")]
-    Finish(MoveArgs),
-    /// Object to new keys, as the user itself with its present keys.
+    Finish(ApprovalArgs),
+    /// Veto the new keys, as the user, signing with the current keys.
     #[command(after_help = "Example:\n  kanjo recovery veto kja1…")]
-    Veto(MoveArgs),
+    Veto(ApprovalArgs),
 }
 
 /// Options of `kanjo recovery guardians`.
 #[derive(Debug, Args)]
 pub struct GuardiansArgs {
-    /// Whose: user id or local name.
+    /// User id or local name.
     user: String,
-    /// The guardians and how many of them must agree, such as ann,ben,cleo:2.
+    /// The guardians and the number of approvals required, such as ann,ben,cleo:2.
     #[arg(value_name = "USERS:HOW_MANY", value_parser = parse_holders)]
-    guardians: HoldersText,
-    /// How long the user can object after they agreed.
+    guardians: HoldersArg,
+    /// How long the user has to veto after the guardians have approved.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "3d")]
     delay: Duration,
     #[command(flatten)]
@@ -56,16 +57,16 @@ pub struct GuardiansArgs {
 /// Options of `kanjo recovery start`.
 #[derive(Debug, Args)]
 pub struct StartArgs {
-    /// Who lost its keys: user id or local name.
+    /// The user who lost their keys: id or local name.
     user: String,
     #[command(flatten)]
     keys: KeysArgs,
     #[command(flatten)]
-    order: OrderArgs,
+    order: ProposalArgs,
 }
 
 /// Runs `kanjo recovery`.
-pub fn recovery(ctx: &Context, command: RecoveryCommand) -> Done {
+pub fn recovery(ctx: &Context, command: RecoveryCommand) -> CliResult {
     match command {
         RecoveryCommand::Guardians(args) => guardians(ctx, &args),
         RecoveryCommand::Start(args) => start(ctx, &args),
@@ -75,20 +76,20 @@ pub fn recovery(ctx: &Context, command: RecoveryCommand) -> Done {
     }
 }
 
-fn guardians(ctx: &Context, args: &GuardiansArgs) -> Done {
+fn guardians(ctx: &Context, args: &GuardiansArgs) -> CliResult {
     let session = ctx.session()?;
     let user = session.book.user(&args.user)?;
     let grant = args.guardians.resolve(&session, Role::Guardian)?;
     let delay_ms = u64::try_from(args.delay.as_millis()).unwrap_or(u64::MAX);
     let operations = vec![Operation::SetGuardians { grant: grant.clone(), delay_ms }];
-    let sent = send_together(ctx, &session, &[user], operations, &args.sign)?;
+    let sent = send_cosigned(ctx, &session, &[user], operations, &args.sign)?;
     let labels = Labels::of(&session)?;
     let json = json!({
         "user": user, "guardians": grant.holders, "threshold": grant.threshold,
         "delay_ms": delay_ms, "sent": sent,
     });
-    ctx.answer(&json, || {
-        if matches!(sent, Sent::Recorded { .. }) {
+    ctx.output(&json, || {
+        if matches!(sent, SendOutcome::Recorded { .. }) {
             say!(
                 "{}: {}, after {}.",
                 bold(&format!("Guardians of {}", session.user_label(user))),
@@ -96,29 +97,29 @@ fn guardians(ctx: &Context, args: &GuardiansArgs) -> Done {
                 duration(delay_ms)
             );
         }
-        say!("  {}", dim(&sent.sentence()));
+        say!("  {}", dim(&sent.summary()));
     })
 }
 
-fn start(ctx: &Context, args: &StartArgs) -> Done {
+fn start(ctx: &Context, args: &StartArgs) -> CliResult {
     let access = access(ctx, &args.keys)?;
     let session = ctx.session()?;
     let user = session.book.user(&args.user)?;
-    let act = Act::Recover { user, access: Box::new(access) };
-    let ordered = order(ctx, &session, act, Vec::new(), &args.order, Some("LOST_KEYS"))?;
+    let act = AdminAction::Recover { user, access: Box::new(access) };
+    let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("LOST_KEYS"))?;
     if ctx.json {
-        return ctx.answer(&ordered.json(json!({ "user": user })), || {});
+        return ctx.output(&outcome.json(json!({ "user": user })), || {});
     }
     let done = bold(&format!("{} has new keys.", session.user_label(user)));
-    ordered.tell(ctx, &session, &done)
+    outcome.print(ctx, &session, &done)
 }
 
-fn veto(ctx: &Context, args: &MoveArgs) -> Done {
+fn veto(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     let session = ctx.session()?;
-    let record = act_record(&session, args.act)?;
-    let Act::Recover { user, .. } = record.act else {
-        return Err(Fail::new("not_a_recovery", "this act gives nobody new keys")
-            .next("reject other acts with: kanjo act reject ACT"));
+    let record = fetch_action(&session, args.act)?;
+    let AdminAction::Recover { user, .. } = record.act else {
+        return Err(CliError::new("not_a_recovery", "this action is not a key recovery")
+            .hint("reject other actions with: kanjo act reject ACT"));
     };
     reject_as(ctx, &session, &record, &[user], args)
 }

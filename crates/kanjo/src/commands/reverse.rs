@@ -1,16 +1,16 @@
-//! `kanjo reverse`.
+//! `kanjo reverse`: reverses payments, if the token's policy permits it.
 
 use crate::context::{Context, Session};
 use crate::describe::Labels;
-use crate::fail::{Done, Fail};
-use crate::orders::{OrderArgs, order};
+use crate::fail::{CliError, CliResult};
+use crate::orders::{ProposalArgs, order};
 use crate::say;
 use crate::text::bold;
 use clap::Args;
-use kanjo_client::Of;
-use kanjo_types::money::Act;
+use kanjo_client::Subject;
+use kanjo_types::money::AdminAction;
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::standing::{ActStatus, ClaimRecord, ReversalRecord};
+use kanjo_types::standing::{ActionStatus, ClaimRecord, ReversalRecord};
 use kanjo_types::{ActId, Amount, TokenId, TransactionId, WalletId};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -20,71 +20,79 @@ use std::collections::BTreeMap;
 #[command(
     after_help = "Example:\n  kanjo reverse 9f3c… --token GBP --reason COURT_ORDER --reference \"case 7\"\n  \
     kanjo reverse 9f3c… --token GBP --reason FRAUD --follow 81d0…\n\n\
-    The payments stay in the ledger for ever; what they did in this token is undone. The order of\n\
-    the transactions doesn't matter here. Proof of it: kanjo proof reversal TX --token SYMBOL"
+    The original payments stay in the ledger; their effects in this token are undone. List the\n\
+    transactions in any order. To prove the reversal: kanjo proof reversal TX --token SYMBOL"
 )]
 pub struct ReverseArgs {
-    /// Transactions to undo: ids of 64 hexadecimal digits.
+    /// Ids of the transactions to reverse, 64 hexadecimal digits each.
     #[arg(value_name = "TX", required = true)]
     transactions: Vec<TransactionId>,
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
-    /// A payment by which the money moved on, where the policy says to follow it; repeat it.
+    /// A later payment that passed the funds on, if the policy allows following them. Can be
+    /// repeated.
     #[arg(long, value_name = "TX")]
     follow: Vec<TransactionId>,
     #[command(flatten)]
-    order: OrderArgs,
+    order: ProposalArgs,
 }
 
-/// Most claims of a token that are looked through for those of a reversal.
-const CLAIMS_LOOKED_THROUGH: usize = 300;
+/// Number of a token's most recent claims that are searched for those of a reversal.
+const CLAIMS_SEARCHED_MAX: usize = 300;
 
 /// Runs `kanjo reverse`.
-pub fn reverse(ctx: &Context, args: &ReverseArgs) -> Done {
+pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let parts =
         session.client.reversal_parts(&args.transactions, &args.follow).map_err(|error| {
             if error.is_not_found() {
-                Fail::new("unknown_transaction", "one of the transactions is in no final block")
-                    .next("check the ids: kanjo tx show TX")
+                CliError::new(
+                    "unknown_transaction",
+                    "one of the transactions is not in any final block",
+                )
+                .hint("check the ids: kanjo tx show TX")
             } else {
                 error.into()
             }
         })?;
     let originals = parts.originals.clone();
-    let undone: Vec<_> = parts.originals.iter().chain(&parts.trail).copied().collect();
-    let act = Act::Reverse { token: token.id, originals: parts.originals, trail: parts.trail };
-    let ordered = order(ctx, &session, act, parts.evidence, &args.order, None)?;
-    let is_done = ordered.record.as_ref().is_some_and(|record| record.status == ActStatus::Done);
+    let reversed: Vec<_> = parts.originals.iter().chain(&parts.trail).copied().collect();
+    let act =
+        AdminAction::Reverse { token: token.id, originals: parts.originals, trail: parts.trail };
+    let outcome = order(ctx, &session, act, parts.evidence, &args.order, None)?;
+    let is_done = outcome.record.as_ref().is_some_and(|record| record.status == ActionStatus::Done);
     let (reversals, claims) = if is_done {
-        (reversal_records(&session, token.id, &undone)?, claims_of(&session, token.id, ordered.id)?)
+        (
+            reversal_records(&session, token.id, &reversed)?,
+            claims_of(&session, token.id, outcome.id)?,
+        )
     } else {
         (Vec::new(), Vec::new())
     };
     if ctx.json {
         let extra = json!({ "originals": originals, "reversals": reversals, "claims": claims });
-        return ctx.answer(&ordered.json(extra), || {});
+        return ctx.output(&outcome.json(extra), || {});
     }
     let labels = Labels::of(&session)?;
     let count = originals.len();
     let what =
         if count == 1 { "1 transaction".to_owned() } else { format!("{count} transactions") };
-    ordered.tell(
+    outcome.print(
         ctx,
         &session,
         &format!("{} in {}.", bold(&format!("Reversed: {what}")), token.symbol),
     )?;
-    for (wallet, (taken, given)) in net_of(&reversals) {
+    for (wallet, (taken, given)) in totals_by_wallet(&reversals) {
         let wallet = session.wallet_label(wallet);
         if taken > given {
             let amount = labels.money(token.id, Amount(taken.saturating_sub(given)));
-            say!("  {amount} is taken back of {wallet}");
+            say!("  {amount} taken back from {wallet}");
         }
         if given > taken {
             let amount = labels.money(token.id, Amount(given.saturating_sub(taken)));
-            say!("  {amount} is given back to {wallet}");
+            say!("  {amount} returned to {wallet}");
         }
     }
     for claim in &claims {
@@ -94,14 +102,14 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> Done {
         say!("  of that, {debtor} still owes {creditor} {amount}: claim {}", claim.id);
     }
     if is_done && let Some(first) = originals.first() {
-        ctx.next(&format!("proof reversal {first} --token {}", token.symbol));
+        ctx.suggest(&format!("proof reversal {first} --token {}", token.symbol));
     }
     Ok(())
 }
 
-/// What is taken of and given to each wallet, over all transactions undone and followed: who
-/// paid the money on answers for what it kept only.
-fn net_of(reversals: &[ReversalRecord]) -> BTreeMap<WalletId, (u128, u128)> {
+/// Sums the amounts taken from and returned to each wallet over all reversed and followed
+/// transactions. A wallet that passed funds on is liable only for what it kept.
+fn totals_by_wallet(reversals: &[ReversalRecord]) -> BTreeMap<WalletId, (u128, u128)> {
     let mut net: BTreeMap<WalletId, (u128, u128)> = BTreeMap::new();
     for one in reversals.iter().flat_map(|reversal| &reversal.moves) {
         let (taken, given) = net.entry(one.wallet).or_default();
@@ -114,10 +122,10 @@ fn net_of(reversals: &[ReversalRecord]) -> BTreeMap<WalletId, (u128, u128)> {
 fn reversal_records(
     session: &Session,
     token: TokenId,
-    undone: &[TransactionId],
-) -> Done<Vec<ReversalRecord>> {
-    let mut found = Vec::with_capacity(undone.len());
-    for id in undone {
+    reversed: &[TransactionId],
+) -> CliResult<Vec<ReversalRecord>> {
+    let mut found = Vec::with_capacity(reversed.len());
+    for id in reversed {
         let view = session.client.record(Table::Reversals, RowKey::reversal(*id, token))?;
         if let Record::Reversal(record) = view.record {
             found.push(*record);
@@ -126,10 +134,10 @@ fn reversal_records(
     Ok(found)
 }
 
-/// The claims that an act left, among the newest of the token.
-fn claims_of(session: &Session, token: TokenId, act: ActId) -> Done<Vec<ClaimRecord>> {
+/// Returns the claims that the action `act` created, searching only the token's most recent claims.
+fn claims_of(session: &Session, token: TokenId, act: ActId) -> CliResult<Vec<ClaimRecord>> {
     let page =
-        session.client.records(Table::Claims, Of::Token(token), CLAIMS_LOOKED_THROUGH, None)?;
+        session.client.records(Table::Claims, Subject::Token(token), CLAIMS_SEARCHED_MAX, None)?;
     let claims = page.records.into_iter().filter_map(|view| match view.record {
         Record::Claim(claim) if claim.act == act => Some(*claim),
         _ => None,

@@ -1,20 +1,21 @@
-//! `kanjo terminal ring`: netting by a message that goes around, as in patent JP 6971127.
+//! `kanjo terminal ring`: ring netting, in which one message passes through all banks (patent JP
+//! 6971127).
 
-use super::terminal::{arrangement_of, asked, signed};
+use super::terminal::{call_terminal, load_arrangement, signed};
 use crate::context::Context;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::say;
 use crate::text::{bold, dim, green};
 use clap::Args;
 use kanjo_terminal::arrangement::Arrangement;
-use kanjo_terminal::control::{Answer, Request};
-use kanjo_terminal::rings::{RingOrder, RingTold};
+use kanjo_terminal::control::{Request, Response};
+use kanjo_terminal::rings::{RingRequest, RingStatus};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Longest wait for the end of a ring: terminals try for half a minute to reach each other.
-const WAIT_MAX: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// Timeout for a ring to complete. Terminals retry their connections for 30 seconds.
+const RING_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Options of `kanjo terminal ring`.
 #[derive(Debug, Args)]
@@ -22,109 +23,124 @@ pub struct RingArgs {
     /// Directory of the terminal.
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
-    /// All banks of the arrangement in their order; without them, in an order that they draw
-    /// together.
+    /// All banks of the arrangement, in ring order. Default: a random order that the banks generate
+    /// jointly.
     #[arg(value_name = "BANK", conflicts_with_all = ["id", "next", "last", "begin"])]
     order: Vec<String>,
-    /// Without a mask: each bank then shows its position, and those before it, to the next one.
+    /// Do not mask the amounts. Each bank then reveals its position, and those of earlier banks, to
+    /// the next bank.
     #[arg(long)]
     plain: bool,
-    /// Number of a ring in which each bank is told its successor by hand; the same at all banks.
+    /// Id of a ring in which each bank's successor is set manually. Use the same id at every bank.
     #[arg(long, value_name = "N", requires = "place")]
     id: Option<u64>,
-    /// With --id: the bank that comes after this one.
+    /// With --id: the next bank in the ring.
     #[arg(long, value_name = "BANK", group = "place", requires = "id")]
     next: Option<String>,
-    /// With --id and --plain: no bank comes after this one.
+    /// With --id and --plain: this bank is the last one.
     #[arg(long, group = "place", requires = "id", requires = "plain", conflicts_with = "begin")]
     last: bool,
-    /// With --id: this bank begins. Run it there last.
+    /// With --id: this bank starts the ring. Run this command after those of all other banks.
     #[arg(long, requires = "id")]
     begin: bool,
 }
 
 /// Runs `kanjo terminal ring`.
-pub fn ring(ctx: &Context, args: &RingArgs) -> Done {
+pub fn ring(ctx: &Context, args: &RingArgs) -> CliResult {
     let (dir, is_masked) = (&args.data, !args.plain);
-    let all = arrangement_of(dir)?;
+    let arrangement = load_arrangement(dir)?;
     let order = match args.id {
-        None => RingOrder::Call { order: args.order.clone(), is_masked },
+        None => RingRequest::Call { order: args.order.clone(), is_masked },
         Some(id) => {
-            RingOrder::Beside { id, next: args.next.clone(), begins: args.begin, is_masked }
+            RingRequest::Beside { id, next: args.next.clone(), begins: args.begin, is_masked }
         }
     };
-    let Answer::Done(id) = asked(dir, &all, &Request::Ring(order))? else {
-        return Err(Fail::new("terminal", "it answered something else"));
+    let Response::Done(id) = call_terminal(dir, &arrangement, &Request::Ring(order))? else {
+        return Err(CliError::new("terminal", "unexpected response from the terminal"));
     };
     if args.id.is_some() && !args.begin {
-        return ctx.answer(&serde_json::json!({ "ready": true }), || {
+        return ctx.output(&serde_json::json!({ "ready": true }), || {
             say!("{} ready for the ring", green("✓"));
-            say!("  {}", dim("It begins when the first bank does; see 'kanjo terminal status'."));
+            say!("  {}", dim("The first bank starts it; see 'kanjo terminal status'."));
         });
     }
-    let told = wait(dir, &all, id)?;
-    if let (None, Some(why)) = (&told.closed, &told.trouble) {
-        return Err(Fail::new("ring", why).next("a ring takes all its banks: then call a new one"));
+    let status = wait(dir, &arrangement, id)?;
+    if let (None, Some(why)) = (&status.closed, &status.trouble) {
+        return Err(CliError::new("ring", why)
+            .hint("a ring needs all of its banks; start a new one when they are available"));
     }
-    if told.closed.as_deref().is_some_and(|sum| sum != "0") {
-        let message =
-            format!("positions add up to {} instead of 0", shown(told.closed.as_ref(), &all));
-        return Err(Fail::new("ring", message).next(
-            "something was signed meanwhile, so call it again; or two banks have different lists, or \
-            one lied: compare 'kanjo terminal export' in pairs",
+    if status.closed.as_deref().is_some_and(|sum| sum != "0") {
+        let message = format!(
+            "positions add up to {} instead of 0",
+            format_amount(status.closed.as_ref(), &arrangement)
+        );
+        return Err(CliError::new("ring", message).hint(
+            "if an obligation was signed during the ring, run it again; otherwise two \
+                banks have different records or one lied: compare their 'kanjo terminal \
+                export' output pairwise",
         ));
     }
-    ctx.answer(&told, || tell(&told, &all))
+    ctx.output(&status, || print_ring_status(&status, &arrangement))
 }
 
-fn wait(dir: &Path, all: &Arrangement, id: u64) -> Done<RingTold> {
+fn wait(dir: &Path, arrangement: &Arrangement, id: u64) -> CliResult<RingStatus> {
     let start = Instant::now();
     loop {
-        let Answer::Ring(told) = asked(dir, all, &Request::RingStatus)? else {
-            return Err(Fail::new("terminal", "it answered something else"));
+        let Response::Ring(status) = call_terminal(dir, arrangement, &Request::RingStatus)? else {
+            return Err(CliError::new("terminal", "unexpected response from the terminal"));
         };
-        let told = told.filter(|told| told.id == id);
-        let told = told.ok_or_else(|| Fail::new("ring", "another ring has begun in its place"))?;
-        match told {
-            told if told.closed.is_some() || told.trouble.is_some() => return Ok(*told),
-            told if start.elapsed() > WAIT_MAX => {
-                let next = match &told.waits_for {
-                    Some(bank) => format!("{bank} has not shown its bytes for the order"),
-                    None => "a bank does not answer, or was not told its place: a ring can't say \
-                        which"
+        let status = status.filter(|status| status.id == id);
+        let status =
+            status.ok_or_else(|| CliError::new("ring", "another ring has replaced this one"))?;
+        match status {
+            status if status.closed.is_some() || status.trouble.is_some() => return Ok(*status),
+            status if start.elapsed() > RING_TIMEOUT => {
+                let next = match &status.waits_for {
+                    Some(bank) => {
+                        format!("{bank} has not revealed its random bytes for the ring order")
+                    }
+                    None => "a bank is not responding or has no successor configured; the ring \
+                        cannot identify which"
                         .to_owned(),
                 };
-                return Err(Fail::new("ring", "the ring has not closed after a minute").next(next));
+                return Err(
+                    CliError::new("ring", "the ring did not complete within a minute").hint(next)
+                );
             }
-            _ => std::thread::sleep(LOOK_EVERY),
+            _ => std::thread::sleep(POLL_INTERVAL),
         }
     }
 }
 
-fn shown(amount: Option<&String>, all: &Arrangement) -> String {
+fn format_amount(amount: Option<&String>, arrangement: &Arrangement) -> String {
     let amount = amount.and_then(|amount| amount.parse::<i128>().ok()).unwrap_or_default();
-    format!("{} {}", signed(amount, all), all.currency)
+    format!("{} {}", signed(amount, arrangement), arrangement.currency)
 }
 
-/// What this bank saw of a ring.
-pub fn tell(told: &RingTold, all: &Arrangement) {
-    let state = match (&told.closed, &told.trouble) {
+/// Prints this bank's view of a ring.
+pub fn print_ring_status(status: &RingStatus, arrangement: &Arrangement) {
+    let state = match (&status.closed, &status.trouble) {
         (Some(sum), _) if sum == "0" => "closed: all positions add up to 0".to_owned(),
-        (Some(_), _) => format!("positions add up to {}", shown(told.closed.as_ref(), all)),
+        (Some(_), _) => {
+            format!("positions add up to {}", format_amount(status.closed.as_ref(), arrangement))
+        }
         (None, Some(why)) => why.clone(),
-        (None, None) => "under way".to_owned(),
+        (None, None) => "in progress".to_owned(),
     };
-    say!("  ring {} {state}", bold(&told.id.to_string()));
-    if !told.order.is_empty() {
-        say!("    order  {}", told.order.join(" → "));
+    say!("  ring {} {state}", bold(&status.id.to_string()));
+    if !status.order.is_empty() {
+        say!("    order  {}", status.order.join(" → "));
     }
-    if told.is_masked {
-        return say!("    {}", dim("What went around was masked: no amount of it means anything."));
+    if status.is_masked {
+        return say!("    {}", dim("The amounts were masked and have no meaning on their own."));
     }
-    if told.got.is_some() {
-        say!("    got    {} from the bank before", shown(told.got.as_ref(), all));
+    if status.got.is_some() {
+        say!(
+            "    got    {} from the previous bank",
+            format_amount(status.got.as_ref(), arrangement)
+        );
     }
-    if told.sent.is_some() {
-        say!("    pays   {} to the next bank", shown(told.sent.as_ref(), all));
+    if status.sent.is_some() {
+        say!("    pays   {} to the next bank", format_amount(status.sent.as_ref(), arrangement));
     }
 }

@@ -1,62 +1,64 @@
-//! `kanjo schedule`: payments that the ledger makes by itself, once or again and again, or together
-//! with others when none of them can be made alone.
+//! `kanjo schedule`: one-off and recurring payments that the ledger executes automatically, and
+//! netting of those that are queued for lack of funds.
 
 use super::listing::{self, ListArgs};
 use super::wallet;
-use crate::author::{Sent, SignArgs, operation_number, pick_signer, send_together};
+use crate::author::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
 use crate::commands::parse_amount;
 use crate::context::{Context, Session};
-use crate::describe::{Labels, every_text, sentence, when_short_text};
-use crate::fail::{Done, Fail};
+use crate::describe::{Labels, insufficient_funds_text, operation_text, recurrence_text};
+use crate::fail::{CliError, CliResult};
 use crate::say;
-use crate::text::{Align, Table, When, bold, dim, parse_when, utc};
-use crate::typed::{parse_every, parse_when_short};
+use crate::text::{Align, Table, TimeArg, bold, dim, parse_when, utc};
+use crate::typed::{parse_on_insufficient_funds, parse_recurrence};
 use clap::{Args, Subcommand};
-use kanjo_client::{Of, now_ms};
-use kanjo_types::money::{Every, WhenShort};
+use kanjo_client::{Subject, now_ms};
+use kanjo_types::money::{OnInsufficientFunds, Recurrence};
 use kanjo_types::netting::NETTED_MAX;
 use kanjo_types::record::{Record, RowKey, Table as Rows};
 use kanjo_types::standing::{ScheduleRecord, ScheduleStatus};
 use kanjo_types::{Amount, Operation, ResultCode, ScheduleId, TokenId};
 use serde_json::json;
 
-/// Scheduled and standing payments.
+/// Scheduled and recurring payments.
 #[derive(Debug, Subcommand)]
 pub enum ScheduleCommand {
-    /// Order a payment for later, once or again and again; the owner of the paying wallet signs.
+    /// Schedule a one-off or recurring payment. The owner of the paying wallet signs.
     #[command(after_help = "Example:\n  \
         kanjo schedule new alice landlord 900 --token JPY --first 2026-12-01T09:00:00Z \
         --every 1month --when-short retry:1d:3\n  \
         kanjo schedule new alice bob 5 --token JPY --first 24h\n  \
         kanjo schedule new alice bob 500 --token JPY --first 1s --when-short wait")]
     New(NewArgs),
-    /// Pay waiting payments together, as many as possible, each wallet its net amount. Anyone may.
+    /// Net queued payments: settle as many as possible together, so that each wallet pays only its
+    /// net amount. Any user may do this.
     ///
-    /// Payments wait that were ordered with '--when-short wait' and could not be paid. Every node
-    /// computes which of them are paid: oldest first, higher priorities before lower ones.
+    /// A payment is queued if it was scheduled with '--when-short wait' and could not be paid.
+    /// Every node computes which ones settle: higher priorities first, and oldest first within a
+    /// priority.
     #[command(
         after_help = "Example:\n  kanjo schedule net JPY\n  kanjo schedule net JPY kjs1… kjs1…"
     )]
     Net(NetArgs),
-    /// Limit what a wallet pays net when waiting payments are netted; its owner signs.
+    /// Limit a wallet's net outflow when queued payments are netted. Its owner signs.
     ///
-    /// The limit holds for all nettings from now on, until it is set anew: what is paid takes from
-    /// it, and what comes back is added.
+    /// The limit applies across all future nettings until it is set again. Outgoing payments reduce
+    /// the remaining limit and incoming payments increase it.
     #[command(after_help = "Example:\n  \
         kanjo schedule limit alice 1000 --token JPY\n  \
         kanjo schedule limit alice 300 --token JPY --to bob\n  \
         kanjo schedule limit alice none --token JPY --to bob")]
     Limit(LimitArgs),
-    /// End a scheduled payment; the owner of the paying wallet signs.
+    /// Cancel a scheduled payment. The owner of the paying wallet signs.
     #[command(after_help = "Example:\n  kanjo schedule cancel kjs1…")]
     Cancel(CancelArgs),
-    /// One scheduled payment, and what came of its last date.
+    /// Show a scheduled payment and the result of its latest attempt.
     #[command(after_help = "Example:\n  kanjo schedule show kjs1…")]
     Show {
-        /// Which.
+        /// Schedule id.
         schedule: ScheduleId,
     },
-    /// The scheduled payments of a wallet or a token, newest first.
+    /// List the scheduled payments of a wallet or a token, newest first.
     #[command(after_help = "Example:\n  kanjo schedule list alice")]
     List(ListArgs),
 }
@@ -68,25 +70,26 @@ pub struct NewArgs {
     from: String,
     /// Receiving wallet: id or local name.
     to: String,
-    /// How much each time, in whole tokens.
+    /// Amount of each payment, in whole tokens.
     amount: String,
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
-    /// The first date: a time (2026-12-01T09:00:00Z) or a duration from now (24h).
+    /// First due date: a time (2026-12-01T09:00:00Z) or a duration from now (24h).
     #[arg(long, value_name = "WHEN", value_parser = parse_when)]
-    first: When,
-    /// How often, such as 7d or 1month; once when left out.
-    #[arg(long, value_name = "INTERVAL", value_parser = parse_every)]
-    every: Option<Every>,
-    /// How many dates in all; without end when left out.
+    first: TimeArg,
+    /// Interval between payments, such as 7d or 1month. Default: pay once.
+    #[arg(long, value_name = "INTERVAL", value_parser = parse_recurrence)]
+    every: Option<Recurrence>,
+    /// Total number of due dates. Default: unlimited.
     #[arg(long, value_name = "N", requires = "every")]
     times: Option<u32>,
-    /// When it can't be paid: skip the date, stop for good, wait to be netted (or wait:PRIORITY,
-    /// 0 to 255), or retry:AFTER:TIMES.
-    #[arg(long, value_name = "WHAT", value_parser = parse_when_short, default_value = "skip")]
-    when_short: WhenShort,
-    /// What for, at most 64 bytes; public for ever, so no personal data.
+    /// Behaviour when a payment cannot be made: skip (this date), stop (permanently), wait or
+    /// wait:PRIORITY (queue for netting; 0 to 255), or retry:AFTER:TIMES.
+    #[arg(long, value_name = "WHAT", value_parser = parse_on_insufficient_funds, default_value = "skip")]
+    when_short: OnInsufficientFunds,
+    /// Payment reference, at most 64 bytes. It is public and permanent: do not include personal
+    /// data.
     #[arg(long, value_name = "TEXT", default_value = "")]
     reference: String,
     #[command(flatten)]
@@ -96,7 +99,7 @@ pub struct NewArgs {
 /// Options of `kanjo schedule cancel`.
 #[derive(Debug, Args)]
 pub struct CancelArgs {
-    /// Which.
+    /// Schedule id.
     schedule: ScheduleId,
     #[command(flatten)]
     sign: SignArgs,
@@ -107,9 +110,9 @@ pub struct CancelArgs {
 pub struct NetArgs {
     /// Token symbol or number.
     token: String,
-    /// Which payments; all that wait in the token when left out, of the newest 20,000.
+    /// Payments to net. Default: all queued payments among the token's 20,000 newest schedules.
     schedules: Vec<ScheduleId>,
-    /// Who signs, when it is not the first whose key is here.
+    /// The signer. Default: the first user with a local key.
     #[arg(long = "as", value_name = "USER")]
     author: Option<String>,
     #[command(flatten)]
@@ -121,24 +124,24 @@ pub struct NetArgs {
 pub struct LimitArgs {
     /// Paying wallet: id or local name.
     from: String,
-    /// How much, in whole tokens; none to lift the limit.
+    /// The limit in whole tokens, or 'none' to remove it.
     most: String,
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
-    /// To this wallet alone; to all others together when left out.
+    /// Limit only payments to this wallet. Default: the total to all wallets.
     #[arg(long, value_name = "WALLET")]
     to: Option<String>,
     #[command(flatten)]
     sign: SignArgs,
 }
 
-/// Rows in a page, and most rows that are looked at for waiting payments.
-const PAGE: usize = 200;
-const LOOKED_AT_MAX: usize = 20_000;
+/// Page size of the search for queued payments, which scans at most `SCAN_ROWS_MAX` rows.
+const PAGE_SIZE: usize = 200;
+const SCAN_ROWS_MAX: usize = 20_000;
 
 /// Runs `kanjo schedule`.
-pub fn schedule(ctx: &Context, command: ScheduleCommand) -> Done {
+pub fn schedule(ctx: &Context, command: ScheduleCommand) -> CliResult {
     match command {
         ScheduleCommand::New(args) => new(ctx, &args),
         ScheduleCommand::Net(args) => net(ctx, &args),
@@ -149,7 +152,7 @@ pub fn schedule(ctx: &Context, command: ScheduleCommand) -> Done {
     }
 }
 
-fn new(ctx: &Context, args: &NewArgs) -> Done {
+fn new(ctx: &Context, args: &NewArgs) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let from = session.book.wallet(&args.from)?;
@@ -168,53 +171,54 @@ fn new(ctx: &Context, args: &NewArgs) -> Done {
         when_short: args.when_short,
         reference: args.reference.clone(),
     };
-    let sent = send_together(ctx, &session, &[owner], vec![operation], &args.sign)?;
+    let sent = send_cosigned(ctx, &session, &[owner], vec![operation], &args.sign)?;
     let id = ScheduleId::derive(sent.id(), operation_number(&[owner], 0), 0);
     let labels = Labels::of(&session)?;
     let json = json!({ "schedule": id, "first_ms": first_ms, "sent": sent });
-    ctx.answer(&json, || {
-        if matches!(sent, Sent::Recorded { .. }) {
+    ctx.output(&json, || {
+        if matches!(sent, SendOutcome::Recorded { .. }) {
             let money = bold(&labels.money(token.id, amount));
             let (from, to) = (session.wallet_label(from), session.wallet_label(to));
-            let often = args.every.map_or_else(|| "once".to_owned(), every_text);
-            say!("Scheduled: {money} from {from} to {to}, {often}.");
+            let frequency = args.every.map_or_else(|| "once".to_owned(), recurrence_text);
+            say!("Scheduled: {money} from {from} to {to}, {frequency}.");
             say!("  schedule  {id}");
             say!("  first     {}", utc(first_ms));
-            say!("  {}", when_short_text(args.when_short));
+            say!("  {}", insufficient_funds_text(args.when_short));
         }
-        say!("  {}", dim(&sent.sentence()));
+        say!("  {}", dim(&sent.summary()));
     })
 }
 
-fn read(session: &Session, id: ScheduleId) -> Done<ScheduleRecord> {
+fn read(session: &Session, id: ScheduleId) -> CliResult<ScheduleRecord> {
     let what = format!("scheduled payment {id}");
     match listing::record(session, Rows::Schedules, RowKey::item(id.0), &what)? {
         Record::Schedule(record) => Ok(*record),
-        _ => Err(listing::other_record()),
+        _ => Err(listing::unexpected_record()),
     }
 }
 
-fn cancel(ctx: &Context, args: &CancelArgs) -> Done {
+fn cancel(ctx: &Context, args: &CancelArgs) -> CliResult {
     let session = ctx.session()?;
     let record = read(&session, args.schedule)?;
     let owner = wallet::find(&session, record.from)?.owner;
     let operation = Operation::CancelSchedule { schedule: args.schedule };
-    let sent = send_together(ctx, &session, &[owner], vec![operation], &args.sign)?;
-    ctx.answer(&json!({ "schedule": args.schedule, "sent": sent }), || {
-        if matches!(sent, Sent::Recorded { .. }) {
+    let sent = send_cosigned(ctx, &session, &[owner], vec![operation], &args.sign)?;
+    ctx.output(&json!({ "schedule": args.schedule, "sent": sent }), || {
+        if matches!(sent, SendOutcome::Recorded { .. }) {
             let count = if record.paid == 1 { "payment" } else { "payments" };
             say!("{} after {} {count}.", bold("Cancelled"), record.paid);
         }
-        say!("  {}", dim(&sent.sentence()));
+        say!("  {}", dim(&sent.summary()));
     })
 }
 
-/// Payments that wait in a token, the oldest first.
-fn waiting(session: &Session, token: TokenId) -> Done<Vec<ScheduleId>> {
+/// Returns a token's queued payments, oldest first.
+fn queued(session: &Session, token: TokenId) -> CliResult<Vec<ScheduleId>> {
     let (mut found, mut cursor) = (Vec::new(), None::<String>);
-    for _ in 0..LOOKED_AT_MAX / PAGE {
-        let of = Of::Token(token);
-        let page = session.client.records(Rows::Schedules, of, PAGE, cursor.as_deref())?;
+    for _ in 0..SCAN_ROWS_MAX / PAGE_SIZE {
+        let subject = Subject::Token(token);
+        let page =
+            session.client.records(Rows::Schedules, subject, PAGE_SIZE, cursor.as_deref())?;
         found.extend(page.records.iter().filter_map(|view| match &view.record {
             Record::Schedule(one) if one.status == ScheduleStatus::Waiting => Some(one.id),
             _ => None,
@@ -228,8 +232,8 @@ fn waiting(session: &Session, token: TokenId) -> Done<Vec<ScheduleId>> {
     Ok(found)
 }
 
-/// Those of `named` that wait.
-fn still_waiting(session: &Session, named: &[ScheduleId]) -> Done<Vec<ScheduleId>> {
+/// Returns the payments in `named` that are still queued.
+fn still_queued(session: &Session, named: &[ScheduleId]) -> CliResult<Vec<ScheduleId>> {
     let mut found = Vec::new();
     for id in named {
         if read(session, *id)?.status == ScheduleStatus::Waiting {
@@ -239,93 +243,100 @@ fn still_waiting(session: &Session, named: &[ScheduleId]) -> Done<Vec<ScheduleId
     Ok(found)
 }
 
-fn net(ctx: &Context, args: &NetArgs) -> Done {
+fn net(ctx: &Context, args: &NetArgs) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?.id;
     let schedules = match args.schedules.as_slice() {
-        [] => waiting(&session, token)?,
-        named => still_waiting(&session, named)?,
+        [] => queued(&session, token)?,
+        named => still_queued(&session, named)?,
     };
     if schedules.is_empty() {
-        let message = format!("no payment waits in {}", args.token);
-        let next = "payments wait that were ordered with '--when-short wait' and could not be paid";
-        return Err(Fail::new("nothing_settles", message).next(next));
+        let message = format!("there are no queued payments in {}", args.token);
+        let next = "a payment is queued if it was scheduled with '--when-short wait' and could not be paid";
+        return Err(CliError::new("nothing_settles", message).hint(next));
     }
-    let may: Vec<_> = session.book.users.values().copied().collect();
-    let author = pick_signer(ctx, &session, &may, args.author.as_ref(), &args.sign)?;
+    let candidates: Vec<_> = session.book.users.values().copied().collect();
+    let author = pick_signer(ctx, &session, &candidates, args.author.as_ref(), &args.sign)?;
     let mut failed = None;
-    // Old ones that can't be paid must not keep newer ones waiting.
-    for some in schedules.chunks(NETTED_MAX) {
-        let mut some = some.to_vec();
-        some.sort_unstable();
-        some.dedup();
-        let operations = vec![Operation::NetPayments { token, schedules: some.clone() }];
-        match send_together(ctx, &session, &[author], operations, &args.sign) {
-            Ok(sent) => return tell_netted(ctx, &session, &some, &sent),
+    // Try chunk by chunk, so that old payments that cannot settle do not block newer ones.
+    for chunk in schedules.chunks(NETTED_MAX) {
+        let mut chunk = chunk.to_vec();
+        chunk.sort_unstable();
+        chunk.dedup();
+        let operations = vec![Operation::NetPayments { token, schedules: chunk.clone() }];
+        match send_cosigned(ctx, &session, &[author], operations, &args.sign) {
+            Ok(sent) => return print_netted(ctx, &session, &chunk, &sent),
             Err(fail) if fail.code == ResultCode::NothingSettles.code() => failed = Some(fail),
             Err(fail) => return Err(fail),
         }
     }
-    failed.map_or(Ok(()), |fail| Err(fail.next("payers must get money first, or lift limits")))
-}
-
-fn tell_netted(ctx: &Context, session: &Session, netted: &[ScheduleId], sent: &Sent) -> Done {
-    // It is done: whether this can be read now changes nothing.
-    let left = match sent {
-        Sent::Recorded { .. } => still_waiting(session, netted).ok().map(|left| left.len()),
-        Sent::Drafted { .. } => None,
-    };
-    let paid = left.map(|left| netted.len() - left);
-    ctx.answer(&json!({ "paid": paid, "of": netted.len(), "sent": sent }), || {
-        if let Some(paid) = paid {
-            say!("{} {paid} of {} waiting payments.", bold("Paid"), netted.len());
-        }
-        say!("  {}", dim(&sent.sentence()));
+    failed.map_or(Ok(()), |fail| {
+        Err(fail.hint("the payers must first receive funds or raise their limits"))
     })
 }
 
-fn limit(ctx: &Context, args: &LimitArgs) -> Done {
+fn print_netted(
+    ctx: &Context,
+    session: &Session,
+    netted: &[ScheduleId],
+    sent: &SendOutcome,
+) -> CliResult {
+    // The transaction has already succeeded, so a failed read is not an error.
+    let left = match sent {
+        SendOutcome::Recorded { .. } => still_queued(session, netted).ok().map(|left| left.len()),
+        SendOutcome::Drafted { .. } => None,
+    };
+    let paid = left.map(|left| netted.len() - left);
+    ctx.output(&json!({ "paid": paid, "of": netted.len(), "sent": sent }), || {
+        if let Some(paid) = paid {
+            say!("{} {paid} of {} queued payments.", bold("Paid"), netted.len());
+        }
+        say!("  {}", dim(&sent.summary()));
+    })
+}
+
+fn limit(ctx: &Context, args: &LimitArgs) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let from = session.book.wallet(&args.from)?;
     let to = args.to.as_ref().map(|to| session.book.wallet(to)).transpose()?;
     let most = match args.most.as_str() {
         "none" => None,
-        most => Some(Amount::parse_decimal(most, token.decimals).map_err(Fail::usage)?),
+        most => Some(Amount::parse_decimal(most, token.decimals).map_err(CliError::usage)?),
     };
     let owner = wallet::find(&session, from)?.owner;
     let operation = Operation::LimitNetting { token: token.id, from, to, most };
-    let sent = send_together(ctx, &session, &[owner], vec![operation.clone()], &args.sign)?;
+    let sent = send_cosigned(ctx, &session, &[owner], vec![operation.clone()], &args.sign)?;
     let labels = Labels::of(&session)?;
-    ctx.answer(&json!({ "sent": sent }), || {
-        say!("Ordered: {}.", sentence(&operation, &labels));
-        say!("  {}", dim(&sent.sentence()));
+    ctx.output(&json!({ "sent": sent }), || {
+        say!("Requested: {}.", operation_text(&operation, &labels));
+        say!("  {}", dim(&sent.summary()));
     })
 }
 
-fn status_word(status: ScheduleStatus) -> &'static str {
+fn status_label(status: ScheduleStatus) -> &'static str {
     match status {
         ScheduleStatus::Active => "active",
-        ScheduleStatus::Ended => "ended, all dates are done",
-        ScheduleStatus::Stopped => "stopped, it could not be paid",
+        ScheduleStatus::Ended => "ended, no due dates left",
+        ScheduleStatus::Stopped => "stopped, could not be paid",
         ScheduleStatus::Cancelled => "cancelled",
-        ScheduleStatus::Waiting => "waits to be netted",
+        ScheduleStatus::Waiting => "queued for netting",
     }
 }
 
-fn show(ctx: &Context, id: ScheduleId) -> Done {
+fn show(ctx: &Context, id: ScheduleId) -> CliResult {
     let session = ctx.session()?;
     let record = read(&session, id)?;
     let labels = Labels::of(&session)?;
-    ctx.answer(&record, || {
+    ctx.output(&record, || {
         say!("Scheduled payment {}", bold(&id.to_string()));
-        say!("  status  {}", status_word(record.status));
+        say!("  status  {}", status_label(record.status));
         say!("  from    {}", session.wallet_label(record.from));
         say!("  to      {}", session.wallet_label(record.to));
         say!("  amount  {}", labels.money(record.token, record.amount));
-        let often = record.every.map_or_else(|| "once".to_owned(), every_text);
+        let frequency = record.every.map_or_else(|| "once".to_owned(), recurrence_text);
         let times = record.times.map_or_else(String::new, |times| format!(", {times} times"));
-        say!("  often   {often}{times}; {}", when_short_text(record.when_short));
+        say!("  repeat  {frequency}{times}; {}", insufficient_funds_text(record.when_short));
         if record.status == ScheduleStatus::Active {
             say!("  next    {}", utc(record.next_ms));
         }
@@ -339,7 +350,7 @@ fn show(ctx: &Context, id: ScheduleId) -> Done {
     })
 }
 
-fn show_list(ctx: &Context, list: &ListArgs) -> Done {
+fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
     let labels = Labels::of(&session)?;
     let page = listing::page(&session, Rows::Schedules, list)?;
@@ -353,14 +364,14 @@ fn show_list(ctx: &Context, list: &ListArgs) -> Done {
         ("next", Align::Left),
         ("paid", Align::Right),
     ]);
-    listing::answer(ctx, &page, table, |record| match record {
+    listing::print_page(ctx, &page, table, |record| match record {
         Record::Schedule(one) => Some(vec![
             one.id.to_string(),
-            status_word(one.status).to_owned(),
+            status_label(one.status).to_owned(),
             session.wallet_label(one.from),
             session.wallet_label(one.to),
             labels.money(one.token, one.amount),
-            one.every.map_or_else(|| "once".to_owned(), every_text),
+            one.every.map_or_else(|| "once".to_owned(), recurrence_text),
             if one.status == ScheduleStatus::Active { utc(one.next_ms) } else { String::new() },
             one.paid.to_string(),
         ]),

@@ -1,8 +1,8 @@
-//! `kanjo sql`: ask a node in SQL.
+//! `kanjo sql`: the SQL client, as an interactive shell or for scripts.
 
 use crate::context::Context;
-use crate::fail::{Done, Fail};
-use crate::sql::{Connection, Console, Form, Target, URL_DEFAULT, Verifier, repl, sign};
+use crate::fail::{CliError, CliResult};
+use crate::sql::{Connection, Console, OutputFormat, Target, URL_DEFAULT, Verifier, repl, sign};
 use clap::Args;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
@@ -13,63 +13,62 @@ use std::path::PathBuf;
     kanjo sql -c 'SELECT symbol, max(amount) AS most FROM balances GROUP BY symbol' --csv\n  \
     kanjo sql --url postgresql://127.0.0.1:5433/kanjo --json < report.sql\n  \
     kanjo sql --verify --genesis genesis.json -c 'SELECT * FROM invoices WHERE id = 1'\n\n\
-    At a terminal it is a REPL with history and completion; \\? lists its commands. With -c, or when\n\
-    standard input is no terminal, it does all statements up to the first error. Exit code 1 after an\n\
-    error.\n\n\
-    --json prints an object for each statement: {\"columns\": […], \"rows\": [{…}], \"count\": N}, or one\n\
-    with \"error\". smallint, integer and bigint up to 2^53 - 1, real and double precision are JSON\n\
-    numbers, boolean is true or false; all others are text, numeric (amounts) always, because readers of\n\
-    JSON round. A column whose name came before gets _2.\n\
-    --csv prints a header and the rows; what is NULL or empty text is empty.\n\
-    Otherwise control characters in values are shown as symbols, and NULL as NULL; nothing is cut.")]
+    On a terminal this is a REPL with history and completion; \\? lists its commands. With -c,\n\
+    or if standard input is not a terminal, it runs statements until the first error and then\n\
+    exits with 1.\n\n\
+    --json prints one object per statement: {\"columns\": […], \"rows\": [{…}], \"count\": N},\n\
+    or one with \"error\". smallint, integer, bigint up to 2^53 - 1, real and double precision\n\
+    become JSON numbers, and boolean becomes true or false. All other types become strings,\n\
+    including numeric (amounts), which JSON parsers would round. A duplicate column name gets\n\
+    the suffix _2.\n\
+    --csv prints a header and the rows; NULL and the empty string are both empty fields.\n\
+    The default format shows control characters as symbols and NULL as NULL, and never truncates.")]
 pub struct SqlArgs {
-    /// A statement, or several with semicolons between, or a command such as '\dt'. May be given
-    /// again.
+    /// One or more statements separated by semicolons, or a command such as '\dt'. Can be repeated.
     #[arg(short = 'c', long = "command", value_name = "SQL")]
     statements: Vec<String>,
-    /// Address of SQL [env: KANJO_SQL; default: postgresql://127.0.0.1:5433/kanjo].
+    /// URL of the SQL server [env: KANJO_SQL; default: postgresql://127.0.0.1:5433/kanjo].
     #[arg(long, value_name = "URL")]
     url: Option<String>,
-    /// Who asks; the one in the URL, or who runs this, when left out.
+    /// Role to log in as. Default: the user in the URL, or else the operating system user.
     #[arg(long, short = 'U')]
     user: Option<String>,
-    /// Which database; the one in the URL, or kanjo, when left out.
+    /// Database name. Default: the one in the URL, or else kanjo.
     #[arg(long, short = 'd')]
     database: Option<String>,
-    /// Encrypt, and trust only a server for which a certificate in this PEM file vouches. Without
-    /// it a connection is encrypted where the server can, and sslmode=require in the URL insists on
-    /// it.
+    /// Require TLS and verify the server against the certificates in this PEM file. Without this
+    /// option, TLS is used if the server offers it; sslmode=require in the URL makes it mandatory.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
     /// Print CSV with a header.
     #[arg(long)]
     csv: bool,
-    /// Check results against the genesis file, and say of each whether it is proven or only
-    /// computed by the node.
+    /// Verify results against the genesis file, and report for each one whether it is proven or
+    /// only computed by the node.
     #[arg(long, requires = "genesis")]
     verify: bool,
-    /// The genesis of the ledger, from somebody you trust.
+    /// The ledger's genesis file, from a source you trust.
     #[arg(long, value_name = "FILE", requires = "verify")]
     genesis: Option<PathBuf>,
-    /// For a user whose key the node does not have: the node (--node) plans the statements, what
-    /// they do is shown, and this key signs that here.
+    /// Sign locally with this key instead of a custodial key: the node (--node) plans the
+    /// statements, and the resulting transaction is shown before you sign it.
     #[arg(long, value_name = "KEY[@USER]", requires = "statements", conflicts_with_all = ["csv", "url"])]
     sign_with: Option<String>,
-    /// Sign without asking.
+    /// Sign without asking for confirmation.
     #[arg(long, requires = "sign_with")]
     yes: bool,
 }
 
 /// Runs `kanjo sql`.
-pub fn sql(ctx: &Context, args: &SqlArgs) -> Done {
+pub fn sql(ctx: &Context, args: &SqlArgs) -> CliResult {
     if let Some(key) = &args.sign_with {
         return sign::sign(ctx, key, &args.statements, args.yes);
     }
     let form = match (ctx.json, args.csv) {
-        (true, true) => return Err(Fail::usage("--json and --csv are two forms: choose one")),
-        (true, false) => Form::Json,
-        (false, true) => Form::Csv,
-        (false, false) => Form::Aligned,
+        (true, true) => return Err(CliError::usage("--json and --csv cannot be used together")),
+        (true, false) => OutputFormat::Json,
+        (false, true) => OutputFormat::Csv,
+        (false, false) => OutputFormat::Aligned,
     };
     let from_env = std::env::var("KANJO_SQL").ok().filter(|url| !url.is_empty());
     let url = args.url.clone().or(from_env).unwrap_or_else(|| URL_DEFAULT.to_owned());

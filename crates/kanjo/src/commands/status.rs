@@ -1,7 +1,7 @@
-//! `kanjo status` and `kanjo genesis`.
+//! `kanjo status` and `kanjo genesis`: show a node's status and fetch its genesis.
 
 use crate::context::Context;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::say;
 use crate::text::{bold, dim, green, grouped, red, utc};
 use clap::Args;
@@ -11,19 +11,19 @@ use std::path::PathBuf;
 /// Options of `kanjo genesis`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo genesis --out genesis.json\n\n\
-    Proofs are only as good as the genesis they are checked against: compare the chain id\n\
-    with one that you got from somebody you trust.")]
+    A proof is only as trustworthy as the genesis it is verified against. Check the chain id\n\
+    against one from a source you trust.")]
 pub struct GenesisArgs {
-    /// Write it to FILE.
+    /// Write the genesis to FILE instead of standard output.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }
 
 /// Runs `kanjo status`.
-pub fn status(ctx: &Context) -> Done {
+pub fn status(ctx: &Context) -> CliResult {
     let client = ctx.client()?;
     let status = client.status()?;
-    ctx.answer(&status, || {
+    ctx.output(&status, || {
         say!("{} at {}", bold(&status.ledger), client.url());
         let state = if status.state == "running" { green("running") } else { red(&status.state) };
         say!("  state         {state}, kanjo {}", status.version);
@@ -49,18 +49,19 @@ pub fn status(ctx: &Context) -> Done {
 }
 
 /// Runs `kanjo genesis`.
-pub fn genesis(ctx: &Context, args: &GenesisArgs) -> Done {
+pub fn genesis(ctx: &Context, args: &GenesisArgs) -> CliResult {
     let genesis = ctx.client()?.genesis()?;
     let chain = genesis.chain_id();
     let Some(path) = &args.out else {
         crate::context::print_json(&genesis);
         return Ok(());
     };
-    let text = serde_json::to_string_pretty(&genesis).map_err(|error| Fail::file(path, error))?;
-    std::fs::write(path, format!("{text}\n")).map_err(|error| Fail::file(path, error))?;
-    ctx.answer(&json!({ "chain": chain, "file": path }), || {
+    let text =
+        serde_json::to_string_pretty(&genesis).map_err(|error| CliError::file(path, error))?;
+    std::fs::write(path, format!("{text}\n")).map_err(|error| CliError::file(path, error))?;
+    ctx.output(&json!({ "chain": chain, "file": path }), || {
         say!("Genesis of {} written to {}.", bold(&genesis.name), path.display());
         say!("  chain  {chain}");
-        say!("{}", dim("Compare the chain id with one that you got from somebody you trust."));
+        say!("{}", dim("Check the chain id against one from a source you trust."));
     })
 }

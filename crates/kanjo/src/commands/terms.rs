@@ -1,29 +1,30 @@
-//! `kanjo terms`: what an approver sets for one wallet in a token.
+//! `kanjo terms`: the per-wallet settings that a token's approver controls.
 
 use super::listing::{self, ListArgs};
 use crate::context::{Context, Session};
 use crate::describe::Labels;
-use crate::fail::Done;
-use crate::orders::{OrderArgs, order};
+use crate::fail::CliResult;
+use crate::orders::{ProposalArgs, order};
 use crate::say;
 use crate::text::{Align, Table, bold};
-use crate::typed::whole;
+use crate::typed::parse_amount_or_zero;
 use clap::{Args, Subcommand};
-use kanjo_types::money::Act;
+use kanjo_types::money::AdminAction;
 use kanjo_types::record::{Record, RowKey, Table as Rows};
 use kanjo_types::standing::TermsRecord;
 use kanjo_types::{Amount, TokenId, WalletId};
 use serde_json::json;
 
-/// What holds for one wallet in a token.
+/// A wallet's terms for a token.
 #[derive(Debug, Subcommand)]
 pub enum TermsCommand {
-    /// Approve a wallet, put it in a class, give it credit or a floor. What is left out stays.
+    /// Set a wallet's approval, class, credit limit or minimum balance. Omitted settings stay
+    /// unchanged.
     #[command(after_help = "Example:\n  kanjo terms set alice --token BOND --approve\n  \
         kanjo terms set shop --token GBP --class 1\n  \
         kanjo terms set shop --token GBP --credit 5000")]
     Set(SetArgs),
-    /// What holds for a wallet.
+    /// Show a wallet's terms.
     #[command(after_help = "Example:\n  kanjo terms show alice --token GBP")]
     Show {
         /// Wallet id or local name.
@@ -32,7 +33,7 @@ pub enum TermsCommand {
         #[arg(long, value_name = "SYMBOL")]
         token: String,
     },
-    /// All terms of a token or a wallet.
+    /// List all terms of a token or a wallet.
     #[command(after_help = "Example:\n  kanjo terms list GBP")]
     List(ListArgs),
 }
@@ -45,27 +46,27 @@ pub struct SetArgs {
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
-    /// It may receive, where the token has an allow-list.
+    /// Allow the wallet to receive a token that has an allow-list.
     #[arg(long, conflicts_with = "revoke")]
     approve: bool,
-    /// It may not receive any more; what it holds it can still pay out.
+    /// Withdraw the approval. The wallet can still spend its balance.
     #[arg(long)]
     revoke: bool,
-    /// Its class.
+    /// The wallet's class, which selects its limits.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=7))]
     class: Option<u8>,
-    /// How far it may be overdrawn, in whole tokens.
+    /// Overdraft limit, in whole tokens.
     #[arg(long, value_name = "AMOUNT")]
     credit: Option<String>,
-    /// What must stay in it, in whole tokens.
+    /// Minimum balance, in whole tokens.
     #[arg(long, value_name = "AMOUNT")]
     floor: Option<String>,
     #[command(flatten)]
-    order: OrderArgs,
+    order: ProposalArgs,
 }
 
 /// Runs `kanjo terms`.
-pub fn terms(ctx: &Context, command: TermsCommand) -> Done {
+pub fn terms(ctx: &Context, command: TermsCommand) -> CliResult {
     match command {
         TermsCommand::Set(args) => set(ctx, &args),
         TermsCommand::Show { wallet, token } => show(ctx, &wallet, &token),
@@ -73,53 +74,57 @@ pub fn terms(ctx: &Context, command: TermsCommand) -> Done {
     }
 }
 
-/// What was set, if anything was.
-fn present(session: &Session, wallet: WalletId, token: TokenId) -> Done<Option<TermsRecord>> {
+/// Fetches the wallet's current terms, if any were set.
+fn current_terms(
+    session: &Session,
+    wallet: WalletId,
+    token: TokenId,
+) -> CliResult<Option<TermsRecord>> {
     match session.client.record(Rows::Terms, RowKey::wallet_state(wallet, token)) {
         Ok(view) => match view.record {
             Record::Terms(terms) => Ok(Some(*terms)),
-            _ => Err(listing::other_record()),
+            _ => Err(listing::unexpected_record()),
         },
         Err(error) if error.is_not_found() => Ok(None),
         Err(error) => Err(error.into()),
     }
 }
 
-fn set(ctx: &Context, args: &SetArgs) -> Done {
+fn set(ctx: &Context, args: &SetArgs) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let wallet = session.book.wallet(&args.wallet)?;
-    let before = present(&session, wallet, token.id)?;
+    let before = current_terms(&session, wallet, token.id)?;
     let (approved, class, credit, floor) = before
         .map_or((false, 0, Amount::ZERO, Amount::ZERO), |terms| {
             (terms.approved, terms.class, terms.credit, terms.floor)
         });
     let amount = |text: &Option<String>, before: Amount| match text {
-        Some(text) => whole(text, token.decimals),
+        Some(text) => parse_amount_or_zero(text, token.decimals),
         None => Ok(before),
     };
     let approved = (approved || args.approve) && !args.revoke;
     let class = args.class.unwrap_or(class);
     let (credit, floor) = (amount(&args.credit, credit)?, amount(&args.floor, floor)?);
-    let act = Act::SetTerms { token: token.id, wallet, approved, class, credit, floor };
-    let ordered = order(ctx, &session, act, Vec::new(), &args.order, Some("TERMS"))?;
+    let act = AdminAction::SetTerms { token: token.id, wallet, approved, class, credit, floor };
+    let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("TERMS"))?;
     if ctx.json {
         let extra = json!({
             "wallet": wallet, "token": token.id, "approved": approved, "class": class,
             "credit": credit, "floor": floor,
         });
-        return ctx.answer(&ordered.json(extra), || {});
+        return ctx.output(&outcome.json(extra), || {});
     }
-    let shown = words(&Labels::of(&session)?, token.id, approved, class, credit, floor);
+    let shown = describe_terms(&Labels::of(&session)?, token.id, approved, class, credit, floor);
     let done = format!(
         "{} in {}: {shown}.",
         bold(&format!("Terms of {}", session.wallet_label(wallet))),
         token.symbol
     );
-    ordered.tell(ctx, &session, &done)
+    outcome.print(ctx, &session, &done)
 }
 
-fn words(
+fn describe_terms(
     labels: &Labels<'_>,
     token: TokenId,
     approved: bool,
@@ -141,38 +146,45 @@ fn words(
     parts.join(", ")
 }
 
-fn show(ctx: &Context, wallet: &str, token: &str) -> Done {
+fn show(ctx: &Context, wallet: &str, token: &str) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(token)?;
     let wallet = session.book.wallet(wallet)?;
     super::wallet::find(&session, wallet)?;
-    let terms = present(&session, wallet, token.id)?;
+    let terms = current_terms(&session, wallet, token.id)?;
     let labels = Labels::of(&session)?;
-    ctx.answer(&json!({ "wallet": wallet, "token": token.id, "terms": terms }), || {
+    ctx.output(&json!({ "wallet": wallet, "token": token.id, "terms": terms }), || {
         say!("Terms of {} in {}", bold(&session.wallet_label(wallet)), token.symbol);
         let Some(terms) = &terms else {
-            say!("  nothing was set: not approved, class 0, no credit, no floor");
+            say!("  no terms set: not approved, class 0, no credit, no floor");
             return;
         };
         say!("  approved  {}", if terms.approved { "yes" } else { "no" });
         say!("  class     {}", terms.class);
         say!("  credit    {}", labels.money(token.id, terms.credit));
         say!("  floor     {}", labels.money(token.id, terms.floor));
-        say!("  by        act {}", terms.act);
+        say!("  set by    action {}", terms.act);
     })
 }
 
-fn show_list(ctx: &Context, list: &ListArgs) -> Done {
+fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
     let labels = Labels::of(&session)?;
     let page = listing::page(&session, Rows::Terms, list)?;
     let table =
         Table::new(&[("wallet", Align::Left), ("token", Align::Left), ("terms", Align::Left)]);
-    listing::answer(ctx, &page, table, |record| match record {
+    listing::print_page(ctx, &page, table, |record| match record {
         Record::Terms(terms) => Some(vec![
             session.wallet_label(terms.wallet),
             labels.symbol(terms.token),
-            words(&labels, terms.token, terms.approved, terms.class, terms.credit, terms.floor),
+            describe_terms(
+                &labels,
+                terms.token,
+                terms.approved,
+                terms.class,
+                terms.credit,
+                terms.floor,
+            ),
         ]),
         _ => None,
     })

@@ -1,18 +1,18 @@
 //! `kanjo token`: create, list, issue, redeem; policy and roles are in [`super::token_rules`].
 
 use super::token_rules::{PolicyCommand, RoleCommand, policy, role, show_rules};
-use crate::author::{Sent, SignArgs, pick_signer, send_together};
+use crate::author::{SendOutcome, SignArgs, pick_signer, send_cosigned};
 use crate::context::Context;
 use crate::describe::Labels;
-use crate::fail::{Done, Fail};
-use crate::orders::{OrderArgs, order};
+use crate::fail::{CliError, CliResult};
+use crate::orders::{ProposalArgs, order};
 use crate::policy::PolicyArgs;
 use crate::say;
 use crate::text::{Align, Table, bold, dim, group_digits, parse_duration};
-use crate::typed::{GrantText, parse_grant, resolve_grants};
+use crate::typed::{GrantArg, parse_grant, resolve_grants};
 use clap::{Args, Subcommand};
 use kanjo_api::TokenView;
-use kanjo_types::money::{Act, Role};
+use kanjo_types::money::{AdminAction, Role};
 use kanjo_types::policy::Policy;
 use kanjo_types::{Amount, Operation, UserId};
 use serde_json::json;
@@ -21,7 +21,7 @@ use std::time::Duration;
 /// Tokens: create, list, issue, redeem, policy, roles.
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Create a token. What its policy does not permit now can never be switched on.
+    /// Create a token. Powers that its policy does not grant now can never be enabled later.
     #[command(after_help = "Example:\n  \
         kanjo token create EUR --name Euro --decimals 2 --issuer operator\n  \
         kanjo token create GBP --name Pound --decimals 2 --issuer operator \\\n    \
@@ -30,25 +30,25 @@ pub enum TokenCommand {
         --grant freezer=alice,bob:2 --grant reverser=alice,bob:2\n  \
         kanjo token create BOND --name \"Bond 2031\" --decimals 0 --issuer operator --allow-list")]
     Create(Box<CreateArgs>),
-    /// All tokens of the ledger.
+    /// List all tokens.
     #[command(after_help = "Example:\n  kanjo token list")]
     List,
-    /// One token.
+    /// Show a token.
     #[command(after_help = "Example:\n  kanjo token show JPY")]
     Show {
         /// Symbol or number.
         token: String,
     },
-    /// Bring new money into a wallet; the issuer signs.
+    /// Issue new money to a wallet. The issuer signs.
     #[command(after_help = "Example:\n  kanjo token issue JPY alice 50000")]
-    Issue(MoveArgs),
-    /// Take money out of being, from a wallet of the issuer; the issuer signs.
+    Issue(SupplyArgs),
+    /// Withdraw money from circulation, out of one of the issuer's wallets. The issuer signs.
     #[command(after_help = "Example:\n  kanjo token redeem JPY operator 50000")]
-    Redeem(MoveArgs),
-    /// The token's policy: change it within the charter.
+    Redeem(SupplyArgs),
+    /// Change the token's policy, within its charter.
     #[command(subcommand)]
     Policy(PolicyCommand),
-    /// The token's roles: give them to others.
+    /// Assign the token's roles.
     #[command(subcommand)]
     Role(RoleCommand),
 }
@@ -56,47 +56,48 @@ pub enum TokenCommand {
 /// Options of `kanjo token create`.
 #[derive(Debug, Args)]
 pub struct CreateArgs {
-    /// Short unique name: A-Z and 0-9, letter first, at most 12.
+    /// Unique symbol: up to 12 characters from A-Z and 0-9, starting with a letter.
     symbol: String,
-    /// Long name.
+    /// Full name.
     #[arg(long)]
     name: String,
     /// Decimal places of amounts.
     #[arg(long)]
     decimals: u8,
-    /// Who issues and redeems: user id or local name.
+    /// The user who issues and redeems: id or local name.
     #[arg(long, value_name = "USER")]
     issuer: String,
-    /// Who signs, when it is not the issuer.
+    /// The signer. Default: the issuer.
     #[arg(long = "as", value_name = "USER")]
     author: Option<String>,
     #[command(flatten)]
     policy: PolicyArgs,
-    /// How long before a change against holders takes effect.
+    /// Notice period before a policy change that is unfavourable to holders takes effect.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Policy")]
     notice: Option<Duration>,
-    /// Who holds a role, as ROLE=USER,USER:HOW_MANY; the issuer holds the others. Repeat it.
+    /// Holders of a role and the approvals required, as ROLE=USER,USER:HOW_MANY. Can be repeated.
+    /// The issuer holds all other roles.
     #[arg(long = "grant", value_name = "GRANT", value_parser = parse_grant, help_heading = "Policy")]
-    grants: Vec<GrantText>,
+    grants: Vec<GrantArg>,
     #[command(flatten)]
     sign: SignArgs,
 }
 
 /// Options of `kanjo token issue` and `redeem`.
 #[derive(Debug, Args)]
-pub struct MoveArgs {
+pub struct SupplyArgs {
     /// Token symbol or number.
     token: String,
     /// Wallet id or local name.
     wallet: String,
-    /// How much, in whole tokens, such as 12.50.
+    /// Amount in whole tokens, such as 12.50.
     amount: String,
     #[command(flatten)]
-    order: OrderArgs,
+    order: ProposalArgs,
 }
 
 /// Runs `kanjo token`.
-pub fn token(ctx: &Context, command: TokenCommand) -> Done {
+pub fn token(ctx: &Context, command: TokenCommand) -> CliResult {
     match command {
         TokenCommand::Create(args) => create(ctx, &args),
         TokenCommand::List => list(ctx),
@@ -108,7 +109,7 @@ pub fn token(ctx: &Context, command: TokenCommand) -> Done {
     }
 }
 
-fn create(ctx: &Context, args: &CreateArgs) -> Done {
+fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     let session = ctx.session()?;
     let issuer = session.book.user(&args.issuer)?;
     let author = args.author.as_ref().map_or(Ok(issuer), |author| session.book.user(author))?;
@@ -124,30 +125,30 @@ fn create(ctx: &Context, args: &CreateArgs) -> Done {
         policy: Box::new(policy),
         grants: resolve_grants(&session, &args.grants)?,
     }];
-    let sent = send_together(ctx, &session, &[author], operations, &args.sign)?;
+    let sent = send_cosigned(ctx, &session, &[author], operations, &args.sign)?;
     let token = match &sent {
-        Sent::Recorded { .. } => Some(session.token(&args.symbol)?),
-        Sent::Drafted { .. } => None,
+        SendOutcome::Recorded { .. } => Some(session.token(&args.symbol)?),
+        SendOutcome::Drafted { .. } => None,
     };
     let labels = token.as_ref().map(|_| Labels::of(&session)).transpose()?;
-    ctx.answer(&json!({ "token": token, "sent": sent }), || {
+    ctx.output(&json!({ "token": token, "sent": sent }), || {
         if let Some(token) = &token {
             say!("Token {} created, number {}.", bold(&token.symbol), token.id);
             if let Some(labels) = &labels {
                 show_rules(&session, token, labels);
             }
         }
-        say!("  {}", dim(&sent.sentence()));
+        say!("  {}", dim(&sent.summary()));
         if token.is_some() {
-            ctx.next(&format!("token issue {} WALLET AMOUNT", args.symbol));
+            ctx.suggest(&format!("token issue {} WALLET AMOUNT", args.symbol));
         }
     })
 }
 
-fn list(ctx: &Context) -> Done {
+fn list(ctx: &Context) -> CliResult {
     let session = ctx.session()?;
     let tokens = session.client.tokens()?;
-    ctx.answer(&tokens, || {
+    ctx.output(&tokens, || {
         let mut table = Table::new(&[
             ("number", Align::Right),
             ("symbol", Align::Left),
@@ -165,7 +166,7 @@ fn list(ctx: &Context) -> Done {
                 token.decimals.to_string(),
                 group_digits(&token.supply.to_decimal(token.decimals)),
                 session.user_label(token.issuer),
-                rules_words(token),
+                policy_summary(token),
             ]);
         }
         table.print();
@@ -175,12 +176,12 @@ fn list(ctx: &Context) -> Done {
     })
 }
 
-fn show(ctx: &Context, token: &str) -> Done {
+fn show(ctx: &Context, token: &str) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(token)?;
     let shown = |amount: Amount| group_digits(&amount.to_decimal(token.decimals));
     let labels = Labels::of(&session)?;
-    ctx.answer(&token, || {
+    ctx.output(&token, || {
         say!("Token {} ({})", bold(&token.symbol), token.name);
         say!("  number          {}", token.id);
         say!("  decimals        {}", token.decimals);
@@ -192,8 +193,8 @@ fn show(ctx: &Context, token: &str) -> Done {
     })
 }
 
-/// What a token permits, in a word each.
-fn rules_words(token: &TokenView) -> String {
+/// Summarises a token's policy as a list of keywords.
+fn policy_summary(token: &TokenView) -> String {
     let policy = &token.policy;
     let words = [
         (token.frozen.is_some(), "frozen now"),
@@ -205,20 +206,20 @@ fn rules_words(token: &TokenView) -> String {
         (policy.credit, "credit"),
         (policy.floors, "floors"),
         (!policy.classes.is_empty(), "limits"),
-        (token.coming.is_some(), "a change is coming"),
+        (token.coming.is_some(), "change pending"),
     ];
     let words: Vec<&str> =
         words.iter().filter(|(holds, _)| *holds).map(|(_, word)| *word).collect();
     if words.is_empty() { "plain".to_owned() } else { words.join(", ") }
 }
 
-/// Who holds the issuer's role, and how many of them must agree.
+/// Returns the holders of the issuer role and their approval threshold.
 fn issuers(token: &TokenView) -> (Vec<UserId>, u8) {
     let found = token.authorities.iter().find(|one| one.role == Role::Issuer);
     found.map_or_else(|| (vec![token.issuer], 1), |one| (one.holders.clone(), one.threshold))
 }
 
-fn change_supply(ctx: &Context, args: &MoveArgs, issue: bool) -> Done {
+fn change_supply(ctx: &Context, args: &SupplyArgs, issue: bool) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let wallet = session.book.wallet(&args.wallet)?;
@@ -236,15 +237,15 @@ fn change_supply(ctx: &Context, args: &MoveArgs, issue: bool) -> Done {
     if threshold > 1 || args.order.reason.is_some() {
         let id = token.id;
         let act = if issue {
-            Act::Issue { token: id, to: wallet, amount }
+            AdminAction::Issue { token: id, to: wallet, amount }
         } else {
-            Act::Redeem { token: id, from: wallet, amount }
+            AdminAction::Redeem { token: id, from: wallet, amount }
         };
-        let ordered = order(ctx, &session, act, Vec::new(), &args.order, Some("SUPPLY"))?;
+        let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("SUPPLY"))?;
         if ctx.json {
-            return ctx.answer(&ordered.json(json), || {});
+            return ctx.output(&outcome.json(json), || {});
         }
-        return ordered.tell(ctx, &session, &done);
+        return outcome.print(ctx, &session, &done);
     }
     let operation = if issue {
         Operation::Issue { token: token.id, to: wallet, amount }
@@ -253,25 +254,25 @@ fn change_supply(ctx: &Context, args: &MoveArgs, issue: bool) -> Done {
     };
     let named = args.order.signers.first();
     let issuer = pick_signer(ctx, &session, &holders, named, &args.order.sign)?;
-    let sent = send_together(ctx, &session, &[issuer], vec![operation], &args.order.sign)?;
+    let sent = send_cosigned(ctx, &session, &[issuer], vec![operation], &args.order.sign)?;
     let mut json = json;
     if let Some(fields) = json.as_object_mut() {
         fields.insert("sent".to_owned(), json!(sent));
     }
-    ctx.answer(&json, || {
-        if matches!(sent, Sent::Recorded { .. }) {
+    ctx.output(&json, || {
+        if matches!(sent, SendOutcome::Recorded { .. }) {
             say!("{done}");
         }
-        say!("  {}", dim(&sent.sentence()));
+        say!("  {}", dim(&sent.summary()));
     })
 }
 
-/// An amount in whole tokens, above zero.
-pub fn parse_amount(text: &str, decimals: u8) -> Done<Amount> {
-    let amount =
-        Amount::parse_decimal(text, decimals).map_err(|error| Fail::new("bad_amount", error))?;
+/// Parses a positive amount given in whole tokens.
+pub fn parse_amount(text: &str, decimals: u8) -> CliResult<Amount> {
+    let amount = Amount::parse_decimal(text, decimals)
+        .map_err(|error| CliError::new("bad_amount", error))?;
     if amount == Amount::ZERO {
-        return Err(Fail::new("zero_amount", "the amount is zero; it must be above zero"));
+        return Err(CliError::new("zero_amount", "the amount must be greater than zero"));
     }
     Ok(amount)
 }

@@ -1,27 +1,27 @@
-//! `kanjo token policy` and `kanjo token role`, and how a token's rules are shown.
+//! `kanjo token policy` and `kanjo token role`, and the display of a token's rules.
 
 use crate::context::{Context, Session};
 use crate::describe::{Labels, direction_text, grant_text, holders_text};
-use crate::fail::{Done, Fail};
-use crate::orders::{OrderArgs, order};
-use crate::policy::{Part, PolicyArgs, policy_lines};
+use crate::fail::{CliError, CliResult};
+use crate::orders::{ProposalArgs, order};
+use crate::policy::{PolicyArgs, PolicyPart, policy_lines};
 use crate::say;
 use crate::text::{bold, utc};
-use crate::typed::{GrantText, parse_grant};
+use crate::typed::{GrantArg, parse_grant};
 use clap::{Args, Subcommand};
 use kanjo_api::TokenView;
-use kanjo_types::money::Act;
+use kanjo_types::money::AdminAction;
 use kanjo_types::policy::Policy;
 use serde_json::json;
 
 /// The policy of a token.
 #[derive(Debug, Subcommand)]
 pub enum PolicyCommand {
-    /// Change a token's policy, within its charter. What is left out stays as it is.
+    /// Change a token's policy, within its charter. Omitted settings stay unchanged.
     #[command(after_help = "Example:\n  kanjo token policy set GBP --fee-bp 3\n  \
         kanjo token policy set GBP --drop freezable --drop fee\n\n\
-        A change in favour of holders is in force at once; one against them after the token's\n\
-        notice; one beyond the charter never.")]
+        A change that favours holders takes effect immediately. An unfavourable change takes\n\
+        effect after the token's notice period. A change that exceeds the charter is rejected.")]
     Set(SetPolicyArgs),
 }
 
@@ -32,20 +32,20 @@ pub struct SetPolicyArgs {
     token: String,
     #[command(flatten)]
     policy: PolicyArgs,
-    /// A part that is to hold no more; repeat it for more.
+    /// Remove a part of the policy. Can be repeated.
     #[arg(long = "drop", value_name = "PART", value_enum, help_heading = "Policy")]
-    dropped: Vec<Part>,
+    dropped: Vec<PolicyPart>,
     #[command(flatten)]
-    order: OrderArgs,
+    order: ProposalArgs,
 }
 
 /// The roles of a token.
 #[derive(Debug, Subcommand)]
 pub enum RoleCommand {
-    /// Give a role to others, as ROLE=USER,USER:HOW_MANY.
+    /// Assign a role, as ROLE=USER,USER:HOW_MANY.
     #[command(after_help = "Example:\n  kanjo token role set GBP freezer=alice,bob:2\n\n\
-        Roles are issuer, freezer, reverser, approver, auditor and governor. With ':2', two of\n\
-        the holders must agree to each act: maker and checker.")]
+        The roles are issuer, freezer, reverser, approver, auditor and governor. With ':2',\n\
+        each action needs the approval of two holders (maker-checker).")]
     Set(SetRoleArgs),
 }
 
@@ -54,51 +54,51 @@ pub enum RoleCommand {
 pub struct SetRoleArgs {
     /// Token symbol or number.
     token: String,
-    /// Who holds which role.
+    /// The role and its holders.
     #[arg(value_name = "GRANT", value_parser = parse_grant)]
-    grant: GrantText,
+    grant: GrantArg,
     #[command(flatten)]
-    order: OrderArgs,
+    order: ProposalArgs,
 }
 
 /// Runs `kanjo token policy`.
-pub fn policy(ctx: &Context, command: PolicyCommand) -> Done {
+pub fn policy(ctx: &Context, command: PolicyCommand) -> CliResult {
     let PolicyCommand::Set(args) = command;
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let mut policy = args.policy.apply(&session, token.decimals, token.policy.clone())?;
     args.dropped.iter().for_each(|part| part.drop_from(&mut policy));
     if policy == token.policy {
-        return Err(Fail::new("nothing_changed", "this is the token's policy already")
-            .next("see it with: kanjo token show SYMBOL"));
+        return Err(CliError::new("nothing_changed", "the token already has this policy")
+            .hint("see it with: kanjo token show SYMBOL"));
     }
-    if let Some(field) = policy.harsher_than(&token.charter) {
+    if let Some(field) = policy.stricter_than(&token.charter) {
         let message = format!(
             "the charter of {} does not permit this: {field} would be harsher to holders than when \
              the token was created",
             token.symbol
         );
-        let fail = Fail::new("against_charter", message);
-        return Err(Fail { field: Some(format!("policy.{field}")), ..fail }
-            .next("see the charter with: kanjo token show SYMBOL"));
+        let fail = CliError::new("against_charter", message);
+        return Err(CliError { field: Some(format!("policy.{field}")), ..fail }
+            .hint("see the charter with: kanjo token show SYMBOL"));
     }
-    let act = Act::SetPolicy { token: token.id, policy: Box::new(policy) };
-    let ordered = order(ctx, &session, act, Vec::new(), &args.order, Some("POLICY"))?;
+    let act = AdminAction::SetPolicy { token: token.id, policy: Box::new(policy) };
+    let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("POLICY"))?;
     let after = session.client.token(token.id)?;
     if ctx.json {
         let extra = json!({
             "token": token.id, "policy": after.policy, "coming": after.coming,
         });
-        return ctx.answer(&ordered.json(extra), || {});
+        return ctx.output(&outcome.json(extra), || {});
     }
     let mut when = match &after.coming {
-        Some(coming) => format!("announced, in force from {}", utc(coming.from_ms)),
-        None => "in force now".to_owned(),
+        Some(coming) => format!("announced, takes effect at {}", utc(coming.from_ms)),
+        None => "in effect now".to_owned(),
     };
     if token.coming.is_some() && token.coming != after.coming {
-        when.push_str("; what was announced before is withdrawn");
+        when.push_str("; the previously announced change is withdrawn");
     }
-    ordered.tell(
+    outcome.print(
         ctx,
         &session,
         &format!("{}: {when}.", bold(&format!("Policy of {}", token.symbol))),
@@ -106,22 +106,22 @@ pub fn policy(ctx: &Context, command: PolicyCommand) -> Done {
 }
 
 /// Runs `kanjo token role`.
-pub fn role(ctx: &Context, command: RoleCommand) -> Done {
+pub fn role(ctx: &Context, command: RoleCommand) -> CliResult {
     let RoleCommand::Set(args) = command;
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let grant = args.grant.resolve(&session)?;
-    let act = Act::SetRole { token: token.id, grant: grant.clone() };
-    let ordered = order(ctx, &session, act, Vec::new(), &args.order, Some("ROLE"))?;
+    let act = AdminAction::SetRole { token: token.id, grant: grant.clone() };
+    let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("ROLE"))?;
     if ctx.json {
-        return ctx.answer(&ordered.json(json!({ "token": token.id, "grant": grant })), || {});
+        return ctx.output(&outcome.json(json!({ "token": token.id, "grant": grant })), || {});
     }
     let labels = Labels::of(&session)?;
     let head = bold(&format!("Roles of {}", token.symbol));
-    ordered.tell(ctx, &session, &format!("{head}: {}.", grant_text(&grant, &labels)))
+    outcome.print(ctx, &session, &format!("{head}: {}.", grant_text(&grant, &labels)))
 }
 
-/// Prints what a token permits, and who may do what.
+/// Prints a token's freeze, policy, charter, pending policy change and role holders.
 pub fn show_rules(session: &Session, token: &TokenView, labels: &Labels<'_>) {
     let lines = |policy: &Policy| {
         let money = |amount| labels.money(token.id, amount);
@@ -140,15 +140,15 @@ pub fn show_rules(session: &Session, token: &TokenView, labels: &Labels<'_>) {
     }
     if token.charter != token.policy {
         let mut charter = without(&lines(&token.charter), &in_force);
-        charter.insert(0, "a change of policy can go as far as this, and no further:".to_owned());
+        charter.insert(0, "policy changes cannot go beyond these limits:".to_owned());
         show_lines("charter", &charter);
     }
     if let Some(coming) = &token.coming {
         let coming_lines = lines(&coming.policy);
         let mut changes = vec![format!("from {}:", utc(coming.from_ms))];
         changes.extend(without(&coming_lines, &in_force));
-        let gone = without(&in_force, &coming_lines);
-        changes.extend(gone.iter().map(|line| format!("no longer: {line}")));
+        let removed = without(&in_force, &coming_lines);
+        changes.extend(removed.iter().map(|line| format!("no longer: {line}")));
         show_lines("coming", &changes);
     }
     let others: Vec<_> = token
@@ -166,7 +166,7 @@ pub fn show_rules(session: &Session, token: &TokenView, labels: &Labels<'_>) {
     }
 }
 
-/// The lines that are not among the others.
+/// Returns the `lines` that are not in `others`.
 fn without(lines: &[String], others: &[String]) -> Vec<String> {
     lines.iter().filter(|line| !others.contains(line)).cloned().collect()
 }

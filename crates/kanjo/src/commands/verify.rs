@@ -1,7 +1,7 @@
-//! `kanjo verify`: recompute a whole ledger from its genesis, offline.
+//! `kanjo verify`: re-executes and verifies a whole ledger from its genesis, offline.
 
 use crate::context::Context;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::figures;
 use crate::say;
 use crate::text::{bold, dim, green, grouped, red};
@@ -15,9 +15,10 @@ use std::time::Instant;
 /// Options of `kanjo verify`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo verify --data ./kanjo-dev\n\n\
-    Recomputes every hash, link, signature, execution, tree and supply from the genesis on, and\n\
-    names the first record that is wrong. Opens the log as a start does: an unfinished write at its\n\
-    end is cut off, nothing else is changed. Exit code 0 when all is right, 1 when not.")]
+    Recomputes every hash, link, signature, execution result, tree and token supply from the\n\
+    genesis, and reports the first invalid record. As at node start-up, a torn write at the end\n\
+    of the log is truncated; nothing else is modified. Exits with 0 if the ledger is valid, and\n\
+    with 1 if it is not.")]
 pub struct VerifyArgs {
     /// Data directory of the node.
     #[arg(long, value_name = "DIR")]
@@ -25,7 +26,7 @@ pub struct VerifyArgs {
 }
 
 /// Runs `kanjo verify`.
-pub fn verify(ctx: &Context, args: &VerifyArgs) -> Done {
+pub fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
     let bar = if ctx.json { ProgressBar::hidden() } else { bar() };
     let start = Instant::now();
     let report = audit::verify(&args.data, &mut |progress| {
@@ -36,10 +37,10 @@ pub fn verify(ctx: &Context, args: &VerifyArgs) -> Done {
     });
     bar.finish_and_clear();
     let report = report.map_err(|error| match error {
-        AuditError::Data(error) => Fail::new("verify", error)
-            .next("give the data directory of a node: kanjo verify --data DIR"),
-        AuditError::Log(error) => Fail::new("verify", error)
-            .next("stop the node that runs on it (Ctrl-C there), then verify again"),
+        AuditError::Data(error) => CliError::new("verify", error)
+            .hint("pass a node's data directory: kanjo verify --data DIR"),
+        AuditError::Log(error) => CliError::new("verify", error)
+            .hint("stop the node that is using this directory, then verify again"),
     })?;
     if ctx.json {
         crate::context::print_json(&report_json(&report));
@@ -53,7 +54,7 @@ pub fn verify(ctx: &Context, args: &VerifyArgs) -> Done {
     match &report.first_error {
         None if report.ok => {
             if !ctx.json {
-                say!("{} {}", green("✓"), bold("Everything is as the genesis says."));
+                say!("{} {}", green("✓"), bold("Verified from genesis: no errors."));
                 say!("  {}", dim(&counts));
                 say!("  chain   {}", report.chain);
                 if let Some(header) = report.header_hash {
@@ -61,34 +62,37 @@ pub fn verify(ctx: &Context, args: &VerifyArgs) -> Done {
                 }
                 say!(
                     "  {}",
-                    dim("Compare both with what you got from elsewhere, as from 'kanjo status'.")
+                    dim("Compare both with an independent source, such as 'kanjo status'.")
                 );
             }
             Ok(())
         }
         finding => {
             if !ctx.json {
-                say!("{} {}", red("✗"), bold("This ledger is not what it should be."));
+                say!("{} {}", red("✗"), bold("Verification failed."));
                 say!("  checked  {counts}");
             }
-            Err(wrong(finding.as_ref(), ctx.json))
+            Err(verification_error(finding.as_ref(), ctx.json))
         }
     }
 }
 
-/// In JSON the report has said everything; the failure only sets the exit code.
-fn wrong(finding: Option<&Finding>, silent: bool) -> Fail {
-    let text = finding.map_or_else(|| "something is wrong".to_owned(), place);
-    let fail = Fail::new(if silent { crate::fail::SILENT } else { "ledger_wrong" }, text);
-    fail.next("don't run the node on this data; restore a copy and verify that")
+/// Returns the error for a failed verification. With `silent` (JSON output) the report has already
+/// been printed, so the error only sets the exit code.
+fn verification_error(finding: Option<&Finding>, silent: bool) -> CliError {
+    let text = finding.map_or_else(|| "verification failed".to_owned(), location);
+    let fail =
+        CliError::new(if silent { crate::fail::ALREADY_REPORTED } else { "ledger_wrong" }, text);
+    fail.hint("do not run a node on this data; restore a backup and verify that")
 }
 
-fn place(finding: &Finding) -> String {
+fn location(finding: &Finding) -> String {
     let height = finding.height.map(|height| format!("block {height}"));
     let position = finding.position.map(|position| format!("transaction {position}"));
-    let place: Vec<String> = height.into_iter().chain(position).collect();
-    let place = if place.is_empty() { String::new() } else { format!("{}, ", place.join(", ")) };
-    format!("first error: {place}{}: {}", finding.record, finding.problem)
+    let location: Vec<String> = height.into_iter().chain(position).collect();
+    let location =
+        if location.is_empty() { String::new() } else { format!("{}, ", location.join(", ")) };
+    format!("first error: {location}{}: {}", finding.record, finding.problem)
 }
 
 fn report_json(report: &Report) -> Value {

@@ -1,9 +1,9 @@
 //! `kanjo wallet`: open, show, history, watch.
 
-use crate::author::{Authored, Sent, SignArgs, access_of, send};
+use crate::author::{AuthoredOperations, SendOutcome, SignArgs, access_of, send};
 use crate::context::{Context, Session, print_json};
 use crate::describe::direction_text;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::home::check_name;
 use crate::say;
 use crate::text::{Align, Table, bold, dim, group_digits, short, utc};
@@ -20,13 +20,13 @@ pub enum WalletCommand {
     /// Open a wallet for a user.
     #[command(after_help = "Example:\n  kanjo wallet create savings --user alice")]
     Create(CreateArgs),
-    /// What a wallet holds.
+    /// Show a wallet's balances.
     #[command(after_help = "Example:\n  kanjo wallet show alice")]
     Show {
         /// Wallet id or local name.
         wallet: String,
     },
-    /// The versions of a wallet's balance, newest first.
+    /// List the versions of a wallet's balance, newest first.
     #[command(after_help = "Example:\n  kanjo wallet history alice --token JPY --limit 5")]
     History(HistoryArgs),
     /// Print every change of a wallet as it becomes final.
@@ -38,12 +38,12 @@ pub enum WalletCommand {
         #[arg(long, value_name = "N")]
         count: Option<u64>,
     },
-    /// Give a wallet's id a local name.
+    /// Assign a local name to a wallet id.
     #[command(after_help = "Example:\n  kanjo wallet name bob kjw1…")]
     Name {
-        /// The name.
+        /// Local name.
         name: String,
-        /// The id.
+        /// Wallet id.
         id: WalletId,
     },
 }
@@ -51,15 +51,15 @@ pub enum WalletCommand {
 /// Options of `kanjo wallet create`.
 #[derive(Debug, Args)]
 pub struct CreateArgs {
-    /// Local name of the wallet; the owner's name when left out.
+    /// Local name of the wallet. Default: the owner's name.
     name: Option<String>,
     /// Owner: user id or local name.
     #[arg(long, value_name = "USER")]
     user: String,
-    /// Which of the owner's wallets; the first free one when left out.
+    /// Number of the wallet among the owner's wallets. Default: the first unused number.
     #[arg(long)]
     number: Option<u64>,
-    /// Who signs, when it is the owner's sponsor.
+    /// Sign as the owner's sponsor instead of the owner.
     #[arg(long = "as", value_name = "USER")]
     author: Option<String>,
     #[command(flatten)]
@@ -71,19 +71,19 @@ pub struct CreateArgs {
 pub struct HistoryArgs {
     /// Wallet id or local name.
     wallet: String,
-    /// Token symbol or number; needed when the wallet holds several.
+    /// Token symbol or number. Required if the wallet holds several tokens.
     #[arg(long, value_name = "SYMBOL")]
     token: Option<String>,
-    /// How many versions.
+    /// Maximum number of versions.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=999))]
     limit: u16,
-    /// Only versions before this one.
+    /// Only list versions before this one.
     #[arg(long, value_name = "VERSION")]
     before: Option<u64>,
 }
 
 /// Runs `kanjo wallet`.
-pub fn wallet(ctx: &Context, command: WalletCommand) -> Done {
+pub fn wallet(ctx: &Context, command: WalletCommand) -> CliResult {
     match command {
         WalletCommand::Create(args) => create(ctx, &args),
         WalletCommand::Show { wallet } => show(ctx, &wallet),
@@ -95,60 +95,60 @@ pub fn wallet(ctx: &Context, command: WalletCommand) -> Done {
             find(&session, id)?;
             session.book.wallets.insert(name.clone(), id);
             ctx.home.save_book(&session.book)?;
-            ctx.answer(&json!({ "name": name, "id": id }), || say!("{name} is {id} from now on."))
+            ctx.output(&json!({ "name": name, "id": id }), || say!("{name} now refers to {id}."))
         }
     }
 }
 
-/// The wallet with this id, or a failure that names it.
-pub fn find(session: &Session, id: WalletId) -> Done<WalletView> {
+/// Fetches a wallet. The not-found error includes the wallet's local name.
+pub fn find(session: &Session, id: WalletId) -> CliResult<WalletView> {
     session.client.wallet(id).map_err(|error| {
         if error.is_not_found() {
             let message = format!("there is no wallet {} on this ledger", session.wallet_label(id));
-            Fail::new("unknown_wallet", message)
-                .next("check the id; a new wallet: kanjo wallet create NAME --user USER")
+            CliError::new("unknown_wallet", message)
+                .hint("check the id, or create a wallet: kanjo wallet create NAME --user USER")
         } else {
             error.into()
         }
     })
 }
 
-fn create(ctx: &Context, args: &CreateArgs) -> Done {
+fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     let mut session = ctx.session()?;
     let owner = session.book.user(&args.user)?;
     let name = args.name.clone().or_else(|| session.book.user_name(owner).map(str::to_owned));
     let name =
-        name.ok_or_else(|| Fail::usage("give the wallet a name: kanjo wallet create NAME"))?;
+        name.ok_or_else(|| CliError::usage("give the wallet a name: kanjo wallet create NAME"))?;
     check_name(&name)?;
     let number = match args.number {
         Some(number) => number,
-        None => first_free(&session, owner)?,
+        None => first_unused_number(&session, owner)?,
     };
     let id = WalletId::derive(session.status.chain, owner, number);
     if session.book.wallets.get(&name).is_some_and(|other| *other != id) {
-        return Err(Fail::new("name_taken", format!("'{name}' is the name of another wallet"))
-            .next("choose another name: kanjo wallet create NAME --user USER"));
+        return Err(CliError::new("name_taken", format!("'{name}' is the name of another wallet"))
+            .hint("choose another name: kanjo wallet create NAME --user USER"));
     }
     let author = args.author.as_ref().map_or(Ok(owner), |author| session.book.user(author))?;
     let access = access_of(&session.client, author)?;
     let operations = vec![Operation::CreateWallet { owner, number }];
-    let sent = send(ctx, &session, Authored { author, access, operations }, &args.sign)?;
+    let sent = send(ctx, &session, AuthoredOperations { author, access, operations }, &args.sign)?;
     session.book.wallets.insert(name.clone(), id);
     ctx.home.save_book(&session.book)?;
-    ctx.answer(&json!({ "wallet": id, "name": name, "number": number, "sent": sent }), || {
-        if matches!(sent, Sent::Recorded { .. }) {
+    ctx.output(&json!({ "wallet": id, "name": name, "number": number, "sent": sent }), || {
+        if matches!(sent, SendOutcome::Recorded { .. }) {
             say!("Wallet {} opened.", bold(&name));
         }
         say!("  wallet  {id}");
-        say!("  {}", dim(&sent.sentence()));
+        say!("  {}", dim(&sent.summary()));
     })
 }
 
-/// Most wallet numbers that are tried one by one.
-const NUMBERS_TRIED_MAX: u64 = 1_000;
+/// Maximum number of wallet numbers to probe for an unused one.
+const WALLET_NUMBERS_PROBED_MAX: u64 = 1_000;
 
-fn first_free(session: &Session, owner: UserId) -> Done<u64> {
-    for number in 0..NUMBERS_TRIED_MAX {
+fn first_unused_number(session: &Session, owner: UserId) -> CliResult<u64> {
+    for number in 0..WALLET_NUMBERS_PROBED_MAX {
         let id = WalletId::derive(session.status.chain, owner, number);
         match session.client.wallet(id) {
             Ok(_) => {}
@@ -156,20 +156,22 @@ fn first_free(session: &Session, owner: UserId) -> Done<u64> {
             Err(error) => return Err(error.into()),
         }
     }
-    Err(Fail::usage("this user has a thousand wallets; give the next one's --number"))
+    Err(CliError::usage(
+        "this user already has 1,000 wallets; choose the next number with --number",
+    ))
 }
 
-fn show(ctx: &Context, wallet: &str) -> Done {
+fn show(ctx: &Context, wallet: &str) -> CliResult {
     let session = ctx.session()?;
     let id = session.book.wallet(wallet)?;
     let view = find(&session, id)?;
-    ctx.answer(&view, || {
+    ctx.output(&view, || {
         say!("Wallet {}", bold(&session.wallet_label(id)));
         say!("  id     {id}");
         say!("  owner  {}", session.user_label(view.owner));
         say!();
         if view.balances.is_empty() {
-            say!("  holds nothing yet");
+            say!("  no balances yet");
             return;
         }
         let mut table = Table::new(&[
@@ -189,13 +191,13 @@ fn show(ctx: &Context, wallet: &str) -> Done {
         }
         table.print();
         for held in &view.balances {
-            beside(held).iter().for_each(|line| say!("  {}: {line}", held.symbol));
+            balance_details(held).iter().for_each(|line| say!("  {}: {line}", held.symbol));
         }
     })
 }
 
-/// What a wallet has in a token beside its balance: a line each.
-fn beside(held: &BalanceView) -> Vec<String> {
+/// Describes a balance's reservations, overdraft, claims, freeze and terms, one line each.
+fn balance_details(held: &BalanceView) -> Vec<String> {
     let money = |amount: Amount| {
         format!("{} {}", group_digits(&amount.to_decimal(held.decimals)), held.symbol)
     };
@@ -207,7 +209,10 @@ fn beside(held: &BalanceView) -> Vec<String> {
         lines.push(format!("overdrawn by {}", money(held.overdraft)));
     }
     if held.claims != Amount::ZERO {
-        lines.push(format!("owes {} in claims; it can't pay before", money(held.claims)));
+        lines.push(format!(
+            "owes {} in claims and cannot pay until they are settled",
+            money(held.claims)
+        ));
     }
     if held.available != held.balance {
         lines.push(format!("{} available", money(held.available)));
@@ -216,12 +221,12 @@ fn beside(held: &BalanceView) -> Vec<String> {
         lines.push(format!("{} payments are frozen", direction_text(direction)));
     }
     if let Some(terms) = held.terms {
-        lines.push(terms_words(terms, &money));
+        lines.push(describe_terms(terms, &money));
     }
     lines
 }
 
-fn terms_words(terms: TermsView, money: &dyn Fn(Amount) -> String) -> String {
+fn describe_terms(terms: TermsView, money: &dyn Fn(Amount) -> String) -> String {
     let approved = if terms.approved { "approved, " } else { "" };
     let mut words = format!("{approved}class {}", terms.class);
     if terms.credit != Amount::ZERO {
@@ -233,7 +238,7 @@ fn terms_words(terms: TermsView, money: &dyn Fn(Amount) -> String) -> String {
     words
 }
 
-fn history(ctx: &Context, args: &HistoryArgs) -> Done {
+fn history(ctx: &Context, args: &HistoryArgs) -> CliResult {
     let session = ctx.session()?;
     let id = session.book.wallet(&args.wallet)?;
     let view = find(&session, id)?;
@@ -241,21 +246,21 @@ fn history(ctx: &Context, args: &HistoryArgs) -> Done {
         Some(token) => session.token(token)?,
         None => only_token(&session, &view)?,
     };
-    // One version more than shown, to know the change made by the oldest one shown.
+    // Fetch one extra version, to compute the change made by the oldest version shown.
     let limit = usize::from(args.limit);
     let page = Page { before: args.before, limit: Some(limit + 1) };
     let mut page = session.client.history(id, token.id, page)?;
-    let lines = history_lines(&page, &token, limit);
+    let lines = history_table(&page, &token, limit);
     if page.versions.len() > limit {
         page.versions.truncate(limit);
         page.next_before = page.versions.last().and_then(|view| Some(state(view)?.version));
     }
-    ctx.answer(&page, || {
+    ctx.output(&page, || {
         say!("Wallet {}, {}", bold(&session.wallet_label(id)), token.symbol);
         say!();
         lines.print();
         if page.versions.is_empty() {
-            say!("  nothing yet");
+            say!("  no history yet");
         }
         if let Some(before) = page.next_before {
             say!();
@@ -264,8 +269,8 @@ fn history(ctx: &Context, args: &HistoryArgs) -> Done {
     })
 }
 
-/// The history as a table.
-pub fn history_lines(page: &HistoryPage, token: &TokenView, limit: usize) -> Table {
+/// Formats up to `limit` versions of a balance as a table.
+pub fn history_table(page: &HistoryPage, token: &TokenView, limit: usize) -> Table {
     let mut table = Table::new(&[
         ("version", Align::Right),
         ("time", Align::Left),
@@ -307,27 +312,29 @@ fn change(before: Amount, after: Amount, decimals: u8) -> String {
     }
 }
 
-/// The one token that a wallet holds.
-fn only_token(session: &Session, view: &WalletView) -> Done<TokenView> {
+/// Returns the wallet's only token, or an error if it has none or several.
+fn only_token(session: &Session, view: &WalletView) -> CliResult<TokenView> {
     match view.balances.as_slice() {
         [one] => session.token(&one.symbol),
-        [] => Err(Fail::new("no_history", "this wallet has never held anything")),
+        [] => Err(CliError::new("no_history", "this wallet has never held anything")),
         several => {
             let symbols: Vec<&str> = several.iter().map(|held| held.symbol.as_str()).collect();
             let list = symbols.join(", ");
-            Err(Fail::usage(format!("this wallet holds {list}; say which with --token SYMBOL")))
+            Err(CliError::usage(format!(
+                "this wallet holds {list}; choose one with --token SYMBOL"
+            )))
         }
     }
 }
 
-fn watch(ctx: &Context, wallet: &str, count: Option<u64>) -> Done {
+fn watch(ctx: &Context, wallet: &str, count: Option<u64>) -> CliResult {
     let session = ctx.session()?;
     let id = session.book.wallet(wallet)?;
     find(&session, id)?;
     let tokens = session.client.tokens()?;
     let stream = session.client.stream_wallet(id)?;
     if !ctx.json {
-        say!("Watching {}; Ctrl-C ends it.", bold(&session.wallet_label(id)));
+        say!("Watching {}; press Ctrl-C to stop.", bold(&session.wallet_label(id)));
     }
     for (seen, event) in (1..).zip(stream) {
         let event = event?;

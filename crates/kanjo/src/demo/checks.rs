@@ -1,9 +1,9 @@
-//! What the demo checks after the payments.
+//! The demo's integrity checks: a balance proof, tamper detection and supply conservation.
 
 use super::screen::Screen;
-use super::world::{Person, TOKENS, World};
+use super::world::{DemoUser, Scenario, TOKENS};
 use crate::commands::read_genesis;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::load::{Outcome, on_all_cores};
 use kanjo_client::{Client, Page};
 use kanjo_proof::statement::Fact;
@@ -12,48 +12,48 @@ use kanjo_types::record::{Record, WalletStateRecord};
 use kanjo_types::{Amount, Genesis, TokenId, WalletId};
 use std::path::Path;
 
-/// What held and what did not.
-pub struct Checks {
-    /// A wallet state's proof checked from the genesis file alone, and says what the ledger said.
+/// Results of the integrity checks.
+pub struct IntegrityChecks {
+    /// A balance proof verified against the genesis file and contained the expected balance.
     pub proof_ok: bool,
-    /// The same proof with a changed record was refused.
+    /// The same proof with a modified record was rejected.
     pub tamper_detected: bool,
-    /// All balances are as expected and add up to what was issued less what was redeemed.
+    /// All balances match the expected ones and sum to issued minus redeemed.
     pub supply_ok: bool,
 }
 
-/// Versions of the history that are shown.
+/// Number of history entries to display.
 const HISTORY_SHOWN: usize = 5;
 
-/// Runs and shows all checks.
+/// Runs all checks and displays their results.
 pub fn run(
     screen: &Screen,
     client: &Client,
-    world: &World,
+    scenario: &Scenario,
     outcome: &Outcome,
     genesis_file: &Path,
-) -> Done<Checks> {
-    let person = first(world)?;
+) -> CliResult<IntegrityChecks> {
+    let person = first_user(scenario)?;
     let token = client.token(TokenId(1))?;
-    // From here on only the genesis file and the proof's own text are used.
+    // The proof checks below use only the genesis file and this text.
     let text = client.proof_of_state(person.wallet, token.id, None)?;
     let genesis = read_genesis(genesis_file)?;
-    let expected = world.expected.first().and_then(|held| held.first()).copied();
+    let expected = scenario.expected.first().and_then(|held| held.first()).copied();
     let expected = expected.filter(|_| outcome.failed == 0).map(Amount);
-    screen.heading("What you need not take on trust");
+    screen.heading("Independent verification");
     let proof_ok = check_proof(screen, &text, &genesis, person.wallet, expected)?;
     let tamper_detected = check_tampered(screen, &text, &genesis)?;
-    let supply_ok = check_supply(screen, client, world, outcome)?;
-    Ok(Checks { proof_ok, tamper_detected, supply_ok })
+    let supply_ok = check_supply(screen, client, scenario, outcome)?;
+    Ok(IntegrityChecks { proof_ok, tamper_detected, supply_ok })
 }
 
-fn first(world: &World) -> Done<&Person> {
-    world.people.first().ok_or_else(|| Fail::new("demo", "no users"))
+fn first_user(scenario: &Scenario) -> CliResult<&DemoUser> {
+    scenario.people.first().ok_or_else(|| CliError::new("demo", "no users"))
 }
 
-/// Shows one wallet's history.
-pub fn history(screen: &Screen, client: &Client, world: &World) -> Done {
-    let person = first(world)?;
+/// Displays the first user's balance history.
+pub fn history(screen: &Screen, client: &Client, scenario: &Scenario) -> CliResult {
+    let person = first_user(scenario)?;
     let token = client.token(TokenId(1))?;
     let page = Page { before: None, limit: Some(HISTORY_SHOWN + 1) };
     let history = client.history(person.wallet, token.id, page)?;
@@ -61,8 +61,8 @@ pub fn history(screen: &Screen, client: &Client, world: &World) -> Done {
     Ok(())
 }
 
-fn read_proof(text: &str) -> Done<ProofFile> {
-    ProofFile::from_json(text).map_err(|error| Fail::new("bad_proof", error))
+fn read_proof(text: &str) -> CliResult<ProofFile> {
+    ProofFile::from_json(text).map_err(|error| CliError::new("bad_proof", error))
 }
 
 fn check_proof(
@@ -71,13 +71,13 @@ fn check_proof(
     genesis: &Genesis,
     wallet: WalletId,
     expected: Option<Amount>,
-) -> Done<bool> {
+) -> CliResult<bool> {
     let statement = match read_proof(text)?.check(genesis) {
         Ok(statement) => statement,
         Err(error) => {
             screen.check(
                 false,
-                "a proof of this balance from the genesis file alone",
+                "The balance proof did not verify against the genesis file",
                 &[error.to_string()],
             );
             return Ok(false);
@@ -88,58 +88,63 @@ fn check_proof(
         Fact::Version { record: Record::WalletState(state), .. } => Some(state),
         _ => None,
     };
-    let fits = |state: &WalletStateRecord| {
+    let is_expected = |state: &WalletStateRecord| {
         state.wallet == wallet && expected.is_none_or(|expected| expected == state.balance)
     };
-    let good = state.is_some_and(fits);
+    let passed = state.is_some_and(is_expected);
     let balance = state.map_or_else(String::new, |state| {
         let decimals = TOKENS.first().map_or(0, |token| token.decimals);
         crate::text::group_digits(&state.balance.to_decimal(decimals))
     });
     let height = crate::text::grouped(statement.at.height);
     screen.check(
-        good,
+        passed,
         &format!("This balance is proven from the genesis file alone: {balance} VSM"),
         &[
-            format!(
-                "at height {height}, by the votes of {}",
-                statement.at.vouched.signed_by.join(", ")
-            ),
-            format!("a proof of {} bytes; checking it needs no node and no network", text.len()),
+            format!("at height {height}, signed by {}", statement.at.vouched.signed_by.join(", ")),
+            format!("the proof is {} bytes; verifying it needs no node and no network", text.len()),
         ],
     );
-    Ok(good)
+    Ok(passed)
 }
 
-/// Really changes the record inside the proof, writes it as a file, reads it back, and checks it.
-fn check_tampered(screen: &Screen, text: &str, genesis: &Genesis) -> Done<bool> {
+/// Modifies the balance inside the proof, serialises and parses it again, and checks that
+/// verification fails.
+fn check_tampered(screen: &Screen, text: &str, genesis: &Genesis) -> CliResult<bool> {
     let mut file = read_proof(text)?;
     let state = match &mut file.proof {
         Proof::State(proof) => &mut proof.row.record,
         Proof::Version(proof) => &mut proof.record,
-        _ => return Err(Fail::new("bad_proof", "the node's proof is not of a wallet state")),
+        _ => {
+            return Err(CliError::new("bad_proof", "the node's proof is not a wallet state proof"));
+        }
     };
     let Record::WalletState(state) = state else {
-        return Err(Fail::new("bad_proof", "the node's proof is not of a wallet state"));
+        return Err(CliError::new("bad_proof", "the node's proof is not a wallet state proof"));
     };
     let million = Amount(1_000_000_000_000);
     state.balance = state.balance.checked_add(million).unwrap_or(Amount::ZERO);
-    let changed = file.to_json().map_err(|error| Fail::new("bad_proof", error))?;
+    let changed = file.to_json().map_err(|error| CliError::new("bad_proof", error))?;
     let answer = read_proof(&changed)?.check(genesis);
-    let noticed = answer.is_err();
+    let detected = answer.is_err();
     let why = answer.err().map_or_else(|| "it was accepted".to_owned(), |error| error.to_string());
     screen.check(
-        noticed,
-        "The same proof with 1,000,000 VSM more in the record is refused",
+        detected,
+        "The same proof with the balance raised by 1,000,000 VSM is rejected",
         &[crate::demo::screen::clipped(&why)],
     );
-    Ok(noticed)
+    Ok(detected)
 }
 
-fn check_supply(screen: &Screen, client: &Client, world: &World, outcome: &Outcome) -> Done<bool> {
-    let count = world.people.len() + 1;
+fn check_supply(
+    screen: &Screen,
+    client: &Client,
+    scenario: &Scenario,
+    outcome: &Outcome,
+) -> CliResult<bool> {
+    let count = scenario.people.len() + 1;
     let held = on_all_cores(count, |position| {
-        let wallet = world.people.get(position).map_or(world.operator_wallet, |p| p.wallet);
+        let wallet = scenario.people.get(position).map_or(scenario.operator_wallet, |p| p.wallet);
         let view = client.wallet(wallet)?;
         let of = |token: TokenId| {
             let found = view.balances.iter().find(|held| held.token == token);
@@ -148,8 +153,8 @@ fn check_supply(screen: &Screen, client: &Client, world: &World, outcome: &Outco
         Ok(TOKENS.map(|token| of(token.id)))
     })?;
     let as_expected = outcome.failed > 0
-        || world.expected.iter().zip(&held).all(|(expected, held)| expected == held);
-    let mut good = as_expected;
+        || scenario.expected.iter().zip(&held).all(|(expected, held)| expected == held);
+    let mut passed = as_expected;
     let mut lines = Vec::new();
     for (position, demo_token) in TOKENS.iter().enumerate() {
         let token = client.token(demo_token.id)?;
@@ -157,7 +162,7 @@ fn check_supply(screen: &Screen, client: &Client, world: &World, outcome: &Outco
         let sum = balances.try_fold(0u128, |sum, balance| sum.checked_add(*balance));
         let supply = token.issued.checked_sub(token.redeemed);
         let equal = sum.map(Amount) == supply && supply == Some(token.supply);
-        good &= equal;
+        passed &= equal;
         let shown = |amount: Amount| crate::text::group_digits(&amount.to_decimal(token.decimals));
         lines.push(format!(
             "{}: {} issued − {} redeemed {} {} in {} wallets",
@@ -165,13 +170,13 @@ fn check_supply(screen: &Screen, client: &Client, world: &World, outcome: &Outco
             shown(token.issued),
             shown(token.redeemed),
             if equal { "=" } else { "≠" },
-            sum.map_or_else(|| "too much".to_owned(), |sum| shown(Amount(sum))),
+            sum.map_or_else(|| "(overflow)".to_owned(), |sum| shown(Amount(sum))),
             crate::text::grouped(count as u64)
         ));
     }
     if !as_expected {
-        lines.push("some balances are not what the payments should have made them".to_owned());
+        lines.push("some balances differ from the expected result of the payments".to_owned());
     }
-    screen.check(good, "All balances add up", &lines);
-    Ok(good)
+    screen.check(passed, "All balances add up", &lines);
+    Ok(passed)
 }

@@ -1,38 +1,39 @@
-//! `kanjo demo`: the first thing a newcomer sees. An embedded ledger, 100,000 signed payments
-//! through the real HTTP API, and the checks that make it a ledger one need not trust.
+//! `kanjo demo`: starts an embedded ledger, submits 100,000 signed payments through its HTTP API,
+//! and verifies the results without trusting the node.
 
 mod checks;
 mod money;
 mod screen;
 mod world;
 
-use crate::commands::Plan;
+use crate::commands::GenesisPlan;
 use crate::context::{Context, print_json};
-use crate::fail::{Done, Fail};
-use crate::load::{self, Outcome, Sending};
+use crate::fail::{CliError, CliResult};
+use crate::load::{self, LoadOptions, Outcome};
 use crate::{figures, say, text};
-use checks::Checks;
+use checks::IntegrityChecks;
 use clap::Args;
 use kanjo_client::Client;
 use kanjo_node::{Config, RunningNode};
 use kanjo_types::{Access, Genesis};
-use money::Money;
+use money::PolicyChecks;
 use screen::Screen;
 use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Instant;
-use world::World;
+use world::Scenario;
 
 /// Options of `kanjo demo`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo demo\n  kanjo demo --payments 20000 --json\n\n\
-    Starts a ledger in a temporary directory, pays through its HTTP API, checks proofs from the\n\
-    genesis file alone, freezes, reverses, swaps, and ends by itself. Exit code 0 when everything holds.")]
+    Starts a ledger in a temporary directory and submits payments through its HTTP API. Then\n\
+    demonstrates a freeze, a reversal and an atomic swap, and verifies proofs against the genesis\n\
+    file. Exits with 0 if all checks pass.")]
 pub struct DemoArgs {
-    /// How many payments, each with a signature of its own.
+    /// Number of payments, each signed individually.
     #[arg(long, default_value_t = 100_000, value_parser = payments())]
     payments: u64,
-    /// How many users, each with a key and a wallet of its own.
+    /// Number of users, each with their own key and wallet.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(2..=2_000))]
     users: u16,
 }
@@ -41,29 +42,32 @@ fn payments() -> clap::builder::RangedU64ValueParser<u64> {
     clap::value_parser!(u64).range(1..=5_000_000)
 }
 
-/// Connections of the load.
+/// Number of concurrent connections of the load generator.
 const CONNECTIONS: usize = 4;
 
 /// Runs `kanjo demo`.
-pub fn run(ctx: &Context, args: &DemoArgs) -> Done {
+pub fn run(ctx: &Context, args: &DemoArgs) -> CliResult {
     let screen = Screen::new(ctx.json);
     screen.title();
     let directory = tempfile::tempdir().map_err(|error| {
-        Fail::new("file", format!("no temporary directory: {error}")).next("set TMPDIR")
+        CliError::new("file", format!("cannot create a temporary directory: {error}"))
+            .hint("set TMPDIR")
     })?;
     crate::interrupt::remove_on_interrupt(directory.path().to_path_buf());
     let operator = world::operator()?;
-    let plan =
-        Plan::new("Kanjo demo", vec![("operator".to_owned(), Access::Single(operator.public()))])?;
+    let plan = GenesisPlan::new(
+        "Kanjo demo",
+        vec![("operator".to_owned(), Access::Single(operator.public()))],
+    )?;
     let data = directory.path().join("ledger");
     let genesis = plan.create(&data)?;
     let mut config = Config::new(&data);
     config.listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let node = kanjo_node::start(config).map_err(|error| Fail::new("start", error))?;
+    let node = kanjo_node::start(config).map_err(|error| CliError::new("start", error))?;
     screen.ledger(&node);
     let result =
         pay_and_check(&screen, args, &node, &genesis, operator, &data.join("genesis.json"));
-    let stopped = node.stop().map_err(|error| Fail::new("stop", error));
+    let stopped = node.stop().map_err(|error| CliError::new("stop", error));
     let (outcome, money, checks) = result?;
     stopped?;
     report(ctx, &screen, args, &outcome, &money, &checks)
@@ -76,9 +80,9 @@ fn pay_and_check(
     genesis: &Genesis,
     operator: kanjo_types::signature::SecretKey,
     genesis_file: &std::path::Path,
-) -> Done<(Outcome, Money, Checks)> {
+) -> CliResult<(Outcome, PolicyChecks, IntegrityChecks)> {
     let client = Client::new(&format!("http://{}", node.address()))?;
-    let mut world = World::new(genesis, operator, args.users, args.payments)?;
+    let mut world = Scenario::new(genesis, operator, args.users, args.payments)?;
     let start = Instant::now();
     world.create(&client)?;
     screen.created(&world, start.elapsed());
@@ -86,13 +90,16 @@ fn pay_and_check(
     let requests = world.sign()?;
     screen.signed(args.payments, start.elapsed());
     let bar = screen.bar(args.payments);
-    let sending =
-        Sending { clients: std::slice::from_ref(&client), connections: CONNECTIONS, pace: None };
+    let load_options = LoadOptions {
+        clients: std::slice::from_ref(&client),
+        connections: CONNECTIONS,
+        pace: None,
+    };
     let outcome =
-        load::run(&sending, requests.as_slice(), &|answered| bar.set_position(answered.total));
+        load::run(&load_options, requests.as_slice(), &|progress| bar.set_position(progress.total));
     bar.finish_and_clear();
     let outcome = outcome?;
-    screen.result(&outcome, CONNECTIONS, world::FRAME);
+    screen.result(&outcome, CONNECTIONS, world::PAYMENTS_PER_REQUEST);
     checks::history(screen, &client, &world)?;
     let money = money::run(screen, &client, &mut world, genesis_file)?;
     let checks = checks::run(screen, &client, &world, &outcome, genesis_file)?;
@@ -104,17 +111,17 @@ fn report(
     screen: &Screen,
     args: &DemoArgs,
     outcome: &Outcome,
-    money: &Money,
-    checks: &Checks,
-) -> Done {
+    money: &PolicyChecks,
+    checks: &IntegrityChecks,
+) -> CliResult {
     let all_paid = outcome.failed == 0 && outcome.payments == args.payments;
     if ctx.json {
         print_json(&json!({
             "payments": outcome.payments,
             "payments_per_second": figures::per_second(outcome.payments, outcome.elapsed),
             "latency_ms": {
-                "p50": figures::ms_of_us(outcome.latency_at(0.50)),
-                "p99": figures::ms_of_us(outcome.latency_at(0.99)),
+                "p50": figures::us_to_ms(outcome.latency_at(0.50)),
+                "p99": figures::us_to_ms(outcome.latency_at(0.99)),
             },
             "proof_ok": checks.proof_ok,
             "tamper_detected": checks.tamper_detected,
@@ -125,27 +132,27 @@ fn report(
         }));
     }
     let named = [
-        (checks.proof_ok, "the proof did not hold"),
-        (checks.tamper_detected, "tampering was not noticed"),
+        (checks.proof_ok, "the proof did not verify"),
+        (checks.tamper_detected, "tampering was not detected"),
         (checks.supply_ok, "the balances do not add up"),
         (money.freeze_ok, "a frozen wallet could pay"),
-        (money.reversal_ok, "the reversal did not give the money back, or its proof did not hold"),
-        (money.bundle_ok, "the bundle was not paid as it should be"),
+        (money.reversal_ok, "the reversal did not return the funds, or its proof did not verify"),
+        (money.bundle_ok, "the bundle did not execute correctly"),
     ];
     if all_paid && named.iter().all(|(ok, _)| *ok) {
-        screen.goodbye(&ctx.program());
+        screen.summary(&ctx.program());
         return Ok(());
     }
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     if !all_paid {
         let why = outcome.first_failure.clone().unwrap_or_default();
         let (paid, wanted) = (text::grouped(outcome.payments), text::grouped(args.payments));
-        wrong.push(format!("{paid} of {wanted} payments were done ({why})"));
+        failures.push(format!("{paid} of {wanted} payments succeeded ({why})"));
     }
-    wrong.extend(named.iter().filter(|(ok, _)| !ok).map(|(_, text)| (*text).to_owned()));
+    failures.extend(named.iter().filter(|(ok, _)| !ok).map(|(_, text)| (*text).to_owned()));
     if !ctx.json {
         say!();
     }
-    let code = if ctx.json { crate::fail::SILENT } else { "demo" };
-    Err(Fail::new(code, format!("the demo failed: {}", wrong.join("; "))))
+    let code = if ctx.json { crate::fail::ALREADY_REPORTED } else { "demo" };
+    Err(CliError::new(code, format!("the demo failed: {}", failures.join("; "))))
 }

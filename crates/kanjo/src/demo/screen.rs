@@ -1,7 +1,7 @@
-//! What the demo shows. Silent with `--json`.
+//! The demo's terminal output. Prints nothing with `--json`.
 
-use super::world::{TOKENS, World};
-use crate::commands::history_lines;
+use super::world::{Scenario, TOKENS};
+use crate::commands::history_table;
 use crate::figures;
 use crate::load::{Outcome, cores};
 use crate::say;
@@ -12,18 +12,18 @@ use kanjo_node::RunningNode;
 use kanjo_types::WalletId;
 use std::time::Duration;
 
-/// The screen of the demo.
+/// Printer for the demo's progress and results.
 pub struct Screen {
     silent: bool,
 }
 
-/// A long reason on one line.
+/// Truncates a message to fit on one line.
 pub fn clipped(text: &str) -> String {
     crate::text::clipped(text, 88)
 }
 
 impl Screen {
-    /// A screen, or none.
+    /// Creates a screen. A `silent` one prints nothing.
     pub fn new(silent: bool) -> Self {
         Self { silent }
     }
@@ -34,7 +34,7 @@ impl Screen {
         }
     }
 
-    /// A section.
+    /// Prints a section heading.
     pub fn heading(&self, text: &str) {
         if !self.silent {
             say!();
@@ -43,7 +43,7 @@ impl Screen {
         }
     }
 
-    /// The first lines.
+    /// Prints the banner.
     pub fn title(&self) {
         if !self.silent {
             say!();
@@ -52,31 +52,31 @@ impl Screen {
         }
     }
 
-    /// The node runs.
+    /// Reports that the node has started.
     pub fn ledger(&self, node: &RunningNode) {
         let text = format!("one node on {}, in a temporary directory", node.address());
         self.fact("Ledger", &text, &format!("chain {}", short(&node.chain())));
     }
 
-    /// Everybody is there.
-    pub fn created(&self, world: &World, took: Duration) {
+    /// Reports that the users, wallets and tokens were created.
+    pub fn created(&self, scenario: &Scenario, took: Duration) {
         let tokens = TOKENS.map(|token| token.symbol).join(" and ");
-        let people = grouped(world.people.len() as u64);
+        let people = grouped(scenario.people.len() as u64);
         let text = format!("{people} users, a wallet each, tokens {tokens}");
         self.fact("Created", &text, &format!("{} s", figures::seconds(took)));
     }
 
-    /// The payments are signed.
+    /// Reports that the payments were signed.
     pub fn signed(&self, payments: u64, took: Duration) {
         let text = format!(
-            "{} payments, each by its payer's key, before the clock starts",
+            "{} payments, each with its payer's key, before timing starts",
             grouped(payments)
         );
         let aside = format!("{} s on {} cores", figures::seconds(took), cores());
         self.fact("Signed", &text, &aside);
     }
 
-    /// A bar for the payments.
+    /// Returns a progress bar for the payments.
     pub fn bar(&self, payments: u64) -> ProgressBar {
         if self.silent {
             return ProgressBar::hidden();
@@ -88,28 +88,28 @@ impl Screen {
                 "per_sec",
                 |state: &indicatif::ProgressState, out: &mut dyn std::fmt::Write| {
                     let rate = figures::per_second(state.pos(), state.elapsed());
-                    // A progress bar that can't be drawn is no reason to stop.
+                    // A failure to draw the progress bar is harmless.
                     let _ = write!(out, "{}/s", grouped(rate));
                 },
             );
         ProgressBar::new(payments).with_style(style.progress_chars("━╸─"))
     }
 
-    /// Rate and latency.
+    /// Prints throughput and latency.
     pub fn result(&self, outcome: &Outcome, connections: usize, frame: usize) {
         if self.silent {
             return;
         }
         let rate = grouped(figures::per_second(outcome.payments, outcome.elapsed));
-        let ms = |quantile| figures::ms_of_us(outcome.latency_at(quantile));
+        let ms = |quantile| figures::us_to_ms(outcome.latency_at(quantile));
         let seconds = figures::seconds(outcome.elapsed);
         let paid = format!("{} payments, final and on disk", grouped(outcome.payments));
         self.fact("Paid", &paid, &format!("{seconds} s"));
         say!();
-        say!("  {}", bold(&format!("{rate} payments a second")));
-        say!("  p50 {} ms, p99 {} ms {}", ms(0.50), ms(0.99), dim("from sending to final"));
+        say!("  {}", bold(&format!("{rate} payments per second")));
+        say!("  p50 {} ms, p99 {} ms {}", ms(0.50), ms(0.99), dim("from submission to finality"));
         let how = format!(
-            "over HTTP on this machine, {connections} connections, {} payments in a request",
+            "over HTTP on this machine, {connections} connections, {} payments per request",
             grouped(frame as u64)
         );
         say!("  {}", dim(&how));
@@ -118,36 +118,36 @@ impl Screen {
         }
     }
 
-    /// One wallet's history.
+    /// Prints a wallet's balance history.
     pub fn history(&self, wallet: WalletId, token: &TokenView, page: &HistoryPage, limit: usize) {
         if self.silent {
             return;
         }
         self.heading(&format!("One wallet's history, {}", token.symbol));
         say!("  {}", dim(&wallet.to_string()));
-        history_lines(page, token, limit).print();
+        history_table(page, token, limit).print();
     }
 
-    /// A check with its details.
-    pub fn check(&self, good: bool, text: &str, details: &[String]) {
+    /// Prints the result of a check, with details.
+    pub fn check(&self, passed: bool, text: &str, details: &[String]) {
         if self.silent {
             return;
         }
-        say!("  {} {text}", if good { green("✓") } else { red("✗") });
+        say!("  {} {text}", if passed { green("✓") } else { red("✗") });
         for detail in details {
             say!("    {}", dim(detail));
         }
     }
 
-    /// The last lines.
-    pub fn goodbye(&self, program: &str) {
+    /// Prints the closing summary.
+    pub fn summary(&self, program: &str) {
         if self.silent {
             return;
         }
         say!();
         say!(
-            "  {} Next, a ledger of your own: {}",
-            green("Everything holds."),
+            "  {} Next, run your own ledger: {}",
+            green("All checks passed."),
             bold(&format!("{program} dev"))
         );
         say!();

@@ -1,10 +1,10 @@
-//! Who is there and who pays whom.
+//! The demo's scenario: its tokens, users and generated payments.
 
-use crate::fail::{Done, Fail};
-use crate::load::{Ready, on_all_cores};
+use crate::fail::{CliError, CliResult};
+use crate::load::{PreparedRequest, on_all_cores};
 use kanjo_api::{SubmitOutcome, frames};
-use kanjo_client::{Client, Draft, now_ms};
-use kanjo_types::policy::{MovedOn, Policy, ReversalRule};
+use kanjo_client::{Client, TransactionBuilder, now_ms};
+use kanjo_types::policy::{ClawbackPolicy, Policy, ReversalRule};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{
     Access, Amount, ChainId, Genesis, Operation, TokenId, TransactionId, UserId, WalletId, codec,
@@ -12,41 +12,42 @@ use kanjo_types::{
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-/// Payments in a request.
-pub const FRAME: usize = 1_000;
-/// How long the signed payments may be taken.
+/// Number of payments per request.
+pub const PAYMENTS_PER_REQUEST: usize = 1_000;
+/// Validity period of the signed payments.
 const VALID_FOR: Duration = Duration::from_secs(3_600);
 
 /// A token of the demo.
 pub struct DemoToken {
-    /// Number.
+    /// Token id.
     pub id: TokenId,
     /// Symbol.
     pub symbol: &'static str,
     name: &'static str,
     /// Decimal places.
     pub decimals: u8,
-    /// What every user gets, in smallest units.
+    /// Initial balance of every user, in smallest units.
     funding: u128,
-    /// Can it be frozen and reversed?
-    ruled: bool,
+    /// Whether the policy permits freezes and reversals.
+    is_regulated: bool,
 }
 
 impl DemoToken {
     fn policy(&self) -> Policy {
-        if !self.ruled {
+        if !self.is_regulated {
             return Policy::default();
         }
         let window_ms = 24 * 3_600_000;
         Policy {
             freezable: true,
-            reversal: Some(ReversalRule { window_ms, moved_on: MovedOn::Claim }),
+            reversal: Some(ReversalRule { window_ms, moved_on: ClawbackPolicy::Claim }),
             ..Policy::default()
         }
     }
 }
 
-/// VSM, plain, in which everybody pays; and JPY, which its issuer can freeze and reverse.
+/// The demo's tokens: VSM, which has a plain policy and carries the load, and JPY, which its issuer
+/// can freeze and reverse.
 pub const TOKENS: [DemoToken; 2] = [
     DemoToken {
         id: TokenId(1),
@@ -54,7 +55,7 @@ pub const TOKENS: [DemoToken; 2] = [
         name: "Versum",
         decimals: 6,
         funding: 10_000_000_000,
-        ruled: false,
+        is_regulated: false,
     },
     DemoToken {
         id: TokenId(2),
@@ -62,21 +63,22 @@ pub const TOKENS: [DemoToken; 2] = [
         name: "Japanese yen deposit",
         decimals: 0,
         funding: 1_000_000,
-        ruled: true,
+        is_regulated: true,
     },
 ];
 
-/// What the operator issues to itself and takes back, so that the redeemed total is not zero.
+/// Amount that the operator issues to itself and partly redeems, so that the redeemed total is not
+/// zero.
 const ISSUED_TO_OPERATOR: u128 = 500_000;
 const REDEEMED: u128 = 200_000;
 
 /// A user of the demo.
-pub struct Person {
-    /// Its key.
+pub struct DemoUser {
+    /// The user's signing key.
     pub key: SecretKey,
-    /// Its id.
+    /// User id.
     pub user: UserId,
-    /// Its wallet.
+    /// The user's wallet.
     pub wallet: WalletId,
 }
 
@@ -87,9 +89,9 @@ struct Payment {
     amount: u128,
 }
 
-/// Everybody, and every payment to come.
-pub struct World {
-    /// The ledger.
+/// All participants, the payments to make and the expected balances.
+pub struct Scenario {
+    /// Chain id of the ledger.
     pub chain: ChainId,
     /// The operator's key.
     pub operator: SecretKey,
@@ -98,23 +100,23 @@ pub struct World {
     /// The operator's wallet.
     pub operator_wallet: WalletId,
     /// The users.
-    pub people: Vec<Person>,
+    pub people: Vec<DemoUser>,
     payments: Vec<Payment>,
-    /// What every user's wallet must hold in the end, by token.
+    /// Expected final balances, indexed by user and then by token.
     pub expected: Vec<[u128; TOKENS.len()]>,
 }
 
-/// The operator's key.
-pub fn operator() -> Done<SecretKey> {
+/// Generates a random Ed25519 key, for the operator or a user.
+pub fn operator() -> CliResult<SecretKey> {
     let mut seed = Zeroizing::new([0u8; 32]);
-    getrandom::fill(seed.as_mut_slice()).map_err(|error| Fail::new("randomness", error))?;
-    SecretKey::from_seed(KeyKind::Ed25519, *seed).map_err(|error| Fail::new("key", error))
+    getrandom::fill(seed.as_mut_slice()).map_err(|error| CliError::new("randomness", error))?;
+    SecretKey::from_seed(KeyKind::Ed25519, *seed).map_err(|error| CliError::new("key", error))
 }
 
-/// SplitMix64: who pays whom need not be secret, only the same on every run.
-struct Draw(u64);
+/// SplitMix64 generator. The payments need to be reproducible, not unpredictable.
+struct SplitMix64(u64);
 
-impl Draw {
+impl SplitMix64 {
     fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -124,18 +126,23 @@ impl Draw {
     }
 }
 
-impl World {
-    /// Draws the users' keys and the payments.
-    pub fn new(genesis: &Genesis, operator: SecretKey, users: u16, payments: u64) -> Done<Self> {
+impl Scenario {
+    /// Generates the users' keys and the payments.
+    pub fn new(
+        genesis: &Genesis,
+        operator: SecretKey,
+        users: u16,
+        payments: u64,
+    ) -> CliResult<Self> {
         let chain = genesis.chain_id();
         let operator_id =
-            genesis.user_id("operator").ok_or_else(|| Fail::new("genesis", "no operator"))?;
+            genesis.user_id("operator").ok_or_else(|| CliError::new("genesis", "no operator"))?;
         let people = on_all_cores(usize::from(users), |_| {
             let key = self::operator()?;
             let user = UserId::derive(chain, &Access::Single(key.public()), 0);
-            Ok(Person { key, user, wallet: WalletId::derive(chain, user, 0) })
+            Ok(DemoUser { key, user, wallet: WalletId::derive(chain, user, 0) })
         })?;
-        let payments = draw_payments(u64::from(users), payments);
+        let payments = generate_payments(u64::from(users), payments);
         let mut expected: Vec<[u128; TOKENS.len()]> =
             vec![TOKENS.map(|token| token.funding); people.len()];
         for payment in &payments {
@@ -146,7 +153,7 @@ impl World {
     }
 
     /// Creates tokens, users and wallets, and funds them.
-    pub fn create(&mut self, client: &Client) -> Done {
+    pub fn create(&mut self, client: &Client) -> CliResult {
         let tokens = TOKENS.map(|token| Operation::CreateToken {
             symbol: token.symbol.to_owned(),
             name: token.name.to_owned(),
@@ -167,7 +174,8 @@ impl World {
                 amount: Amount(token.funding),
             }));
         }
-        // Whole users, four operations each, fit one transaction of 8,190.
+        // Each user takes four operations, so a chunk holds whole users. A transaction allows at
+        // most 8,190 operations.
         for chunk in operations.chunks(8_000) {
             self.submit(client, chunk.to_vec())?;
         }
@@ -180,24 +188,31 @@ impl World {
         self.submit(client, own)
     }
 
-    fn submit(&self, client: &Client, operations: Vec<Operation>) -> Done {
-        let draft = Draft::new(self.chain, self.operator_id).operations(operations);
-        done(client.submit(&draft.sign(&self.operator)?)?).map(|_| ())
+    fn submit(&self, client: &Client, operations: Vec<Operation>) -> CliResult {
+        let draft = TransactionBuilder::new(self.chain, self.operator_id).operations(operations);
+        require_success(client.submit(&draft.sign(&self.operator)?)?).map(|_| ())
     }
 
-    /// Notes that money moved beside the payments, so that the balances in the end are known.
-    pub fn expect(&mut self, from: usize, to: usize, token: usize, amount: u128) -> Done {
+    /// Adds a transfer made outside the generated load to the expected balances.
+    pub fn expect_transfer(
+        &mut self,
+        from: usize,
+        to: usize,
+        token: usize,
+        amount: u128,
+    ) -> CliResult {
         move_expected(&mut self.expected, from, to, token, amount)
     }
 
-    /// Signs every payment with its payer's key, on all cores, into requests of [`FRAME`].
-    pub fn sign(&self) -> Done<Vec<Ready>> {
+    /// Signs every payment with its payer's key, in parallel, and groups them into requests of
+    /// [`PAYMENTS_PER_REQUEST`].
+    pub fn sign(&self) -> CliResult<Vec<PreparedRequest>> {
         let now = now_ms();
-        let count = self.payments.len().div_ceil(FRAME);
+        let count = self.payments.len().div_ceil(PAYMENTS_PER_REQUEST);
         on_all_cores(count, |position| {
-            let first = position * FRAME;
-            let payments = self.payments.iter().enumerate().skip(first).take(FRAME);
-            let mut ready = Ready { bytes: Vec::new(), transactions: 0, payments: 0 };
+            let first = position * PAYMENTS_PER_REQUEST;
+            let payments = self.payments.iter().enumerate().skip(first).take(PAYMENTS_PER_REQUEST);
+            let mut ready = PreparedRequest { bytes: Vec::new(), transactions: 0, payments: 0 };
             for (salt, payment) in payments {
                 let signed = self.signed(payment, salt as u64, now)?;
                 frames::append(&signed, &mut ready.bytes);
@@ -208,12 +223,12 @@ impl World {
         })
     }
 
-    fn signed(&self, payment: &Payment, salt: u64, now: u64) -> Done<Vec<u8>> {
-        let missing = || Fail::new("demo", "a payment of nobody");
+    fn signed(&self, payment: &Payment, salt: u64, now: u64) -> CliResult<Vec<u8>> {
+        let missing = || CliError::new("demo", "a payment refers to an unknown user");
         let from = self.people.get(payment.from).ok_or_else(missing)?;
         let to = self.people.get(payment.to).ok_or_else(missing)?;
         let token = TOKENS.first().ok_or_else(missing)?;
-        let body = Draft::new(self.chain, from.user)
+        let body = TransactionBuilder::new(self.chain, from.user)
             .at(now)
             .valid_for(VALID_FOR)
             .operation(Operation::Transfer {
@@ -228,12 +243,12 @@ impl World {
     }
 }
 
-/// The id of a transaction that is final and done.
-pub fn done(outcome: SubmitOutcome) -> Done<TransactionId> {
+/// Returns the id of a transaction that succeeded, or its failure or refusal as an error.
+pub fn require_success(outcome: SubmitOutcome) -> CliResult<TransactionId> {
     match outcome {
         SubmitOutcome::Recorded { id, result, .. } if result.is_ok() => Ok(id),
-        SubmitOutcome::Recorded { result, .. } => Err(Fail::new(result.code(), result)),
-        SubmitOutcome::Refused { refusal, .. } => Err(Fail::new(refusal.code(), refusal)),
+        SubmitOutcome::Recorded { result, .. } => Err(CliError::new(result.code(), result)),
+        SubmitOutcome::Refused { refusal, .. } => Err(CliError::new(refusal.code(), refusal)),
     }
 }
 
@@ -243,28 +258,29 @@ fn move_expected(
     to: usize,
     token: usize,
     amount: u128,
-) -> Done {
-    let too_much = || Fail::new("demo", "a payment exceeds what the payer was given");
+) -> CliResult {
+    let too_much = || CliError::new("demo", "a payment exceeds the payer's initial balance");
     let mut change = |row: usize, change: &dyn Fn(u128) -> Option<u128>| {
-        let place = expected.get_mut(row).and_then(|held| held.get_mut(token));
-        let place = place.ok_or_else(too_much)?;
-        *place = change(*place).ok_or_else(too_much)?;
+        let slot = expected.get_mut(row).and_then(|held| held.get_mut(token));
+        let slot = slot.ok_or_else(too_much)?;
+        *slot = change(*slot).ok_or_else(too_much)?;
         Ok(())
     };
     change(from, &|held| held.checked_sub(amount))?;
     change(to, &|held| held.checked_add(amount))
 }
 
-/// Every user pays in turn, random others, in VSM, never more than it was given in all.
-fn draw_payments(users: u64, payments: u64) -> Vec<Payment> {
-    let mut draw = Draw(2026);
+/// Generates VSM payments. Users pay in round-robin order to random other users, and never more in
+/// total than their initial balance.
+fn generate_payments(users: u64, payments: u64) -> Vec<Payment> {
+    let mut rng = SplitMix64(2026);
     let each = payments.div_ceil(users).max(1);
     let one = |number: u64| {
         let from = number % users;
-        let to = (from + 1 + draw.below(users - 1)) % users;
+        let to = (from + 1 + rng.below(users - 1)) % users;
         let funding = TOKENS.first().map_or(0, |token| token.funding);
-        let most = u64::try_from(funding / u128::from(each)).unwrap_or(u64::MAX).max(1);
-        let amount = u128::from(1 + draw.below(most));
+        let amount_max = u64::try_from(funding / u128::from(each)).unwrap_or(u64::MAX).max(1);
+        let amount = u128::from(1 + rng.below(amount_max));
         Payment { from: from as usize, to: to as usize, amount }
     };
     (0..payments).map(one).collect()
@@ -276,9 +292,9 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn nobody_pays_more_than_it_was_given() {
+    fn no_user_pays_more_than_their_initial_balance() {
         for (users, count) in [(2, 1), (2, 1_000), (7, 100), (1_000, 100_000)] {
-            let payments = draw_payments(users, count);
+            let payments = generate_payments(users, count);
             assert_eq!(payments.len() as u64, count);
             let mut spent: BTreeMap<usize, u128> = BTreeMap::new();
             for payment in payments {

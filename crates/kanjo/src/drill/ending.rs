@@ -1,63 +1,69 @@
-//! What all drills do at their end: verify the ledger, write the report, say what was found.
+//! Steps shared by all drills: verifying the ledger, writing the report and printing the result.
 
 use crate::context::{Context, print_json};
-use crate::fail::{Done, Fail, SILENT};
+use crate::fail::{ALREADY_REPORTED, CliError, CliResult};
 use kanjo_client::Limits;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// What a drill found.
-pub trait Findings {
-    /// Is everything as it should be?
-    fn is_right(&self) -> bool;
-    /// For machines.
+/// The result of a drill.
+pub trait DrillReport {
+    /// Returns whether the drill passed.
+    fn passed(&self) -> bool;
+    /// Returns the result as JSON.
     fn to_json(&self) -> Value;
-    /// For people, on the terminal.
-    fn tell(&self);
-    /// Writes the report as Markdown; its directory is there.
-    fn write(&self, path: &Path) -> Done;
+    /// Prints the result to the terminal.
+    fn print(&self);
+    /// Writes the report as Markdown. The parent directory must exist.
+    fn write(&self, path: &Path) -> CliResult;
 }
 
-/// Writes the report to `path` if one is wanted, says what was found, and fails with `wrong` if
-/// something is not as it should be.
-pub fn finish(ctx: &Context, found: &impl Findings, path: Option<&Path>, wrong: &str) -> Done {
+/// Writes the report to `path` if given and prints the result. Fails with `failure_message` if the
+/// drill did not pass.
+pub fn finish(
+    ctx: &Context,
+    report: &impl DrillReport,
+    path: Option<&Path>,
+    failure_message: &str,
+) -> CliResult {
     if let Some(path) = path {
         if let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
-            std::fs::create_dir_all(dir).map_err(|error| Fail::file(dir, error))?;
+            std::fs::create_dir_all(dir).map_err(|error| CliError::file(dir, error))?;
         }
-        found.write(path)?;
+        report.write(path)?;
     }
     if ctx.json {
-        print_json(&found.to_json());
+        print_json(&report.to_json());
     } else {
-        found.tell();
+        report.print();
         if let Some(path) = path {
             crate::say!("  report   {}", path.display());
         }
     }
-    if found.is_right() {
+    if report.passed() {
         return Ok(());
     }
-    Err(Fail::new(if ctx.json { SILENT } else { "drill" }, wrong))
+    Err(CliError::new(if ctx.json { ALREADY_REPORTED } else { "drill" }, failure_message))
 }
 
-/// The whole ledger, from the files of the first of the stopped nodes.
-pub fn verify(ctx: &Context, dirs: &[PathBuf]) -> Done<bool> {
-    let program = std::env::current_exe().map_err(|error| Fail::new("program", error))?;
-    let mut command = Command::new(program);
+/// Runs `kanjo verify` on the data directory of the first stopped node and returns whether it
+/// succeeded.
+pub fn verify(ctx: &Context, dirs: &[PathBuf]) -> CliResult<bool> {
+    let binary = std::env::current_exe().map_err(|error| CliError::new("program", error))?;
+    let mut command = Command::new(binary);
     let dir = dirs.first().map_or(Path::new("."), PathBuf::as_path);
     command.arg("verify").arg("--data").arg(dir).stdin(Stdio::null());
     if ctx.json {
         command.arg("--json").stdout(Stdio::null());
     }
-    let status = command.status().map_err(|error| Fail::new("verify", error))?;
+    let status = command.status().map_err(|error| CliError::new("verify", error))?;
     Ok(status.success())
 }
 
-/// Nodes come and go: whoever waits for an answer asks the next one, with the same bytes, for as
-/// long as `submit`.
-pub fn patient(submit: Duration) -> Limits {
+/// Returns client limits that ride out node outages: the same bytes are retried on the next node,
+/// with `submit` as the timeout.
+pub fn retrying_limits(submit: Duration) -> Limits {
     Limits { submit, attempts: 200, backoff_max: Duration::from_secs(1), ..Limits::default() }
 }

@@ -1,4 +1,4 @@
-//! `kanjo drill`: exercises on a cluster of its own, with a report.
+//! `kanjo drill`: failure, tampering and attack tests on a temporary ledger, with reports.
 
 mod attack;
 mod ending;
@@ -10,32 +10,35 @@ mod tamper;
 mod watch;
 
 use crate::context::Context;
-use crate::fail::Done;
+use crate::fail::CliResult;
 use clap::Subcommand;
 
-/// Exercises on a cluster of its own: load, failures, and whether everything is still right.
+/// Run load, failure and attack tests on a temporary cluster and check the results.
 #[derive(Debug, Subcommand)]
 pub enum DrillCommand {
-    /// The e-money experiment of Sakura Internet and Tech Bureau (2016), with its failures.
+    /// Repeat the 2016 e-money experiment of Sakura Internet and Tech Bureau, with node failures.
     #[command(after_help = "Example:\n  kanjo drill sakura --accounts 108000 --duration 60s\n  \
         kanjo drill sakura --report docs/reports/sakura.md\n  \
         kanjo drill sakura --only one --unpaced --report killed.md\n\n\
-        Starts three nodes and a witness. N accounts hold 1 … N; each pays its whole balance, signed\n\
-        by its own key: first spread over all nodes, then, on a new cluster, all to one. In the middle two\n\
-        of the three nodes are stopped, the first time as planned, the second time killed, and come\n\
-        back. Each time what was received must be 1 + 2 + … + N, all nodes must hold the same, and\n\
-        the whole ledger is verified. At full size: 90 minutes on two cores, and 67 GiB of disk.")]
+        Starts three nodes and a witness. N accounts hold 1 … N, and each pays its whole balance,\n\
+        signed with its own key. The first pass spreads payments over all nodes; the second, on a\n\
+        new cluster, sends them to one. Midway, two of the three nodes go offline (stopped\n\
+        gracefully in the first pass, killed in the second) and then recover. After each pass the\n\
+        total received must equal 1 + 2 + … + N, all nodes must have the same state, and the\n\
+        whole ledger is verified. At full size this takes 90 minutes on two cores and 67 GiB.")]
     Sakura(sakura::SakuraArgs),
-    /// Change every kind of byte in a stopped node's data and in a proof, and see what notices.
+    /// Test tamper detection by modifying every kind of byte in a stopped node's data and in
+    /// proofs.
     #[command(after_help = tamper::HELP)]
     Tamper(tamper::TamperArgs),
-    /// Attack a cluster under honest load: forge, replay, equivocate, flood, and see what it costs.
+    /// Attack a cluster under honest load (forgery, replay, equivocation, floods) and measure the
+    /// impact.
     #[command(after_help = attack::HELP)]
     Attack(attack::AttackArgs),
 }
 
 /// Runs `kanjo drill`.
-pub fn run(ctx: &Context, command: &DrillCommand) -> Done {
+pub fn run(ctx: &Context, command: &DrillCommand) -> CliResult {
     match command {
         DrillCommand::Sakura(args) => sakura::run(ctx, args),
         DrillCommand::Tamper(args) => tamper::run(ctx, args),

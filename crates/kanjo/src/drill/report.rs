@@ -1,12 +1,12 @@
-//! The report of `kanjo drill sakura`: for people, machines, and `docs/reports`.
+//! The report of `kanjo drill sakura`, as terminal output, JSON and Markdown for `docs/reports`.
 
-use super::ending::Findings;
+use super::ending::DrillReport;
 use super::plot;
 use super::sakura::Outage;
 use super::schedule::Schedule;
-use super::watch::{Event, Second};
-use crate::fail::{Done, Fail};
-use crate::figures::{bytes, ms_of_us, per_second, seconds};
+use super::watch::{Event, SecondStats};
+use crate::fail::{CliError, CliResult};
+use crate::figures::{bytes, per_second, seconds, us_to_ms};
 use crate::load::Outcome;
 use crate::say;
 use crate::text::{bold, green, grouped, red, utc};
@@ -17,41 +17,41 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
-fn shown(rate: Option<u64>) -> String {
+fn format_rate(rate: Option<u64>) -> String {
     rate.map_or_else(|| "–".to_owned(), grouped)
 }
 
-/// All payments once.
-pub struct Pass {
-    /// Were the nodes stopped as planned, or killed?
+/// The result of one pass, in which every account pays once.
+pub struct PassResult {
+    /// Whether the nodes were stopped gracefully rather than killed.
     pub planned: bool,
-    /// For accounts and signatures.
+    /// Time taken to create accounts and sign payments.
     pub setup: Duration,
-    /// Did payments wait until the accounts were in checkpoints?
-    pub waited_for_copies: bool,
-    /// What the load came to.
+    /// Whether payments started only after the accounts were checkpointed.
+    pub waited_for_checkpoints: bool,
+    /// Counts and latencies from the load generator.
     pub outcome: Outcome,
-    /// When two nodes were gone.
+    /// Timeline of the two-node outage.
     pub outage: Outage,
-    /// Second by second.
-    pub seconds: Vec<Second>,
-    /// What happened.
+    /// Per-second statistics.
+    pub seconds: Vec<SecondStats>,
+    /// Events during the pass.
     pub events: Vec<Event>,
-    /// What all receivers hold, as each node says.
+    /// Total balance of the receivers, as reported by each executor.
     pub received: Vec<u128>,
-    /// 1 + 2 + … + N.
+    /// The expected total, 1 + 2 + … + N.
     pub expected: u128,
-    /// The tables that all nodes have alike.
+    /// Table roots, identical on all executors.
     pub tables: TableRoots,
     /// The last blocks before the outage.
     pub blocks: Vec<BlockSummary>,
-    /// What the files of all members take on disk.
+    /// Disk space used by all members, in bytes.
     pub disk_bytes: u64,
-    /// `kanjo verify` found nothing wrong.
+    /// Whether `kanjo verify` found no errors.
     pub verified: bool,
 }
 
-impl Pass {
+impl PassResult {
     fn title(&self) -> &'static str {
         if self.planned {
             "spread over all nodes; two stopped as planned"
@@ -64,23 +64,23 @@ impl Pass {
         self.received.iter().all(|sum| *sum == self.expected)
     }
 
-    fn is_right(&self) -> bool {
+    fn passed(&self) -> bool {
         self.outcome.failed == 0 && self.is_exact() && self.verified
     }
 
-    /// Said of a pass that was over before its nodes were gone.
+    /// Returns a warning if the payments finished before the outage began.
     fn warning(&self) -> Option<&'static str> {
         let [_, degraded, _] = self.rates();
-        degraded
-            .is_none()
-            .then_some("Too short for payments with one node: take a longer --duration.")
+        degraded.is_none().then_some(
+            "The pass was too short to measure payments with one node: use a longer --duration.",
+        )
     }
 
-    fn gone_for(&self) -> Duration {
+    fn outage_duration(&self) -> Duration {
         self.outage.to.saturating_sub(self.outage.from)
     }
 
-    /// Payments a second on average between two moments.
+    /// Returns the average payments per second between two points in time.
     fn rate(&self, from: Duration, to: Duration) -> u64 {
         let (from, to) = (from.as_secs(), to.as_secs());
         let within = (0..).zip(&self.seconds).filter(|(at, _)| (from..to).contains(at));
@@ -88,23 +88,24 @@ impl Pass {
         per_second(payments, Duration::from_secs(to.saturating_sub(from)))
     }
 
-    /// Averages before the outage, in it, and after it; nothing for a time in which all was paid.
+    /// Returns the average rates before, during and after the outage. A period after the last
+    /// payment has `None`.
     fn rates(&self) -> [Option<u64>; 3] {
         let Outage { began, from, to, .. } = self.outage;
-        // The last second is not a whole one.
+        // The last second is partial.
         let end = Duration::from_secs(self.seconds.len().saturating_sub(1) as u64);
         let spans = [(Duration::ZERO, began), (from, to.min(end)), (to, end)];
         spans.map(|(from, to)| (from.as_secs() < to.as_secs()).then(|| self.rate(from, to)))
     }
 
-    /// The second with the fewest payments, the first and the last aside.
-    fn least(&self) -> u64 {
+    /// Returns the fewest payments in any second, excluding the first and the last.
+    fn min_rate(&self) -> u64 {
         let whole = self.seconds.len().saturating_sub(2);
         let whole = self.seconds.iter().skip(1).take(whole);
         whole.map(|second| second.payments).min().unwrap_or_default()
     }
 
-    fn most(&self) -> u64 {
+    fn max_rate(&self) -> u64 {
         self.seconds.iter().map(|second| second.payments).max().unwrap_or_default()
     }
 
@@ -112,10 +113,10 @@ impl Pass {
         per_second(self.outcome.payments, self.outcome.elapsed)
     }
 
-    /// For people.
-    pub fn tell(&self) {
+    /// Prints the result to the terminal.
+    pub fn print(&self) {
         let [before, degraded, after] = self.rates();
-        let mark = if self.is_right() { green("✓") } else { red("✗") };
+        let mark = if self.passed() { green("✓") } else { red("✗") };
         let received = grouped(self.received.first().copied().unwrap_or_default());
         say!("{mark} {}", bold(self.title()));
         say!(
@@ -124,17 +125,17 @@ impl Pass {
             seconds(self.outcome.elapsed)
         );
         say!(
-            "  a second    {} on average, at least {}",
+            "  per second  {} on average, at least {}",
             grouped(self.average()),
-            grouped(self.least())
+            grouped(self.min_rate())
         );
-        let [before, degraded, after] = [before, degraded, after].map(shown);
+        let [before, degraded, after] = [before, degraded, after].map(format_rate);
         say!(
             "              {before} before the outage, {degraded} with one node, {after} after it"
         );
-        let p99 = ms_of_us(self.outcome.latency_at(0.99));
-        say!("  final after p50 {} ms, p99 {p99} ms", ms_of_us(self.outcome.latency_at(0.5)));
-        say!("  back after  {} s", seconds(self.outage.back_after));
+        let p99 = us_to_ms(self.outcome.latency_at(0.99));
+        say!("  finality    p50 {} ms, p99 {p99} ms", us_to_ms(self.outcome.latency_at(0.5)));
+        say!("  recovery    {} s", seconds(self.outage.recovery_time));
         say!("  received    {received} on every node; {} failed", grouped(self.outcome.failed));
         if let Some(first) = &self.outcome.first_failure {
             say!("  {}", red(first));
@@ -147,8 +148,9 @@ impl Pass {
 
     fn to_json(&self) -> Value {
         let [before, degraded, after] = self.rates();
-        let series = |of: fn(&Second) -> u64| self.seconds.iter().map(of).collect::<Vec<u64>>();
-        let events = self.events.iter().map(|event| json!([seconds(event.at), event.what]));
+        let series =
+            |of: fn(&SecondStats) -> u64| self.seconds.iter().map(of).collect::<Vec<u64>>();
+        let events = self.events.iter().map(|event| json!([seconds(event.at), event.description]));
         json!({
             "planned": self.planned,
             "setup_seconds": seconds(self.setup),
@@ -156,13 +158,13 @@ impl Pass {
             "failed": self.outcome.failed,
             "seconds": seconds(self.outcome.elapsed),
             "per_second": self.average(),
-            "per_second_least": self.least(),
-            "per_second_most": self.most(),
+            "per_second_least": self.min_rate(),
+            "per_second_most": self.max_rate(),
             "per_second_before_degraded_after": [before, degraded, after],
-            "p50_ms": ms_of_us(self.outcome.latency_at(0.5)),
-            "p99_ms": ms_of_us(self.outcome.latency_at(0.99)),
-            "gone_seconds": seconds(self.gone_for()),
-            "back_after_seconds": seconds(self.outage.back_after),
+            "p50_ms": us_to_ms(self.outcome.latency_at(0.5)),
+            "p99_ms": us_to_ms(self.outcome.latency_at(0.99)),
+            "gone_seconds": seconds(self.outage_duration()),
+            "back_after_seconds": seconds(self.outage.recovery_time),
             "received": self.received.iter().map(u128::to_string).collect::<Vec<_>>(),
             "expected": self.expected.to_string(),
             "state_root": self.tables.state_root,
@@ -176,21 +178,21 @@ impl Pass {
     }
 }
 
-/// All passes.
+/// The results of all passes.
 pub struct Report {
-    /// What was asked for.
+    /// The schedule that was run.
     pub schedule: Schedule,
-    /// The pass that was asked for, if not both were.
+    /// The pass selected with `--only`, if any.
     pub only: Option<&'static str>,
-    /// Requests that could be in flight.
+    /// Maximum number of in-flight requests.
     pub connections: u64,
-    /// All payments, once in each.
-    pub passes: Vec<Pass>,
+    /// The result of each pass.
+    pub passes: Vec<PassResult>,
 }
 
-impl Findings for Report {
-    fn is_right(&self) -> bool {
-        self.passes.iter().all(Pass::is_right)
+impl DrillReport for Report {
+    fn passed(&self) -> bool {
+        self.passes.iter().all(PassResult::passed)
     }
 
     fn to_json(&self) -> Value {
@@ -199,21 +201,21 @@ impl Findings for Report {
             "outage_seconds": self.schedule.outage_s,
             "only": self.only,
             "rate": self.schedule.rate,
-            "passes": self.passes.iter().map(Pass::to_json).collect::<Vec<_>>(),
-            "ok": self.is_right(),
+            "passes": self.passes.iter().map(PassResult::to_json).collect::<Vec<_>>(),
+            "ok": self.passed(),
         })
     }
 
-    fn tell(&self) {
-        let mark = if self.is_right() { green("✓") } else { red("✗") };
-        let all = "sums exact, tables identical on all nodes, the whole ledger verified";
-        say!("{mark} {}", bold(if self.is_right() { all } else { "something is wrong" }));
+    fn print(&self) {
+        let mark = if self.passed() { green("✓") } else { red("✗") };
+        let all = "totals exact, tables identical on all nodes, the whole ledger verified";
+        say!("{mark} {}", bold(if self.passed() { all } else { "the drill failed" }));
     }
 
-    fn write(&self, path: &Path) -> Done {
+    fn write(&self, path: &Path) -> CliResult {
         let fail = |path: &Path| {
             let path = path.to_path_buf();
-            move |error: std::io::Error| Fail::file(&path, error)
+            move |error: std::io::Error| CliError::file(&path, error)
         };
         let stem = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         let mut pictures = Vec::new();
@@ -228,7 +230,7 @@ impl Findings for Report {
     }
 }
 
-// Writing to a string can't fail.
+// Write errors are ignored below, because writing to a `String` cannot fail.
 impl Report {
     fn markdown(&self, pictures: &[String]) -> String {
         let (accounts, options) = (grouped(self.schedule.accounts), self.schedule.options());
@@ -236,54 +238,62 @@ impl Report {
         let (connections, cores) = (self.connections, crate::load::cores());
         let pace = match self.schedule.rate {
             Some(rate) => format!(
-                "{} payments a second were due: the averages say whether the cluster kept up, not how much more it can do.\n\
-                 The time until a payment is final counts from when it was due.",
+                "The offered load was {} payments per second, so the averages show whether the\n\
+                 cluster kept up, not its maximum throughput. Time to finality is measured from\n\
+                 each payment's scheduled send time.",
                 grouped(rate)
             ),
-            None => "Payments were sent as fast as answers came.".to_owned(),
+            None => "Payments were sent in a closed loop, at maximum speed.".to_owned(),
         };
         let mut out = format!(
             "# The e-money experiment, repeated\n\n\
-             Written by `kanjo drill sakura {options} --connections {connections}{only}`.\n\n\
-             Three nodes, a witness, their sentinels and the load shared one machine with {cores} cores; the original's three nodes\n\
-             had 24. In each pass, on a new ledger, {accounts} accounts with 1 … {accounts} smallest units paid all they had,\n\
-             each payment signed by its account's key; in the middle two of the three nodes were gone.\n\n{pace}\n\n"
+             Generated by `kanjo drill sakura {options} --connections {connections}{only}`.\n\n\
+             Three nodes, a witness, their sentinels and the load generator shared one machine\n\
+             with {cores} cores; the three nodes of the original had 24. In each pass, on a new\n\
+             ledger, {accounts} accounts with balances of 1 … {accounts} base units paid their\n\
+             whole balance, each signing with its own key. Midway, two of the three nodes went\n\
+             offline.\n\n{pace}\n\n"
         );
-        self.beside_the_original(&mut out);
+        self.comparison_table(&mut out);
         for (pass, picture) in self.passes.iter().zip(pictures) {
             pass.section(picture, &mut out);
         }
         out
     }
 
-    fn beside_the_original(&self, out: &mut String) {
-        let mut row = |title: &str, original: &str, aim: &str, cell: &dyn Fn(&Pass) -> String| {
-            let cells = self.passes.iter().map(cell).collect::<Vec<_>>().join(" | ");
-            let _ = writeln!(out, "| {title} | {original} | {aim} | {cells} |");
+    fn comparison_table(&self, out: &mut String) {
+        let mut row =
+            |title: &str, original: &str, target: &str, cell: &dyn Fn(&PassResult) -> String| {
+                let cells = self.passes.iter().map(cell).collect::<Vec<_>>().join(" | ");
+                let _ = writeln!(out, "| {title} | {original} | {target} | {cells} |");
+            };
+        let rate = |index: usize| {
+            move |pass: &PassResult| format_rate(pass.rates().get(index).copied().flatten())
         };
-        let rate =
-            |place: usize| move |pass: &Pass| shown(pass.rates().get(place).copied().flatten());
-        let ms = |quantile| move |pass: &Pass| grouped(pass.outcome.latency_at(quantile) / 1_000);
-        let word = |is_so: bool, word: &str| if is_so { word } else { "**wrong**" }.to_owned();
-        row("", "original (2016)", "aim at full size", &|pass| pass.title().to_owned());
+        let ms =
+            |quantile| move |pass: &PassResult| grouped(pass.outcome.latency_at(quantile) / 1_000);
+        let word = |ok: bool, word: &str| if ok { word } else { "**wrong**" }.to_owned();
+        row("", "original (2016)", "target at full size", &|pass| pass.title().to_owned());
         row("---", "---", "---", &|_| "---".to_owned());
-        row("payments a second, average", "3,085.77", "≥ 20,000", &|pass| {
+        row("payments per second, average", "3,085.77", "≥ 20,000", &|pass| {
             grouped(pass.average())
         });
-        row("– at the peak", "4,142", "", &|pass| grouped(pass.most()));
-        row("– in the slowest second", "", "≥ 4,142", &|pass| grouped(pass.least()));
+        row("– at the peak", "4,142", "", &|pass| grouped(pass.max_rate()));
+        row("– in the slowest second", "", "≥ 4,142", &|pass| grouped(pass.min_rate()));
         row("– before the outage", "", "", &rate(0));
-        row("– with one node left", "did not fall", "no less", &rate(1));
+        row("– with one node left", "no drop", "no drop", &rate(1));
         row("– after the outage", "", "", &rate(2));
-        row("final after, p50 (ms)", "blocks of 15 s", "", &ms(0.5));
+        row("time to finality, p50 (ms)", "15 s blocks", "", &ms(0.5));
         row("– p99", "", "", &ms(0.99));
-        row("two nodes gone for (s)", "360", "360", &|pass| seconds(pass.gone_for()).to_string());
-        row("resynchronised after (s)", "about 180", "< 180", &|pass| {
-            seconds(pass.outage.back_after).to_string()
+        row("two nodes offline for (s)", "360", "360", &|pass| {
+            seconds(pass.outage_duration()).to_string()
         });
-        row("– of these, while payments went on", "", "", &|pass| {
+        row("resynchronised after (s)", "about 180", "< 180", &|pass| {
+            seconds(pass.outage.recovery_time).to_string()
+        });
+        row("– of which under load", "", "", &|pass| {
             let went_on = pass.outcome.elapsed.saturating_sub(pass.outage.to);
-            seconds(went_on.min(pass.outage.back_after)).to_string()
+            seconds(went_on.min(pass.outage.recovery_time)).to_string()
         });
         row("payments failed", "0", "0", &|pass| grouped(pass.outcome.failed));
         row("received", "58,320,005,400,000", "the same", &|pass| {
@@ -292,26 +302,27 @@ impl Report {
         row("– 1 + 2 + … + N on every node", "exact", "", &|pass| {
             word(pass.is_exact(), "exact")
         });
-        // A pass whose nodes differ ends the drill with an error, and without a report.
+        // If the nodes' tables differ, the drill fails before it writes a report.
         row("tables of all nodes", "identical", "", &|_| "identical".to_owned());
-        row("the whole ledger, by `kanjo verify`", "", "", &|pass| word(pass.verified, "right"));
-        row("files of all members", "", "", &|pass| bytes(pass.disk_bytes));
+        row("`kanjo verify` of the whole ledger", "", "", &|pass| word(pass.verified, "right"));
+        row("disk usage of all members", "", "", &|pass| bytes(pass.disk_bytes));
     }
 }
 
-impl Pass {
-    /// Its picture, its events, and the table of blocks (mission C6).
+impl PassResult {
+    /// Appends the pass's section: its chart, its events and the table of blocks.
     fn section(&self, picture: &str, out: &mut String) {
         let (title, setup) = (self.title(), self.setup.as_secs());
-        let copies = if self.waited_for_copies { " and got into checkpoints," } else { "" };
+        let copies = if self.waited_for_checkpoints { " and checkpointed," } else { "" };
         let _ = write!(
             out,
             "\n## {title}\n\n\
-             In {setup} s before the clock started, accounts were opened{copies} and payments signed.\n\n\
-             ![payments a second and latency]({picture})\n\n"
+             Setup (not timed) took {setup} s: accounts were created{copies} and payments were\n\
+             signed.\n\n\
+             ![payments per second and latency]({picture})\n\n"
         );
         for (number, event) in (1..).zip(&self.events) {
-            let _ = writeln!(out, "{number}. {} s: {}", event.at.as_secs(), event.what);
+            let _ = writeln!(out, "{number}. {} s: {}", event.at.as_secs(), event.description);
         }
         if let Some(warning) = self.warning() {
             let _ = writeln!(out, "\n**{warning}**");

@@ -1,9 +1,9 @@
-//! What happens while payments run, second by second.
+//! Records per-second throughput, latency and events during a run.
 
-use crate::bench::members::Heights;
-use crate::bench::say;
+use crate::bench::members::HeightPoller;
+use crate::bench::print_above_bar;
 use crate::context::Context;
-use crate::load::Answered;
+use crate::load::LoadProgress;
 use crate::text::grouped;
 use indicatif::ProgressBar;
 use std::collections::BTreeMap;
@@ -11,111 +11,117 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// How often the members are asked how far they are, and how often that is said in a file.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-const SAY_EVERY: Duration = Duration::from_secs(30);
+/// Intervals between polls of the members' heights, and between progress lines when there is no
+/// terminal.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const PRINT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// A second of a run.
+/// Statistics for one second of a run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Second {
-    /// Payments that became final in it.
+pub struct SecondStats {
+    /// Payments that became final in this second.
     pub payments: u64,
-    /// 99 of 100 of them were final within so many microseconds.
+    /// Their 99th-percentile time to finality, in microseconds.
     pub p99_us: u64,
 }
 
-/// Something that was done to the cluster, or that it did.
+/// An action taken on the cluster, or a change observed in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// How far into the run.
+    /// Time since the start of the run.
     pub at: Duration,
-    /// What.
-    pub what: String,
+    /// Human-readable description.
+    pub description: String,
 }
 
-/// Notes answers and events. Shared by the threads that send.
-pub struct Watch {
+/// Records responses and events. Shared by the sender threads.
+pub struct Recorder {
     start: Instant,
     total: AtomicU64,
-    /// By second: latency in microseconds, and payments that had it.
-    answers: Mutex<BTreeMap<u64, Vec<(u64, u64)>>>,
+    /// For each second, pairs of latency in microseconds and number of payments.
+    responses: Mutex<BTreeMap<u64, Vec<(u64, u64)>>>,
     events: Mutex<Vec<Event>>,
 }
 
-impl Watch {
-    /// Begins now.
+impl Recorder {
+    /// Starts recording now.
     pub fn new() -> Self {
-        let (answers, events) = (Mutex::default(), Mutex::default());
-        Self { start: Instant::now(), total: AtomicU64::new(0), answers, events }
+        let (responses, events) = (Mutex::default(), Mutex::default());
+        Self { start: Instant::now(), total: AtomicU64::new(0), responses, events }
     }
 
-    /// Notes an answer.
-    pub fn answered(&self, answered: Answered) {
+    /// Records a response.
+    pub fn record_response(&self, answered: LoadProgress) {
         self.total.fetch_max(answered.total, Ordering::Relaxed);
-        if let Ok(mut answers) = self.answers.lock() {
-            let second = answers.entry(self.start.elapsed().as_secs()).or_default();
+        if let Ok(mut responses) = self.responses.lock() {
+            let second = responses.entry(self.start.elapsed().as_secs()).or_default();
             second.push((answered.latency_us, answered.payments));
         }
     }
 
-    /// Notes an event.
-    pub fn note(&self, what: impl Into<String>) {
+    /// Records an event.
+    pub fn record_event(&self, what: impl Into<String>) {
         if let Ok(mut events) = self.events.lock() {
-            events.push(Event { at: self.start.elapsed(), what: what.into() });
+            events.push(Event { at: self.start.elapsed(), description: what.into() });
         }
     }
 
-    /// Shows on `bar` how far the members are, until `is_over`; where nobody sees bars, says now
-    /// and then how far everything is.
-    pub fn follow(
+    /// Shows the members' heights on `bar` until `is_over` is set. If the bar is hidden, prints a
+    /// progress line periodically instead.
+    pub fn show_progress(
         &self,
         ctx: &Context,
         bar: &ProgressBar,
-        heights: &Heights,
+        heights: &HeightPoller,
         is_over: &AtomicBool,
     ) {
-        let mut said = Duration::ZERO;
+        let mut last_printed = Duration::ZERO;
         while !is_over.load(Ordering::Relaxed) {
             let line = heights.line();
-            if bar.is_hidden() && self.elapsed() >= said + SAY_EVERY {
-                said = self.elapsed();
+            if bar.is_hidden() && self.elapsed() >= last_printed + PRINT_INTERVAL {
+                last_printed = self.elapsed();
                 let paid = grouped(self.total());
-                say(ctx, bar, &format!("  {:>5} s  {paid} payments; {line}", said.as_secs()));
+                print_above_bar(
+                    ctx,
+                    bar,
+                    &format!("  {:>5} s  {paid} payments; {line}", last_printed.as_secs()),
+                );
             }
             bar.set_message(line);
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Payments done so far.
+    /// Returns the number of payments completed so far.
     pub fn total(&self) -> u64 {
         self.total.load(Ordering::Relaxed)
     }
 
-    /// How long it has run.
+    /// Returns the time since the start of the run.
     pub fn elapsed(&self) -> Duration {
         self.start.elapsed()
     }
 
-    /// All seconds from the first to the last, those without an answer too, and all events.
-    pub fn finish(self) -> (Vec<Second>, Vec<Event>) {
-        let answers = self.answers.into_inner().unwrap_or_default();
-        let last = answers.last_key_value().map_or(0, |(second, _)| second + 1);
-        let seconds = (0..last).map(|at| answers.get(&at).map_or(Second::default(), |all| of(all)));
+    /// Returns the statistics of every second, including those without a response, and all events.
+    pub fn finish(self) -> (Vec<SecondStats>, Vec<Event>) {
+        let responses = self.responses.into_inner().unwrap_or_default();
+        let last = responses.last_key_value().map_or(0, |(second, _)| second + 1);
+        let seconds = (0..last)
+            .map(|at| responses.get(&at).map_or(SecondStats::default(), |all| summarize(all)));
         (seconds.collect(), self.events.into_inner().unwrap_or_default())
     }
 }
 
-fn of(answers: &[(u64, u64)]) -> Second {
-    let mut answers = answers.to_vec();
-    answers.sort_unstable();
-    let all: u64 = answers.iter().map(|(_, payments)| payments).sum();
+fn summarize(responses: &[(u64, u64)]) -> SecondStats {
+    let mut responses = responses.to_vec();
+    responses.sort_unstable();
+    let all: u64 = responses.iter().map(|(_, payments)| payments).sum();
     let mut below = 0;
-    let p99 = answers.iter().find(|(_, payments)| {
+    let p99 = responses.iter().find(|(_, payments)| {
         below += payments;
         below * 100 >= all * 99
     });
-    Second { payments: all, p99_us: p99.map_or(0, |(latency_us, _)| *latency_us) }
+    SecondStats { payments: all, p99_us: p99.map_or(0, |(latency_us, _)| *latency_us) }
 }
 
 #[cfg(test)]
@@ -123,18 +129,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_has_its_payments_and_what_99_of_100_waited() {
-        assert_eq!(of(&[(9_000, 1), (5, 50), (70, 49)]), Second { payments: 100, p99_us: 70 });
-        assert_eq!(of(&[(9_000, 2), (5, 98)]), Second { payments: 100, p99_us: 9_000 });
-        assert_eq!(of(&[]), Second::default());
+    fn a_second_has_its_payment_count_and_p99() {
+        assert_eq!(
+            summarize(&[(9_000, 1), (5, 50), (70, 49)]),
+            SecondStats { payments: 100, p99_us: 70 }
+        );
+        assert_eq!(summarize(&[(9_000, 2), (5, 98)]), SecondStats { payments: 100, p99_us: 9_000 });
+        assert_eq!(summarize(&[]), SecondStats::default());
     }
 
     #[test]
-    fn seconds_without_an_answer_are_there() {
-        let watch = Watch::new();
-        watch.answered(Answered { total: 7, payments: 7, latency_us: 3 });
-        if let Ok(mut answers) = watch.answers.lock() {
-            answers.insert(3, vec![(1, 5)]);
+    fn seconds_without_responses_are_included() {
+        let watch = Recorder::new();
+        watch.record_response(LoadProgress { total: 7, payments: 7, latency_us: 3 });
+        if let Ok(mut responses) = watch.responses.lock() {
+            responses.insert(3, vec![(1, 5)]);
         }
         assert_eq!(watch.total(), 7);
         let payments: Vec<u64> = watch.finish().0.iter().map(|second| second.payments).collect();

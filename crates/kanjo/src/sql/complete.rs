@@ -1,6 +1,6 @@
-//! Completion of what is typed: keywords, tables, columns, commands.
+//! Tab completion of keywords, tables, columns and commands in the SQL shell.
 
-use super::describe::Names;
+use super::describe::ColumnsByTable;
 use super::statements::split;
 use rustyline::completion::Completer;
 use rustyline::highlight::Highlighter;
@@ -9,7 +9,7 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{Context, Helper};
 use std::collections::BTreeSet;
 
-/// Words that statements are made of.
+/// SQL keywords to complete, sorted.
 const KEYWORDS: &[&str] = &[
     "ALL",
     "AND",
@@ -79,44 +79,44 @@ const KEYWORDS: &[&str] = &[
     "WINDOW",
     "WITH",
 ];
-/// Words that a table follows.
+/// Words that are followed by a table name.
 const BEFORE_TABLE: &[&str] = &["from", "join", "into", "update", "table", "\\d"];
-/// Commands.
+/// Backslash commands.
 const COMMANDS: &[&str] = &["\\?", "\\d", "\\dt", "\\q", "\\timing", "\\x"];
 
-/// What the line editor asks.
+/// The line editor's helper, which completes words and detects unfinished statements.
 #[derive(Default)]
-pub struct Assistant {
+pub struct SqlHelper {
     /// Tables and columns.
-    pub names: Names,
+    pub names: ColumnsByTable,
 }
 
 fn is_part_of_word(letter: char) -> bool {
     letter.is_alphanumeric() || letter == '_' || letter == '\\' || letter == '?'
 }
 
-impl Assistant {
-    /// What could stand in the place of the last word of `before`, and where that word begins.
+impl SqlHelper {
+    /// Returns the byte offset of the last word of `before`, and its possible completions.
     pub fn candidates(&self, before: &str) -> (usize, Vec<String>) {
         let start = before.rfind(|letter| !is_part_of_word(letter));
-        let start = start.map_or(0, |at| at + before.get(at..).map_or(1, first_length));
+        let start = start.map_or(0, |at| at + before.get(at..).map_or(1, first_char_len));
         let (head, word) = before.split_at_checked(start).unwrap_or((before, ""));
         if word.starts_with('\\') && head.trim().is_empty() {
-            let fits = COMMANDS.iter().filter(|command| command.starts_with(word));
-            return (start, fits.map(|command| (*command).to_owned()).collect());
+            let matching = COMMANDS.iter().filter(|command| command.starts_with(word));
+            return (start, matching.map(|command| (*command).to_owned()).collect());
         }
         let lower = word.to_lowercase();
-        let fits = |name: &&String| name.starts_with(&lower);
+        let matching = |name: &&String| name.starts_with(&lower);
         if let Some(table) = head.strip_suffix('.') {
             let table = table.rsplit(|letter| !is_part_of_word(letter)).next().unwrap_or_default();
             let columns: BTreeSet<&String> = match self.names.get(&table.to_lowercase()) {
-                Some(columns) => columns.iter().filter(fits).collect(),
-                // Another name that the statement gave a table.
-                None => self.names.values().flatten().filter(fits).collect(),
+                Some(columns) => columns.iter().filter(matching).collect(),
+                // Probably a table alias: offer the columns of all tables.
+                None => self.names.values().flatten().filter(matching).collect(),
             };
             return (start, columns.into_iter().cloned().collect());
         }
-        let tables = self.names.keys().filter(fits);
+        let tables = self.names.keys().filter(matching);
         let previous = head.split_whitespace().next_back().unwrap_or_default().to_lowercase();
         if BEFORE_TABLE.contains(&previous.as_str()) {
             return (start, tables.cloned().collect());
@@ -124,7 +124,7 @@ impl Assistant {
         if word.is_empty() {
             return (start, Vec::new());
         }
-        let columns = self.names.values().flatten().filter(fits);
+        let columns = self.names.values().flatten().filter(matching);
         let names: BTreeSet<&String> = tables.chain(columns).collect();
         let upper = word.to_uppercase();
         let keywords = KEYWORDS.iter().filter(|keyword| keyword.starts_with(&upper));
@@ -137,19 +137,19 @@ impl Assistant {
     }
 }
 
-/// Bytes of the first character.
-fn first_length(text: &str) -> usize {
+/// Returns the length of the first character, in bytes.
+fn first_char_len(text: &str) -> usize {
     text.chars().next().map_or(1, char::len_utf8)
 }
 
-/// Is this all of what is to be done at once? Commands take one line; statements end with `;`.
+/// Returns whether the input is ready to run. Commands end with the line, statements with `;`.
 pub fn is_complete(text: &str) -> bool {
     let trimmed = text.trim();
     let is_word = ["exit", "quit", "help"].contains(&trimmed.to_lowercase().as_str());
-    is_word || trimmed.starts_with('\\') || !split(text).is_under_way
+    is_word || trimmed.starts_with('\\') || !split(text).has_partial
 }
 
-impl Completer for Assistant {
+impl Completer for SqlHelper {
     type Candidate = String;
 
     fn complete(
@@ -162,7 +162,7 @@ impl Completer for Assistant {
     }
 }
 
-impl Validator for Assistant {
+impl Validator for SqlHelper {
     fn validate(&self, context: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
         Ok(match is_complete(context.input()) {
             true => ValidationResult::Valid(None),
@@ -171,31 +171,31 @@ impl Validator for Assistant {
     }
 }
 
-impl Hinter for Assistant {
+impl Hinter for SqlHelper {
     type Hint = String;
 }
 
-impl Highlighter for Assistant {}
+impl Highlighter for SqlHelper {}
 
-impl Helper for Assistant {}
+impl Helper for SqlHelper {}
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn assistant() -> Assistant {
+    fn helper() -> SqlHelper {
         let names = [("wallets", ["id", "owner"]), ("balances", ["wallet", "amount"])];
         let owned = |(table, columns): (&str, [&str; 2])| {
             (table.to_owned(), columns.map(str::to_owned).to_vec())
         };
-        Assistant { names: names.into_iter().map(owned).collect() }
+        SqlHelper { names: names.into_iter().map(owned).collect() }
     }
 
     #[test]
-    fn what_fits_the_place_is_offered() {
-        let assistant = assistant();
+    fn completions_depend_on_context() {
+        let helper = helper();
         let offered = |before: &str| {
-            let (start, words) = assistant.candidates(before);
+            let (start, words) = helper.candidates(before);
             (before[start..].to_owned(), words.join(" "))
         };
         for (before, word, words) in [

@@ -1,9 +1,10 @@
-//! A connection to a server of the PostgreSQL wire, and statements over it.
+//! PostgreSQL wire protocol client of the SQL shell: connects, runs statements and cancels them on
+//! Ctrl-C.
 
-use super::output::{Column, Form, Printer, Row, printer};
-use super::report::Report;
-use crate::context::ask;
-use crate::fail::{Done, EXIT_USAGE, Fail};
+use super::output::{Column, OutputFormat, Printer, Row, printer};
+use super::report::ErrorReport;
+use crate::context::prompt_secret;
+use crate::fail::{CliError, CliResult, EXIT_USAGE};
 use futures_util::StreamExt as _;
 use kanjo_access::client::ClientTls;
 use serde_json::Value;
@@ -17,53 +18,55 @@ use tokio::sync::watch;
 use tokio_postgres::config::{Host, SslMode};
 use tokio_postgres::{Client, Config, SimpleQueryMessage};
 
-/// Where `kanjo dev` serves SQL.
+/// Default URL, at which `kanjo dev` serves SQL.
 pub const URL_DEFAULT: &str = "postgresql://127.0.0.1:5433/kanjo";
-/// Name of the database, and of the user where there is no other.
+/// Default database name, and user name if `USER` is not set.
 const NAME_DEFAULT: &str = "kanjo";
-/// Longest wait for a connection, its first answers included.
-const CONNECT_MAX: Duration = Duration::from_secs(10);
-/// Longest wait for a request to cancel to be taken.
-const CANCEL_MAX: Duration = Duration::from_secs(2);
-/// Exit code after Ctrl-C, as shells have it.
+/// Timeout for connecting, including the start-up handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for delivering a cancel request.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Conventional exit code after SIGINT (128 + 2).
 const EXIT_INTERRUPTED: i32 = 130;
 
-/// What to connect to.
+/// The server to connect to, with credentials and TLS settings.
 pub struct Target {
     config: Config,
     tls: ClientTls,
-    /// For people.
+    /// Host and port, for display.
     pub address: String,
-    /// For people.
+    /// Database name, for display.
     pub database: String,
 }
 
 impl Target {
-    /// The target that a URL, or only an address, names; user and database go before those in it.
-    /// With certificates of authorities the server must have one that they vouch for.
+    /// Parses a URL, connection string or bare address. `user` and `database` override the values
+    /// in it. With `authorities`, TLS is required and the server's certificate is verified against
+    /// that file.
     pub fn new(
         url: &str,
         user: Option<&str>,
         database: Option<&str>,
         authorities: Option<&Path>,
-    ) -> Done<Self> {
+    ) -> CliResult<Self> {
         let is_address = !url.contains("://") && !url.contains('=');
         let text = if is_address { format!("postgresql://{url}") } else { url.to_owned() };
-        // The library knows whether to encrypt; whom to trust is said here.
+        // tokio-postgres only decides whether to use TLS, so certificate verification is set up
+        // here.
         let verifies = text.contains("sslmode=verify-");
         let text = text.replace("sslmode=verify-full", "sslmode=require");
         let text = text.replace("sslmode=verify-ca", "sslmode=require");
         let mut config: Config = text.parse().map_err(|error: tokio_postgres::Error| {
             let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}"));
             let cause = cause.unwrap_or_default();
-            let message = format!("'{url}' is no address of a PostgreSQL server{cause}");
-            Fail { exit: EXIT_USAGE, ..Fail::new("bad_url", message) }
-                .next(format!("write it as {URL_DEFAULT}"))
+            let message = format!("'{url}' is not a valid PostgreSQL address{cause}");
+            CliError { exit: EXIT_USAGE, ..CliError::new("bad_url", message) }
+                .hint(format!("use the form {URL_DEFAULT}"))
         })?;
         if url.starts_with("http") {
-            let fail = Fail::usage(format!("'{url}' is not where SQL is"));
+            let fail = CliError::usage(format!("'{url}' is an HTTP address, not a SQL address"));
             return Err(
-                Fail { code: "bad_url".to_owned(), ..fail }.next(format!("try {URL_DEFAULT}"))
+                CliError { code: "bad_url".to_owned(), ..fail }.hint(format!("try {URL_DEFAULT}"))
             );
         }
         let tls = match authorities {
@@ -72,12 +75,14 @@ impl Target {
                 ClientTls::verified(path)
             }
             None if verifies => {
-                return Err(Fail::usage("whom to trust? no certificate is given")
-                    .next("add --ca FILE, with the certificate of the server or its authority"));
+                return Err(CliError::usage(
+                    "this sslmode needs a certificate to verify the server against",
+                )
+                .hint("add --ca FILE, with the certificate of the server or its CA"));
             }
             None => ClientTls::unverified(),
         };
-        let tls = tls.map_err(|error| Fail::new("tls", error))?;
+        let tls = tls.map_err(|error| CliError::new("tls", error))?;
         let from_env = std::env::var("PGPASSWORD").ok().filter(|password| !password.is_empty());
         if let (None, Some(password)) = (config.get_password(), from_env) {
             config.password(password);
@@ -101,56 +106,59 @@ impl Target {
         Ok(Self { config, tls, address, database })
     }
 
-    fn not_connected(&self, error: &tokio_postgres::Error) -> Fail {
+    fn connect_error(&self, error: &tokio_postgres::Error) -> CliError {
         let address = &self.address;
         if let Some(answer) = error.as_db_error() {
-            let fail = Fail::new(answer.code().code(), answer.message());
+            let fail = CliError::new(answer.code().code(), answer.message());
             return match answer.hint() {
-                Some(hint) => fail.next(hint),
+                Some(hint) => fail.hint(hint),
                 None => fail,
             };
         }
         let mut cause: Option<&dyn std::error::Error> = Some(error);
-        let mut said = Vec::new();
+        let mut causes = Vec::new();
         while let Some(error) = cause {
             let kind = error.downcast_ref::<io::Error>().map(io::Error::kind);
             if kind == Some(io::ErrorKind::ConnectionRefused) {
-                return Fail::new("unreachable", format!("nobody listens at {address}"))
-                    .next(start_one());
+                return CliError::new("unreachable", format!("nothing is listening at {address}"))
+                    .hint(start_server_hint());
             }
-            said.push(error.to_string());
+            causes.push(error.to_string());
             cause = error.source();
         }
-        let said = said.join(": ");
-        if said.ends_with("password missing") {
-            return Fail::new(PASSWORD_NEEDED, "this server wants a password");
+        let causes = causes.join(": ");
+        if causes.ends_with("password missing") {
+            return CliError::new(PASSWORD_NEEDED, "this server requires a password");
         }
-        if said.starts_with("error connecting") {
-            return Fail::new("unreachable", format!("{address}: {said}"))
-                .next(format!("check the address; {}", start_one()));
+        if causes.starts_with("error connecting") {
+            return CliError::new("unreachable", format!("{address}: {causes}"))
+                .hint(format!("check the address; {}", start_server_hint()));
         }
-        Fail::new("bad_answer", format!("what answers at {address} does not speak SQL: {said}"))
-            .next(
-                "the address of SQL is another than that of the HTTP API: \
-                 see what 'kanjo dev' or 'kanjo node' printed when it started",
-            )
+        CliError::new(
+            "bad_answer",
+            format!("the server at {address} does not speak the PostgreSQL protocol: {causes}"),
+        )
+        .hint(
+            "SQL and the HTTP API have different addresses: see what 'kanjo dev' or \
+                    'kanjo node' printed at start-up",
+        )
     }
 
-    fn silent(&self) -> Fail {
-        let seconds = CONNECT_MAX.as_secs();
-        let message = format!("{} did not answer within {seconds} s", self.address);
-        Fail::new("timeout", message).next(
-            "check the address; while a node opens its ledger anew, connections wait: try again",
+    fn timeout_error(&self) -> CliError {
+        let seconds = CONNECT_TIMEOUT.as_secs();
+        let message = format!("{} did not respond within {seconds} s", self.address);
+        CliError::new("timeout", message).hint(
+            "check the address, or try again: connections wait while a node reopens its ledger",
         )
     }
 }
 
-/// Code of a failure that a password may cure.
+/// Error code for a connection attempt that should be retried with a password.
 const PASSWORD_NEEDED: &str = "password_needed";
 
-fn start_one() -> &'static str {
-    "start a ledger with SQL: 'kanjo dev', or 'kanjo node --data DIR --sql 127.0.0.1:5433'; \
-     or name another address with --url"
+fn start_server_hint() -> &'static str {
+    "start a ledger with SQL ('kanjo dev', or 'kanjo node --data DIR --sql \
+        127.0.0.1:5433'), or select another address with --url"
 }
 
 fn address(config: &Config) -> String {
@@ -165,65 +173,65 @@ fn address(config: &Config) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// Why a statement came to nothing.
-pub enum Failure {
-    /// The server refused it, or was lost.
-    Statement(Box<Report>),
-    /// Nobody reads what is printed any more, or the file is full.
+/// The reason why a statement failed.
+pub enum StatementError {
+    /// The server returned an error, or the connection was lost.
+    Statement(Box<ErrorReport>),
+    /// The output could not be written, for example to a closed pipe or a full disk.
     Output(io::Error),
 }
 
-impl From<tokio_postgres::Error> for Failure {
+impl From<tokio_postgres::Error> for StatementError {
     fn from(error: tokio_postgres::Error) -> Self {
-        Self::Statement(Box::new(Report::of(&error)))
+        Self::Statement(Box::new(ErrorReport::of(&error)))
     }
 }
 
-impl From<io::Error> for Failure {
+impl From<io::Error> for StatementError {
     fn from(error: io::Error) -> Self {
         Self::Output(error)
     }
 }
 
-/// A connection.
+/// A blocking connection to a SQL server.
 pub struct Connection {
     runtime: Runtime,
-    /// What it is connected to.
+    /// The server that this connection uses.
     pub target: Target,
     client: Client,
-    /// Counts presses of Ctrl-C. Who waits for them runs a statement.
-    presses: watch::Sender<u64>,
+    /// Ctrl-C counter. It has a subscriber only while a statement is running.
+    interrupts: watch::Sender<u64>,
 }
 
 impl Connection {
-    /// Connects.
-    pub fn open(mut target: Target) -> Done<Self> {
-        // Beside this thread, which may wait for what is typed, one keeps the connection going.
+    /// Connects to `target`, prompting for a password if the server requires one.
+    pub fn open(mut target: Target) -> CliResult<Self> {
+        // One worker thread drives the connection while this thread blocks on user input.
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("kanjo-sql-client")
             .enable_all()
             .build()
-            .map_err(|error| Fail::new("start", error))?;
+            .map_err(|error| CliError::new("start", error))?;
         let client = match connect(&runtime, &target) {
             Err(fail) if fail.code == PASSWORD_NEEDED => {
                 let user = target.config.get_user().unwrap_or_default();
-                let otherwise = "write it into the URL, or set PGPASSWORD";
-                let password = ask(&format!("Password for {user}: "), otherwise)?;
+                let otherwise = "put it in the URL, or set PGPASSWORD";
+                let password = prompt_secret(&format!("Password for {user}: "), otherwise)?;
                 target.config.password(password);
                 connect(&runtime, &target)?
             }
             other => other?,
         };
-        let presses = watch::Sender::new(0);
-        listen_for_interrupts(&runtime, presses.clone())
-            .map_err(|error| Fail::new("signals", error))?;
-        Ok(Self { runtime, target, client, presses })
+        let interrupts = watch::Sender::new(0);
+        listen_for_interrupts(&runtime, interrupts.clone())
+            .map_err(|error| CliError::new("signals", error))?;
+        Ok(Self { runtime, target, client, interrupts })
     }
 
-    /// Connects again when the connection is lost; true when that was needed. Transactions and
-    /// settings of the old one are gone.
-    pub fn keep_open(&mut self) -> Done<bool> {
+    /// Reconnects if the connection was lost, and returns whether it did. The old session's
+    /// transaction and settings are lost.
+    pub fn reconnect_if_closed(&mut self) -> CliResult<bool> {
         if !self.client.is_closed() {
             return Ok(false);
         }
@@ -231,50 +239,51 @@ impl Connection {
         Ok(true)
     }
 
-    /// Columns of a statement's result, without running it.
-    pub fn columns(&self, statement: &str) -> Result<Vec<Column>, Failure> {
+    /// Returns the result columns of a statement without running it.
+    pub fn columns(&self, statement: &str) -> Result<Vec<Column>, StatementError> {
         self.wait(self.prepared(statement))
     }
 
-    /// Runs one statement and prints what comes; returns how long it took.
+    /// Runs one statement, prints its result and returns the elapsed time.
     pub fn run(
         &self,
         statement: &str,
-        form: Form,
+        form: OutputFormat,
         out: &mut dyn Write,
-    ) -> Result<Duration, Failure> {
-        self.run_vouched(statement, form, &Value::Null, out)
+    ) -> Result<Duration, StatementError> {
+        self.run_with_verdict(statement, form, &Value::Null, out)
     }
 
-    /// The same, with what is known of the result beside it.
-    pub fn run_vouched(
+    /// Runs a statement like `run`, attaching a verification `verdict` to its result.
+    pub fn run_with_verdict(
         &self,
         statement: &str,
-        form: Form,
+        form: OutputFormat,
         verdict: &Value,
         out: &mut dyn Write,
-    ) -> Result<Duration, Failure> {
+    ) -> Result<Duration, StatementError> {
         self.wait(async {
-            // Results in text have no types; what is only prepared tells them.
+            // The simple query protocol does not expose column types here, so prepare the statement
+            // to get them.
             let columns = self.prepared(statement).await?;
             let mut printer = printer(form, columns, out)?;
             if !verdict.is_null() {
-                printer.vouch(verdict);
+                printer.set_verdict(verdict);
             }
             let started = Instant::now();
             match self.print(statement, printer.as_mut()).await {
                 Ok(()) => Ok(started.elapsed()),
-                Err(Failure::Statement(report)) => {
-                    printer.broken(&report.json())?;
-                    Err(Failure::Statement(report))
+                Err(StatementError::Statement(report)) => {
+                    printer.abort(&report.json())?;
+                    Err(StatementError::Statement(report))
                 }
                 Err(other) => Err(other),
             }
         })
     }
 
-    /// All values of a short result.
-    pub fn values(&self, statement: &str) -> Result<Vec<Vec<Option<String>>>, Failure> {
+    /// Runs a statement and returns all rows as text. Only for small results.
+    pub fn query_rows(&self, statement: &str) -> Result<Vec<Vec<Option<String>>>, StatementError> {
         let messages = self.wait(async { Ok(self.client.simple_query(statement).await?) })?;
         let rows = messages.into_iter().filter_map(|message| match message {
             SimpleQueryMessage::Row(row) => {
@@ -285,17 +294,21 @@ impl Connection {
         Ok(rows.collect())
     }
 
-    async fn prepared(&self, statement: &str) -> Result<Vec<Column>, Failure> {
+    async fn prepared(&self, statement: &str) -> Result<Vec<Column>, StatementError> {
         let prepared = self.client.prepare(statement).await?;
         let columns = prepared.columns().iter();
         let column = |of: &tokio_postgres::Column| Column {
             name: of.name().to_owned(),
-            of: of.type_().clone(),
+            pg_type: of.type_().clone(),
         };
         Ok(columns.map(column).collect())
     }
 
-    async fn print(&self, statement: &str, printer: &mut dyn Printer) -> Result<(), Failure> {
+    async fn print(
+        &self,
+        statement: &str,
+        printer: &mut dyn Printer,
+    ) -> Result<(), StatementError> {
         let mut messages = pin!(self.client.simple_query_raw(statement).await?);
         let mut count = 0;
         while let Some(message) = messages.next().await {
@@ -313,40 +326,44 @@ impl Connection {
         Ok(printer.end(count)?)
     }
 
-    /// Who asks.
+    /// Returns the name of the role that is logged in.
     pub fn user(&self) -> &str {
         self.target.config.get_user().unwrap_or_default()
     }
 
-    /// Waits for a statement. Ctrl-C asks the server to cancel it; a second one does not wait.
-    pub fn wait<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    /// Blocks on a running statement. Ctrl-C asks the server to cancel it; a second Ctrl-C while
+    /// that request is in flight exits the process.
+    pub fn wait<T>(
+        &self,
+        work: impl Future<Output = Result<T, StatementError>>,
+    ) -> Result<T, StatementError> {
         self.runtime.block_on(async {
             let mut work = pin!(work);
-            let mut presses = self.presses.subscribe();
+            let mut interrupts = self.interrupts.subscribe();
             loop {
                 tokio::select! {
                     done = &mut work => return done,
-                    Ok(()) = presses.changed() => {}
+                    Ok(()) = interrupts.changed() => {}
                 }
                 let canceling = self.client.cancel_token();
                 let canceling = canceling.cancel_query(self.target.tls.clone());
                 tokio::select! {
                     done = &mut work => return done,
-                    Ok(()) = presses.changed() => std::process::exit(EXIT_INTERRUPTED),
-                    _ = tokio::time::timeout(CANCEL_MAX, canceling) => {}
+                    Ok(()) = interrupts.changed() => std::process::exit(EXIT_INTERRUPTED),
+                    _ = tokio::time::timeout(CANCEL_TIMEOUT, canceling) => {}
                 }
             }
         })
     }
 }
 
-fn connect(runtime: &Runtime, target: &Target) -> Done<Client> {
+fn connect(runtime: &Runtime, target: &Target) -> CliResult<Client> {
     runtime.block_on(async {
         let connecting =
-            tokio::time::timeout(CONNECT_MAX, target.config.connect(target.tls.clone()));
-        let connected = connecting.await.map_err(|_| target.silent())?;
-        let (client, connection) = connected.map_err(|error| target.not_connected(&error))?;
-        // Its errors reach the statement that is under way, or the next one.
+            tokio::time::timeout(CONNECT_TIMEOUT, target.config.connect(target.tls.clone()));
+        let connected = connecting.await.map_err(|_| target.timeout_error())?;
+        let (client, connection) = connected.map_err(|error| target.connect_error(&error))?;
+        // Connection errors surface through the current or next statement.
         tokio::spawn(async move {
             let _ = connection.await;
         });
@@ -354,16 +371,17 @@ fn connect(runtime: &Runtime, target: &Target) -> Done<Client> {
     })
 }
 
-/// Counts Ctrl-C; when no statement runs, it ends the process, as it would without all this.
-fn listen_for_interrupts(runtime: &Runtime, presses: watch::Sender<u64>) -> io::Result<()> {
+/// Counts Ctrl-C presses. If no statement is running, exits the process as the default handler
+/// would.
+fn listen_for_interrupts(runtime: &Runtime, interrupts: watch::Sender<u64>) -> io::Result<()> {
     let _inside = runtime.enter();
     let mut interrupt = signal(SignalKind::interrupt())?;
     runtime.spawn(async move {
         while interrupt.recv().await.is_some() {
-            if presses.receiver_count() == 0 {
+            if interrupts.receiver_count() == 0 {
                 std::process::exit(EXIT_INTERRUPTED);
             }
-            presses.send_modify(|presses| *presses = presses.wrapping_add(1));
+            interrupts.send_modify(|interrupts| *interrupts = interrupts.wrapping_add(1));
         }
     });
     Ok(())
@@ -374,7 +392,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_in_every_usual_form() {
+    fn common_address_forms_are_parsed() {
         for (url, address, database) in [
             (URL_DEFAULT, "127.0.0.1:5433", "kanjo"),
             ("127.0.0.1:7000", "127.0.0.1:7000", "kanjo"),
@@ -392,25 +410,25 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_a_usage_error() {
+    fn an_invalid_address_is_a_usage_error() {
         for url in ["http://127.0.0.1:8480", "postgresql://a:b", "x=y"] {
             let fail = Target::new(url, None, None, None).err().unwrap_or_else(|| panic!("{url}"));
             assert_eq!((fail.exit, fail.code.as_str()), (EXIT_USAGE, "bad_url"), "{url}");
-            assert!(fail.next.is_some(), "{url}");
+            assert!(fail.hint.is_some(), "{url}");
         }
     }
 
     #[test]
-    fn failures_to_connect_say_what_to_do() {
+    fn connection_errors_have_a_code_and_hint() {
         let port = kanjo_testing::free_port();
         let target =
             Target::new(&format!("127.0.0.1:{port}"), None, None, None).expect("an address");
-        let fail = Connection::open(target).err().expect("nobody is there");
+        let fail = Connection::open(target).err().expect("nothing is listening");
         assert_eq!(fail.code, "unreachable");
         assert!(fail.message.contains(&port.to_string()), "{}", fail.message);
-        assert!(fail.next.is_some_and(|next| next.contains("--sql")));
+        assert!(fail.hint.is_some_and(|next| next.contains("--sql")));
 
-        // Somebody else is there, who speaks otherwise.
+        // A server that speaks another protocol.
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
         let other = std::thread::spawn(move || {
@@ -420,7 +438,7 @@ mod tests {
                 .expect("sent");
         });
         let target = Target::new(&address, None, None, None).expect("an address");
-        let fail = Connection::open(target).err().expect("it is no SQL");
+        let fail = Connection::open(target).err().expect("not a SQL server");
         other.join().expect("it ends");
         assert_eq!(fail.code, "bad_answer", "{}", fail.message);
     }

@@ -1,107 +1,107 @@
-//! What is typed: statements, and commands that begin with a backslash.
+//! The SQL shell's interpreter: runs statements and backslash commands, and prints their results.
 
-use super::connection::{Connection, Failure};
-use super::describe::{self, Names};
-use super::output::{Column, Form, printer};
-use super::report::Report;
+use super::connection::{Connection, StatementError};
+use super::describe::{self, ColumnsByTable};
+use super::output::{Column, OutputFormat, printer};
+use super::report::ErrorReport;
 use super::statements::split;
 use super::verify::Verifier;
-use crate::fail::{Done, EXIT_FAILED, Fail, SILENT};
+use crate::fail::{ALREADY_REPORTED, CliError, CliResult, EXIT_FAILED};
 use crate::say;
 use crate::text::{line, note};
 use std::io::{self, BufRead, BufWriter, Write};
 use std::time::Duration;
 
-/// Longest statement that is read; servers take less.
+/// Maximum size of a statement read from a script, in bytes. The server's limit is lower.
 const STATEMENT_BYTES_MAX: usize = 16 << 20;
 
-/// What the commands do.
-const COMMANDS: &str = "\
-Statements end with ; and may take several lines. Results are what is final.
+/// Help text printed by `\?`.
+const COMMANDS: &str = "Statements end with ; and may span several lines. Queries see only final data.\n\n  \
+    \\dt          list tables\n  \
+    \\d TABLE     list the columns of a table\n  \
+    \\x           toggle expanded display (one value per line)\n  \
+    \\timing      toggle timing of statements\n  \
+    \\?           show this help\n  \
+    \\q           quit (or press Ctrl-D)\n\n\
+    Ctrl-C cancels the running statement and Tab completes names.\n\
+    See docs/sql.md for the tables and for unsupported features.";
 
-  \\dt          tables
-  \\d TABLE     columns of a table
-  \\x           one value a line, on or off
-  \\timing      how long statements take, on or off
-  \\?           this
-  \\q           end (Ctrl-D as well)
-
-Ctrl-C cancels the statement that runs. Tab completes. docs/sql.md lists tables and what is refused.";
-
-/// What comes after something was typed.
+/// Whether the shell should continue after an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Next {
-    /// More.
-    GoOn,
-    /// The end was asked for.
+pub enum Flow {
+    /// Read the next input.
+    Continue,
+    /// The user asked to quit.
     Quit,
 }
 
-/// A session: a connection, and how results are printed.
+/// A shell session: a connection and its output settings.
 pub struct Console {
     connection: Connection,
-    form: Form,
+    form: OutputFormat,
     timing: bool,
     verifier: Option<Verifier>,
 }
 
 impl Console {
-    /// Prints results in `form`, with the time that they took when `timing`.
-    pub fn new(connection: Connection, form: Form, timing: bool) -> Self {
+    /// Creates a session that prints results in the given format and, with `timing`, each
+    /// statement's duration.
+    pub fn new(connection: Connection, form: OutputFormat, timing: bool) -> Self {
         Self { connection, form, timing, verifier: None }
     }
 
-    /// Checks results from now on.
+    /// Verifies the results of all subsequent statements.
     pub fn verify(&mut self, verifier: Verifier) {
         self.verifier = Some(verifier);
     }
 
-    /// The connection.
+    /// Returns the connection.
     pub fn connection(&self) -> &Connection {
         &self.connection
     }
 
-    /// Connects again when the connection is lost, and says so.
-    pub fn keep_open(&mut self) -> Done {
-        if self.connection.keep_open()? {
-            note("connected again; what was prepared, set or begun before is gone");
+    /// Reconnects, with a notice, if the connection was lost.
+    pub fn reconnect_if_closed(&mut self) -> CliResult {
+        if self.connection.reconnect_if_closed()? {
+            note("reconnected; prepared statements, settings and any open transaction were lost");
         }
         Ok(())
     }
 
-    /// Tables and columns, for completion.
-    pub fn names(&self) -> Names {
-        // Without them nothing is completed; the statement that fails next says what is wrong.
+    /// Fetches the table and column names for completion.
+    pub fn names(&self) -> ColumnsByTable {
+        // On error, just disable completion: the next statement will report the problem.
         describe::names(&self.connection).unwrap_or_default()
     }
 
-    /// Does everything in a text, up to the first error.
-    pub fn text(&mut self, text: &str) -> Done<Next> {
+    /// Runs a command, or all statements in `text` up to the first error.
+    pub fn text(&mut self, text: &str) -> CliResult<Flow> {
         if text.trim_start().starts_with('\\') {
             return self.command(text.trim());
         }
         for statement in split(text).all() {
             self.statement(&statement)?;
         }
-        Ok(Next::GoOn)
+        Ok(Flow::Continue)
     }
 
-    /// Does everything that is read, up to the first error.
-    pub fn script(&mut self, input: impl BufRead) -> Done {
-        let failed = |error| Fail::new("file", format!("standard input: {error}"));
+    /// Runs the statements and commands read from `input`, up to the first error.
+    pub fn script(&mut self, input: impl BufRead) -> CliResult {
+        let failed = |error| CliError::new("file", format!("standard input: {error}"));
         let mut text = String::new();
         let mut input = input;
         loop {
             let mut line = String::new();
-            let room = STATEMENT_BYTES_MAX.saturating_sub(text.len());
-            let room = u64::try_from(room).unwrap_or(u64::MAX).saturating_add(1);
-            let read = io::Read::take(&mut input, room).read_line(&mut line).map_err(failed)?;
+            let bytes_left = STATEMENT_BYTES_MAX.saturating_sub(text.len());
+            let bytes_left = u64::try_from(bytes_left).unwrap_or(u64::MAX).saturating_add(1);
+            let read =
+                io::Read::take(&mut input, bytes_left).read_line(&mut line).map_err(failed)?;
             if read == 0 {
                 return self.text(&text).map(|_| ());
             }
-            let begins = text.trim().is_empty();
-            if begins && line.trim_start().starts_with('\\') {
-                if self.command(line.trim())? == Next::Quit {
+            let at_statement_start = text.trim().is_empty();
+            if at_statement_start && line.trim_start().starts_with('\\') {
+                if self.command(line.trim())? == Flow::Quit {
                     return Ok(());
                 }
                 continue;
@@ -109,8 +109,10 @@ impl Console {
             text.push_str(&line);
             if text.len() > STATEMENT_BYTES_MAX {
                 let message = format!("a statement is longer than {STATEMENT_BYTES_MAX} bytes");
-                return Err(Fail::new("54000", message)
-                    .next("end statements with ';', and send many rows in many statements"));
+                return Err(CliError::new("54000", message).hint(
+                    "end each statement with ';', and split large inserts into several \
+                        statements",
+                ));
             }
             if !line.contains(';') {
                 continue;
@@ -119,12 +121,12 @@ impl Console {
             for statement in &found.complete {
                 self.statement(statement)?;
             }
-            text = if found.is_under_way { found.rest } else { String::new() };
+            text = if found.has_partial { found.rest } else { String::new() };
         }
     }
 
-    fn statement(&mut self, statement: &str) -> Done {
-        // Not locked: what is known of a result is said beside it.
+    fn statement(&mut self, statement: &str) -> CliResult {
+        // Do not lock stdout: the verifier prints its verdict through another handle.
         let mut out = BufWriter::new(io::stdout());
         let ran = match &mut self.verifier {
             Some(verifier) => verifier.run(&self.connection, statement, self.form, &mut out),
@@ -134,7 +136,7 @@ impl Console {
         drop(out);
         match ran {
             Ok(took) => {
-                flushed.map_err(unread)?;
+                flushed.map_err(output_error)?;
                 self.took(took);
                 Ok(())
             }
@@ -148,71 +150,71 @@ impl Console {
         }
         let us = took.as_micros();
         let text = format!("Time: {}.{:03} ms", us / 1_000, us % 1_000);
-        // What programs read has only results on standard output.
-        if self.form.is_for_people() { line(&text) } else { note(&text) }
+        // Keep machine-readable output free of anything but results.
+        if self.form.is_human_readable() { line(&text) } else { note(&text) }
     }
 
-    /// Reports a failure in full.
-    fn failed(&self, failure: Failure, statement: &str) -> Fail {
+    /// Prints a statement's error and returns the error that sets the exit code.
+    fn failed(&self, failure: StatementError, statement: &str) -> CliError {
         match failure {
-            Failure::Output(error) => unread(error),
-            Failure::Statement(report) => {
+            StatementError::Output(error) => output_error(error),
+            StatementError::Statement(report) => {
                 self.report(&report, statement);
                 reported(EXIT_FAILED)
             }
         }
     }
 
-    fn report(&self, report: &Report, statement: &str) {
-        if self.form == Form::Json {
+    fn report(&self, report: &ErrorReport, statement: &str) {
+        if self.form == OutputFormat::Json {
             line(&report.json().to_string());
         } else {
             report.print(statement);
         }
     }
 
-    fn command(&mut self, text: &str) -> Done<Next> {
+    fn command(&mut self, text: &str) -> CliResult<Flow> {
         let (name, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
         let argument = rest.trim().trim_end_matches(';').trim();
         match (name, argument) {
-            ("\\q", _) => return Ok(Next::Quit),
+            ("\\q", _) => return Ok(Flow::Quit),
             ("\\?", _) => say!("{COMMANDS}"),
             ("\\dt" | "\\d", "") => self.statement(describe::TABLES)?,
             ("\\d", table) => self.describe(table)?,
             ("\\timing", wanted) => {
-                self.timing = switched(self.timing, wanted);
-                self.switch_told("timing", self.timing);
+                self.timing = toggle(self.timing, wanted);
+                self.print_setting("timing", self.timing);
             }
             ("\\x", wanted) => self.expand(wanted),
             _ => {
-                let report = Report::new(
+                let report = ErrorReport::new(
                     "42601",
-                    format!("there is no command '{name}'"),
+                    format!("unknown command '{name}'"),
                     Some("\\? lists the commands; statements end with ;"),
                 );
                 self.report(&report, text);
                 return Err(reported(EXIT_FAILED));
             }
         }
-        Ok(Next::GoOn)
+        Ok(Flow::Continue)
     }
 
-    fn switch_told(&self, what: &str, on: bool) {
-        if self.form.is_for_people() {
+    fn print_setting(&self, what: &str, on: bool) {
+        if self.form.is_human_readable() {
             say!("{what} is {}", if on { "on" } else { "off" });
         }
     }
 
     fn expand(&mut self, wanted: &str) {
-        if !self.form.is_for_people() {
-            return note("\\x is for results that people read; --json and --csv stay as they are");
+        if !self.form.is_human_readable() {
+            return note("\\x has no effect with --json or --csv");
         }
-        let on = switched(self.form == Form::Expanded, wanted);
-        self.form = if on { Form::Expanded } else { Form::Aligned };
-        self.switch_told("one value a line", on);
+        let on = toggle(self.form == OutputFormat::Expanded, wanted);
+        self.form = if on { OutputFormat::Expanded } else { OutputFormat::Aligned };
+        self.print_setting("expanded display", on);
     }
 
-    fn describe(&mut self, table: &str) -> Done {
+    fn describe(&mut self, table: &str) -> CliResult {
         let described = describe::columns(&self.connection, table);
         let rows = described.map_err(|failure| self.failed(failure, ""))?;
         let columns = ["column", "type", "null"].map(Column::text).to_vec();
@@ -226,11 +228,11 @@ impl Console {
             drop(printer);
             out.flush()
         };
-        print().map_err(unread)
+        print().map_err(output_error)
     }
 }
 
-fn switched(now: bool, wanted: &str) -> bool {
+fn toggle(now: bool, wanted: &str) -> bool {
     match wanted {
         "on" => true,
         "off" => false,
@@ -238,17 +240,17 @@ fn switched(now: bool, wanted: &str) -> bool {
     }
 }
 
-/// What there was to say is said.
-fn reported(exit: u8) -> Fail {
-    Fail { exit, ..Fail::new(SILENT, "") }
+/// Returns an error whose details have already been printed.
+fn reported(exit: u8) -> CliError {
+    CliError { exit, ..CliError::new(ALREADY_REPORTED, "") }
 }
 
-/// Output can't be written. That nobody reads it any more, as behind `| head`, is no failure.
-fn unread(error: io::Error) -> Fail {
+/// Converts an output error. A broken pipe, as with `| head`, exits silently with code 0.
+fn output_error(error: io::Error) -> CliError {
     if error.kind() == io::ErrorKind::BrokenPipe {
         return reported(0);
     }
-    Fail::new("file", format!("standard output: {error}"))
+    CliError::new("file", format!("standard output: {error}"))
 }
 
 #[cfg(test)]
@@ -256,17 +258,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn switches_take_a_word_or_turn() {
-        assert!(switched(false, ""));
-        assert!(!switched(true, ""));
-        assert!(switched(true, "on"));
-        assert!(!switched(false, "off"));
+    fn settings_are_set_or_toggled() {
+        assert!(toggle(false, ""));
+        assert!(!toggle(true, ""));
+        assert!(toggle(true, "on"));
+        assert!(!toggle(false, "off"));
     }
 
     #[test]
-    fn a_closed_pipe_is_no_failure() {
-        let closed = unread(io::Error::from(io::ErrorKind::BrokenPipe));
-        assert_eq!((closed.exit, closed.code.as_str()), (0, SILENT));
-        assert_eq!(unread(io::Error::from(io::ErrorKind::StorageFull)).exit, EXIT_FAILED);
+    fn a_broken_pipe_is_not_an_error() {
+        let closed = output_error(io::Error::from(io::ErrorKind::BrokenPipe));
+        assert_eq!((closed.exit, closed.code.as_str()), (0, ALREADY_REPORTED));
+        assert_eq!(output_error(io::Error::from(io::ErrorKind::StorageFull)).exit, EXIT_FAILED);
     }
 }

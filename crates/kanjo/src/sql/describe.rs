@@ -1,26 +1,26 @@
-//! What tables there are, asked from `information_schema`.
+//! Queries `information_schema` for tables and columns, for `\d`, `\dt` and completion.
 
-use super::connection::{Connection, Failure};
+use super::connection::{Connection, StatementError};
 use super::output::type_name;
 use std::collections::BTreeMap;
 
-/// Most tables and columns that are asked for.
+/// Maximum number of columns to fetch for completion.
 const NAMES_MAX: usize = 100_000;
 
-/// All tables, with their kinds.
+/// Query that lists all tables with their kinds.
 pub const TABLES: &str = "SELECT table_name AS name, lower(table_type) AS kind \
     FROM information_schema.tables WHERE table_schema = 'public' ORDER BY table_name";
 
-/// Columns of each table.
-pub type Names = BTreeMap<String, Vec<String>>;
+/// Column names by table name.
+pub type ColumnsByTable = BTreeMap<String, Vec<String>>;
 
-/// Tables and columns, for completion.
-pub fn names(connection: &Connection) -> Result<Names, Failure> {
-    let rows = connection.values(&format!(
+/// Fetches the table and column names for completion.
+pub fn names(connection: &Connection) -> Result<ColumnsByTable, StatementError> {
+    let rows = connection.query_rows(&format!(
         "SELECT table_name, column_name FROM information_schema.columns \
          WHERE table_schema = 'public' ORDER BY table_name, ordinal_position LIMIT {NAMES_MAX}"
     ))?;
-    let mut names = Names::new();
+    let mut names = ColumnsByTable::new();
     for row in rows {
         if let [Some(table), Some(column)] = row.as_slice() {
             names.entry(table.clone()).or_default().push(column.clone());
@@ -29,11 +29,11 @@ pub fn names(connection: &Connection) -> Result<Names, Failure> {
     Ok(names)
 }
 
-/// Columns of one table: name, type, and whether it can be empty.
-pub fn columns(connection: &Connection, table: &str) -> Result<Vec<[String; 3]>, Failure> {
-    let (quoted, plain) = named(table);
+/// Returns the name, type and nullability of each column of `table`.
+pub fn columns(connection: &Connection, table: &str) -> Result<Vec<[String; 3]>, StatementError> {
+    let (quoted, plain) = parse_identifier(table);
     let columns = connection.columns(&format!("SELECT * FROM {quoted} LIMIT 0"))?;
-    let rows = connection.values(&format!(
+    let rows = connection.query_rows(&format!(
         "SELECT column_name, is_nullable FROM information_schema.columns \
          WHERE table_schema = 'public' AND table_name = '{}'",
         plain.replace('\'', "''")
@@ -44,14 +44,15 @@ pub fn columns(connection: &Connection, table: &str) -> Result<Vec<[String; 3]>,
     };
     let described = columns.into_iter().map(|column| {
         let nullable = if of(&column.name).as_deref() == Some("NO") { "not null" } else { "" };
-        let name = type_name(&column.of).to_owned();
+        let name = type_name(&column.pg_type).to_owned();
         [column.name, name, nullable.to_owned()]
     });
     Ok(described.collect())
 }
 
-/// A name as typed: quoted for SQL, and plain. Without quotes, capitals mean small letters.
-fn named(typed: &str) -> (String, String) {
+/// Returns a typed identifier in quoted and in plain form. An unquoted identifier is folded to
+/// lower case.
+fn parse_identifier(typed: &str) -> (String, String) {
     let inner = typed.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     let plain = inner.map_or_else(|| typed.to_lowercase(), |inner| inner.replace("\"\"", "\""));
     (format!("\"{}\"", plain.replace('"', "\"\"")), plain)
@@ -62,9 +63,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_can_do_no_harm() {
-        assert_eq!(named("Wallets"), ("\"wallets\"".to_owned(), "wallets".to_owned()));
-        assert_eq!(named("\"My\"\"T\""), ("\"My\"\"T\"".to_owned(), "My\"T".to_owned()));
-        assert_eq!(named("x\"; DROP").0, "\"x\"\"; drop\"");
+    fn identifiers_are_quoted_against_injection() {
+        assert_eq!(parse_identifier("Wallets"), ("\"wallets\"".to_owned(), "wallets".to_owned()));
+        assert_eq!(parse_identifier("\"My\"\"T\""), ("\"My\"\"T\"".to_owned(), "My\"T".to_owned()));
+        assert_eq!(parse_identifier("x\"; DROP").0, "\"x\"\"; drop\"");
     }
 }

@@ -1,14 +1,14 @@
-//! SQL: served beside a node, and asked by `kanjo sql`.
+//! SQL support: the server that runs alongside a node, and the `kanjo sql` client.
 //!
 //! ```text
-//!  kanjo node, kanjo dev ──▶ serve ──▶ kanjo-sql, on the node's view and log
+//!  kanjo node, kanjo dev ──▶ serve ──▶ kanjo-sql, on the node's MVCC store and log
 //!
 //!  kanjo sql:  repl ─┐
 //!          -c, stdin ┴▶ console ──▶ statements ──▶ connection ──▶ any PostgreSQL server
 //!                          └◀───────── output ◀────────┘
-//!                                        └◀── verify: with --verify, only what proven rows say
+//!                                        └◀── verify: with --verify, checks against proven rows
 //! ```
-//! Without the feature `sql` neither the options nor the command exist.
+//! Without the `sql` feature, neither the server options nor the command exist.
 
 #[cfg(feature = "sql")]
 mod complete;
@@ -42,7 +42,7 @@ pub use serve::{ClusterServeArgs, DevServeArgs, ServeArgs, Sql};
 pub use {
     connection::{Connection, Target, URL_DEFAULT},
     console::Console,
-    output::Form,
+    output::OutputFormat,
     serve::access_path,
     verify::Verifier,
 };

@@ -1,4 +1,5 @@
-//! Results: aligned, one value a line, CSV, JSON. Rows go out as they come; nothing is cut.
+//! Result printers: aligned, expanded, CSV and JSON. Rows are streamed, and values are never
+//! truncated.
 
 use serde_json::{Number, Value, json};
 use std::borrow::Cow;
@@ -8,31 +9,32 @@ use std::io::{self, Write};
 use tokio_postgres::types::Type;
 use unicode_width::UnicodeWidthStr as _;
 
-/// Rows that are measured together; wider values in later rows stand out of their column.
-const MEASURED_ROWS_MAX: usize = 5_000;
-/// The same in bytes.
-const MEASURED_BYTES_MAX: usize = 8 << 20;
-/// The largest whole number that every JSON reader takes exactly: 2⁵³ − 1.
-const JSON_WHOLE_MAX: u64 = 9_007_199_254_740_991;
-/// What stands for a value that is not there.
+/// Maximum number of rows buffered to compute column widths. Wider values in later rows widen their
+/// column from then on.
+const BUFFERED_ROWS_MAX: usize = 5_000;
+/// Maximum number of bytes buffered to compute column widths.
+const BUFFERED_BYTES_MAX: usize = 8 << 20;
+/// The largest integer that every JSON parser represents exactly: 2⁵³ − 1.
+const JSON_SAFE_INTEGER_MAX: u64 = 9_007_199_254_740_991;
+/// Text shown for SQL NULL.
 const NULL: &str = "NULL";
 
-/// How results are printed.
+/// The output format of results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Form {
-    /// Columns, for people.
+pub enum OutputFormat {
+    /// Human-readable, aligned columns.
     Aligned,
-    /// One value a line, for people.
+    /// Human-readable, one value per line.
     Expanded,
     /// CSV with a header.
     Csv,
-    /// One JSON object for each statement.
+    /// One JSON object per statement.
     Json,
 }
 
-impl Form {
-    /// Is it read by people?
-    pub fn is_for_people(self) -> bool {
+impl OutputFormat {
+    /// Returns whether the format is human-readable.
+    pub fn is_human_readable(self) -> bool {
         matches!(self, Self::Aligned | Self::Expanded)
     }
 }
@@ -40,73 +42,73 @@ impl Form {
 /// A column of a result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Column {
-    /// Its name, which others may have as well.
+    /// Column name, not necessarily unique.
     pub name: String,
-    /// Its type on the wire.
-    pub of: Type,
+    /// PostgreSQL type of the column.
+    pub pg_type: Type,
 }
 
 impl Column {
-    /// A column of texts.
+    /// Returns a column of type `text`.
     pub fn text(name: &str) -> Self {
-        Self { name: name.to_owned(), of: Type::TEXT }
+        Self { name: name.to_owned(), pg_type: Type::TEXT }
     }
 
     fn is_number(&self) -> bool {
         let numbers =
             [Type::INT2, Type::INT4, Type::INT8, Type::NUMERIC, Type::FLOAT4, Type::FLOAT8];
-        numbers.contains(&self.of)
+        numbers.contains(&self.pg_type)
     }
 }
 
-/// A type as SQL calls it.
-pub fn type_name(of: &Type) -> &str {
-    match *of {
+/// Returns the SQL name of a type.
+pub fn type_name(pg_type: &Type) -> &str {
+    match *pg_type {
         Type::BOOL => "boolean",
         Type::INT2 => "smallint",
         Type::INT4 => "integer",
         Type::INT8 => "bigint",
         Type::FLOAT4 => "real",
         Type::FLOAT8 => "double precision",
-        _ => of.name(),
+        _ => pg_type.name(),
     }
 }
 
-/// Values of a row, as texts.
+/// The values of a row in text format, with `None` for NULL.
 pub type Row<'a> = [Option<&'a str>];
 
-/// Prints one result.
+/// A streaming printer for one result.
 pub trait Printer {
-    /// The next row.
+    /// Prints the next row.
     fn row(&mut self, row: &Row<'_>) -> io::Result<()>;
 
-    /// What is known of the result beside it, before its end.
-    fn vouch(&mut self, _verdict: &Value) {}
+    /// Attaches the result's verification verdict. Must be called before `end`.
+    fn set_verdict(&mut self, _verdict: &Value) {}
 
-    /// It is complete: `count` rows were selected or changed.
+    /// Finishes the result. `count` is the number of rows selected or changed.
     fn end(&mut self, count: u64) -> io::Result<()>;
 
-    /// It broke off.
-    fn broken(&mut self, error: &Value) -> io::Result<()>;
+    /// Finishes a result that was cut short by `error`.
+    fn abort(&mut self, error: &Value) -> io::Result<()>;
 }
 
-/// Begins to print a result; without columns when the statement has none.
+/// Starts printing a result. `columns` is empty for a statement that returns no rows.
 pub fn printer<'a>(
-    form: Form,
+    form: OutputFormat,
     columns: Vec<Column>,
     out: &'a mut dyn Write,
 ) -> io::Result<Box<dyn Printer + 'a>> {
     Ok(match form {
-        Form::Aligned => Box::new(Aligned::new(columns, out)),
-        Form::Expanded => Box::new(Expanded::new(columns, out)),
-        Form::Csv => Box::new(Csv::new(&columns, out)?),
-        Form::Json => Box::new(Json::new(columns, out)?),
+        OutputFormat::Aligned => Box::new(Aligned::new(columns, out)),
+        OutputFormat::Expanded => Box::new(Expanded::new(columns, out)),
+        OutputFormat::Csv => Box::new(Csv::new(&columns, out)?),
+        OutputFormat::Json => Box::new(Json::new(columns, out)?),
     })
 }
 
-/// Text as a terminal may have it: control characters, with which a value could rewrite the screen,
-/// become symbols.
-pub fn shown(text: &str) -> Cow<'_, str> {
+/// Makes text safe for a terminal: replaces control characters and bidirectional overrides, with
+/// which a value could rewrite the screen, by visible symbols.
+pub fn sanitize(text: &str) -> Cow<'_, str> {
     let is_unsafe = |letter: char| {
         letter.is_control() || matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
     };
@@ -143,23 +145,23 @@ struct Aligned<'a> {
     columns: Vec<Column>,
     out: &'a mut dyn Write,
     widths: Vec<usize>,
-    /// Rows that wait to be measured together, and their bytes.
-    waiting: Vec<Vec<String>>,
-    waiting_bytes: usize,
+    /// Rows buffered to compute column widths.
+    buffered: Vec<Vec<String>>,
+    buffered_bytes: usize,
     has_header: bool,
 }
 
 impl<'a> Aligned<'a> {
     fn new(columns: Vec<Column>, out: &'a mut dyn Write) -> Self {
-        let widths = columns.iter().map(|column| shown(&column.name).width()).collect();
-        Self { columns, out, widths, waiting: Vec::new(), waiting_bytes: 0, has_header: false }
+        let widths = columns.iter().map(|column| sanitize(&column.name).width()).collect();
+        Self { columns, out, widths, buffered: Vec::new(), buffered_bytes: 0, has_header: false }
     }
 
-    fn header(&mut self) -> io::Result<()> {
+    fn write_header(&mut self) -> io::Result<()> {
         let names = self.columns.iter().zip(&self.widths);
         let names: Vec<String> = names
             .map(|(column, width)| {
-                let name = shown(&column.name);
+                let name = sanitize(&column.name);
                 let space = width.saturating_sub(name.width());
                 let left = space / 2;
                 format!(" {}{name}{} ", " ".repeat(left), " ".repeat(space - left))
@@ -171,17 +173,17 @@ impl<'a> Aligned<'a> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        for row in &self.waiting {
+        for row in &self.buffered {
             for (width, value) in self.widths.iter_mut().zip(row) {
                 *width = (*width).max(value.width());
             }
         }
         if !self.has_header {
             self.has_header = true;
-            self.header()?;
+            self.write_header()?;
         }
-        self.waiting_bytes = 0;
-        for row in std::mem::take(&mut self.waiting) {
+        self.buffered_bytes = 0;
+        for row in std::mem::take(&mut self.buffered) {
             let mut line = String::new();
             let cells = row.iter().zip(&self.widths).zip(&self.columns);
             for (number, ((value, width), column)) in cells.enumerate() {
@@ -200,10 +202,10 @@ impl<'a> Aligned<'a> {
 impl Printer for Aligned<'_> {
     fn row(&mut self, row: &Row<'_>) -> io::Result<()> {
         let row: Vec<String> =
-            row.iter().map(|value| shown(value.unwrap_or(NULL)).into_owned()).collect();
-        self.waiting_bytes += row.iter().map(String::len).sum::<usize>();
-        self.waiting.push(row);
-        if self.waiting.len() >= MEASURED_ROWS_MAX || self.waiting_bytes >= MEASURED_BYTES_MAX {
+            row.iter().map(|value| sanitize(value.unwrap_or(NULL)).into_owned()).collect();
+        self.buffered_bytes += row.iter().map(String::len).sum::<usize>();
+        self.buffered.push(row);
+        if self.buffered.len() >= BUFFERED_ROWS_MAX || self.buffered_bytes >= BUFFERED_BYTES_MAX {
             return self.flush();
         }
         Ok(())
@@ -217,8 +219,8 @@ impl Printer for Aligned<'_> {
         writeln!(self.out, "{}", rows_line(count))
     }
 
-    fn broken(&mut self, _: &Value) -> io::Result<()> {
-        if self.waiting.is_empty() { Ok(()) } else { self.flush() }
+    fn abort(&mut self, _: &Value) -> io::Result<()> {
+        if self.buffered.is_empty() { Ok(()) } else { self.flush() }
     }
 }
 
@@ -231,7 +233,7 @@ struct Expanded<'a> {
 
 impl<'a> Expanded<'a> {
     fn new(columns: Vec<Column>, out: &'a mut dyn Write) -> Self {
-        let width = columns.iter().map(|column| shown(&column.name).width()).max().unwrap_or(0);
+        let width = columns.iter().map(|column| sanitize(&column.name).width()).max().unwrap_or(0);
         Self { columns, out, width, rows: 0 }
     }
 }
@@ -241,9 +243,9 @@ impl Printer for Expanded<'_> {
         self.rows += 1;
         writeln!(self.out, "-[ RECORD {} ]-", self.rows)?;
         for (column, value) in self.columns.iter().zip(row) {
-            let name = shown(&column.name);
+            let name = sanitize(&column.name);
             let space = " ".repeat(self.width.saturating_sub(name.width()));
-            writeln!(self.out, "{name}{space} | {}", shown(value.unwrap_or(NULL)))?;
+            writeln!(self.out, "{name}{space} | {}", sanitize(value.unwrap_or(NULL)))?;
         }
         Ok(())
     }
@@ -253,7 +255,7 @@ impl Printer for Expanded<'_> {
         writeln!(self.out, "{line}")
     }
 
-    fn broken(&mut self, _: &Value) -> io::Result<()> {
+    fn abort(&mut self, _: &Value) -> io::Result<()> {
         Ok(())
     }
 }
@@ -279,22 +281,22 @@ impl Printer for Csv<'_> {
         self.0.flush()
     }
 
-    fn broken(&mut self, _: &Value) -> io::Result<()> {
+    fn abort(&mut self, _: &Value) -> io::Result<()> {
         self.0.flush()
     }
 }
 
 struct Json<'a> {
     columns: Vec<Column>,
-    /// Names of the columns, each only once.
+    /// Unique names of the columns.
     names: Vec<String>,
     out: &'a mut dyn Write,
     rows: u64,
     verdict: Option<Value>,
 }
 
-/// Names of the columns; where one comes again, with its number behind it.
-fn distinct(columns: &[Column]) -> Vec<String> {
+/// Returns unique column names, adding a numeric suffix to duplicates.
+fn unique_names(columns: &[Column]) -> Vec<String> {
     let mut taken = BTreeSet::new();
     let mut names = Vec::new();
     for column in columns {
@@ -309,14 +311,14 @@ fn distinct(columns: &[Column]) -> Vec<String> {
     names
 }
 
-/// A value of a type in JSON: a number only where every reader takes it exactly.
-fn json_value(of: &Type, text: &str) -> Value {
+/// Converts a value to JSON. Uses a JSON number only if every parser represents it exactly.
+fn json_value(pg_type: &Type, text: &str) -> Value {
     let whole = || {
         let number = text.parse::<i64>().ok();
-        number.filter(|number| number.unsigned_abs() <= JSON_WHOLE_MAX).map(Value::from)
+        number.filter(|number| number.unsigned_abs() <= JSON_SAFE_INTEGER_MAX).map(Value::from)
     };
     let float = || text.parse().ok().and_then(Number::from_f64).map(Value::Number);
-    let value = match *of {
+    let value = match *pg_type {
         Type::BOOL => Some(Value::Bool(text == "t")),
         Type::INT2 | Type::INT4 | Type::INT8 => whole(),
         Type::FLOAT4 | Type::FLOAT8 => float(),
@@ -327,11 +329,11 @@ fn json_value(of: &Type, text: &str) -> Value {
 
 impl<'a> Json<'a> {
     fn new(columns: Vec<Column>, out: &'a mut dyn Write) -> io::Result<Self> {
-        let names = distinct(&columns);
+        let names = unique_names(&columns);
         let listed: Vec<Value> = names
             .iter()
             .zip(&columns)
-            .map(|(name, column)| json!({ "name": name, "type": type_name(&column.of) }))
+            .map(|(name, column)| json!({ "name": name, "type": type_name(&column.pg_type) }))
             .collect();
         write!(out, "{{\"columns\":{},\"rows\":[", Value::Array(listed))?;
         Ok(Self { columns, names, out, rows: 0, verdict: None })
@@ -346,13 +348,13 @@ impl Printer for Json<'_> {
             self.names.iter().zip(&self.columns).zip(row).enumerate()
         {
             let comma = if number == 0 { "" } else { "," };
-            let value = value.map_or(Value::Null, |text| json_value(&column.of, text));
+            let value = value.map_or(Value::Null, |text| json_value(&column.pg_type, text));
             write!(self.out, "{comma}{}:{value}", Value::from(name.as_str()))?;
         }
         self.out.write_all(b"}")
     }
 
-    fn vouch(&mut self, verdict: &Value) {
+    fn set_verdict(&mut self, verdict: &Value) {
         self.verdict = Some(verdict.clone());
     }
 
@@ -364,7 +366,7 @@ impl Printer for Json<'_> {
         writeln!(self.out, "}}")
     }
 
-    fn broken(&mut self, error: &Value) -> io::Result<()> {
+    fn abort(&mut self, error: &Value) -> io::Result<()> {
         let error = error.get("error").unwrap_or(&Value::Null);
         writeln!(self.out, "],\"error\":{error}}}")
     }
@@ -375,7 +377,7 @@ mod tests {
     use super::*;
 
     fn columns() -> Vec<Column> {
-        let column = |name: &str, of| Column { name: name.to_owned(), of };
+        let column = |name: &str, pg_type| Column { name: name.to_owned(), pg_type };
         vec![
             column("symbol", Type::TEXT),
             column("n", Type::INT8),
@@ -390,7 +392,7 @@ mod tests {
         [None, Some("9007199254740991"), None, None],
     ];
 
-    fn printed(form: Form) -> String {
+    fn printed(form: OutputFormat) -> String {
         let mut out = Vec::new();
         let mut printer = printer(form, columns(), &mut out).expect("begun");
         for row in &ROWS {
@@ -410,15 +412,16 @@ mod tests {
  NULL     | 9007199254740991 |   NULL | NULL
 (3 rows)
 ";
-        assert_eq!(printed(Form::Aligned), expected);
+        assert_eq!(printed(OutputFormat::Aligned), expected);
     }
 
     #[test]
-    fn wider_values_that_come_late_are_printed_whole() {
+    fn wide_values_in_later_rows_are_not_truncated() {
         let mut out = Vec::new();
-        let mut printer = printer(Form::Aligned, vec![Column::text("a")], &mut out).expect("begun");
+        let mut printer =
+            printer(OutputFormat::Aligned, vec![Column::text("a")], &mut out).expect("begun");
         let wide = "x".repeat(300);
-        for _ in 0..MEASURED_ROWS_MAX {
+        for _ in 0..BUFFERED_ROWS_MAX {
             printer.row(&[Some("y")]).expect("printed");
         }
         printer.row(&[Some(&wide)]).expect("printed");
@@ -433,12 +436,12 @@ mod tests {
     fn csv_is_quoted_and_keeps_every_byte() {
         let expected = "symbol,n,amount,n\n\"円,\",9007199254740992,0.10,t\n\
                         \"a\"\"b\n\u{1b}[2J\",-7,12,f\n,9007199254740991,,\n";
-        assert_eq!(printed(Form::Csv), expected);
+        assert_eq!(printed(OutputFormat::Csv), expected);
     }
 
     #[test]
     fn json_has_numbers_only_where_they_are_exact() {
-        let json: Value = serde_json::from_str(&printed(Form::Json)).expect("JSON");
+        let json: Value = serde_json::from_str(&printed(OutputFormat::Json)).expect("JSON");
         assert_eq!(json["count"], 3);
         assert_eq!(json["columns"][2], json!({ "name": "amount", "type": "numeric" }));
         assert_eq!(
@@ -454,8 +457,8 @@ mod tests {
     }
 
     #[test]
-    fn one_value_a_line() {
-        let text = printed(Form::Expanded);
+    fn expanded_format_prints_one_value_per_line() {
+        let text = printed(OutputFormat::Expanded);
         assert!(text.starts_with("-[ RECORD 1 ]-\nsymbol | 円,\nn      | 9007"), "{text}");
         assert!(text.ends_with("n      | NULL\n(3 rows)\n"), "{text}");
     }

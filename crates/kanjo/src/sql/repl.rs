@@ -1,8 +1,8 @@
-//! `kanjo sql` at a terminal.
+//! The interactive mode (REPL) of `kanjo sql`, with line editing and history.
 
-use super::complete::Assistant;
-use super::console::{Console, Next};
-use crate::fail::{Done, Fail, SILENT};
+use super::complete::SqlHelper;
+use super::console::{Console, Flow};
+use crate::fail::{ALREADY_REPORTED, CliError, CliResult};
 use crate::home::Home;
 use crate::say;
 use crate::text::{bold, dim, note};
@@ -11,78 +11,83 @@ use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config, Editor};
 use std::path::PathBuf;
 
-/// Most entries of the history.
+/// Maximum number of history entries.
 const HISTORY_MAX: usize = 1_000;
-/// The history's file in the home directory.
+/// Name of the history file in the home directory.
 const HISTORY_FILE: &str = "sql_history";
-/// Statements that begin so may change which tables there are.
-const CHANGES: [&str; 3] = ["create", "alter", "drop"];
+/// Leading keywords of DDL statements, after which the completion names are refreshed.
+const DDL_KEYWORDS: [&str; 3] = ["create", "alter", "drop"];
 
-type Lines = Editor<Assistant, FileHistory>;
+type LineEditor = Editor<SqlHelper, FileHistory>;
 
-/// Reads and does what is typed, until the end is asked for.
-pub fn run(console: &mut Console, home: &Home) -> Done {
-    let failed = |error: ReadlineError| Fail::new("terminal", error);
+/// Runs the read-eval-print loop until the user quits.
+pub fn run(console: &mut Console, home: &Home) -> CliResult {
+    let failed = |error: ReadlineError| CliError::new("terminal", error);
     let config = Config::builder().completion_type(CompletionType::List);
     let config = config.max_history_size(HISTORY_MAX).map_err(failed)?.build();
-    let mut lines: Lines = Editor::with_config(config).map_err(failed)?;
-    lines.set_helper(Some(Assistant { names: console.names() }));
-    let history = history(&mut lines, home);
+    let mut editor: LineEditor = Editor::with_config(config).map_err(failed)?;
+    editor.set_helper(Some(SqlHelper { names: console.names() }));
+    let history = history(&mut editor, home);
     let target = &console.connection().target;
-    say!("SQL of {}, at {}. {}", bold(&target.database), target.address, dim("\\? explains."));
+    say!(
+        "Connected to {} at {}. {}",
+        bold(&target.database),
+        target.address,
+        dim("Type \\? for help.")
+    );
     loop {
-        let text = match lines.readline("kanjo=> ") {
+        let text = match editor.readline("kanjo=> ") {
             Ok(text) => text,
-            // Ctrl-C leaves what was typed.
+            // Ctrl-C discards the current input.
             Err(ReadlineError::Interrupted) => continue,
             Err(ReadlineError::Eof) => return Ok(()),
             Err(error) => return Err(failed(error)),
         };
-        remember(&mut lines, history.as_ref(), &text);
+        add_to_history(&mut editor, history.as_ref(), &text);
         let text = match text.trim().to_lowercase().as_str() {
             "" => continue,
             "exit" | "quit" => return Ok(()),
             "help" => "\\?".to_owned(),
             _ => text,
         };
-        let done = console.keep_open().and_then(|()| console.text(&text));
+        let done = console.reconnect_if_closed().and_then(|()| console.text(&text));
         match done {
-            Ok(Next::Quit) => return Ok(()),
-            Ok(Next::GoOn) => {}
-            Err(fail) if fail.code == SILENT && fail.exit == 0 => return Ok(()),
-            Err(fail) => told(&fail),
+            Ok(Flow::Quit) => return Ok(()),
+            Ok(Flow::Continue) => {}
+            Err(fail) if fail.code == ALREADY_REPORTED && fail.exit == 0 => return Ok(()),
+            Err(fail) => print_error(&fail),
         }
         let first = text.split_whitespace().next().unwrap_or_default().to_lowercase();
-        if CHANGES.contains(&first.as_str())
-            && let Some(assistant) = lines.helper_mut()
+        if DDL_KEYWORDS.contains(&first.as_str())
+            && let Some(helper) = editor.helper_mut()
         {
-            assistant.names = console.names();
+            helper.names = console.names();
         }
     }
 }
 
-/// Says what was not said yet; the session goes on.
-fn told(fail: &Fail) {
-    if fail.code != SILENT {
+/// Prints an error unless it has already been reported.
+fn print_error(fail: &CliError) {
+    if fail.code != ALREADY_REPORTED {
         note(&format!("error: {}: {}", fail.code, fail.message));
-        if let Some(next) = &fail.next {
+        if let Some(next) = &fail.hint {
             note(&format!("  next: {next}"));
         }
     }
 }
 
-/// Reads the history of earlier sessions; where it is kept, if it can be.
-fn history(lines: &mut Lines, home: &Home) -> Option<PathBuf> {
+/// Loads the history of earlier sessions. Returns its path, or `None` if history cannot be saved.
+fn history(editor: &mut LineEditor, home: &Home) -> Option<PathBuf> {
     let directory = home.directory();
     if let Err(error) = std::fs::create_dir_all(directory) {
-        note(&format!("no history is kept: {}: {error}", directory.display()));
+        note(&format!("history will not be saved: {}: {error}", directory.display()));
         return None;
     }
     let path = directory.join(HISTORY_FILE);
-    match lines.load_history(&path) {
+    match editor.load_history(&path) {
         Err(ReadlineError::Io(error)) if error.kind() == std::io::ErrorKind::NotFound => {}
         Err(error) => {
-            note(&format!("no history is kept: {}: {error}", path.display()));
+            note(&format!("history will not be saved: {}: {error}", path.display()));
             return None;
         }
         Ok(()) => {}
@@ -90,14 +95,15 @@ fn history(lines: &mut Lines, home: &Home) -> Option<PathBuf> {
     Some(path)
 }
 
-/// Keeps what was typed at once, so that a lost terminal loses nothing; passwords are not kept.
-fn remember(lines: &mut Lines, history: Option<&PathBuf>, text: &str) {
+/// Appends an entry to the history file immediately, so that it survives a closed terminal. Skips
+/// entries that mention a password.
+fn add_to_history(editor: &mut LineEditor, history: Option<&PathBuf>, text: &str) {
     if text.to_lowercase().contains("password") {
         return;
     }
-    let is_new = lines.add_history_entry(text.trim_end()).unwrap_or(false);
+    let is_new = editor.add_history_entry(text.trim_end()).unwrap_or(false);
     if let (true, Some(path)) = (is_new, history) {
-        // Whoever can't keep it can still work.
-        let _ = lines.append_history(path);
+        // Failing to save the history must not end the session.
+        let _ = editor.append_history(path);
     }
 }

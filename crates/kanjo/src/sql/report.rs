@@ -1,54 +1,54 @@
-//! Errors of statements, for people and for programs.
+//! Statement errors, formatted as text or JSON.
 
-use super::output::shown;
+use super::output::sanitize;
 use crate::text::{note, red};
 use serde_json::{Value, json};
 use tokio_postgres::error::{DbError, ErrorPosition};
 use unicode_width::UnicodeWidthStr as _;
 
-/// Most characters of a line that are shown on either side of the place of an error.
-const AROUND_MAX: usize = 60;
+/// Maximum number of characters of context shown on each side of an error's position.
+const CONTEXT_CHARS_MAX: usize = 60;
 
-/// Why a statement was not done.
+/// A statement's error, with the fields of a PostgreSQL error response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Report {
+pub struct ErrorReport {
     /// SQLSTATE.
     pub code: String,
-    /// What went wrong.
+    /// Primary error message.
     pub message: String,
-    /// More about it.
+    /// Additional detail.
     pub detail: Option<String>,
-    /// What to do about it.
+    /// Suggested remedy.
     pub hint: Option<String>,
-    /// Where in the statement, counted in characters from 1.
+    /// Position in the statement, in characters, starting at 1.
     pub position: Option<usize>,
 }
 
-impl Report {
-    /// An error without a place.
+impl ErrorReport {
+    /// Creates an error without a position.
     pub fn new(code: &str, message: impl std::fmt::Display, hint: Option<&str>) -> Self {
         let (message, hint) = (message.to_string(), hint.map(str::to_owned));
         Self { code: code.to_owned(), message, detail: None, hint, position: None }
     }
 
-    /// What the server answered, or what became of the connection.
+    /// Converts a server error response or a connection error.
     pub fn of(error: &tokio_postgres::Error) -> Self {
         if let Some(answered) = error.as_db_error() {
-            return Self::answered(answered);
+            return Self::from_db_error(answered);
         }
         let cause = std::error::Error::source(error).map(|cause| format!(": {cause}"));
         let message = format!("{error}{}", cause.unwrap_or_default());
         if error.is_closed() || message.contains("communicating") {
             return Self::new(
                 "08006",
-                format!("the connection is lost ({message})"),
-                Some("the node may have stopped; what was acknowledged is on disk"),
+                format!("the connection was lost ({message})"),
+                Some("the node may have stopped; everything that it acknowledged is on disk"),
             );
         }
         Self::new("08P01", message, None)
     }
 
-    fn answered(error: &DbError) -> Self {
+    fn from_db_error(error: &DbError) -> Self {
         let position = match error.position() {
             Some(ErrorPosition::Original(position)) => usize::try_from(*position).ok(),
             _ => None,
@@ -62,23 +62,24 @@ impl Report {
         }
     }
 
-    /// Prints it for people, to standard error, with the place in `statement` marked.
+    /// Prints the error to standard error, marking its position in `statement`.
     pub fn print(&self, statement: &str) {
-        note(&format!("{} {}: {}", red("ERROR"), self.code, shown(&self.message)));
-        if let Some((number, line, before)) = self.place(statement) {
+        note(&format!("{} {}: {}", red("ERROR"), self.code, sanitize(&self.message)));
+        if let Some((number, line, before)) = self.locate(statement) {
             let head = format!("LINE {number}: ");
             note(&format!("{head}{line}"));
             note(&format!("{}^", " ".repeat(head.width() + before)));
         }
         for (head, text) in [("DETAIL", &self.detail), ("HINT", &self.hint)] {
             if let Some(text) = text {
-                note(&format!("{head}: {}", shown(text)));
+                note(&format!("{head}: {}", sanitize(text)));
             }
         }
     }
 
-    /// Number of the line, what of it is shown, and how many columns come before the place.
-    fn place(&self, statement: &str) -> Option<(usize, String, usize)> {
+    /// Returns the error's line number, an excerpt of that line, and the display width of the
+    /// excerpt before the error's position.
+    fn locate(&self, statement: &str) -> Option<(usize, String, usize)> {
         let mut left = self.position?.checked_sub(1)?;
         for (number, line) in (1..).zip(statement.split('\n')) {
             let length = line.chars().count();
@@ -86,23 +87,23 @@ impl Report {
                 left -= length + 1;
                 continue;
             }
-            let from = left.saturating_sub(AROUND_MAX);
+            let from = left.saturating_sub(CONTEXT_CHARS_MAX);
             let mut before: String = line.chars().skip(from).take(left - from).collect();
-            let mut after: String = line.chars().skip(left).take(AROUND_MAX).collect();
+            let mut after: String = line.chars().skip(left).take(CONTEXT_CHARS_MAX).collect();
             if from > 0 {
                 before.insert(0, '…');
             }
-            if left + AROUND_MAX < length {
+            if left + CONTEXT_CHARS_MAX < length {
                 after.push('…');
             }
-            let (before, after) = (shown(&before), shown(&after));
+            let (before, after) = (sanitize(&before), sanitize(&after));
             let width = before.width();
             return Some((number, format!("{before}{after}"), width));
         }
         None
     }
 
-    /// Prints it for programs, to standard output.
+    /// Returns the error as JSON.
     pub fn json(&self) -> Value {
         json!({ "error": {
             "code": self.code, "message": self.message, "detail": self.detail, "hint": self.hint,
@@ -115,23 +116,23 @@ impl Report {
 mod tests {
     use super::*;
 
-    fn at(position: usize) -> Report {
-        Report { position: Some(position), ..Report::new("42601", "wrong", None) }
+    fn at(position: usize) -> ErrorReport {
+        ErrorReport { position: Some(position), ..ErrorReport::new("42601", "wrong", None) }
     }
 
     #[test]
-    fn the_place_is_marked_in_its_line() {
+    fn the_position_is_located_in_its_line() {
         let statement = "SELECT 'é',\n  nothing\nFROM x";
-        assert_eq!(at(15).place(statement), Some((2, "  nothing".to_owned(), 2)));
-        assert_eq!(at(1).place(statement), Some((1, "SELECT 'é',".to_owned(), 0)));
-        assert_eq!(at(200).place(statement), None);
-        assert_eq!(at(0).place(statement), None);
+        assert_eq!(at(15).locate(statement), Some((2, "  nothing".to_owned(), 2)));
+        assert_eq!(at(1).locate(statement), Some((1, "SELECT 'é',".to_owned(), 0)));
+        assert_eq!(at(200).locate(statement), None);
+        assert_eq!(at(0).locate(statement), None);
     }
 
     #[test]
-    fn of_a_long_line_a_piece_is_shown() {
+    fn a_long_line_is_shown_as_an_excerpt() {
         let statement = format!("SELECT {} nothing {}", "x, ".repeat(100), ", y".repeat(100));
-        let (number, line, before) = at(309).place(&statement).expect("a place");
+        let (number, line, before) = at(309).locate(&statement).expect("a place");
         assert_eq!((number, before), (1, 61));
         assert!(line.starts_with('…') && line.ends_with('…'), "{line}");
         assert!(line.chars().skip(before).collect::<String>().starts_with("nothing"), "{line}");

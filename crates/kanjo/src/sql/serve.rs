@@ -1,23 +1,23 @@
-//! Serving SQL beside a node.
+//! Runs the SQL server alongside a node.
 //!
 //! # Invariants
-//! - The address stays this process's from the first bind on: while a member opens its ledger anew,
-//!   nobody else can take it, and who connects then waits.
-//! - SQL ends before its node does.
+//! - The process keeps the listening socket from the first bind onwards. While a member reopens its
+//!   ledger, no other process can take the address and new connections wait.
+//! - The SQL server stops before its node does.
 
 use crate::commands::key_and_user;
 use crate::context::Context;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::home::Home;
 use crate::text::note;
 use clap::Args;
-use kanjo_access::door::{Door, roles_path};
+use kanjo_access::door::{Authenticator, roles_path};
 use kanjo_access::roles::RoleFile;
 use kanjo_access::tls::Tls;
 use kanjo_api::sql::{SqlPlan, SqlPlanRequest};
 use kanjo_client::Client;
 use kanjo_client::keys::{KeyFile, KeyStore};
-use kanjo_node::{NotPlanned, Planning, RunningNode, SqlPlanner};
+use kanjo_node::{PlanFuture, PlanningError, RunningNode, SqlPlanner};
 use kanjo_sql::{Limits, Plan, Planner, Role, Roles, Service, SqlServer};
 use kanjo_types::signature::SecretKey;
 use kanjo_types::{Access, ChainId, UserId};
@@ -25,36 +25,36 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Where `kanjo dev` serves SQL, and `kanjo sql` looks, unless told otherwise.
+/// Default SQL port of `kanjo dev` and `kanjo sql`.
 pub const PORT_DEFAULT: u16 = 5433;
-/// How many ports from [`PORT_DEFAULT`] on are tried before any free one is taken.
+/// Number of ports to try, starting at [`PORT_DEFAULT`], before falling back to any free port.
 const PORTS_TRIED: u16 = 16;
 
 /// SQL options of `kanjo node`.
 #[derive(Debug, Default, Args)]
 pub struct ServeArgs {
-    /// Serve SQL over the PostgreSQL wire at this address; port 0 takes a free one.
+    /// Serve SQL over the PostgreSQL wire protocol at this address; port 0 picks a free port.
     #[arg(long, value_name = "ADDR")]
     sql: Option<SocketAddr>,
-    /// Allow an address for SQL that other machines reach, though it is not encrypted or everybody
-    /// comes in without a password. Not together with keys that sign.
+    /// Allow a SQL address that other machines can reach even without TLS or without passwords. Not
+    /// possible with custodial keys.
     #[arg(long, requires = "sql")]
     sql_allow_remote: bool,
-    /// Certificate for SQL, PEM, with those that vouch for it behind it. Connections from other
-    /// machines must be encrypted then.
+    /// TLS certificate chain for SQL (PEM), server certificate first. Connections from other
+    /// machines must then use TLS.
     #[arg(long, value_name = "FILE", requires = "sql", requires = "sql_tls_key")]
     sql_tls_cert: Option<PathBuf>,
-    /// The certificate's key, PEM.
+    /// Private key of the certificate (PEM).
     #[arg(long, value_name = "FILE", requires = "sql_tls_cert")]
     sql_tls_key: Option<PathBuf>,
-    /// A SQL role that may change things: whoever connects as NAME acts as the user of this key,
-    /// which the node keeps unlocked. KEY is a name or a path; USER is needed when the user's keys
-    /// have changed since it was registered. Repeat it for several.
+    /// A SQL role that can write: connections as NAME act as the key's user, and the node holds the
+    /// key unlocked. KEY is a name or a path. USER is needed if the user's keys have changed since
+    /// registration. Can be repeated.
     #[arg(long, value_name = "NAME=KEY[@USER]", requires = "sql", value_parser = role)]
     sql_role: Vec<RoleArg>,
 }
 
-/// A role as the command line names it.
+/// A parsed `--sql-role` argument.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct RoleArg {
     name: String,
@@ -63,7 +63,7 @@ struct RoleArg {
 }
 
 fn role(text: &str) -> Result<RoleArg, String> {
-    let form = "write NAME=KEY or NAME=KEY@USER";
+    let form = "expected NAME=KEY or NAME=KEY@USER";
     let (name, rest) = text.split_once('=').ok_or(form)?;
     let (key, user) = key_and_user(rest).map_err(|error| format!("{error}; {form}"))?;
     if name.is_empty() || key.is_empty() {
@@ -72,18 +72,18 @@ fn role(text: &str) -> Result<RoleArg, String> {
     Ok(RoleArg { name: name.to_owned(), key, user })
 }
 
-/// Where a node keeps its roles with passwords, and its access record.
+/// Returns the directory of a node's login roles and audit log.
 pub fn access_path(data: &Path) -> PathBuf {
     data.join("access")
 }
 
-/// The roles with passwords, if there are any.
-fn roles_of(data: &Path) -> Done<Option<RoleFile>> {
-    RoleFile::load(&roles_path(&access_path(data))).map_err(|error| Fail::new("access", error))
+/// Loads the login roles, if any are defined.
+fn load_roles(data: &Path) -> CliResult<Option<RoleFile>> {
+    RoleFile::load(&roles_path(&access_path(data))).map_err(|error| CliError::new("access", error))
 }
 
-/// A key that the node keeps for a role (mission D4).
-struct Kept {
+/// A custodial key: an unlocked key that the node holds for a role.
+struct CustodialKey {
     name: String,
     user: Option<UserId>,
     key: Arc<SecretKey>,
@@ -94,7 +94,7 @@ struct Kept {
 pub struct DevServeArgs {
     #[command(flatten)]
     serve: ServeArgs,
-    /// No SQL. Otherwise it is served at 127.0.0.1:5433, or the next free port.
+    /// Do not serve SQL. By default it is served at 127.0.0.1:5433, or the next free port.
     #[arg(long, conflicts_with = "sql")]
     no_sql: bool,
 }
@@ -102,68 +102,76 @@ pub struct DevServeArgs {
 /// SQL options of `kanjo cluster dev`.
 #[derive(Debug, Default, Args)]
 pub struct ClusterServeArgs {
-    /// Serve SQL at every node that executes, each at a free port; the operator is a role of it.
+    /// Serve SQL from every executor node, each on a free port, with the operator as a role.
     #[arg(long)]
     sql: bool,
 }
 
 impl ServeArgs {
-    /// Takes the address, when one was given and is safe or explicitly allowed, and opens the keys
-    /// of the roles.
-    pub fn listen(&self, ctx: &Context, data: &Path) -> Done<Sql> {
+    /// Binds the SQL address, if one was given, and unlocks the custodial keys. Fails if the
+    /// address is unsafe and was not explicitly allowed.
+    pub fn listen(&self, ctx: &Context, data: &Path) -> CliResult<Sql> {
         if self.sql.is_none() {
             return Ok(Sql::default());
         }
-        let roles = roles_of(data)?;
+        let roles = load_roles(data)?;
         let mut sql = self.bind(roles.as_ref())?;
         sql.directory = access_path(data);
         if let (Some(certificate), Some(key)) = (&self.sql_tls_cert, &self.sql_tls_key) {
-            let tls = Tls::load(certificate, key).map_err(|error| Fail::new("tls", error))?;
+            let tls = Tls::load(certificate, key).map_err(|error| CliError::new("tls", error))?;
             sql.tls = Some(tls);
         }
-        sql.keep_all(ctx, roles.as_ref())?;
+        sql.add_role_keys(ctx, roles.as_ref())?;
         for role in &self.sql_role {
             if roles.as_ref().is_some_and(|roles| !roles.roles.contains_key(&role.name)) {
                 let (name, data) = (&role.name, data.display());
-                let message = format!("role '{name}' has no password, and others have one");
-                return Err(Fail::new("access", message)
-                    .next(format!("give it one: kanjo access add {name} --data {data}")));
+                let message = format!("role '{name}' has no password, but other roles do");
+                return Err(CliError::new("access", message)
+                    .hint(format!("set one: kanjo access add {name} --data {data}")));
             }
             let file = ctx.key(&role.key)?;
-            sql.keep(ctx, &role.name, role.user, &file)?;
+            sql.add_key(ctx, &role.name, role.user, &file)?;
         }
         Ok(sql)
     }
 
-    fn bind(&self, roles: Option<&RoleFile>) -> Done<Sql> {
+    fn bind(&self, roles: Option<&RoleFile>) -> CliResult<Sql> {
         let Some(address) = self.sql else { return Ok(Sql::default()) };
         if !address.ip().is_loopback() {
             self.check_remote(address, roles)?;
         }
         let listener = TcpListener::bind(address).map_err(|error| {
-            Fail::new("start", format!("SQL can't listen at {address}: {error}"))
-                .next("choose another address: --sql 127.0.0.1:0")
+            CliError::new("start", format!("SQL can't listen at {address}: {error}"))
+                .hint("choose another address: --sql 127.0.0.1:0")
         })?;
         Ok(Sql::at(listener))
     }
 
-    /// Other machines reach this address: that is fine with TLS and passwords.
-    fn check_remote(&self, address: SocketAddr, roles: Option<&RoleFile>) -> Done {
-        let lacks = match (self.sql_tls_cert.is_some(), roles.is_some()) {
+    /// Checks a non-loopback address. It is always accepted with both TLS and passwords; otherwise
+    /// it needs `--sql-allow-remote` and no custodial keys.
+    fn check_remote(&self, address: SocketAddr, roles: Option<&RoleFile>) -> CliResult {
+        let missing = match (self.sql_tls_cert.is_some(), roles.is_some()) {
             (true, true) => return Ok(()),
             (true, false) => "no passwords",
             (false, true) => "no encryption",
             (false, false) => "no passwords and no encryption",
         };
-        let reachable = format!("{address} is reachable from other machines, and SQL has {lacks}");
-        let safe = "give --sql-tls-cert and --sql-tls-key, and passwords: kanjo access add";
+        let reachable =
+            format!("{address} is reachable from other machines, and SQL has {missing}");
+        let hint =
+            "pass --sql-tls-cert and --sql-tls-key, and set passwords with 'kanjo access add'";
         let signs = roles.iter().flat_map(|roles| roles.roles.values());
         if !self.sql_role.is_empty() || signs.into_iter().any(|role| role.key.is_some()) {
-            return Err(Fail::usage(format!("{reachable}: keys don't sign there")).next(safe));
+            return Err(CliError::usage(format!(
+                "{reachable}: custodial keys are not allowed on such an address"
+            ))
+            .hint(hint));
         }
         if !self.sql_allow_remote {
-            return Err(Fail::usage(format!("{reachable}: others could read the whole ledger"))
-                .next(format!("{safe}; or add --sql-allow-remote behind a firewall")));
+            return Err(CliError::usage(format!(
+                "{reachable}: others could read the whole ledger"
+            ))
+            .hint(format!("{hint}; or add --sql-allow-remote behind a firewall")));
         }
         note(&format!("warning: {reachable}"));
         Ok(())
@@ -171,18 +179,18 @@ impl ServeArgs {
 }
 
 impl DevServeArgs {
-    /// Takes the address that was given, or else the first free one.
-    pub fn listen(&self, ctx: &Context, data: &Path) -> Done<Sql> {
+    /// Binds the given address, or else the first free port from the default onwards.
+    pub fn listen(&self, ctx: &Context, data: &Path) -> CliResult<Sql> {
         if self.no_sql || self.serve.sql.is_some() {
             return self.serve.listen(ctx, data);
         }
         let mut sql = self.bind()?;
         sql.directory = access_path(data);
-        sql.keep_all(ctx, roles_of(data)?.as_ref())?;
+        sql.add_role_keys(ctx, load_roles(data)?.as_ref())?;
         Ok(sql)
     }
 
-    fn bind(&self) -> Done<Sql> {
+    fn bind(&self) -> CliResult<Sql> {
         if self.no_sql {
             return Ok(Sql::default());
         }
@@ -190,17 +198,17 @@ impl DevServeArgs {
         let mut ports = usual.chain(std::iter::once(0));
         let bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok();
         let Some(listener) = ports.find_map(bind) else {
-            return Err(Fail::new("start", "SQL finds no free port on 127.0.0.1")
-                .next("leave it out: --no-sql"));
+            return Err(CliError::new("start", "there is no free port for SQL on 127.0.0.1")
+                .hint("disable SQL with --no-sql"));
         };
         Ok(Sql::at(listener))
     }
 }
 
 impl ClusterServeArgs {
-    /// Options of each node that executes: a free port, and roles as `kanjo dev` has them, for the
-    /// users of a home directory whose keys are not encrypted.
-    pub fn options(&self, home: &Home, chain: ChainId) -> Done<Vec<String>> {
+    /// Returns the SQL options for each executor node: a free port and, as in `kanjo dev`, a role
+    /// for each user in `home` with an unencrypted key.
+    pub fn options(&self, home: &Home, chain: ChainId) -> CliResult<Vec<String>> {
         if !self.sql {
             return Ok(Vec::new());
         }
@@ -217,19 +225,19 @@ impl ClusterServeArgs {
     }
 }
 
-/// SQL of this process: not wanted, waiting for its node, or served.
+/// The process's SQL server: disabled, bound and waiting for its node, or serving.
 #[derive(Default)]
 pub struct Sql {
     listener: Option<TcpListener>,
     server: Option<SqlServer>,
-    keys: Vec<Kept>,
-    /// Where the keys of a development ledger are.
+    keys: Vec<CustodialKey>,
+    /// Home directory whose users become roles, for a development ledger.
     home: Option<Home>,
-    /// Roles with passwords, and the access record.
+    /// Directory of the login roles and the audit log.
     directory: PathBuf,
     tls: Option<Tls>,
-    /// Who comes in; it stays while the ledger is opened anew.
-    door: Option<Arc<Door>>,
+    /// The authenticator, which is kept while the ledger is reopened.
+    authenticator: Option<Arc<Authenticator>>,
 }
 
 impl Sql {
@@ -239,67 +247,75 @@ impl Sql {
         sql
     }
 
-    /// Opens a key, to sign for a role.
-    fn keep(&mut self, ctx: &Context, name: &str, user: Option<UserId>, key: &KeyFile) -> Done {
+    /// Unlocks a key and holds it as the custodial key of the role `name`.
+    fn add_key(
+        &mut self,
+        ctx: &Context,
+        name: &str,
+        user: Option<UserId>,
+        key: &KeyFile,
+    ) -> CliResult {
         let key = Arc::new(ctx.unlock(key)?);
-        self.keys.push(Kept { name: name.to_owned(), user, key });
+        self.keys.push(CustodialKey { name: name.to_owned(), user, key });
         Ok(())
     }
 
-    /// Opens the keys of the roles that have a password.
-    fn keep_all(&mut self, ctx: &Context, roles: Option<&RoleFile>) -> Done {
+    /// Unlocks the custodial keys of all login roles.
+    fn add_role_keys(&mut self, ctx: &Context, roles: Option<&RoleFile>) -> CliResult {
         for (name, role) in roles.iter().flat_map(|roles| &roles.roles) {
             if let Some(path) = &role.key {
-                self.keep(ctx, name, role.user, &KeyStore::load_file(path)?)?;
+                self.add_key(ctx, name, role.user, &KeyStore::load_file(path)?)?;
             }
         }
         Ok(())
     }
 
-    /// The way in; made with the first node, as a new ledger has no directory before.
-    fn door(&mut self) -> Done<Arc<Door>> {
-        if let Some(door) = &self.door {
-            return Ok(Arc::clone(door));
+    /// Returns the authenticator. It is created on first use, because a new ledger has no directory
+    /// until its node starts.
+    fn authenticator(&mut self) -> CliResult<Arc<Authenticator>> {
+        if let Some(authenticator) = &self.authenticator {
+            return Ok(Arc::clone(authenticator));
         }
-        let door = Door::open(&self.directory, self.tls.clone()).map_err(|error| {
-            Fail::new("access", error).next(format!(
-                "see what is wrong with 'kanjo access check'; SQL starts when {} is moved away",
-                self.directory.display()
-            ))
-        })?;
+        let authenticator =
+            Authenticator::open(&self.directory, self.tls.clone()).map_err(|error| {
+                CliError::new("access", error).hint(format!(
+                    "diagnose it with 'kanjo access check', or move {} aside so that SQL can start",
+                    self.directory.display()
+                ))
+            })?;
         let genesis = self.directory.parent().map(kanjo_node::data::load_genesis).transpose();
-        let genesis = genesis.map_err(|error| Fail::new("data", error))?;
+        let genesis = genesis.map_err(|error| CliError::new("data", error))?;
         let operators = genesis.iter().flat_map(|genesis| {
             genesis.rules.operators.iter().filter_map(|name| genesis.user_id(name))
         });
-        let door = door.with_operators(operators);
-        Ok(Arc::clone(self.door.insert(Arc::new(door))))
+        let authenticator = authenticator.with_operators(operators);
+        Ok(Arc::clone(self.authenticator.insert(Arc::new(authenticator))))
     }
 
-    /// Is it to be served?
+    /// Returns whether SQL is enabled.
     pub fn is_wanted(&self) -> bool {
         self.listener.is_some()
     }
 
-    /// Where it is, as clients take it.
+    /// Returns the URL for clients, if SQL is enabled.
     pub fn url(&self) -> Option<String> {
         let address = self.listener.as_ref()?.local_addr().ok()?;
         Some(format!("postgresql://{address}/kanjo"))
     }
 
-    /// Can only this machine reach it?
+    /// Returns whether SQL is disabled or bound to a loopback address.
     pub fn is_local(&self) -> bool {
         let address = self.listener.as_ref().and_then(|listener| listener.local_addr().ok());
         address.is_none_or(|address| address.ip().is_loopback())
     }
 
-    /// Makes roles of the unencrypted keys and the users of a home directory: for development,
-    /// where whoever reaches this machine's loopback may act as any of them.
+    /// Creates roles from the users and unencrypted keys in a home directory. For development only:
+    /// anyone who can reach the loopback address may act as any of them.
     pub fn act_for(&mut self, home: &Home) {
         self.home = Some(home.clone());
     }
 
-    fn roles(&self, chain: ChainId) -> Done<Roles> {
+    fn roles(&self, chain: ChainId) -> CliResult<Roles> {
         let mut roles = Roles::default();
         if let Some(home) = &self.home {
             let book = home.book(chain)?;
@@ -310,21 +326,22 @@ impl Sql {
                 roles.add(file.name(), Role { user, key });
             }
         }
-        for kept in &self.keys {
-            let derived = || UserId::derive(chain, &Access::Single(kept.key.public()), 0);
-            let user = kept.user.unwrap_or_else(derived);
-            roles.add(&kept.name, Role { user, key: Some(Arc::clone(&kept.key)) });
+        for custodial in &self.keys {
+            let derived = || UserId::derive(chain, &Access::Single(custodial.key.public()), 0);
+            let user = custodial.user.unwrap_or_else(derived);
+            roles.add(&custodial.name, Role { user, key: Some(Arc::clone(&custodial.key)) });
         }
         Ok(roles)
     }
 
-    /// Serves what `node` holds, from now on.
-    pub fn open(&mut self, node: &RunningNode) -> Done {
+    /// Starts serving `node`'s data, if SQL is enabled.
+    pub fn open(&mut self, node: &RunningNode) -> CliResult {
         let Some(listener) = &self.listener else { return Ok(()) };
-        let view = node.view().ok_or_else(|| {
-            Fail::new("sql", "this node keeps no rows for SQL").next("run it without --sql")
+        let view = node.mvcc_store().ok_or_else(|| {
+            CliError::new("sql", "this node does not maintain the MVCC store that SQL needs")
+                .hint("run it without --sql")
         })?;
-        let listener = listener.try_clone().map_err(|error| Fail::new("sql", error))?;
+        let listener = listener.try_clone().map_err(|error| CliError::new("sql", error))?;
         let roles = self.roles(node.chain())?;
         let mut address = node.address();
         if address.ip().is_unspecified() {
@@ -332,47 +349,47 @@ impl Sql {
         }
         let client = Client::new(&format!("http://{address}"))?;
         let service = Service {
-            view,
+            store: view,
             log: node.log(),
             chain: node.chain(),
             client: Some(Arc::new(client)),
             roles,
             limits: Limits::default(),
         };
-        let server = kanjo_sql::serve_behind(listener, service, self.door()?);
-        let server = server.map_err(|error| Fail::new("sql", error))?;
-        node.plan_with(Arc::new(Planned(server.planner())));
+        let server = kanjo_sql::serve_with_auth(listener, service, self.authenticator()?);
+        let server = server.map_err(|error| CliError::new("sql", error))?;
+        node.set_planner(Arc::new(ApiPlanner(server.planner())));
         self.server = Some(server);
         Ok(())
     }
 
-    /// Ends all sessions. The address stays taken, for the next [`Sql::open`].
+    /// Closes all sessions but keeps the address bound for the next [`Sql::open`].
     pub fn pause(&mut self) {
         if let Some(server) = self.server.take() {
             server.stop();
         }
     }
 
-    /// Ends all sessions, and gives the address back.
+    /// Closes all sessions and releases the address.
     pub fn end(self) {
         drop(self);
     }
 }
 
-/// Plans for those who come to the node's API.
-struct Planned(Planner);
+/// Adapter that plans SQL for clients of the node's HTTP API.
+struct ApiPlanner(Planner);
 
-impl SqlPlanner for Planned {
-    fn plan(&self, request: SqlPlanRequest) -> Planning {
+impl SqlPlanner for ApiPlanner {
+    fn plan(&self, request: SqlPlanRequest) -> PlanFuture {
         let planner = self.0.clone();
         Box::pin(async move {
             let planned = planner.plan(request.user, request.sql).await;
-            let Plan { body, records, results } = planned.map_err(|error| NotPlanned {
+            let Plan { body, records, results } = planned.map_err(|error| PlanningError {
                 is_busy: matches!(&*error.code, "53300" | "57P03"),
                 code: error.code.into_owned(),
                 message: error.message,
             })?;
-            let text = kanjo_sql::words(&body, &records).map_err(|error| NotPlanned {
+            let text = kanjo_sql::summarize(&body, &records).map_err(|error| PlanningError {
                 code: "XX000".to_owned(),
                 message: error.to_string(),
                 is_busy: false,
@@ -398,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn other_machines_need_tls_and_passwords_where_keys_sign() {
+    fn remote_access_with_custodial_keys_needs_tls_and_passwords() {
         let roles = RoleFile::new().expect("a file");
         let with = |tls: bool, keys: bool, passwords: bool, allowed: bool| {
             let mut args = serve("0.0.0.0:0", allowed);
@@ -408,9 +425,9 @@ mod tests {
         };
         assert!(with(true, true, true, false), "encrypted, and with passwords");
         for (tls, passwords) in [(true, false), (false, true), (false, false)] {
-            assert!(!with(tls, true, passwords, true), "keys never sign there");
-            assert!(!with(tls, false, passwords, false), "nobody reads there by accident");
-            assert!(with(tls, false, passwords, true), "but on purpose");
+            assert!(!with(tls, true, passwords, true), "custodial keys are never allowed");
+            assert!(!with(tls, false, passwords, false), "read access is refused by default");
+            assert!(with(tls, false, passwords, true), "read access can be allowed explicitly");
         }
     }
 
@@ -426,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_is_taken_is_told() {
+    fn an_address_in_use_is_reported() {
         let sql = serve("127.0.0.1:0", false).bind(None).expect("taken");
         let url = sql.url().expect("an address");
         let address = url.trim_start_matches("postgresql://").trim_end_matches("/kanjo");
@@ -461,22 +478,22 @@ mod tests {
         use crate::sql::{Connection, Target};
         let target = Target::new(url, None, None, None).expect("an address");
         let connection = Connection::open(target).unwrap_or_else(|fail| panic!("{fail:?}"));
-        let rows = connection.values("SELECT count(*) FROM users");
+        let rows = connection.query_rows("SELECT count(*) FROM users");
         let Ok(rows) = rows else { panic!("no answer") };
         rows.concat().into_iter().flatten().collect()
     }
 
     #[test]
-    fn a_ledger_opened_anew_is_served_where_it_was() {
-        use crate::commands::Plan;
+    fn a_reopened_ledger_is_served_at_the_same_address() {
+        use crate::commands::GenesisPlan;
         use kanjo_types::Access;
         use kanjo_types::signature::{KeyKind, SecretKey};
         let dir = tempfile::tempdir().expect("temp dir");
         let key = SecretKey::from_seed(KeyKind::Ed25519, [7; 32]).expect("a key");
         let operators = vec![("operator".to_owned(), Access::Single(key.public()))];
-        Plan::new("Test", operators).expect("a plan").create(dir.path()).expect("a ledger");
+        GenesisPlan::new("Test", operators).expect("a plan").create(dir.path()).expect("a ledger");
         let mut config = kanjo_node::Config::new(dir.path());
-        (config.listen, config.view) = (SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), true);
+        (config.listen, config.mvcc) = (SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), true);
 
         let mut sql = serve("127.0.0.1:0", false).bind(None).expect("taken");
         sql.directory = access_path(dir.path());
@@ -486,7 +503,7 @@ mod tests {
         assert_eq!(users(&url), "1");
         sql.pause();
         node.stop().expect("it stops");
-        // Who connects now is answered by the next one.
+        // A client that connects now is served by the restarted node.
         let waiting = std::thread::spawn({
             let url = url.clone();
             move || users(&url)

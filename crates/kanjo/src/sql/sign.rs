@@ -1,9 +1,10 @@
-//! `kanjo sql --sign-with`: the node plans, and the key stays here.
+//! `kanjo sql --sign-with`: the node plans the statements and the client signs, so the key never
+//! leaves this machine.
 
 use crate::author::submit;
 use crate::commands::key_and_user;
 use crate::context::Context;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::say;
 use crate::text::{bold, dim, note, utc};
 use kanjo_api::sql::{SqlPlan, SqlPlanRequest};
@@ -11,16 +12,17 @@ use kanjo_types::{Access, ChainId, UserId};
 use serde_json::json;
 use std::io::{BufRead as _, IsTerminal as _};
 
-/// Has statements planned by the node, shows what they do, signs that here and submits it.
-pub fn sign(ctx: &Context, key: &str, statements: &[String], agreed: bool) -> Done {
-    let (key, user) = key_and_user(key).map_err(Fail::usage)?;
+/// Has the node plan `statements`, displays the resulting transaction, signs it locally and submits
+/// it. Asks for confirmation unless `confirmed` is set.
+pub fn sign(ctx: &Context, key: &str, statements: &[String], confirmed: bool) -> CliResult {
+    let (key, user) = key_and_user(key).map_err(CliError::usage)?;
     let file = ctx.key(&key)?;
     let client = ctx.client()?;
     let chain = client.status()?.chain;
     let derived = || UserId::derive(chain, &Access::Single(file.public()), 0);
     let user = user.unwrap_or_else(derived);
     let plan = client.plan_sql(&SqlPlanRequest { user, sql: statements.join(";\n") })?;
-    let words = check(&plan, chain, user)?;
+    let words = check_plan(&plan, chain, user)?;
     if !ctx.json {
         say!("{}", bold("To be signed"));
         say!("  author  {}", plan.body.author);
@@ -30,46 +32,50 @@ pub fn sign(ctx: &Context, key: &str, statements: &[String], agreed: bool) -> Do
         }
         say!("  digest  {}", plan.body.id());
     }
-    if !agreed {
-        ask()?;
+    if !confirmed {
+        confirm()?;
     }
     let key = ctx.unlock(&file)?;
     let sent = submit(&client, &plan.body.sign(&key))?;
     let json = json!({ "signed": words, "results": plan.results, "sent": sent });
-    ctx.answer(&json, || {
+    ctx.output(&json, || {
         plan.results.iter().for_each(|result| say!("{result}"));
-        say!("{}", dim(&sent.sentence()));
+        say!("{}", dim(&sent.summary()));
     })
 }
 
-/// What the body does, in words made here. Nothing that the node says beside it is believed.
-fn check(plan: &SqlPlan, chain: ChainId, user: UserId) -> Done<Vec<String>> {
+/// Validates a plan and describes its transaction. The description is derived locally from the
+/// body; the node's own text is not trusted.
+fn check_plan(plan: &SqlPlan, chain: ChainId, user: UserId) -> CliResult<Vec<String>> {
     let body = &plan.body;
-    let wrong =
-        |what: &str| Fail::new("wrong_plan", format!("the node planned {what}: not signed"));
+    let invalid =
+        |what: &str| CliError::new("wrong_plan", format!("not signed: the node's plan {what}"));
     if body.author != user || !body.parties().is_empty() {
-        return Err(wrong("for somebody else"));
+        return Err(invalid("is for a different signer"));
     }
     if body.chain != chain {
-        return Err(wrong("for another ledger"));
+        return Err(invalid("is for a different ledger"));
     }
     if plan.id != body.id() {
-        return Err(wrong("one thing and gave the digest of another"));
+        return Err(invalid("has a digest that does not match its transaction"));
     }
-    kanjo_sql::words(body, &plan.records).map_err(|error| Fail::new("wrong_plan", error))
+    kanjo_sql::summarize(body, &plan.records).map_err(|error| CliError::new("wrong_plan", error))
 }
 
-fn ask() -> Done {
+fn confirm() -> CliResult {
     if !std::io::stdin().is_terminal() {
-        return Err(Fail::new("not_agreed", "nobody is there to agree to what is signed")
-            .next("add --yes when a program has looked at it"));
+        return Err(CliError::new(
+            "not_agreed",
+            "confirmation is required, but standard input is not a terminal",
+        )
+        .hint("add --yes to sign without confirmation"));
     }
     note("Sign this? Type yes:");
     let mut answer = String::new();
     let read = std::io::stdin().lock().read_line(&mut answer);
-    read.map_err(|error| Fail::new("not_agreed", error))?;
+    read.map_err(|error| CliError::new("not_agreed", error))?;
     match answer.trim() {
         "yes" => Ok(()),
-        _ => Err(Fail::new("not_agreed", "not signed; nothing has happened")),
+        _ => Err(CliError::new("not_agreed", "not signed; nothing was submitted")),
     }
 }

@@ -1,20 +1,20 @@
-//! Payments of the operator to one wallet, many at a time, as fast as answers come.
+//! Closed-loop load generator: concurrent payments from the operator to one wallet.
 
-use super::World;
+use super::Harness;
 use kanjo_api::{SubmitOutcome, frames};
-use kanjo_client::{Client, Draft, Limits};
+use kanjo_client::{Client, Limits, TransactionBuilder};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{Amount, ChainId, Genesis, Operation, TokenId, UserId, WalletId, codec};
 use serde_json::Value;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Payments in a request.
-const FRAME: u64 = 500;
-/// Requests under way.
+/// Number of payments per request.
+const PAYMENTS_PER_REQUEST: u64 = 500;
+/// Number of requests in flight.
 const CONNECTIONS: u64 = 4;
 
-/// Whoever pays.
+/// A load generator that pays as the operator.
 pub struct Load {
     client: Client,
     key: SecretKey,
@@ -23,18 +23,18 @@ pub struct Load {
     from: WalletId,
     to: WalletId,
     salt: AtomicU64,
-    /// Payments that were answered.
+    /// Number of acknowledged payments.
     pub paid: AtomicU64,
 }
 
 impl Load {
-    /// Pays from the operator of a development cluster to the first wallet of another user, by way
-    /// of any of these nodes.
-    pub fn new(world: &World, apis: &str, to: &Value) -> Self {
+    /// Prepares payments from a development cluster's operator to the wallet `to`, sent through any
+    /// of the comma-separated `apis`.
+    pub fn new(harness: &Harness, apis: &str, to: &Value) -> Self {
         let limits = Limits { submit: Duration::from_secs(120), ..Limits::default() };
         let client = Client::with_limits(apis, limits).expect("addresses");
         let genesis: Genesis = client.genesis().expect("a genesis");
-        let file = std::fs::read_to_string(world.home.join("keys/operator.json")).expect("a key");
+        let file = std::fs::read_to_string(harness.home.join("keys/operator.json")).expect("a key");
         let file: Value = serde_json::from_str(&file).expect("JSON");
         let mut seed = [0u8; 32];
         let secret = file["secret"]["plain"].as_str().expect("not encrypted");
@@ -54,7 +54,7 @@ impl Load {
 
     fn frame(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        for _ in 0..FRAME {
+        for _ in 0..PAYMENTS_PER_REQUEST {
             let transfer = Operation::Transfer {
                 token: TokenId(1),
                 from: self.from,
@@ -62,26 +62,26 @@ impl Load {
                 amount: Amount(1),
                 reference: String::new(),
             };
-            let draft = Draft::new(self.chain, self.operator).operation(transfer);
+            let draft = TransactionBuilder::new(self.chain, self.operator).operation(transfer);
             let body = draft.body_with_salt(self.salt.fetch_add(1, Ordering::Relaxed));
             frames::append(&codec::to_bytes(&body.sign(&self.key)), &mut out);
         }
         out
     }
 
-    /// Pays until `enough` says so; every payment must be done, once.
-    pub fn run(&self, enough: impl Fn() -> bool + Sync) {
+    /// Makes payments until `should_stop` returns true, asserting that each one succeeds.
+    pub fn run(&self, should_stop: impl Fn() -> bool + Sync) {
         std::thread::scope(|scope| {
             for _ in 0..CONNECTIONS {
                 scope.spawn(|| {
-                    while !enough() {
+                    while !should_stop() {
                         let answer = self.client.submit_frames(&self.frame()).expect("answered");
                         for outcome in &answer.outcomes {
                             let is_done = matches!(outcome,
                                 SubmitOutcome::Recorded { result, .. } if result.is_ok());
                             assert!(is_done, "{outcome:?}");
                         }
-                        self.paid.fetch_add(FRAME, Ordering::Relaxed);
+                        self.paid.fetch_add(PAYMENTS_PER_REQUEST, Ordering::Relaxed);
                     }
                 });
             }

@@ -1,5 +1,5 @@
-//! Clusters of processes, through the command line alone.
-#![allow(dead_code)] // Each test uses its part.
+//! Test harness that drives multi-process clusters through the command line.
+#![allow(dead_code)] // Each test binary uses only a part.
 
 pub mod load;
 
@@ -12,89 +12,91 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Longest wait for anything.
-pub const WAIT_MAX: Duration = Duration::from_secs(30);
+/// Default timeout for every wait.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The program under test.
+/// Returns the path of the `kanjo` binary under test.
 pub fn program() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_kanjo"))
 }
 
-/// The sentinel's program beside ours. Building this package alone does not build it.
+/// Returns the path of the sentinel binary next to `kanjo`, building it if needed: building this
+/// package alone does not.
 pub fn sentinel() -> PathBuf {
-    let beside = program().with_file_name("kanjo-sentinel");
-    if !beside.is_file() {
-        let target = beside.ancestors().nth(2).expect("a target directory");
+    let sibling = program().with_file_name("kanjo-sentinel");
+    if !sibling.is_file() {
+        let target = sibling.ancestors().nth(2).expect("a target directory");
         let mut build = Command::new(env!("CARGO"));
         build.args(["build", "-p", "kanjo-sentinel", "--target-dir"]).arg(target);
-        if target.join("release") == beside.parent().expect("a directory") {
+        if target.join("release") == sibling.parent().expect("a directory") {
             build.arg("--release");
         }
         assert!(build.status().expect("cargo runs").success(), "the sentinel is built");
     }
-    beside
+    sibling
 }
 
-/// A child whose standard input ends with it.
-pub struct Running {
+/// A child process whose standard input is closed on drop.
+pub struct RunningProcess {
     pub child: Child,
-    /// The line that it prints when it runs.
-    pub told: Value,
+    /// The JSON line that the child prints when it is ready.
+    pub announcement: Value,
 }
 
-impl Running {
-    /// Starts a program that prints a line of JSON when it runs.
+impl RunningProcess {
+    /// Starts a process and waits for its JSON announcement.
     pub fn start(command: Command) -> Self {
         let mut running = Self::spawn(command);
         let mut line = String::new();
         let out = running.child.stdout.as_mut().expect("piped");
         BufReader::new(out).read_line(&mut line).expect("a line");
-        running.told = serde_json::from_str(&line).unwrap_or_else(|_| panic!("not JSON: {line}"));
+        running.announcement =
+            serde_json::from_str(&line).unwrap_or_else(|_| panic!("not JSON: {line}"));
         running
     }
 
-    /// Starts a program that says nothing.
+    /// Starts a process without waiting for output.
     pub fn spawn(mut command: Command) -> Self {
         let command = command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        Self { child: command.spawn().expect("the program starts"), told: Value::Null }
+        Self { child: command.spawn().expect("the program starts"), announcement: Value::Null }
     }
 
     pub fn pid(&self) -> u64 {
         u64::from(self.child.id())
     }
 
-    /// Ends its standard input: it stops without leaving.
+    /// Stops the process by closing its standard input. A member does not leave the quorum first.
     pub fn stop(mut self) {
         drop(self.child.stdin.take());
-        assert!(self.ends(), "it stops cleanly");
+        assert!(self.wait_for_exit(), "it stops cleanly");
     }
 
-    /// A planned stop.
+    /// Stops the process gracefully with SIGTERM.
     pub fn terminate(mut self) {
         signal("-TERM", self.pid());
-        assert!(self.ends(), "it stops cleanly");
+        assert!(self.wait_for_exit(), "it stops cleanly");
     }
 
-    /// No stop at all.
+    /// Kills the process with SIGKILL.
     pub fn kill(mut self) {
         signal("-KILL", self.pid());
-        self.ends();
+        self.wait_for_exit();
     }
 
-    /// Waits until it has ended; did it end well?
-    pub fn ends(&mut self) -> bool {
-        let give_up_at = Instant::now() + WAIT_MAX;
+    /// Waits for the process to exit and returns whether it succeeded.
+    pub fn wait_for_exit(&mut self) -> bool {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             match self.child.try_wait().expect("a child") {
                 Some(status) => return status.success(),
-                None if Instant::now() > give_up_at => panic!("it did not stop in time"),
+                None if Instant::now() > deadline => panic!("it did not stop in time"),
                 None => std::thread::sleep(Duration::from_millis(20)),
             }
         }
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningProcess {
     fn drop(&mut self) {
         drop(self.child.stdin.take());
         if matches!(self.child.try_wait(), Ok(None)) {
@@ -110,7 +112,7 @@ pub fn signal(signal: &str, pid: u64) {
     assert!(sent.expect("kill runs").success());
 }
 
-/// The first value with this name, at any depth.
+/// Returns the first value with the key `name`, at any depth.
 pub fn find<'a>(json: &'a Value, name: &str) -> Option<&'a Value> {
     match json {
         Value::Object(fields) => {
@@ -121,71 +123,71 @@ pub fn find<'a>(json: &'a Value, name: &str) -> Option<&'a Value> {
     }
 }
 
-pub fn is_there(pid: u64) -> bool {
-    // A process that ended and was not waited for yet has no program any more.
+pub fn is_alive(pid: u64) -> bool {
+    // Unlike `/proc/PID`, the `exe` link is unreadable for a zombie process.
     std::fs::read_link(format!("/proc/{pid}/exe")).is_ok()
 }
 
-/// Waits until something is so.
-pub fn wait(what: &str, is_so: impl FnMut() -> bool) {
-    wait_for(WAIT_MAX, what, is_so);
+/// Polls until `condition` holds. Panics after the default timeout.
+pub fn wait(what: &str, condition: impl FnMut() -> bool) {
+    wait_for(WAIT_TIMEOUT, what, condition);
 }
 
-/// Waits for so long until something is so.
-pub fn wait_for(most: Duration, what: &str, mut is_so: impl FnMut() -> bool) {
-    let give_up_at = Instant::now() + most;
-    while !is_so() {
-        assert!(Instant::now() < give_up_at, "not within {most:?}: {what}");
+/// Polls until `condition` holds. Panics after `timeout`.
+pub fn wait_for(timeout: Duration, what: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + timeout;
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out after {timeout:?} waiting until: {what}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// Where commands are typed.
-pub struct World {
+/// The directories and node addresses with which a test runs commands.
+pub struct Harness {
     pub dir: PathBuf,
     pub home: PathBuf,
-    /// APIs of nodes by their place.
+    /// API URLs, by node index.
     pub apis: Vec<String>,
 }
 
-impl World {
+impl Harness {
     pub fn new(temporary: &Path) -> Self {
         Self { dir: temporary.join("c"), home: temporary.join("home"), apis: Vec::new() }
     }
 
-    /// A command without a node.
+    /// Builds a command without `--node`.
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(program());
         command.args(["--json", "--home"]).arg(&self.home).args(args);
         command
     }
 
-    /// A command to the node or gateway with this URL.
+    /// Builds a command for the node or gateway at `api`.
     pub fn command_to(&self, api: &str, args: &[&str]) -> Command {
         let mut command = self.command(&["--node", api]);
         command.args(args);
         command
     }
 
-    pub fn try_ask_at(&self, api: &str, args: &[&str]) -> (bool, Value) {
+    pub fn try_cli_at(&self, api: &str, args: &[&str]) -> (bool, Value) {
         done(self.command_to(api, args))
     }
 
-    pub fn ask_at(&self, api: &str, args: &[&str]) -> Value {
-        let (done, json) = self.try_ask_at(api, args);
+    pub fn cli_at(&self, api: &str, args: &[&str]) -> Value {
+        let (done, json) = self.try_cli_at(api, args);
         assert!(done, "{args:?} at {api}: {json}");
         json
     }
 
-    pub fn try_ask(&self, at: usize, args: &[&str]) -> (bool, Value) {
-        self.try_ask_at(&self.apis[at], args)
+    pub fn try_cli(&self, at: usize, args: &[&str]) -> (bool, Value) {
+        self.try_cli_at(&self.apis[at], args)
     }
 
-    pub fn ask(&self, at: usize, args: &[&str]) -> Value {
-        self.ask_at(&self.apis[at], args)
+    pub fn cli(&self, at: usize, args: &[&str]) -> Value {
+        self.cli_at(&self.apis[at], args)
     }
 
-    /// A command without a node.
+    /// Runs a command without `--node`, asserts that it succeeds and returns its JSON output.
     pub fn run(&self, args: &[&str]) -> Value {
         let (done, json) = done(self.command(args));
         assert!(done, "{args:?}: {json}");
@@ -193,29 +195,29 @@ impl World {
     }
 
     pub fn status(&self, at: usize) -> Value {
-        self.ask(at, &["cluster", "status"])
+        self.cli(at, &["cluster", "status"])
     }
 
-    /// How a member stands in the ledger, as the node `at` sees it.
-    pub fn stands(&self, at: usize, name: &str) -> String {
-        let (_, status) = self.try_ask(at, &["cluster", "status"]);
+    /// Returns a member's status in the ledger, as seen by node `at`.
+    pub fn member_status(&self, at: usize, name: &str) -> String {
+        let (_, status) = self.try_cli(at, &["cluster", "status"]);
         let nodes = status["nodes"].as_array().cloned().unwrap_or_default();
         let member = nodes.iter().find(|node| node["name"] == name);
         member.and_then(|node| node["status"].as_str()).unwrap_or("no answer").to_owned()
     }
 
-    pub fn wait_stands(&self, at: usize, name: &str, how: &str) {
-        wait(&format!("{name} is {how}"), || self.stands(at, name) == how);
+    pub fn wait_for_status(&self, at: usize, name: &str, expected: &str) {
+        wait(&format!("{name} is {expected}"), || self.member_status(at, name) == expected);
     }
 
-    /// Until the quorum is smaller by a member that was ejected.
-    pub fn wait_out(&self, at: usize, name: &str) {
+    /// Waits until a member has been ejected and no longer counts towards the quorum.
+    pub fn wait_until_ejected(&self, at: usize, name: &str) {
         wait(&format!("{name} is out of the quorum"), || {
-            let (_, status) = self.try_ask(at, &["cluster", "status"]);
+            let (_, status) = self.try_cli(at, &["cluster", "status"]);
             let Ok(status) = serde_json::from_value::<ClusterStatus>(status) else { return false };
             let member = status.nodes.iter().find(|node| node.name == name);
             member.is_some_and(|member| {
-                member.status == MemberStatus::Ejected && status.is_out(member.number)
+                member.status == MemberStatus::Ejected && status.has_left_quorum(member.number)
             })
         });
     }
@@ -225,19 +227,19 @@ impl World {
     }
 
     pub fn pay_at(&self, api: &str, amount: &str) {
-        self.ask_at(api, &["pay", "operator", "alice", amount, "--token", "VSM"]);
+        self.cli_at(api, &["pay", "operator", "alice", amount, "--token", "VSM"]);
     }
 
     pub fn balance(&self, at: usize) -> String {
-        balance(&self.ask(at, &["wallet", "show", "alice"]))
+        balance(&self.cli(at, &["wallet", "show", "alice"]))
     }
 
-    pub fn identical(&self, at: usize, nodes: usize) {
-        self.compared(&self.ask(at, &["cluster", "compare"]), nodes);
+    pub fn assert_identical(&self, at: usize, nodes: usize) {
+        self.compared(&self.cli(at, &["cluster", "compare"]), nodes);
     }
 
-    pub fn identical_without(&self, at: usize, nodes: usize, without: &str) {
-        self.compared(&self.ask(at, &["cluster", "compare", "--without", without]), nodes);
+    pub fn assert_identical_without(&self, at: usize, nodes: usize, without: &str) {
+        self.compared(&self.cli(at, &["cluster", "compare", "--without", without]), nodes);
     }
 
     fn compared(&self, compared: &Value, nodes: usize) {
@@ -246,27 +248,27 @@ impl World {
         assert_eq!(roots.filter(|node| node["answer"] == "roots").count(), nodes, "{compared}");
     }
 
-    /// Starts three nodes in `dir` and, unless told otherwise, a gateway.
-    pub fn dev(&mut self, more: &[&str]) -> Running {
+    /// Runs `kanjo cluster dev` with three nodes and, unless `extra_args` disables it, a gateway.
+    pub fn dev(&mut self, extra_args: &[&str]) -> RunningProcess {
         let mut command = self.command(&["cluster", "dev", "--nodes", "3", "--stop-with-stdin"]);
-        command.arg("--dir").arg(&self.dir).arg("--sentinel").arg(sentinel()).args(more);
-        let dev = Running::start(command);
-        let nodes = dev.told["nodes"].as_array().expect("nodes");
+        command.arg("--dir").arg(&self.dir).arg("--sentinel").arg(sentinel()).args(extra_args);
+        let dev = RunningProcess::start(command);
+        let nodes = dev.announcement["nodes"].as_array().expect("nodes");
         let api = |node: &Value| node["api"].as_str().expect("text").to_owned();
         self.apis = nodes.iter().map(api).collect();
-        assert_eq!(self.apis.len(), 3, "{}", dev.told);
+        assert_eq!(self.apis.len(), 3, "{}", dev.announcement);
         dev
     }
 
-    /// A program as the node in `data`, its messages in `log`.
-    pub fn node(program: &Path, data: &Path, log: &Path) -> Running {
+    /// Starts `program` as the node in `data`, logging to `log`.
+    pub fn node(program: &Path, data: &Path, log: &Path) -> RunningProcess {
         let mut command = Command::new(program);
         command.args(["--json", "node", "--stop-with-stdin", "--data"]).arg(data);
-        Running::start(with_log(command, log))
+        RunningProcess::start(with_log(command, log))
     }
 
-    /// The sentinel of the member in `data`.
-    pub fn sentinel(data: &Path) -> Running {
+    /// Starts the sentinel of the member in `data`.
+    pub fn sentinel(data: &Path) -> RunningProcess {
         let file = std::fs::read_to_string(data.join("member.json")).expect("a member");
         let member: Value = serde_json::from_str(&file).expect("JSON");
         let key = member["certificate"]["link_key"].as_str().expect("a key");
@@ -274,7 +276,7 @@ impl World {
         command.args(["run", "--stop-with-stdin", "--node-key", key]);
         command.arg("--dir").arg(data.join("sentinel"));
         command.arg("--socket").arg(data.join("sentinel/node.sock"));
-        Running::spawn(with_log(command, &data.join("sentinel.log")))
+        RunningProcess::spawn(with_log(command, &data.join("sentinel.log")))
     }
 }
 
@@ -293,50 +295,54 @@ fn done(mut command: Command) -> (bool, Value) {
     (output.status.success(), json)
 }
 
-/// The first balance of a wallet that was shown.
+/// Returns the first balance in the output of `wallet show`.
 pub fn balance(wallet: &Value) -> String {
     let balances = find(wallet, "balances").unwrap_or_else(|| panic!("{wallet}"));
     let balance = balances.as_array().and_then(|all| all.first()).expect("one balance");
     balance["balance"].as_str().expect("a string").to_owned()
 }
 
-/// A node that came later.
-pub struct Newcomer {
+/// A node that joins after the genesis.
+pub struct JoiningNode {
     pub data: PathBuf,
     pub log: PathBuf,
-    pub sentinel: Option<Running>,
-    pub node: Option<Running>,
+    pub sentinel: Option<RunningProcess>,
+    pub node: Option<RunningProcess>,
 }
 
-impl Newcomer {
-    /// Makes its identity; nothing runs yet.
-    pub fn join(world: &mut World, name: &str, contact: usize, more: &[&str]) -> Self {
-        let data = world.dir.join(name);
+impl JoiningNode {
+    /// Creates the node's directory and keys, without starting it.
+    pub fn join(harness: &mut Harness, name: &str, contact: usize, extra_args: &[&str]) -> Self {
+        let data = harness.dir.join(name);
         let api = format!("http://127.0.0.1:{}", kanjo_testing::free_port());
         let address = format!("127.0.0.1:{}", kanjo_testing::free_port());
-        let contact = world.apis[contact].clone();
-        let mut command = world.command(&["node", "join", "--name", name, "--contact", &contact]);
-        command.args(["--address", &address, "--api", &api]).args(more).arg("--data").arg(&data);
+        let contact = harness.apis[contact].clone();
+        let mut command = harness.command(&["node", "join", "--name", name, "--contact", &contact]);
+        command
+            .args(["--address", &address, "--api", &api])
+            .args(extra_args)
+            .arg("--data")
+            .arg(&data);
         let output = command.output().expect("it runs");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
-        world.apis.push(api);
+        harness.apis.push(api);
         let log = data.join("node.log");
         Self { data, log, sentinel: None, node: None }
     }
 
-    /// Governors admit it.
-    pub fn admit(&self, world: &World, at: usize) {
-        self.admit_at(world, &world.apis[at]);
+    /// Admits the node, through node `at`.
+    pub fn admit(&self, harness: &Harness, at: usize) {
+        self.admit_at(harness, &harness.apis[at]);
     }
 
-    pub fn admit_at(&self, world: &World, api: &str) {
+    pub fn admit_at(&self, harness: &Harness, api: &str) {
         let certificate = self.data.join("certificate.json");
-        world.ask_at(api, &["cluster", "add", &certificate.display().to_string()]);
+        harness.cli_at(api, &["cluster", "add", &certificate.display().to_string()]);
     }
 
     pub fn start(&mut self) {
-        self.sentinel.get_or_insert_with(|| World::sentinel(&self.data));
-        self.node = Some(World::node(&program(), &self.data, &self.log));
+        self.sentinel.get_or_insert_with(|| Harness::sentinel(&self.data));
+        self.node = Some(Harness::node(&program(), &self.data, &self.log));
     }
 
     pub fn kill(&mut self) {
@@ -344,15 +350,15 @@ impl Newcomer {
     }
 
     pub fn stop(self) {
-        self.node.into_iter().chain(self.sentinel).for_each(Running::stop);
+        self.node.into_iter().chain(self.sentinel).for_each(RunningProcess::stop);
     }
 
-    /// Does its log show this?
-    pub fn says(&self, what: &str) -> bool {
-        self.logged().contains(what)
+    /// Returns whether the node's log contains `what`.
+    pub fn log_contains(&self, what: &str) -> bool {
+        self.read_log().contains(what)
     }
 
-    pub fn logged(&self) -> String {
+    pub fn read_log(&self) -> String {
         std::fs::read_to_string(&self.log).expect("a log")
     }
 }

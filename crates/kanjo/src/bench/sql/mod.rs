@@ -1,10 +1,10 @@
-//! `kanjo bench sql`: statements over the PostgreSQL wire, beside a PostgreSQL server.
+//! `kanjo bench sql`: benchmarks SQL over the PostgreSQL wire protocol against a PostgreSQL server.
 //!
 //! ```text
-//!  this process                              a node of its own          a PostgreSQL of its own
+//!  this process                              node (child process)       temporary PostgreSQL
 //!  1 N wallets with 1 … N, some tables ────▶ ledger transactions ─────▶ the same rows
-//!  2 each line, round by round, by turns ──▶ the same statements ─────▶ through the same client
-//!  3 money in all wallets: 1 + 2 + … + N ? ▶ wallet_states ───────────▶ wallet_states
+//!  2 each case, in interleaved rounds ─────▶ the same statements ─────▶ through the same client
+//!  3 total balance = 1 + 2 + … + N ? ──────▶ wallet_states ───────────▶ wallet_states
 //! ```
 
 mod client;
@@ -14,105 +14,113 @@ mod rounds;
 mod side;
 mod work;
 
-use super::accounts::{self, Bench, Shape};
-use super::child::Child;
+use super::accounts::{self, Workload, WorkloadConfig};
+use super::child::NodeProcess;
 use super::{bar, prepare, to};
-use crate::commands::Plan;
+use crate::commands::GenesisPlan;
 use crate::context::{Context, print_json};
-use crate::fail::{Done, Fail, SILENT};
+use crate::fail::{ALREADY_REPORTED, CliError, CliResult};
 use clap::Args;
-use client::{Session, failed};
+use client::{Session, to_cli_error};
 use futures_util::SinkExt as _;
 use indicatif::{ProgressBar, ProgressStyle};
 use kanjo_client::keys::{KeyFile, KeyStore, Protection};
 use kanjo_client::{Client, Limits};
 use kanjo_types::signature::KeyKind;
-use postgres::{Postgres, Programs};
-use report::{Measured, Report};
+use postgres::{Binaries, Postgres};
+use report::{CaseResult, Report};
 use rounds::Rounds;
-use side::Side;
+use side::Target;
 use std::fs::Permissions;
 use std::io::Cursor;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
-use work::{LINES, Work};
+use work::{CASES, WorkKind};
 
 /// The SQL role of the operator, who owns all wallets.
 const ROLE: &str = "bench";
-/// Operations in a transaction that makes accounts.
-const LEGS: u64 = 8_190;
-/// Wallets that are sent to PostgreSQL at a time.
-const WALLETS_EACH: u64 = 50_000;
+/// Operations per account-creation transaction.
+const BATCH_SIZE: u64 = 8_190;
+/// Wallets per `COPY` when loading PostgreSQL.
+const WALLETS_PER_COPY: u64 = 50_000;
 
 /// Options of `kanjo bench sql`.
 #[derive(Debug, Args)]
 pub struct SqlArgs {
-    /// Wallets that hold money: what GROUP BY goes over.
+    /// Number of funded wallets, which is the input size of the GROUP BY case.
     #[arg(long, value_name = "N", default_value_t = 1_000_000,
         value_parser = clap::value_parser!(u64).range(1_000..=20_000_000))]
     rows: u64,
-    /// Seconds of each round.
+    /// Duration of each round, in seconds.
     #[arg(long, value_name = "S", default_value_t = 2, value_parser = to(600))]
     seconds: u64,
-    /// Rounds of each line; medians are shown.
+    /// Rounds per case; medians are reported.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = to(99))]
     rounds: u64,
-    /// Measure the node alone, also where a PostgreSQL server is installed.
+    /// Benchmark only the node, even if PostgreSQL is installed.
     #[arg(long)]
     alone: bool,
 }
 
 /// Runs `kanjo bench sql`.
-pub fn run(ctx: &Context, args: &SqlArgs) -> Done {
-    let temporary = tempfile::tempdir().map_err(|error| Fail::new("file", error))?;
+pub fn run(ctx: &Context, args: &SqlArgs) -> CliResult {
+    let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
     let dir = temporary.path();
     crate::interrupt::remove_on_interrupt(dir.to_path_buf());
-    // The other server runs as another user, and must get through to its directory.
+    // PostgreSQL may run as another user, who must be able to traverse to its directory.
     std::fs::set_permissions(dir, Permissions::from_mode(0o711))
-        .map_err(|error| Fail::file(dir, error))?;
-    let (accounts, times, legs) = (args.rows, 1, Some(LEGS));
-    let shape = Shape { accounts, payments: accounts, times, legs, frame: 1_000, receivers: 1 };
+        .map_err(|error| CliError::file(dir, error))?;
+    let (accounts, times, legs) = (args.rows, 1, Some(BATCH_SIZE));
+    let shape = WorkloadConfig {
+        accounts,
+        payments: accounts,
+        times,
+        batch_size: legs,
+        payments_per_request: 1_000,
+        receivers: 1,
+    };
     let operator = accounts::operator()?;
     let plan = accounts::plan(&operator)?;
-    let genesis = Plan::create(&plan, &dir.join("node"))?;
-    let bench = Bench::new(&genesis, operator, &shape)?;
+    let genesis = GenesisPlan::create(&plan, &dir.join("node"))?;
+    let bench = Workload::new(&genesis, operator, &shape)?;
     let node = start_node(dir)?;
 
     let start = bar(ctx, "Accounts", args.rows);
     let limits = Limits { submit: Duration::from_secs(600), ..Limits::default() };
-    let made = prepare::accounts(&bench, &Client::with_limits(node.api(), limits)?, &start);
+    let created = prepare::accounts(&bench, &Client::with_limits(node.api(), limits)?, &start);
     start.finish_and_clear();
-    made?;
+    created?;
 
     let wallet = |number: u64| bench.account(number).to_string();
-    let mut kanjo = Side::new("Kanjo", config(&node)?, args.rows, &wallet);
+    let mut kanjo = Target::new("Kanjo", config(&node)?, args.rows, &wallet);
     let session = Session::open(&kanjo.config)?;
     kanjo.fill(&session)?;
-    kanjo.change(&session)?;
-    let programs = if args.alone { None } else { Programs::find() };
-    let server = programs.map(|programs| Postgres::start(&programs, &dir.join("postgresql")));
+    kanjo.update_items(&session)?;
+    let binaries = if args.alone { None } else { Binaries::find() };
+    let server = binaries.map(|binaries| Postgres::start(&binaries, &dir.join("postgresql")));
     let server = server.transpose()?;
     let other = match &server {
         None => None,
         Some(server) => {
-            let side = Side::new(&server.name, server.config(), args.rows, &wallet);
-            fill_other(ctx, &side)?;
+            let side = Target::new(&server.name, server.config(), args.rows, &wallet);
+            load_postgres(ctx, &side)?;
             Some(side)
         }
     };
 
-    let lines = measure(ctx, args, &kanjo, other.as_ref())?;
+    let cases = measure(ctx, args, &kanjo, other.as_ref())?;
     let sides = std::iter::once(&kanjo).chain(other.as_ref());
-    let sums = sides.map(|side| adds_up(side, &shape)).collect::<Done<Vec<bool>>>()?;
-    let repeated = |side: &Side<'_>| side.repeated.load(std::sync::atomic::Ordering::Relaxed);
+    let sums =
+        sides.map(|side| is_total_conserved(side, &shape)).collect::<CliResult<Vec<bool>>>()?;
+    let repeated = |side: &Target<'_>| side.retries.load(std::sync::atomic::Ordering::Relaxed);
     let report = Report {
-        lines,
+        cases,
         postgresql: server.as_ref().map(|server| server.name.clone()),
         wallets: args.rows,
         rounds: args.rounds,
         seconds: args.seconds,
-        repeated: (repeated(&kanjo), other.as_ref().map_or(0, repeated)),
+        retries: (repeated(&kanjo), other.as_ref().map_or(0, repeated)),
         sum_ok: sums.iter().all(|ok| *ok),
     };
     drop(session);
@@ -125,35 +133,36 @@ pub fn run(ctx: &Context, args: &SqlArgs) -> Done {
     if report.sum_ok {
         return Ok(());
     }
-    let code = if ctx.json { SILENT } else { "bench" };
-    Err(Fail::new(code, "the money in all wallets is not what was issued"))
+    let code = if ctx.json { ALREADY_REPORTED } else { "bench" };
+    Err(CliError::new(code, "the total balance of all wallets does not equal the amount issued"))
 }
 
-/// A node that serves SQL and acts for the operator.
-fn start_node(dir: &Path) -> Done<Child> {
+/// Starts a node that serves SQL and holds the operator's key as a custodial key.
+fn start_node(dir: &Path) -> CliResult<NodeProcess> {
     let seed = accounts::operator_seed();
     let key = KeyFile::from_seed(ROLE, KeyKind::Ed25519, &seed, Protection::Plain)?;
     let key = KeyStore::new(dir.join("keys")).save(&key)?;
     let role = format!("{ROLE}={}", key.display());
-    Child::start_with(&dir.join("node"), &["--sql", "127.0.0.1:0", "--sql-role", &role])
+    NodeProcess::start_with(&dir.join("node"), &["--sql", "127.0.0.1:0", "--sql-role", &role])
 }
 
-fn config(node: &Child) -> Done<tokio_postgres::Config> {
-    let url = node.sql().ok_or_else(|| Fail::new("sql", "the node serves no SQL"))?;
+fn config(node: &NodeProcess) -> CliResult<tokio_postgres::Config> {
+    let url = node.sql().ok_or_else(|| CliError::new("sql", "the node does not serve SQL"))?;
     let config = url.parse::<tokio_postgres::Config>();
-    let mut config = config.map_err(|error| Fail::new("sql", error))?;
+    let mut config = config.map_err(|error| CliError::new("sql", error))?;
     config.user(ROLE);
     Ok(config)
 }
 
-/// Gives PostgreSQL the tables that the ledger has by itself, and those of the application.
-fn fill_other(ctx: &Context, side: &Side<'_>) -> Done {
+/// Loads PostgreSQL with equivalents of the ledger's built-in tables and with the application
+/// tables.
+fn load_postgres(ctx: &Context, side: &Target<'_>) -> CliResult {
     let session = Session::open(&side.config)?;
-    session.run(side::MONEY)?;
+    session.run(side::LEDGER_SCHEMA)?;
     let bar = bar(ctx, "Wallets", side.wallets);
-    let each = usize::try_from(WALLETS_EACH).unwrap_or(1);
+    let each = usize::try_from(WALLETS_PER_COPY).unwrap_or(1);
     for from in (1..=side.wallets).step_by(each) {
-        let to = (from + WALLETS_EACH - 1).min(side.wallets);
+        let to = (from + WALLETS_PER_COPY - 1).min(side.wallets);
         let rows = (from..=to).map(|number| format!("{}\t1\t{number}\n", (side.wallet)(number)));
         let rows = Cursor::new(rows.collect::<String>().into_bytes());
         let copied = session.wait(async {
@@ -162,40 +171,40 @@ fn fill_other(ctx: &Context, side: &Side<'_>) -> Done {
             sink.send(rows).await?;
             sink.finish().await
         });
-        bar.inc(copied.map_err(|error| failed(&error))?);
+        bar.inc(copied.map_err(|error| to_cli_error(&error))?);
     }
     bar.finish_and_clear();
     side.fill(&session)?;
-    // What its own housekeeping would do in time.
+    // Autovacuum would do this eventually.
     session.run("VACUUM ANALYZE")
 }
 
-/// All lines, round by round; the two servers by turns.
+/// Runs all cases, interleaving the two servers round by round.
 fn measure(
     ctx: &Context,
     args: &SqlArgs,
-    kanjo: &Side<'_>,
-    other: Option<&Side<'_>>,
-) -> Done<Vec<Measured>> {
+    kanjo: &Target<'_>,
+    other: Option<&Target<'_>>,
+) -> CliResult<Vec<CaseResult>> {
     let time = Duration::from_secs(args.seconds);
-    let progress = progress(ctx, args.rounds * LINES.len() as u64);
-    let mut lines = Vec::new();
-    for line in LINES {
+    let progress = progress(ctx, args.rounds * CASES.len() as u64);
+    let mut cases = Vec::new();
+    for case in CASES {
         let (mut ours, mut theirs) = (Rounds::default(), Rounds::default());
         for _ in 0..args.rounds {
-            progress.set_message(line.work.title("all"));
-            if line.work != Work::Past || kanjo.past.is_some() {
-                ours.add(kanjo, line, time)?;
+            progress.set_message(case.work.title("all"));
+            if case.work != WorkKind::SelectAsOf || kanjo.as_of_height.is_some() {
+                ours.add(kanjo, case, time)?;
             }
-            if let Some(other) = other.filter(|_| line.work != Work::Past) {
-                theirs.add(other, line, time)?;
+            if let Some(other) = other.filter(|_| case.work != WorkKind::SelectAsOf) {
+                theirs.add(other, case, time)?;
             }
             progress.inc(1);
         }
-        lines.push(Measured { line, kanjo: ours, postgresql: theirs });
+        cases.push(CaseResult { case, kanjo: ours, postgresql: theirs });
     }
     progress.finish_and_clear();
-    Ok(lines)
+    Ok(cases)
 }
 
 fn progress(ctx: &Context, length: u64) -> ProgressBar {
@@ -207,8 +216,8 @@ fn progress(ctx: &Context, length: u64) -> ProgressBar {
     ProgressBar::new(length).with_style(style.progress_chars("━╸─"))
 }
 
-/// Payments move money and make none.
-fn adds_up(side: &Side<'_>, shape: &Shape) -> Done<bool> {
+/// Returns whether the total balance still equals the amount issued.
+fn is_total_conserved(side: &Target<'_>, shape: &WorkloadConfig) -> CliResult<bool> {
     let session = Session::open(&side.config)?;
     let sum = session.value("SELECT sum(balance) AS total FROM wallet_states WHERE token = 1")?;
     Ok(sum == shape.sum().to_string())

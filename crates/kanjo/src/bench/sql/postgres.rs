@@ -1,7 +1,7 @@
-//! A PostgreSQL server of our own beside the node: the programs that are installed here, a new
-//! cluster with its default settings, on a free port of loopback. It goes away with the value.
+//! A temporary PostgreSQL server for comparison: a new cluster with default settings, run from the
+//! installed binaries on a free loopback port and stopped on drop.
 
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use std::fs::File;
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::{MetadataExt as _, chown};
@@ -10,23 +10,23 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Where Debian puts servers, one directory for each version.
+/// Debian's install location, with one directory per version.
 const DEBIAN: &str = "/usr/lib/postgresql";
-/// The Debian package that brings a server.
+/// The Debian package that provides the server.
 pub const PACKAGE: &str = "postgresql";
-/// The name it is started under, and the only user of its cluster.
+/// The only database user of the cluster.
 const USER: &str = "bench";
-/// Longest wait for the server to start, and to stop.
-const WAIT_MAX: Duration = Duration::from_secs(60);
-/// How often a port is chosen again when somebody else took it meanwhile.
-const PORTS_TRIED: usize = 3;
+/// Timeout for server start-up and shutdown.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Number of ports to try, since another process may take a port before the server binds it.
+const PORT_ATTEMPTS: usize = 3;
 
-/// The programs of an installed server.
+/// The binary directory of an installed server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Programs(PathBuf);
+pub struct Binaries(PathBuf);
 
-impl Programs {
-    /// The newest of Debian's, or what the search path has.
+impl Binaries {
+    /// Finds the newest Debian installation, or else one on `PATH`.
     pub fn find() -> Option<Self> {
         let path = std::env::var_os("PATH").unwrap_or_default();
         Self::find_in(Path::new(DEBIAN), std::env::split_paths(&path))
@@ -38,21 +38,22 @@ impl Programs {
         let mut versions: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
         versions.sort_by_key(version);
         let debian = versions.into_iter().rev().map(|dir| dir.join("bin"));
-        let is_whole = |dir: &PathBuf| ["initdb", "postgres"].iter().all(|p| dir.join(p).is_file());
-        debian.chain(path).find(is_whole).map(Self)
+        let is_complete =
+            |dir: &PathBuf| ["initdb", "postgres"].iter().all(|p| dir.join(p).is_file());
+        debian.chain(path).find(is_complete).map(Self)
     }
 
-    /// What the server calls itself: `PostgreSQL 15.14`.
-    fn version(&self) -> Done<String> {
+    /// Returns the server's name and version, such as `PostgreSQL 15.14`.
+    fn version(&self) -> CliResult<String> {
         let output = Command::new(self.0.join("postgres")).arg("--version").output();
-        let output = output.map_err(|error| Fail::new("postgresql", error))?;
+        let output = output.map_err(|error| CliError::new("postgresql", error))?;
         let text = String::from_utf8_lossy(&output.stdout);
         let number = text.split_whitespace().find(|word| word.starts_with(char::is_numeric));
-        Ok(format!("PostgreSQL {}", number.unwrap_or("of an unknown version")))
+        Ok(format!("PostgreSQL {}", number.unwrap_or("(unknown version)")))
     }
 }
 
-/// Whom the server runs as: it refuses to be root.
+/// The Unix user and group to run the server as. PostgreSQL refuses to run as root.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct RunAs {
     user: u32,
@@ -60,22 +61,26 @@ struct RunAs {
 }
 
 impl RunAs {
-    /// Nobody else, unless this process is root.
-    fn choose() -> Done<Option<Self>> {
-        let own = std::fs::metadata("/proc/self").map_err(|error| Fail::new("process", error))?;
+    /// Returns an unprivileged user if this process runs as root, otherwise `None`.
+    fn choose() -> CliResult<Option<Self>> {
+        let own =
+            std::fs::metadata("/proc/self").map_err(|error| CliError::new("process", error))?;
         if own.uid() != 0 {
             return Ok(None);
         }
         let users = std::fs::read_to_string("/etc/passwd");
-        let users = users.map_err(|error| Fail::new("users", error))?;
-        let found = Self::among(&users).ok_or_else(|| {
-            Fail::new("postgresql", "PostgreSQL refuses to run as root, and there is no other user")
-                .next("run this command as another user, or add --alone")
+        let users = users.map_err(|error| CliError::new("users", error))?;
+        let found = Self::from_passwd(&users).ok_or_else(|| {
+            CliError::new(
+                "postgresql",
+                "PostgreSQL refuses to run as root, and there is no other user",
+            )
+            .hint("run this command as another user, or add --alone")
         })?;
         Ok(Some(found))
     }
 
-    fn among(users: &str) -> Option<Self> {
+    fn from_passwd(users: &str) -> Option<Self> {
         let named = |name: &str| {
             let line = users.lines().find(|line| line.split(':').next() == Some(name))?;
             let mut ids = line.split(':').skip(2).map(|id| id.parse::<u32>().ok());
@@ -88,21 +93,21 @@ impl RunAs {
 /// A running server.
 pub struct Postgres {
     server: Child,
-    /// With its version.
+    /// Server name and version.
     pub name: String,
     port: u16,
 }
 
 impl Postgres {
-    /// Makes a new cluster in `dir` and starts its server.
-    pub fn start(programs: &Programs, dir: &Path) -> Done<Self> {
+    /// Initialises a new cluster in `dir` and starts its server.
+    pub fn start(binaries: &Binaries, dir: &Path) -> CliResult<Self> {
         let run_as = RunAs::choose()?;
-        std::fs::create_dir_all(dir).map_err(|error| Fail::file(dir, error))?;
+        std::fs::create_dir_all(dir).map_err(|error| CliError::file(dir, error))?;
         if let Some(RunAs { user, group }) = run_as {
-            chown(dir, Some(user), Some(group)).map_err(|error| Fail::file(dir, error))?;
+            chown(dir, Some(user), Some(group)).map_err(|error| CliError::file(dir, error))?;
         }
         let command = |program: &str| {
-            let mut command = Command::new(programs.0.join(program));
+            let mut command = Command::new(binaries.0.join(program));
             command.current_dir(dir).stdin(Stdio::null()).arg("-D").arg(dir.join("data"));
             if let Some(RunAs { user, group }) = run_as {
                 command.uid(user).gid(group);
@@ -111,35 +116,35 @@ impl Postgres {
         };
         let mut make = command("initdb");
         make.args(["--username", USER, "--auth", "trust", "--encoding", "UTF8", "--locale", "C"]);
-        let made = make.output().map_err(|error| Fail::new("postgresql", error))?;
+        let made = make.output().map_err(|error| CliError::new("postgresql", error))?;
         if !made.status.success() {
-            let said = String::from_utf8_lossy(&made.stderr);
-            return Err(Fail::new("postgresql", format!("initdb: {}", said.trim())));
+            let message = String::from_utf8_lossy(&made.stderr);
+            return Err(CliError::new("postgresql", format!("initdb: {}", message.trim())));
         }
-        let name = programs.version()?;
-        for _ in 0..PORTS_TRIED {
+        let name = binaries.version()?;
+        for _ in 0..PORT_ATTEMPTS {
             let port = free_port()?;
-            let log = File::create(dir.join("log")).map_err(|error| Fail::file(dir, error))?;
+            let log = File::create(dir.join("log")).map_err(|error| CliError::file(dir, error))?;
             let server = command("postgres")
                 .args(["-c", "listen_addresses=127.0.0.1", "-c", "unix_socket_directories="])
                 .args(["-c", &format!("port={port}")])
                 .stdout(Stdio::null())
                 .stderr(Stdio::from(log))
                 .spawn()
-                .map_err(|error| Fail::new("postgresql", error))?;
+                .map_err(|error| CliError::new("postgresql", error))?;
             let mut started = Self { server, name: name.clone(), port };
             if started.is_ready()? {
                 return Ok(started);
             }
         }
-        let said = std::fs::read_to_string(dir.join("log")).unwrap_or_default();
-        Err(Fail::new("postgresql", format!("the server did not start: {}", said.trim())))
+        let message = std::fs::read_to_string(dir.join("log")).unwrap_or_default();
+        Err(CliError::new("postgresql", format!("the server did not start: {}", message.trim())))
     }
 
-    /// Waits until somebody answers; false when the server has ended.
-    fn is_ready(&mut self) -> Done<bool> {
-        let give_up_at = Instant::now() + WAIT_MAX;
-        while Instant::now() < give_up_at {
+    /// Waits until the server accepts connections. Returns `false` if it has exited.
+    fn is_ready(&mut self) -> CliResult<bool> {
+        let deadline = Instant::now() + TIMEOUT;
+        while Instant::now() < deadline {
             if !matches!(self.server.try_wait(), Ok(None)) {
                 return Ok(false);
             }
@@ -148,10 +153,10 @@ impl Postgres {
             }
             std::thread::sleep(Duration::from_millis(50));
         }
-        Err(Fail::new("postgresql", "the server did not answer within a minute"))
+        Err(CliError::new("postgresql", "the server did not accept connections within a minute"))
     }
 
-    /// How to connect.
+    /// Returns the connection settings.
     pub fn config(&self) -> tokio_postgres::Config {
         let mut config = tokio_postgres::Config::new();
         config.host("127.0.0.1").port(self.port).user(USER).dbname("postgres");
@@ -161,22 +166,22 @@ impl Postgres {
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        // The immediate shutdown of PostgreSQL, which ends all of its processes: nothing of this
-        // cluster is needed any more. Without `kill` the server notices within a minute that its
-        // directory is gone.
+        // SIGQUIT is PostgreSQL's immediate shutdown, which ends all its processes; the data is no
+        // longer needed. If `kill` is unavailable, the server exits within a minute of its
+        // directory being removed.
         let id = self.server.id().to_string();
         let _ = Command::new("kill").args(["-QUIT", &id]).stderr(Stdio::null()).status();
-        let give_up_at = Instant::now() + WAIT_MAX;
-        while matches!(self.server.try_wait(), Ok(None)) && Instant::now() < give_up_at {
+        let deadline = Instant::now() + TIMEOUT;
+        while matches!(self.server.try_wait(), Ok(None)) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(10));
         }
     }
 }
 
-fn free_port() -> Done<u16> {
+fn free_port() -> CliResult<u16> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
     let address = listener.and_then(|listener| listener.local_addr());
-    Ok(address.map_err(|error| Fail::new("postgresql", error))?.port())
+    Ok(address.map_err(|error| CliError::new("postgresql", error))?.port())
 }
 
 #[cfg(test)]
@@ -184,32 +189,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_server_is_taken_and_half_of_one_is_none() {
+    fn finds_the_newest_complete_installation() {
         let dir = tempfile::tempdir().expect("a directory");
-        let install = |place: &str, programs: &[&str]| {
-            let bin = dir.path().join(place);
+        let install = |subdir: &str, binaries: &[&str]| {
+            let bin = dir.path().join(subdir);
             std::fs::create_dir_all(&bin).expect("made");
-            programs.iter().for_each(|p| std::fs::write(bin.join(p), "").expect("written"));
+            binaries.iter().for_each(|p| std::fs::write(bin.join(p), "").expect("written"));
             bin
         };
         let path = install("usr/bin", &["psql"]);
         let debian = dir.path().join("postgresql");
-        let find = |path: &PathBuf| Programs::find_in(&debian, std::iter::once(path.clone()));
-        assert_eq!(find(&path), None, "a client alone is no server");
+        let find = |path: &PathBuf| Binaries::find_in(&debian, std::iter::once(path.clone()));
+        assert_eq!(find(&path), None, "client binaries alone are not a server");
         let local = install("local", &["initdb", "postgres"]);
-        assert_eq!(find(&local), Some(Programs(local.clone())));
+        assert_eq!(find(&local), Some(Binaries(local.clone())));
         install("postgresql/9/bin", &["initdb", "postgres"]);
         let newest = install("postgresql/15/bin", &["initdb", "postgres"]);
         install("postgresql/17/bin", &["psql"]);
-        assert_eq!(find(&local), Some(Programs(newest)));
+        assert_eq!(find(&local), Some(Binaries(newest)));
     }
 
     #[test]
-    fn root_hands_over_to_the_user_of_postgresql() {
+    fn prefers_the_postgres_user_over_nobody() {
         let nobody = "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65533:nobody:/:/bin/false\n";
-        assert_eq!(RunAs::among(nobody), Some(RunAs { user: 65_534, group: 65_533 }));
+        assert_eq!(RunAs::from_passwd(nobody), Some(RunAs { user: 65_534, group: 65_533 }));
         let both = format!("{nobody}postgres:x:101:104::/var/lib/postgresql:/bin/bash\n");
-        assert_eq!(RunAs::among(&both), Some(RunAs { user: 101, group: 104 }));
-        assert_eq!(RunAs::among("root:x:0:0:root:/root:/bin/sh\n"), None);
+        assert_eq!(RunAs::from_passwd(&both), Some(RunAs { user: 101, group: 104 }));
+        assert_eq!(RunAs::from_passwd("root:x:0:0:root:/root:/bin/sh\n"), None);
     }
 }

@@ -1,13 +1,13 @@
-//! Rounds of one kind of work, and what they come to.
+//! Runs timed rounds of one benchmark case and summarises them.
 
-use super::side::Side;
-use super::work::{Line, Worker};
-use crate::fail::{Done, Fail};
+use super::side::Target;
+use super::work::{Case, Worker};
+use crate::fail::{CliError, CliResult};
 use crate::figures;
 use hdrhistogram::Histogram;
 use std::time::{Duration, Instant};
 
-/// What one round came to.
+/// Results of one round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Round {
     p50_us: u64,
@@ -15,64 +15,67 @@ struct Round {
     per_second: u64,
 }
 
-/// All rounds of a line on one server.
+/// All rounds of one case on one server.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Rounds(Vec<Round>);
 
-/// Median of the rounds, and the lowest and highest rate among them.
+/// Medians over all rounds, with the lowest and highest rate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Figure {
-    /// Half of the answers took less.
+pub struct Summary {
+    /// Median latency in microseconds.
     pub p50_us: u64,
-    /// One in a hundred took longer.
+    /// 99th-percentile latency in microseconds.
     pub p99_us: u64,
-    /// Rows, transactions or statements each second.
+    /// Rows, transactions or statements per second.
     pub per_second: u64,
-    /// The slowest round.
-    pub least: u64,
-    /// The fastest round.
-    pub most: u64,
+    /// Rate of the slowest round.
+    pub min_rate: u64,
+    /// Rate of the fastest round.
+    pub max_rate: u64,
 }
 
 impl Rounds {
-    /// Works for so long, and takes note.
-    pub fn add(&mut self, side: &Side<'_>, line: Line, time: Duration) -> Done {
-        let workers = (0..line.clients).map(|_| Worker::open(side, line.work));
-        let workers = workers.collect::<Done<Vec<Worker<'_>>>>()?;
+    /// Runs one round for `time` and records its results.
+    pub fn add(&mut self, side: &Target<'_>, case: Case, time: Duration) -> CliResult {
+        let workers = (0..case.clients).map(|_| Worker::open(side, case.work));
+        let workers = workers.collect::<CliResult<Vec<Worker<'_>>>>()?;
         let start = Instant::now();
         let work = |worker: Worker<'_>| {
             let mut latency_us = histogram()?;
             while latency_us.is_empty() || start.elapsed() < time {
                 let from = Instant::now();
-                worker.turn()?;
+                worker.run_iteration()?;
                 let us = u64::try_from(from.elapsed().as_micros()).unwrap_or(u64::MAX);
                 latency_us.saturating_record(us.max(1));
             }
             Ok(latency_us)
         };
-        let done: Vec<Done<Histogram<u64>>> = std::thread::scope(|scope| {
+        let done: Vec<CliResult<Histogram<u64>>> = std::thread::scope(|scope| {
             let threads: Vec<_> =
                 workers.into_iter().map(|worker| scope.spawn(|| work(worker))).collect();
             let joined = threads.into_iter().map(|thread| {
-                thread.join().unwrap_or_else(|_| Err(Fail::new("client", "a client panicked")))
+                thread.join().unwrap_or_else(|_| Err(CliError::new("client", "a client panicked")))
             });
             joined.collect()
         });
         let elapsed = start.elapsed();
         let mut latency_us = histogram()?;
         for done in done {
-            latency_us.add(done?).map_err(|error| Fail::new("histogram", error))?;
+            latency_us.add(done?).map_err(|error| CliError::new("histogram", error))?;
         }
         self.0.push(Round {
             p50_us: latency_us.value_at_quantile(0.5),
             p99_us: latency_us.value_at_quantile(0.99),
-            per_second: figures::per_second(latency_us.len() * line.work.each(), elapsed),
+            per_second: figures::per_second(
+                latency_us.len() * case.work.units_per_iteration(),
+                elapsed,
+            ),
         });
         Ok(())
     }
 
-    /// What they come to; nothing without any.
-    pub fn figure(&self) -> Option<Figure> {
+    /// Summarises the rounds. Returns `None` if there are none.
+    pub fn summary(&self) -> Option<Summary> {
         let sorted = |of: fn(&Round) -> u64| {
             let mut values: Vec<u64> = self.0.iter().map(of).collect();
             values.sort_unstable();
@@ -80,19 +83,19 @@ impl Rounds {
         };
         let median = |of| sorted(of).get(self.0.len() / 2).copied();
         let rates = sorted(|round| round.per_second);
-        Some(Figure {
+        Some(Summary {
             p50_us: median(|round| round.p50_us)?,
             p99_us: median(|round| round.p99_us)?,
             per_second: median(|round| round.per_second)?,
-            least: rates.first().copied()?,
-            most: rates.last().copied()?,
+            min_rate: rates.first().copied()?,
+            max_rate: rates.last().copied()?,
         })
     }
 }
 
-/// Three significant digits, up to ten minutes.
-fn histogram() -> Done<Histogram<u64>> {
-    Histogram::new_with_bounds(1, 600_000_000, 3).map_err(|error| Fail::new("histogram", error))
+/// Returns a latency histogram with three significant digits and a range of ten minutes.
+fn histogram() -> CliResult<Histogram<u64>> {
+    Histogram::new_with_bounds(1, 600_000_000, 3).map_err(|error| CliError::new("histogram", error))
 }
 
 #[cfg(test)]
@@ -100,11 +103,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_tells_the_median_and_the_spread() {
+    fn summary_has_the_median_and_the_range() {
         let round = |p50_us, per_second| Round { p50_us, p99_us: 2 * p50_us, per_second };
         let rounds = Rounds(vec![round(30, 300), round(10, 900), round(20, 500)]);
-        let expected = Figure { p50_us: 20, p99_us: 40, per_second: 500, least: 300, most: 900 };
-        assert_eq!(rounds.figure(), Some(expected));
-        assert_eq!(Rounds::default().figure(), None);
+        let expected =
+            Summary { p50_us: 20, p99_us: 40, per_second: 500, min_rate: 300, max_rate: 900 };
+        assert_eq!(rounds.summary(), Some(expected));
+        assert_eq!(Rounds::default().summary(), None);
     }
 }

@@ -1,20 +1,20 @@
-//! The two servers, with the same tables in both.
+//! A server under test, and the schema that both servers share.
 
 use super::client::Session;
-use crate::fail::Done;
+use crate::fail::CliResult;
 use std::sync::atomic::AtomicU64;
 use tokio_postgres::Config;
 
-/// Rows of the table that is read by key.
+/// Rows in the table used for point lookups.
 pub const ITEMS: u64 = 50_000;
-/// Of them, those that have changed since the height that is asked for.
+/// Number of those rows updated after the height that the `AS OF` case queries.
 pub const PAST_ITEMS: u64 = 1_000;
-/// Invoices that are paid again and again.
+/// Number of invoices, which are paid repeatedly.
 pub const INVOICES: u64 = 20_000;
-/// Rows that are made by one statement: a transaction of the ledger holds no more.
-const PIECE: u64 = 5_000;
+/// Rows inserted per statement, limited by the size of a ledger transaction.
+const ROWS_PER_INSERT: u64 = 5_000;
 
-/// Tables of the application.
+/// The application's tables.
 const TABLES: &str = "
     CREATE TABLE items (id bigint PRIMARY KEY, name text NOT NULL, stock bigint NOT NULL);
     CREATE TABLE events (id bigint PRIMARY KEY, item bigint NOT NULL, what text NOT NULL);
@@ -24,8 +24,8 @@ const TABLES: &str = "
                          amount numeric(20, 6) NOT NULL);
     CREATE TABLE invoices (id bigint PRIMARY KEY, paid boolean NOT NULL, ordered bigint)";
 
-/// What the ledger has by itself, as one would write it for PostgreSQL.
-pub const MONEY: &str = "
+/// PostgreSQL equivalents of the ledger's built-in tables and payment function.
+pub const LEDGER_SCHEMA: &str = "
     CREATE TABLE tokens (id bigint PRIMARY KEY, symbol text NOT NULL UNIQUE, decimals int NOT NULL);
     INSERT INTO tokens VALUES (1, 'VSM', 6);
     CREATE TABLE wallet_states (wallet text, token bigint REFERENCES tokens,
@@ -52,44 +52,44 @@ pub const MONEY: &str = "
         RETURN number;
     END $$";
 
-/// A server that is measured.
-pub struct Side<'a> {
-    /// For people.
+/// A server under test.
+pub struct Target<'a> {
+    /// Human-readable name.
     pub name: String,
-    /// How to connect.
+    /// Connection settings.
     pub config: Config,
-    /// The next number that a client draws.
+    /// Next sequence number, shared by all clients.
     pub next: AtomicU64,
-    /// Transactions that lost a race and were begun again.
-    pub repeated: AtomicU64,
-    /// A height before the last change of some items, where the past can be asked.
-    pub past: Option<u64>,
-    /// How many wallets hold money.
+    /// Number of transactions retried after a conflict.
+    pub retries: AtomicU64,
+    /// A height before the last update of some items, if the server supports `AS OF`.
+    pub as_of_height: Option<u64>,
+    /// Number of funded wallets.
     pub wallets: u64,
-    /// The wallet that holds so many smallest units at first.
+    /// Maps n to the id of the wallet whose initial balance is n base units.
     pub wallet: &'a (dyn Fn(u64) -> String + Sync),
 }
 
-impl<'a> Side<'a> {
-    /// A server whose wallets are there already.
+impl<'a> Target<'a> {
+    /// Describes a server whose wallets already exist.
     pub fn new(
         name: &str,
         config: Config,
         wallets: u64,
         wallet: &'a (dyn Fn(u64) -> String + Sync),
     ) -> Self {
-        let (next, repeated) = (AtomicU64::new(1), AtomicU64::new(0));
-        Self { name: name.to_owned(), config, next, repeated, past: None, wallets, wallet }
+        let (next, retries) = (AtomicU64::new(1), AtomicU64::new(0));
+        Self { name: name.to_owned(), config, next, retries, as_of_height: None, wallets, wallet }
     }
 
-    /// Makes and fills the tables of the application.
-    pub fn fill(&self, session: &Session) -> Done {
+    /// Creates and fills the application's tables.
+    pub fn fill(&self, session: &Session) -> CliResult {
         session.run(TABLES)?;
         for (table, count, values) in
             [("items", ITEMS, "x, 'item ' || x, 0"), ("invoices", INVOICES, "x, false, NULL")]
         {
-            for from in (1..=count).step_by(usize::try_from(PIECE).unwrap_or(1)) {
-                let to = (from + PIECE - 1).min(count);
+            for from in (1..=count).step_by(usize::try_from(ROWS_PER_INSERT).unwrap_or(1)) {
+                let to = (from + ROWS_PER_INSERT - 1).min(count);
                 let rows = format!("SELECT {values} FROM generate_series({from}, {to}) a(x)");
                 session.run(&format!("INSERT INTO {table} {rows}"))?;
             }
@@ -97,14 +97,15 @@ impl<'a> Side<'a> {
         Ok(())
     }
 
-    /// Changes some items, after a height that can be asked for when the server knows the past.
-    pub fn change(&mut self, session: &Session) -> Done {
+    /// Updates some items and, if the server supports `AS OF`, records the height before the
+    /// update.
+    pub fn update_items(&mut self, session: &Session) -> CliResult {
         let height = session.value("SELECT max(height) FROM blocks")?;
         session.run(&format!("UPDATE items SET stock = 1 WHERE id <= {PAST_ITEMS}"))?;
         let past = format!("SELECT stock FROM items FOR SYSTEM_TIME AS OF {height} WHERE id = 1");
         match session.value(&past) {
-            Ok(_) => self.past = height.parse().ok(),
-            // Said on the line: this build does not know the past.
+            Ok(_) => self.as_of_height = height.parse().ok(),
+            // This build does not support `AS OF`, which the report will show.
             Err(fail) if fail.code == "0A000" || fail.code == "42601" => {}
             Err(fail) => return Err(fail),
         }

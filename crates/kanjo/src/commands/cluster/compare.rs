@@ -1,86 +1,93 @@
-//! `kanjo cluster compare`: what all nodes hold at one height, table by table (mission C4).
+//! `kanjo cluster compare`: compares the table roots of all nodes at one height.
 
 use crate::context::Context;
-use crate::fail::{Done, EXIT_FAILED, Fail, SILENT};
+use crate::fail::{ALREADY_REPORTED, CliError, CliResult, EXIT_FAILED};
 use crate::say;
 use crate::text::{bold, dim, green, grouped, red};
 use clap::Args;
-use kanjo_api::cluster::{ClusterStatus, TableRoots, TablesAnswer};
+use kanjo_api::cluster::{ClusterStatus, TableRoots, TablesResponse};
 use kanjo_client::{Client, table_name};
 use kanjo_types::membership::{MemberKind, MemberStatus};
 use serde_json::{Value, json};
 
-/// How often a later height is tried while the ledger runs ahead.
-const TRIES: u32 = 8;
-/// How far above the newest height the first retry looks.
-const AHEAD_FIRST: u64 = 8;
+/// Maximum number of heights to try while the ledger keeps advancing.
+const ATTEMPTS_MAX: u32 = 8;
+/// Number of blocks by which the first retry aims past the latest height.
+const INITIAL_LOOKAHEAD: u64 = 8;
 
 /// Options of `kanjo cluster compare`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo cluster compare\n\n\
-    Asks every node for the roots of its tables at one and the same height. Exit code 0 when all are\n\
-    the same, 1 when they differ or a node that should answer does not.")]
+    Requests every node's table roots at the same height. Exits with 0 if they are identical,\n\
+    and with 1 if they differ or a node does not respond.")]
 pub struct CompareArgs {
-    /// Leave out a node, by name; repeat it.
+    /// Exclude a node by name. Can be repeated.
     #[arg(long, value_name = "NAME")]
     without: Vec<String>,
 }
 
-/// What a node said.
-enum Said {
+/// One node's response to the request for its table roots.
+enum NodeResponse {
     Roots(Box<TableRoots>),
     Witness,
-    Silent(String),
+    Unavailable(String),
 }
 
 /// Runs `kanjo cluster compare`.
-pub fn run(ctx: &Context, args: &CompareArgs) -> Done {
+pub fn run(ctx: &Context, args: &CompareArgs) -> CliResult {
     let status = ctx.client()?.cluster()?;
-    let (height, said) = ask_all(&status, &args.without)?;
-    let answered: Vec<(&str, &TableRoots)> = said
+    let (height, reply) = query_all(&status, &args.without)?;
+    let answered: Vec<(&str, &TableRoots)> = reply
         .iter()
-        .filter_map(|(name, said)| match said {
-            Said::Roots(roots) => Some((name.as_str(), &**roots)),
+        .filter_map(|(name, reply)| match reply {
+            NodeResponse::Roots(roots) => Some((name.as_str(), &**roots)),
             _ => None,
         })
         .collect();
-    let silent: Vec<(&str, &str)> = said
+    let unavailable: Vec<(&str, &str)> = reply
         .iter()
-        .filter_map(|(name, said)| match said {
-            Said::Silent(why) => Some((name.as_str(), why.as_str())),
+        .filter_map(|(name, reply)| match reply {
+            NodeResponse::Unavailable(why) => Some((name.as_str(), why.as_str())),
             _ => None,
         })
         .collect();
     let differences = differences(&answered);
-    let ok = differences.is_empty() && silent.is_empty() && !answered.is_empty();
+    let ok = differences.is_empty() && unavailable.is_empty() && !answered.is_empty();
     let json = json!({
         "height": height,
         "identical": differences.is_empty() && !answered.is_empty(),
-        "nodes": said.iter().map(|(name, said)| node_json(name, said)).collect::<Vec<_>>(),
+        "nodes": reply.iter().map(|(name, reply)| node_json(name, reply)).collect::<Vec<_>>(),
         "differences": differences.iter().map(|one| json!({
             "node": one.node, "other": one.other, "table": one.table, "partitions": one.partitions,
         })).collect::<Vec<_>>(),
     });
-    ctx.answer(&json, || tell(height, &said, &answered, &differences))?;
+    ctx.output(&json, || print_report(height, &reply, &answered, &differences))?;
     if ok {
         return Ok(());
     }
-    // All has been said.
-    Err(Fail { exit: EXIT_FAILED, ..Fail::new(SILENT, "the nodes differ or are silent") })
+    // The details have already been printed.
+    Err(CliError {
+        exit: EXIT_FAILED,
+        ..CliError::new(ALREADY_REPORTED, "the nodes differ or did not respond")
+    })
 }
 
-fn node_json(name: &str, said: &Said) -> Value {
-    match said {
-        Said::Roots(roots) => json!({
+fn node_json(name: &str, reply: &NodeResponse) -> Value {
+    match reply {
+        NodeResponse::Roots(roots) => json!({
             "name": name, "answer": "roots", "header": roots.header, "state_root": roots.state_root,
         }),
-        Said::Witness => json!({ "name": name, "answer": "no_tables" }),
-        Said::Silent(why) => json!({ "name": name, "answer": "silent", "why": why }),
+        NodeResponse::Witness => json!({ "name": name, "answer": "no_tables" }),
+        NodeResponse::Unavailable(why) => json!({ "name": name, "answer": "silent", "why": why }),
     }
 }
 
-/// Asks every member that belongs to the cluster at one height that none has passed.
-fn ask_all(status: &ClusterStatus, without: &[String]) -> Done<(u64, Vec<(String, Said)>)> {
+/// Requests the table roots of all members, except removed and excluded ones, at a height that none
+/// of them has passed yet.
+fn query_all(
+    status: &ClusterStatus,
+    without: &[String],
+) -> CliResult<(u64, Vec<(String, NodeResponse)>)> {
     let counts = |status: MemberStatus| status != MemberStatus::Removed;
     let nodes: Vec<_> = status
         .nodes
@@ -89,61 +96,63 @@ fn ask_all(status: &ClusterStatus, without: &[String]) -> Done<(u64, Vec<(String
         .collect();
     let mut height = 0;
     for node in &nodes {
-        // Silent ones are found out when they are asked.
-        if let Ok(there) = Client::new(&node.api)?.status() {
-            height = height.max(there.height);
+        // Unreachable nodes are reported by the request below.
+        if let Ok(node_status) = Client::new(&node.api)?.status() {
+            height = height.max(node_status.height);
         }
     }
-    let mut ahead = AHEAD_FIRST;
-    // Was the height guessed, rather than told by a node?
+    let mut ahead = INITIAL_LOOKAHEAD;
+    // True if `height` was extrapolated rather than reported by a node.
     let mut is_guess = false;
-    for _ in 0..TRIES {
-        let mut said = Vec::new();
+    for _ in 0..ATTEMPTS_MAX {
+        let mut reply = Vec::new();
         let mut passed = None;
         let answers: Vec<_> = std::thread::scope(|scope| {
-            let ask = |api: &str| {
+            let query = |api: &str| {
                 let api = api.to_owned();
                 scope.spawn(move || Client::new(&api).and_then(|client| client.tables(height)))
             };
-            let threads: Vec<_> = nodes.iter().map(|node| ask(&node.api)).collect();
+            let threads: Vec<_> = nodes.iter().map(|node| query(&node.api)).collect();
             threads.into_iter().map(std::thread::ScopedJoinHandle::join).collect()
         });
         let mut behind = None;
         for (node, answer) in nodes.iter().zip(answers) {
             let one = match answer {
-                Ok(Ok(TablesAnswer::Roots(roots))) => Said::Roots(Box::new(roots)),
-                Ok(Ok(TablesAnswer::NoTables)) => Said::Witness,
-                Ok(Ok(TablesAnswer::Passed { height: now })) => {
+                Ok(Ok(TablesResponse::Roots(roots))) => NodeResponse::Roots(Box::new(roots)),
+                Ok(Ok(TablesResponse::NoTables)) => NodeResponse::Witness,
+                Ok(Ok(TablesResponse::Passed { height: now })) => {
                     passed = passed.max(Some(now));
                     continue;
                 }
-                Ok(Ok(TablesAnswer::NotReached { height: now })) => {
+                Ok(Ok(TablesResponse::NotReached { height: now })) => {
                     behind = behind.max(Some(now));
-                    Said::Silent(format!("it is at height {now} and did not come to {height}"))
+                    NodeResponse::Unavailable(format!(
+                        "it is at height {now} and did not reach {height}"
+                    ))
                 }
                 Ok(Err(_)) if node.kind == MemberKind::Witness => {
-                    Said::Silent("a witness; it does not answer".to_owned())
+                    NodeResponse::Unavailable("the witness did not respond".to_owned())
                 }
-                Ok(Err(error)) => Said::Silent(error.to_string()),
-                Err(_) => Said::Silent("asking it failed".to_owned()),
+                Ok(Err(error)) => NodeResponse::Unavailable(error.to_string()),
+                Err(_) => NodeResponse::Unavailable("the request failed".to_owned()),
             };
-            said.push((node.name.clone(), one));
+            reply.push((node.name.clone(), one));
         }
         (height, is_guess) = match (passed, behind) {
-            // The ledger runs ahead: guess where it will be.
+            // The ledger is advancing: aim for a future height.
             (Some(now), None) => (now + ahead, true),
-            // It ran to a height that was guessed and no further, or stands still: take the newest.
+            // The ledger stopped short of the target, or is idle: use the latest reported height.
             (Some(now), Some(_)) => (now, false),
             (None, Some(now)) if is_guess => (now, false),
-            (None, _) => return Ok((height, said)),
+            (None, _) => return Ok((height, reply)),
         };
         ahead *= 4;
     }
-    Err(Fail::new("too_fast", "the ledger ran ahead of every height that was tried")
-        .next("try again, or when less is paid"))
+    Err(CliError::new("too_fast", "the ledger advanced past every height that was tried")
+        .hint("try again, preferably under lighter load"))
 }
 
-/// Where a node differs from the first.
+/// A table in which a node differs from the first node.
 struct Difference<'a> {
     node: &'a str,
     other: &'a str,
@@ -173,9 +182,9 @@ fn differences<'a>(answered: &[(&'a str, &'a TableRoots)]) -> Vec<Difference<'a>
     found
 }
 
-fn tell(
+fn print_report(
     height: u64,
-    said: &[(String, Said)],
+    reply: &[(String, NodeResponse)],
     answered: &[(&str, &TableRoots)],
     differences: &[Difference<'_>],
 ) {
@@ -213,11 +222,13 @@ fn tell(
             }
         }
     }
-    for (name, said) in said {
-        match said {
-            Said::Witness => say!("  {}", dim(&format!("{name} is a witness: it holds no tables"))),
-            Said::Silent(why) => say!("  {} {name}: {why}", red("silent")),
-            Said::Roots(_) => {}
+    for (name, reply) in reply {
+        match reply {
+            NodeResponse::Witness => {
+                say!("  {}", dim(&format!("{name} is a witness: it holds no tables")))
+            }
+            NodeResponse::Unavailable(why) => say!("  {} {name}: {why}", red("silent")),
+            NodeResponse::Roots(_) => {}
         }
     }
 }
@@ -249,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn other_headers_over_the_same_tables_are_a_difference() {
+    fn different_headers_with_equal_tables_are_reported() {
         let (same, mut other) = (roots(None), roots(None));
         other.header = Hash([9; 32]);
         assert_eq!(differences(&[("a", &same), ("b", &other)]).len(), 1);

@@ -1,18 +1,19 @@
-//! A new cluster: its genesis, and the directory of each node.
+//! `kanjo cluster init`: creates a cluster's genesis and each node's directory.
 
 use crate::attestor::{AttestorArgs, AttestorChoice};
 use crate::commands::init::{
-    OPERATOR, Plan, VSM_DECIMALS, operators, remember, vsm_and_jpy, wallet_with_vsm,
+    GenesisPlan, OPERATOR, VSM_DECIMALS, operators, save_genesis_names, vsm_and_jpy,
+    wallet_with_vsm,
 };
 use crate::commands::node_member::sentinel_command;
 use crate::context::Context;
-use crate::fail::{Done, Fail};
-use crate::member::{self, NewMember, Places};
+use crate::fail::{CliError, CliResult};
+use crate::member::{self, Endpoints, NewMember};
 use crate::say;
 use crate::text::{bold, dim};
 use clap::Args;
-use kanjo_sentinel::measure::program_hash;
-use kanjo_types::genesis::{Cluster, Link, Voter};
+use kanjo_sentinel::measure::hash_binary;
+use kanjo_types::genesis::{Cluster, Voter, VoterEndpoint};
 use kanjo_types::membership::{Measurement, MemberKind};
 use kanjo_types::{Amount, Genesis};
 use serde_json::json;
@@ -22,94 +23,94 @@ use std::path::{Path, PathBuf};
 /// A node of a new cluster.
 #[derive(Debug, Clone)]
 pub struct NodePlan {
-    /// Its name, also of its directory.
+    /// Name of the node and of its directory.
     pub name: String,
     /// Executor or witness.
     pub kind: MemberKind,
-    /// How it is reached.
-    pub places: Places,
-    /// What vouches for its sentinel.
+    /// Network addresses of the node.
+    pub endpoints: Endpoints,
+    /// Attestor of the node's sentinel.
     pub attestor: AttestorChoice,
 }
 
-/// What a new cluster is made of.
+/// The specification of a new cluster.
 pub struct ClusterPlan {
-    /// The ledger.
-    pub ledger: Plan,
-    /// Its nodes.
+    /// Initial contents and rules of the ledger.
+    pub ledger: GenesisPlan,
+    /// The initial members.
     pub nodes: Vec<NodePlan>,
-    /// Programs that they may run.
+    /// Hashes of the binaries that nodes may run. Empty allows any binary.
     pub measurements: Vec<Measurement>,
-    /// How many governors must sign a change.
+    /// Number of governors who must sign a membership change.
     pub threshold: u8,
 }
 
-/// This program, as one that nodes may run.
-pub fn own_measurement() -> Done<Measurement> {
-    let fail = |error: std::io::Error| Fail::new("program", error);
-    let program = program_hash(&std::env::current_exe().map_err(fail)?).map_err(fail)?;
+/// Returns the measurement (hash) of the running binary, for the allow list.
+pub fn own_measurement() -> CliResult<Measurement> {
+    let fail = |error: std::io::Error| CliError::new("program", error);
+    let program = hash_binary(&std::env::current_exe().map_err(fail)?).map_err(fail)?;
     Ok(Measurement { program, note: format!("kanjo {}", env!("CARGO_PKG_VERSION")) })
 }
 
-/// Ports that are tried for [`free_places`]: below those that systems hand out for outgoing
-/// connections, of which one could be taken between here and the start of a node.
+/// Port range for [`free_endpoints`]. It lies below the ephemeral range, so that an outgoing
+/// connection cannot take a chosen port before the node binds it.
 const PORTS: std::ops::Range<u16> = 10_000..30_000;
 
-/// Addresses on loopback that are free now.
-pub fn free_places(count: usize) -> Done<Vec<Places>> {
+/// Returns `count` sets of loopback addresses whose ports are currently free.
+pub fn free_endpoints(count: usize) -> CliResult<Vec<Endpoints>> {
     let mut random = [0u8; 2];
-    getrandom::fill(&mut random).map_err(|error| Fail::new("randomness", error))?;
+    getrandom::fill(&mut random).map_err(|error| CliError::new("randomness", error))?;
     let range = PORTS.end - PORTS.start;
     let first = u16::from_le_bytes(random) % range;
-    // From a random one around once.
+    // Scan the whole range once, starting at a random port.
     let ports = (0..range).map(|step| PORTS.start + (first + step) % range);
     let listen = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok();
-    // All are held until all are found, so that none comes twice.
-    let held: Vec<TcpListener> = ports.filter_map(listen).take(2 * count).collect();
+    // Keep every listener open until all ports are found, so that no port is chosen twice.
+    let listeners: Vec<TcpListener> = ports.filter_map(listen).take(2 * count).collect();
     let addresses: Vec<SocketAddr> =
-        held.iter().filter_map(|listener| listener.local_addr().ok()).collect();
-    let places = |pair: &[SocketAddr]| match pair {
-        [link, api] => Ok(Places {
+        listeners.iter().filter_map(|listener| listener.local_addr().ok()).collect();
+    let endpoints = |pair: &[SocketAddr]| match pair {
+        [link, api] => Ok(Endpoints {
             address: link.to_string(),
             api: format!("http://{api}"),
             listen: *api,
             link_listen: None,
         }),
-        _ => Err(Fail::new("address", "there are not enough free ports on loopback")),
+        _ => Err(CliError::new("address", "there are not enough free ports on loopback")),
     };
-    let found: Vec<Places> = addresses.chunks(2).map(places).collect::<Done<_>>()?;
+    let found: Vec<Endpoints> = addresses.chunks(2).map(endpoints).collect::<CliResult<_>>()?;
     if found.len() < count {
-        return Err(Fail::new("address", "there are not enough free ports on loopback"));
+        return Err(CliError::new("address", "there are not enough free ports on loopback"));
     }
     Ok(found)
 }
 
 impl ClusterPlan {
-    /// Makes the directories of all nodes below `dir`; gives their names and the genesis.
-    pub fn create(&self, dir: &Path) -> Done<Genesis> {
+    /// Creates each node's directory under `dir` and returns the genesis.
+    pub fn create(&self, dir: &Path) -> CliResult<Genesis> {
         let mut genesis = self.ledger.genesis()?;
-        let mut made: Vec<(PathBuf, NewMember)> = Vec::new();
+        let mut created: Vec<(PathBuf, NewMember)> = Vec::new();
         for node in &self.nodes {
             let node_dir = dir.join(&node.name);
-            let NodePlan { name, kind, places, attestor } = node;
-            let new = member::new(&node_dir, name, *kind, places, attestor)?;
-            made.push((node_dir, new));
+            let NodePlan { name, kind, endpoints, attestor } = node;
+            let new = member::new(&node_dir, name, *kind, endpoints, attestor)?;
+            created.push((node_dir, new));
         }
-        genesis.voters = made.iter().map(|(_, new)| voter(new)).collect();
+        genesis.voters = created.iter().map(|(_, new)| voter(new)).collect();
         genesis.cluster = Cluster {
             governors: self.ledger.operators.iter().map(|(name, _)| name.clone()).collect(),
             threshold: self.threshold,
             measurements: self.measurements.clone(),
         };
-        genesis.check().map_err(|error| Fail::new("genesis", error))?;
-        made.iter().try_for_each(|(node_dir, new)| new.create(node_dir, &genesis))?;
+        genesis.check().map_err(|error| CliError::new("genesis", error))?;
+        created.iter().try_for_each(|(node_dir, new)| new.create(node_dir, &genesis))?;
         Ok(genesis)
     }
 }
 
 fn voter(new: &NewMember) -> Voter {
     let certificate = new.file.certificate.clone();
-    let link = Link {
+    let link = VoterEndpoint {
         key: certificate.link_key,
         address: certificate.address,
         api: certificate.api,
@@ -129,35 +130,36 @@ fn voter(new: &NewMember) -> Voter {
     kanjo cluster init ./bank --node a=10.0.0.1:8490,10.0.0.1:8480 \\\n    \
     --node b=10.0.0.2:8490,10.0.0.2:8480 --node c=10.0.0.3:8490,10.0.0.3:8480\n  \
     kanjo cluster init ./trial --node a --node b --node c --witness w\n\n\
-    Each NAME[=LINK,API] gets a directory DIR/NAME with all that its node and its sentinel need, secret\n\
-    keys included: move it to its machine. Without addresses they are free ones on loopback.")]
+    LINK is the address for other nodes and API the address for clients; both default to free\n\
+    loopback ports. Each node gets a directory DIR/NAME with everything that it and its sentinel\n\
+    need, including secret keys. Move that directory to the node's machine.")]
 pub struct InitArgs {
-    /// Directory below which the nodes' directories are made.
+    /// Parent directory for the nodes' directories.
     dir: PathBuf,
-    /// A node; repeat it.
+    /// An executor node. Can be repeated.
     #[arg(long = "node", value_name = "NAME[=LINK,API]", required = true)]
     nodes: Vec<String>,
-    /// A witness; repeat it.
+    /// A witness node. Can be repeated.
     #[arg(long = "witness", value_name = "NAME[=LINK,API]")]
     witnesses: Vec<String>,
-    /// Name of the ledger, for people.
+    /// Human-readable name of the ledger.
     #[arg(long, default_value = "Kanjo")]
     name: String,
-    /// An operator's key: a key's name, a public key, or a file with one. Repeat it for several.
-    /// Operators are the governors, too. Without it, the key 'operator' of the home directory is
-    /// used, or drawn.
+    /// An operator's key: a key name, a public key, or a file containing one. Can be repeated.
+    /// Operators are also the governors. Default: the key 'operator' in the home directory, which
+    /// is generated if missing.
     #[arg(long = "operator", value_name = "KEY")]
     operators: Vec<String>,
-    /// How many governors must sign a change of the membership.
+    /// Number of governors who must sign a membership change.
     #[arg(long, value_name = "N", default_value_t = 1)]
     threshold: u8,
-    /// Don't encrypt the operator's key when one is drawn. For development only.
+    /// Do not encrypt a newly generated operator key. For development only.
     #[arg(long, conflicts_with = "operators")]
     no_passphrase: bool,
-    /// Check no program: nodes may run anything.
+    /// Allow nodes to run any binary.
     #[arg(long)]
     any_program: bool,
-    /// First VSM in the operator's wallet, in whole tokens.
+    /// Initial VSM balance of the operator's wallet, in whole tokens.
     #[arg(long, value_name = "AMOUNT", default_value = "1000000000")]
     vsm_supply: String,
     #[command(flatten)]
@@ -165,21 +167,21 @@ pub struct InitArgs {
 }
 
 /// Runs `kanjo cluster init`.
-pub fn run(ctx: &Context, args: &InitArgs) -> Done {
+pub fn run(ctx: &Context, args: &InitArgs) -> CliResult {
     let supply = Amount::parse_decimal(&args.vsm_supply, VSM_DECIMALS)
-        .map_err(|error| Fail::usage(format!("--vsm-supply: {error}")))?;
+        .map_err(|error| CliError::usage(format!("--vsm-supply: {error}")))?;
     let operators = operators(ctx, &args.operators, args.no_passphrase)?;
     let first = operators.first().map_or_else(|| OPERATOR.to_owned(), |(name, _)| name.clone());
-    let mut ledger = Plan::new(&args.name, operators)?;
+    let mut ledger = GenesisPlan::new(&args.name, operators)?;
     ledger.tokens = vsm_and_jpy(&first);
     ledger.wallets = vec![wallet_with_vsm(&first, supply)];
     let executors = args.nodes.iter().map(|text| (text, MemberKind::Executor));
     let witnesses = args.witnesses.iter().map(|text| (text, MemberKind::Witness));
     let all: Vec<(&String, MemberKind)> = executors.chain(witnesses).collect();
-    let free = free_places(all.len())?;
+    let free = free_endpoints(all.len())?;
     let nodes = all.iter().zip(free).map(|((text, kind), free)| parse_node(text, *kind, free));
-    let mut nodes = nodes.collect::<Done<Vec<NodePlan>>>()?;
-    attest(&mut nodes, &args.attestors)?;
+    let mut nodes = nodes.collect::<CliResult<Vec<NodePlan>>>()?;
+    assign_attestors(&mut nodes, &args.attestors)?;
     let plan = ClusterPlan {
         ledger,
         nodes,
@@ -187,19 +189,19 @@ pub fn run(ctx: &Context, args: &InitArgs) -> Done {
         threshold: args.threshold,
     };
     let genesis = plan.create(&args.dir)?;
-    remember(ctx, &genesis)?;
-    tell(ctx, &args.dir, &plan, &genesis)
+    save_genesis_names(ctx, &genesis)?;
+    print_summary(ctx, &args.dir, &plan, &genesis)
 }
 
-/// Gives each node the attestor that was chosen for it.
-pub fn attest(nodes: &mut [NodePlan], args: &AttestorArgs) -> Done {
+/// Assigns each node the attestor selected in `args`.
+pub fn assign_attestors(nodes: &mut [NodePlan], args: &AttestorArgs) -> CliResult {
     let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
     let choices = args.choices(&names)?;
     nodes.iter_mut().zip(choices).for_each(|(node, choice)| node.attestor = choice);
     Ok(())
 }
 
-fn tell(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesis) -> Done {
+fn print_summary(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesis) -> CliResult {
     let chain = genesis.chain_id();
     let mut files = Vec::new();
     for node in &plan.nodes {
@@ -209,13 +211,13 @@ fn tell(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesis) -> Don
     }
     let nodes: Vec<_> =
         files.iter().map(|(dir, file)| json!({ "data": dir, "member": file })).collect();
-    ctx.answer(&json!({ "chain": chain, "nodes": nodes }), || {
-        say!("Cluster {} made in {}.", bold(&genesis.name), dir.display());
+    ctx.output(&json!({ "chain": chain, "nodes": nodes }), || {
+        say!("Created cluster {} in {}.", bold(&genesis.name), dir.display());
         say!("  chain  {chain}");
         for (dir, file) in &files {
             let certificate = &file.certificate;
             say!(
-                "  {}  links {}, API {}, {}",
+                "  {}  peer address {}, API {}, {}",
                 bold(&certificate.name),
                 certificate.address,
                 certificate.api,
@@ -223,7 +225,10 @@ fn tell(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesis) -> Don
             );
         }
         say!();
-        say!("{}", dim("Move each directory to its machine. There, the sentinel, then the node:"));
+        say!(
+            "{}",
+            dim("Move each directory to its machine, then start the sentinel and the node there:")
+        );
         for (dir, file) in &files {
             say!("  {}", sentinel_command(dir, file));
             say!("  {} node --data {}", ctx.program(), dir.display());
@@ -231,28 +236,30 @@ fn tell(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesis) -> Don
     })
 }
 
-fn parse_node(text: &str, kind: MemberKind, free: Places) -> Done<NodePlan> {
-    let usage = || Fail::usage(format!("'{text}': write NAME or NAME=HOST:PORT,HOST:PORT"));
+fn parse_node(text: &str, kind: MemberKind, free: Endpoints) -> CliResult<NodePlan> {
+    let usage = || CliError::usage(format!("'{text}': expected NAME or NAME=HOST:PORT,HOST:PORT"));
     let Some((name, addresses)) = text.split_once('=') else {
-        let (name, attestor) = (checked(text)?, AttestorChoice::SOFTWARE);
-        return Ok(NodePlan { name, kind, places: free, attestor });
+        let (name, attestor) = (validate_name(text)?, AttestorChoice::SOFTWARE);
+        return Ok(NodePlan { name, kind, endpoints: free, attestor });
     };
     let (address, api) = addresses.split_once(',').ok_or_else(usage)?;
     let listen: SocketAddr = api.parse().map_err(|_| usage())?;
-    let places = Places {
+    let endpoints = Endpoints {
         address: address.to_owned(),
         api: format!("http://{api}"),
         listen,
         link_listen: None,
     };
-    Ok(NodePlan { name: checked(name)?, kind, places, attestor: AttestorChoice::SOFTWARE })
+    Ok(NodePlan { name: validate_name(name)?, kind, endpoints, attestor: AttestorChoice::SOFTWARE })
 }
 
-/// A name is also that of a directory.
-fn checked(name: &str) -> Done<String> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-    if name.is_empty() || !name.chars().all(plain) {
-        return Err(Fail::usage(format!("'{name}': names have letters, digits, - and _")));
+/// Validates a node name, which is also used as a directory name.
+fn validate_name(name: &str) -> CliResult<String> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+    if name.is_empty() || !name.chars().all(is_allowed) {
+        return Err(CliError::usage(format!(
+            "'{name}': a name may contain only letters, digits, - and _"
+        )));
     }
     Ok(name.to_owned())
 }
@@ -261,15 +268,15 @@ fn checked(name: &str) -> Done<String> {
 mod tests {
     use super::*;
 
-    fn free() -> Places {
-        free_places(1).expect("free").pop().expect("one")
+    fn free() -> Endpoints {
+        free_endpoints(1).expect("free").pop().expect("one")
     }
 
     #[test]
-    fn nodes_are_typed_with_or_without_addresses() {
+    fn nodes_parse_with_or_without_addresses() {
         let plan = parse_node("a=h:1,127.0.0.1:2", MemberKind::Executor, free()).expect("a node");
-        assert_eq!((plan.name.as_str(), plan.places.address.as_str()), ("a", "h:1"));
-        assert_eq!(plan.places.api, "http://127.0.0.1:2");
+        assert_eq!((plan.name.as_str(), plan.endpoints.address.as_str()), ("a", "h:1"));
+        assert_eq!(plan.endpoints.api, "http://127.0.0.1:2");
         assert!(parse_node("a", MemberKind::Executor, free()).is_ok());
         for bad in ["", "a=b", "../a", "a/b", "a=h:1,api", "a b"] {
             assert!(parse_node(bad, MemberKind::Executor, free()).is_err(), "{bad}");
@@ -277,11 +284,11 @@ mod tests {
     }
 
     #[test]
-    fn free_places_are_distinct() {
-        let places = free_places(5).expect("free");
-        let mut all: Vec<String> = places
+    fn free_endpoints_are_distinct() {
+        let endpoints = free_endpoints(5).expect("free");
+        let mut all: Vec<String> = endpoints
             .iter()
-            .flat_map(|places| [places.address.clone(), places.listen.to_string()])
+            .flat_map(|endpoints| [endpoints.address.clone(), endpoints.listen.to_string()])
             .collect();
         all.sort();
         all.dedup();

@@ -1,4 +1,4 @@
-//! `kanjo cluster`: make one, look at it, compare its nodes, change who belongs to it.
+//! `kanjo cluster`: creates, inspects, compares and reconfigures clusters.
 
 mod compare;
 mod dev;
@@ -6,38 +6,39 @@ mod govern;
 mod make;
 mod status;
 
-pub use make::{ClusterPlan, NodePlan, free_places, own_measurement};
+pub use make::{ClusterPlan, NodePlan, free_endpoints, own_measurement};
 pub use status::wait_ready;
 
 use crate::context::Context;
-use crate::fail::Done;
+use crate::fail::CliResult;
 use clap::Subcommand;
 
-/// The cluster.
+/// Cluster commands.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Run a whole cluster on this machine: nodes and sentinels, each a process of its own.
+    /// Run a complete cluster on this machine, with each node and sentinel in its own process.
     Dev(dev::DevArgs),
-    /// Make the genesis and the directories of all nodes of a new cluster, without starting them.
+    /// Create the genesis and node directories of a new cluster, without starting it.
     Init(make::InitArgs),
-    /// Nodes, leader, heights, lag, roles, integrity and doubts, as the node at --node sees them.
+    /// Show members, leader, heights, lag, roles, integrity and suspected faults, as seen by the
+    /// node at --node.
     Status(status::StatusArgs),
-    /// Compare what all nodes hold at one height, table by table.
+    /// Compare the state of all nodes at one height, table by table.
     Compare(compare::CompareArgs),
-    /// Admit a node by its certificate.
+    /// Admit a node, given its certificate.
     Add(govern::AddArgs),
-    /// Take a node out for good.
+    /// Remove a node permanently.
     Remove(govern::MemberArgs),
-    /// Let a doubted node back.
+    /// Readmit a quarantined node.
     Readmit(govern::MemberArgs),
-    /// Allow a program: nodes that run it may vote.
+    /// Allow a binary, so that nodes running it may vote.
     Allow(govern::AllowArgs),
-    /// Allow a program no more.
+    /// Remove a binary from the allow list.
     Disallow(govern::DisallowArgs),
 }
 
 /// Runs `kanjo cluster`.
-pub fn cluster(ctx: &Context, command: &ClusterCommand) -> Done {
+pub fn cluster(ctx: &Context, command: &ClusterCommand) -> CliResult {
     match command {
         ClusterCommand::Dev(args) => dev::run(ctx, args),
         ClusterCommand::Init(args) => make::run(ctx, args),

@@ -1,47 +1,47 @@
-//! `kanjo cluster status`.
+//! `kanjo cluster status`: shows the state of the cluster as one node sees it.
 
 use crate::context::Context;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::say;
 use crate::text::{Align, Table, bold, dim, green, grouped, red};
 use clap::Args;
-use kanjo_api::cluster::{ClusterStatus, EngineRole, EvidenceView, NodeRole, NodeView, RoleView};
+use kanjo_api::cluster::{AttestationView, ClusterStatus, NodeRole, NodeView, RaftRole, RoleView};
 use kanjo_client::Client;
 use kanjo_types::Hash;
 use kanjo_types::membership::{MemberKind, MemberStatus};
 use std::time::{Duration, Instant};
 
-/// How long a cluster may take to find a leader and make its first height final.
-const READY_MAX: Duration = Duration::from_secs(30);
+/// Timeout for a cluster to elect a leader and finalise its first block.
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Options of `kanjo cluster status`.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  kanjo cluster status --why\n  kanjo cluster status --watch\n\n\
-    'ledger' columns are what the ledger says, the others what the asked node sees now."
+    Entries labelled 'ledger' come from the ledger. The rest is the queried node's current view."
 )]
 pub struct StatusArgs {
-    /// Say why each node has its roles.
+    /// Explain why each node has its roles.
     #[arg(long)]
     why: bool,
-    /// Show it again every second, until Ctrl-C.
+    /// Refresh every second until Ctrl-C.
     #[arg(long)]
     watch: bool,
 }
 
 /// Runs `kanjo cluster status`.
-pub fn run(ctx: &Context, args: &StatusArgs) -> Done {
+pub fn run(ctx: &Context, args: &StatusArgs) -> CliResult {
     let client = ctx.client()?;
     loop {
         let status = client.cluster();
         if !args.watch {
             let status = status?;
-            return ctx.answer(&status, || print(&client, &status, args.why));
+            return ctx.output(&status, || print(&client, &status, args.why));
         }
         match &status {
             Ok(status) if ctx.json => crate::context::print_json(status),
             Ok(status) => {
-                // To the top of an empty screen.
+                // Clear the screen and move the cursor to the top.
                 say!("\u{1b}[2J\u{1b}[H");
                 print(&client, status, args.why);
             }
@@ -51,10 +51,12 @@ pub fn run(ctx: &Context, args: &StatusArgs) -> Done {
     }
 }
 
-/// Waits until a node of the cluster knows a leader and has a certificate.
-pub fn wait_ready(apis: &[String]) -> Done {
-    let give_up_at = Instant::now() + READY_MAX;
-    let clients = apis.iter().map(|api| Ok(Client::new(api)?)).collect::<Done<Vec<Client>>>()?;
+/// Waits until every node in `apis` knows a leader and has certified all of its committed blocks
+/// (at least one).
+pub fn wait_ready(apis: &[String]) -> CliResult {
+    let deadline = Instant::now() + READY_TIMEOUT;
+    let clients =
+        apis.iter().map(|api| Ok(Client::new(api)?)).collect::<CliResult<Vec<Client>>>()?;
     loop {
         let is_ready = clients.iter().all(|client| {
             client.cluster().is_ok_and(|status| {
@@ -67,15 +69,18 @@ pub fn wait_ready(apis: &[String]) -> Done {
         if is_ready {
             return Ok(());
         }
-        if Instant::now() > give_up_at {
-            return Err(Fail::new("not_ready", "the nodes run, and no leader certified anything")
-                .next("see node.log and sentinel.log of each node; kanjo cluster status"));
+        if Instant::now() > deadline {
+            return Err(CliError::new(
+                "not_ready",
+                "the nodes are running, but no block was finalised in time",
+            )
+            .hint("check each node's node.log and sentinel.log, or run 'kanjo cluster status'"));
         }
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// How the members stand, in a table.
+/// Prints a short table of the members and their status.
 pub fn print_short(status: &ClusterStatus) {
     let mut table = Table::new(&[
         ("node", Align::Left),
@@ -89,8 +94,8 @@ pub fn print_short(status: &ClusterStatus) {
         table.row([
             node.name.clone(),
             kind(node.kind).to_owned(),
-            stands(node.status).to_owned(),
-            engine_word(status, node).to_owned(),
+            status_label(node.status).to_owned(),
+            raft_role_label(status, node).to_owned(),
             node.api.clone(),
         ]);
     }
@@ -104,7 +109,7 @@ fn kind(kind: MemberKind) -> &'static str {
     }
 }
 
-fn stands(status: MemberStatus) -> &'static str {
+fn status_label(status: MemberStatus) -> &'static str {
     match status {
         MemberStatus::Voting => "voting",
         MemberStatus::Standby => "standby",
@@ -115,7 +120,7 @@ fn stands(status: MemberStatus) -> &'static str {
     }
 }
 
-fn engine_word(status: &ClusterStatus, node: &NodeView) -> &'static str {
+fn raft_role_label(status: &ClusterStatus, node: &NodeView) -> &'static str {
     if status.leader == Some(node.number) {
         return "leader";
     }
@@ -128,14 +133,14 @@ fn engine_word(status: &ClusterStatus, node: &NodeView) -> &'static str {
     "-"
 }
 
-/// The beginning of a program's hash, and whether it may run.
-fn program_word(program: &Hash, allowed: Option<bool>) -> String {
+/// Formats a prefix of a binary's hash, flagged if the binary is not allowed.
+fn binary_label(program: &Hash, allowed: Option<bool>) -> String {
     let short: String = program.to_string().chars().take(8).collect();
     if allowed == Some(false) { format!("{short} NOT allowed") } else { short }
 }
 
 fn print(client: &Client, status: &ClusterStatus, why: bool) {
-    say!("{} at {}, as {} sees it", bold(&status.ledger), client.url(), bold(&status.name));
+    say!("{} at {}, as seen by {}", bold(&status.ledger), client.url(), bold(&status.name));
     print_self(status);
     say!();
     print_nodes(status);
@@ -149,12 +154,12 @@ fn print(client: &Client, status: &ClusterStatus, why: bool) {
 
 fn print_self(status: &ClusterStatus) {
     let role = match status.role {
-        EngineRole::Alone => "alone",
-        EngineRole::Leader => "leader",
-        EngineRole::Follower => "follower",
-        EngineRole::Candidate => "candidate",
-        EngineRole::Learner => "learner",
-        EngineRole::Stopped => "stopped",
+        RaftRole::Alone => "alone",
+        RaftRole::Leader => "leader",
+        RaftRole::Follower => "follower",
+        RaftRole::Candidate => "candidate",
+        RaftRole::Learner => "learner",
+        RaftRole::Stopped => "stopped",
     };
     say!("  role       {role}, term {}", status.term);
     if let Some(why) = &status.stopped {
@@ -172,7 +177,7 @@ fn print_self(status: &ClusterStatus) {
     let heights = &status.heights;
     let shown = |height: Option<u64>| height.map_or_else(|| "-".to_owned(), grouped);
     say!(
-        "  heights    {} final, {} committed, {} in the log, {} heard to be final",
+        "  heights    {} final, {} committed, {} in the log, {} reported final by peers",
         grouped(heights.certified),
         shown(heights.committed),
         shown(heights.log),
@@ -192,11 +197,12 @@ fn print_self(status: &ClusterStatus) {
     let attestor = attestor.map_or_else(String::new, |name| format!(", attestor {name}"));
     say!("  sentinel   {state}{attestor}{why}");
     if let (Some(program), Some(allowed)) = (&sentinel.program, sentinel.allowed) {
-        let word = if allowed { green("allowed") } else { red("NOT allowed: it has no vote") };
-        say!("  program    {word}, {program}");
+        let word =
+            if allowed { green("allowed") } else { red("NOT allowed: the node cannot vote") };
+        say!("  binary     {word}, {program}");
         if !allowed {
-            say!("             a governor allows it: kanjo cluster allow {program}");
-            say!("             or start the node with a program that is allowed");
+            say!("             have a governor allow it: kanjo cluster allow {program}");
+            say!("             or restart the node with an allowed binary");
         }
     }
 }
@@ -211,7 +217,7 @@ fn print_nodes(status: &ClusterStatus) {
         ("round trip", Align::Right),
         ("height", Align::Right),
         ("lag", Align::Right),
-        ("in time", Align::Right),
+        ("on time", Align::Right),
         ("evidence", Align::Left),
         ("program", Align::Left),
         ("API", Align::Left),
@@ -228,15 +234,15 @@ fn print_nodes(status: &ClusterStatus) {
         table.row([
             node.name.clone(),
             kind(node.kind).to_owned(),
-            format!("{} since {}", stands(node.status), node.since_epoch),
-            engine_word(status, node).to_owned(),
+            format!("{} since {}", status_label(node.status), node.since_epoch),
+            raft_role_label(status, node).to_owned(),
             link,
             node.round_trip_us.map_or_else(none, |micros| format!("{micros} µs")),
             node.height.map_or_else(none, grouped),
             node.lag.map_or_else(none, grouped),
             node.in_time.map_or_else(none, |share| format!("{} %", share / 10)),
-            node.evidence.as_ref().map_or_else(none, evidence),
-            node.program.map_or_else(none, |program| program_word(&program, node.allowed)),
+            node.evidence.as_ref().map_or_else(none, attestation_label),
+            node.program.map_or_else(none, |program| binary_label(&program, node.allowed)),
             node.api.clone(),
         ]);
     }
@@ -251,10 +257,11 @@ fn print_nodes(status: &ClusterStatus) {
     });
 }
 
-/// What became of a sentinel's evidence, in a few words; why it was refused stands with the doubts.
-fn evidence(found: &EvidenceView) -> String {
-    let seconds = found.age_ms / 1_000;
-    match (found.state.as_str(), &found.attestor, found.pinned) {
+/// Summarises the appraisal of a sentinel's attestation report. The reason for a rejection is
+/// printed with the suspected faults.
+fn attestation_label(report: &AttestationView) -> String {
+    let seconds = report.age_ms / 1_000;
+    match (report.state.as_str(), &report.attestor, report.pinned) {
         ("appraised", Some(attestor), Some(true)) => format!("{attestor}, {seconds} s ago"),
         ("appraised", Some(attestor), _) => format!("{attestor}, not pinned"),
         ("refused", _, _) => red("refused"),
@@ -268,16 +275,16 @@ fn print_roles(status: &ClusterStatus, why: bool) {
     }
     say!();
     for role in NodeRole::ALL {
-        let given: Vec<&RoleView> = status.roles.iter().filter(|one| one.role == role).collect();
+        let assigned: Vec<&RoleView> = status.roles.iter().filter(|one| one.role == role).collect();
         if why {
-            for one in &given {
+            for one in &assigned {
                 say!("  {:<13} {:<12} {}", role.name(), one.name, dim(&one.why));
             }
         } else {
-            let names: Vec<&str> = given.iter().map(|one| one.name.as_str()).collect();
+            let names: Vec<&str> = assigned.iter().map(|one| one.name.as_str()).collect();
             say!("  {:<13} {}", role.name(), names.join(", "));
         }
-        if given.is_empty() {
+        if assigned.is_empty() {
             say!("  {:<13} {}", role.name(), dim("nobody"));
         }
     }
@@ -286,9 +293,9 @@ fn print_roles(status: &ClusterStatus, why: bool) {
 fn print_programs(status: &ClusterStatus) {
     say!();
     if status.measurements.is_empty() {
-        return say!("  programs   any; none is checked");
+        return say!("  binaries   any (not checked)");
     }
     for measurement in &status.measurements {
-        say!("  program    {} {}", measurement.program, dim(&measurement.note));
+        say!("  binary     {} {}", measurement.program, dim(&measurement.note));
     }
 }

@@ -1,146 +1,148 @@
-//! All attacks, in the order in which they are made, and what stops each.
+//! The catalogue of attacks, in execution order, with the defence against each.
 
-use super::scene::Scene;
-use super::tally::{Tally, Until};
+use super::scene::Fixture;
+use super::tally::{StopSignal, Tally};
 use super::{costly, flood, forge, links, replay, slow};
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 
-/// Who attacks.
-pub enum Means {
-    /// Anybody who reaches the nodes.
-    Outside(fn(&Scene, &Until) -> Done<Tally>),
-    /// Whoever has taken over a member of the cluster.
-    Member,
+/// The attacker's level of access.
+pub enum AttackVector {
+    /// An outsider with network access to the nodes.
+    External(fn(&Fixture, &StopSignal) -> CliResult<Tally>),
+    /// An attacker who has compromised a cluster member.
+    CompromisedMember,
 }
 
 /// An attack.
 pub struct Attack {
-    /// Its name.
+    /// Name used with `--only`.
     pub name: &'static str,
-    /// What it is, for people.
+    /// Human-readable title.
     pub title: &'static str,
-    /// What stops or bounds it, and where that ends.
-    pub stopped_by: &'static str,
-    /// How it is made.
-    pub means: Means,
+    /// Description of the defence and its limits.
+    pub defence: &'static str,
+    /// How the attack is carried out.
+    pub vector: AttackVector,
 }
 
-/// The attack for which connections are watched through the whole drill.
+/// Name of the attack whose connections are monitored throughout the drill.
 pub const SLOW: &str = "slow";
 
-/// Every attack. The last one takes a node away for a while.
+/// All attacks. The last one takes a node offline temporarily.
 pub static ALL: [Attack; 12] = [
     Attack {
         name: "forge",
         title: "Forged payments",
-        stopped_by: "Every node checks every signature against the keys that the ledger has for \
-            the author, over all bytes of the payment. A signature has one valid form, and keys \
-            for which anybody could sign are not let in. Who signs rightly for somebody else's \
-            wallet is recorded as having tried, and moves nothing.",
-        means: Means::Outside(forge::run),
+        defence: "Every node verifies every signature, over all bytes of the payment, against the \
+            author's keys in the ledger. Signatures are not malleable, and weak keys that \
+            anyone could sign for are rejected. A validly signed payment from someone else's \
+            wallet is recorded as failed and moves no money.",
+        vector: AttackVector::External(forge::run),
     },
     Attack {
         name: "replay",
-        title: "Real payments, sent again",
-        stopped_by: "What is signed names the ledger, the end of its validity and a number, and \
-            its digest is its id. The ledger remembers every id until it has expired, on all nodes \
-            alike, so an id is good once.",
-        means: Means::Outside(replay::replay),
+        title: "Replayed payments",
+        defence: "The signed body includes the chain id, an expiry time and a salt, and its digest \
+            is the transaction id. Every node remembers each id until it expires, so an id can \
+            be used only once.",
+        vector: AttackVector::External(replay::replay),
     },
     Attack {
         name: "reorder",
-        title: "Real payments, in another order",
-        stopped_by: "The order of operations in a transaction is signed. That of separate \
-            transactions is not: whoever carries them can make one fail by bringing it before its \
-            money, and then it has failed for good and must be signed anew. What must keep its \
-            order belongs in one transaction. Once in a block, the order is in its header.",
-        means: Means::Outside(replay::reorder),
+        title: "Reordered payments",
+        defence: "The order of operations within a transaction is signed. The order of separate \
+            transactions is not: a relay can make one fail by delivering it before the one \
+            that funds it. That failure is permanent, and the payment must be signed again. \
+            Put operations whose order matters in one transaction. Once transactions are in a \
+            block, its header commits to their order.",
+        vector: AttackVector::External(replay::reorder),
     },
     Attack {
         name: "double-spend",
-        title: "The same money, spent twice",
-        stopped_by: "One node orders all payments, whichever node they come to, and the money is \
-            gone for the second payment as soon as the first is executed. The second is recorded \
-            as failed.",
-        means: Means::Outside(replay::spend_twice),
+        title: "Double spending",
+        defence: "The leader orders all payments, whichever node receives them, and debits the \
+            funds as soon as the first payment executes. The second is recorded as failed.",
+        vector: AttackVector::External(replay::double_spend),
     },
     Attack {
         name: "oversized",
-        title: "Requests that are too large",
-        stopped_by: "A request has 32 MiB at most and 65,536 transactions, a transaction 2 MiB. \
-            What is announced is refused before it comes; what is not announced is counted while \
-            it comes. All requests under way at a node share 512 MiB.",
-        means: Means::Outside(flood::oversized),
+        title: "Oversized requests",
+        defence: "A request is limited to 32 MiB and 65,536 transactions, and a transaction to 2 \
+            MiB. An excessive Content-Length is refused before the body is read; a body \
+            without one is counted as it arrives. All in-flight requests at a node share a \
+            budget of 512 MiB.",
+        vector: AttackVector::External(flood::oversized),
     },
     Attack {
         name: "malformed",
-        title: "Requests that make no sense",
-        stopped_by: "There is one valid encoding of a transaction, read with a bound on every \
-            length and on how deep texts are nested. Whatever differs is refused before anything \
-            else is looked at.",
-        means: Means::Outside(flood::malformed),
+        title: "Malformed requests",
+        defence: "A transaction has one canonical encoding, and the decoder bounds every length and \
+            the nesting depth. Anything else is refused before any further processing.",
+        vector: AttackVector::External(flood::malformed),
     },
     Attack {
         name: SLOW,
-        title: "Slow senders",
-        stopped_by: "A slow connection costs the node some memory and no thread. A header may take \
-            60 seconds, a body 30; then the connection is closed. Whether that is so is said in the \
-            notes to this attack.",
-        means: Means::Outside(slow::senders),
+        title: "Slow senders (Slowloris)",
+        defence: "A slow connection costs the node some memory but no thread. The connection is \
+            closed if the header takes more than 60 seconds or the body more than 30. The \
+            notes on this attack show the observed timeouts.",
+        vector: AttackVector::External(slow::senders),
     },
     Attack {
         name: "silent",
-        title: "Silent connections by the hundred",
-        stopped_by: "A silent connection costs the node some memory and no thread, and is closed \
-            after 60 seconds. A node holds 4,096 at most: whoever opens that many again and again \
-            keeps newcomers waiting. A gateway gives one address half of its places at most, so \
-            where strangers come, let them come through gateways.",
-        means: Means::Outside(slow::silent),
+        title: "Hundreds of idle connections",
+        defence: "An idle connection costs the node some memory but no thread, and is closed after \
+            60 seconds. A node holds at most 4,096 connections, so an attacker who keeps \
+            opening that many delays new clients. A gateway gives one address at most half of \
+            its connection slots, so route untrusted clients through gateways.",
+        vector: AttackVector::External(slow::idle_connections),
     },
     Attack {
         name: "signatures",
-        title: "Signatures that are dear to check",
-        stopped_by: "A signature must be checked to be refused, but nobody else waits for that: \
-            requests full of dear signatures or keys are checked by threads of their own, which \
-            share the processor with all others, and what may wait for them is bounded. What is \
-            malformed, expired or used is refused before.",
-        means: Means::Outside(costly::signatures),
+        title: "Signatures that are expensive to verify",
+        defence: "A signature must be verified before it can be refused, but other requests do not \
+            wait for that. Requests with many expensive signatures or keys go to a slow lane \
+            with its own threads and a bounded queue; those threads share the CPU with all \
+            others. Malformed, expired and duplicate transactions are refused before \
+            verification.",
+        vector: AttackVector::External(costly::signatures),
     },
     Attack {
         name: "look-ups",
-        title: "The longest answers there are",
-        stopped_by: "These questions are permitted, and are answered. A page has 1,000 items at \
-            most and a proof 4,096 rows; the log is read by threads that payments don't need.",
-        means: Means::Outside(costly::look_ups),
+        title: "Queries with the largest responses",
+        defence: "These queries are allowed and are answered. A page is limited to 1,000 items and \
+            a proof to 4,096 rows. The log is read on threads that payments do not use.",
+        vector: AttackVector::External(costly::large_queries),
     },
     Attack {
         name: "links",
-        title: "Strangers at the port of the nodes",
-        stopped_by: "Nodes speak to each other only after both have proven keys that the ledger \
-            names. A handshake has 3 seconds, and 64 may be under way; more are turned away. Links \
-            that stand are not affected, but a node that was away would find it hard to come back \
-            while this lasts: these ports belong behind a packet filter.",
-        means: Means::Outside(links::strangers),
+        title: "Unauthenticated peers on the cluster port",
+        defence: "Nodes communicate only after mutual authentication with keys listed in the \
+            ledger. A handshake times out after 3 seconds, and at most 64 may be in flight; \
+            further ones are rejected. Established connections are unaffected, but a \
+            recovering node would struggle to reconnect during the attack, so put these ports \
+            behind a firewall.",
+        vector: AttackVector::External(links::unauthenticated_peers),
     },
     Attack {
         name: "equivocate",
-        title: "A member that says two things",
-        stopped_by: "The vote key is held by a process of its own, the sentinel, which writes down \
-            what it signs before it signs: one header for a height, one block for a term and \
-            height. Past the sentinel, with a stolen key, two votes are proof of guilt: the others \
-            put them into the ledger, and the member has no vote until governors give it back. All \
-            of this met real processes over real sockets: the member's node was killed, and this \
-            program spoke in its place.",
-        means: Means::Member,
+        title: "An equivocating member",
+        defence: "The vote key is held by a separate process, the sentinel, which persists what it \
+            signs before signing: one header per height, and one block per term and height. If \
+            a stolen key bypasses the sentinel, two conflicting votes prove the equivocation: \
+            the other members record them in the ledger, and the member is quarantined until \
+            governors readmit it. This attack used real processes and sockets: the member's \
+            node was killed, and the drill impersonated it.",
+        vector: AttackVector::CompromisedMember,
     },
 ];
 
-/// The attacks with these names; all when none is named.
-pub fn chosen(names: &[String]) -> Done<Vec<&'static Attack>> {
+/// Returns the attacks with the given names, or all of them if `names` is empty.
+pub fn select(names: &[String]) -> CliResult<Vec<&'static Attack>> {
     let known = |name: &&String| ALL.iter().any(|attack| attack.name == name.as_str());
     if let Some(unknown) = names.iter().find(|name| !known(name)) {
         let all = ALL.iter().map(|attack| attack.name).collect::<Vec<_>>().join(", ");
-        return Err(Fail::usage(format!("there is no attack '{unknown}'; there are {all}")));
+        return Err(CliError::usage(format!("unknown attack '{unknown}'; choose from {all}")));
     }
     let is_chosen =
         |attack: &&Attack| names.is_empty() || names.iter().any(|name| name == attack.name);
@@ -153,12 +155,16 @@ mod tests {
 
     #[test]
     fn attacks_are_chosen_by_name() {
-        assert_eq!(chosen(&[]).expect("all").len(), ALL.len());
-        let one = chosen(&["replay".to_owned()]).expect("known");
+        assert_eq!(select(&[]).expect("all").len(), ALL.len());
+        let one = select(&["replay".to_owned()]).expect("known");
         assert_eq!(one.iter().map(|attack| attack.name).collect::<Vec<_>>(), ["replay"]);
-        assert!(chosen(&["rob a bank".to_owned()]).is_err());
+        assert!(select(&["rob a bank".to_owned()]).is_err());
         for attack in &ALL {
-            assert!(super::super::HELP.contains(attack.name), "{} is in the help", attack.name);
+            assert!(
+                super::super::HELP.contains(attack.name),
+                "the help text must list {}",
+                attack.name
+            );
         }
     }
 }

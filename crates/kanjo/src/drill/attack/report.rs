@@ -1,11 +1,11 @@
-//! The report of `kanjo drill attack`: for people, machines, and `docs/reports`.
+//! The report of `kanjo drill attack`, as terminal output, JSON and Markdown for `docs/reports`.
 
 use super::catalogue::Attack;
 use super::tally::Tally;
-use super::traffic::Honest;
-use crate::drill::ending::Findings;
-use crate::fail::{Done, Fail};
-use crate::figures::ms_of_us;
+use super::traffic::TrafficStats;
+use crate::drill::ending::DrillReport;
+use crate::fail::{CliError, CliResult};
+use crate::figures::us_to_ms;
 use crate::say;
 use crate::text::{bold, dim, green, grouped, red, utc};
 use kanjo_client::now_ms;
@@ -13,45 +13,47 @@ use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::path::Path;
 
-/// What this drill does not show.
-const NOT_TRIED: &str = "\
-- **Floods below HTTP**, at the level of the network: whoever can fill the line in front of a node stops it from being\n  \
-  reached. That is the business of the network and of a proxy in front.\n\
-- **A majority of members** that lie together, and two stolen vote keys of three: they could certify a second history for\n  \
-  somebody who has not seen the first. What follows is in [integrity.md](../integrity.md).\n\
-- **The machine itself**: its operating system, its administrators, its memory, side channels, chips opened.\n\
-- **Data at rest**: changed files of a stopped node are the matter of `kanjo drill tamper`.\n\
-- **SQL, the gateway and client libraries**; stolen keys of payers, whose payments are in order for every node.\n\
-- **Many machines at once**: attackers, payers and nodes shared one machine here. So an attack that costs processor time\n  \
-  took it from nodes and payers alike, and network delays were missing.\n";
+/// The report's list of attacks that are out of scope.
+const NOT_TESTED: &str = "\
+- **Network-level floods** below HTTP: an attacker who saturates a node's uplink makes it\n  \
+unreachable. Defending against that is the job of the network and of a proxy.\n\
+- **A colluding majority of members**, or two stolen vote keys out of three: they could certify\n  \
+a second history for someone who has not seen the first. See [integrity.md](../integrity.md).\n\
+- **The host itself**: its operating system, administrators, memory, side channels and physical\n  \
+attacks on chips.\n\
+- **Data at rest**: `kanjo drill tamper` covers modified files of a stopped node.\n\
+- **SQL, the gateway and client libraries**, and stolen payer keys, whose payments every node\n  \
+accepts as valid.\n\
+- **Multiple machines**: attackers, payers and nodes shared one machine. CPU-intensive attacks\n  \
+therefore slowed nodes and payers alike, and there was no network latency.\n";
 
-/// An attack, and what came of it.
-pub struct Trial {
-    /// Which.
+/// The result of one attack.
+pub struct AttackResult {
+    /// The attack that was run.
     pub attack: &'static Attack,
-    /// What was sent and what it met.
+    /// Requests sent and responses received.
     pub tally: Tally,
-    /// The honest payments beside it.
-    pub honest: Honest,
-    /// What stands in the ledger and should not.
+    /// Statistics of the concurrent honest payments.
+    pub honest: TrafficStats,
+    /// Unexpected changes to the ledger.
     pub changes: Vec<String>,
 }
 
-impl Trial {
-    /// Was everything refused, and every honest payment made?
-    pub fn is_right(&self) -> bool {
-        self.changes.is_empty() && self.tally.breaches.is_empty() && self.honest.is_whole()
+impl AttackResult {
+    /// Returns whether the attack gained nothing and every honest payment succeeded.
+    pub fn passed(&self) -> bool {
+        self.changes.is_empty() && self.tally.breaches.is_empty() && self.honest.all_succeeded()
     }
 
-    /// For people, when it is over.
-    pub fn tell(&self, base: &Honest) {
-        let mark = if self.is_right() { green("✓") } else { red("✗") };
+    /// Prints the result to the terminal.
+    pub fn print(&self, baseline: &TrafficStats) {
+        let mark = if self.passed() { green("✓") } else { red("✗") };
         say!("{mark} {}  {}", bold(self.attack.title), dim(self.attack.name));
-        for ((sent, met), count) in &self.tally.met {
+        for ((sent, met), count) in &self.tally.responses {
             say!("    {:>9}  {sent}: {met}", grouped(*count));
         }
-        say!("    beside it  {}", figures(&self.honest));
-        if let Some(harm) = self.honest.harm(base) {
+        say!("    meanwhile  {}", format_stats(&self.honest));
+        if let Some(harm) = self.honest.impact(baseline) {
             say!("    {}", red(&harm));
         }
         self.tally.notes.iter().for_each(|note| say!("    {}", dim(note)));
@@ -59,8 +61,8 @@ impl Trial {
         wrong.for_each(|wrong| say!("    {}", red(wrong)));
     }
 
-    fn to_json(&self, base: &Honest) -> Value {
-        let met = &self.tally.met;
+    fn to_json(&self, baseline: &TrafficStats) -> Value {
+        let met = &self.tally.responses;
         let met = met
             .iter()
             .map(|((sent, met), count)| json!({ "sent": sent, "met": met, "count": count }));
@@ -73,73 +75,75 @@ impl Trial {
             "ledger_changes": self.changes,
             "notes": self.tally.notes,
             "honest": honest_json(&self.honest),
-            "harm": self.honest.harm(base),
-            "ok": self.is_right(),
+            "harm": self.honest.impact(baseline),
+            "ok": self.passed(),
         })
     }
 }
 
-/// The base line, for people.
-pub fn tell_base(base: &Honest) {
-    say!("  base line   {}", figures(base));
+/// Prints the baseline to the terminal.
+pub fn print_baseline(baseline: &TrafficStats) {
+    say!("  baseline    {}", format_stats(baseline));
 }
 
-fn figures(honest: &Honest) -> String {
-    let [p50, p99] = [honest.p50_us, honest.p99_us].map(ms_of_us);
+fn format_stats(honest: &TrafficStats) -> String {
+    let [p50, p99] = [honest.p50_us, honest.p99_us].map(us_to_ms);
     let (paid, rate) = (grouped(honest.paid), grouped(honest.rate()));
     format!("{paid} honest payments, {rate}/s, p50 {p50} ms, p99 {p99} ms")
 }
 
-fn honest_json(honest: &Honest) -> Value {
+fn honest_json(honest: &TrafficStats) -> Value {
     json!({
-        "asked": honest.asked,
+        "asked": honest.attempted,
         "payments": honest.paid,
         "per_second": honest.rate(),
-        "p50_ms": ms_of_us(honest.p50_us),
-        "p99_ms": ms_of_us(honest.p99_us),
-        "trouble": honest.trouble,
+        "p50_ms": us_to_ms(honest.p50_us),
+        "p99_ms": us_to_ms(honest.p99_us),
+        "trouble": honest.error,
     })
 }
 
-/// All attacks, and what was found afterwards.
+/// The results of all attacks and of the final verification.
 pub struct Report {
     /// Honest payments per second.
     pub rate: u64,
-    /// Seconds of each attack.
+    /// Seconds per attack.
     pub seconds: u64,
-    /// Honest payments without an attack.
-    pub base: Honest,
-    /// The attacks.
-    pub trials: Vec<Trial>,
-    /// `kanjo verify` found nothing wrong.
+    /// Statistics of honest payments without an attack.
+    pub baseline: TrafficStats,
+    /// The result of each attack.
+    pub results: Vec<AttackResult>,
+    /// Whether `kanjo verify` found no errors.
     pub verified: bool,
 }
 
-impl Findings for Report {
-    fn is_right(&self) -> bool {
-        self.verified && self.base.is_whole() && self.trials.iter().all(Trial::is_right)
+impl DrillReport for Report {
+    fn passed(&self) -> bool {
+        self.verified
+            && self.baseline.all_succeeded()
+            && self.results.iter().all(AttackResult::passed)
     }
 
     fn to_json(&self) -> Value {
-        let trials = self.trials.iter().map(|trial| trial.to_json(&self.base));
+        let results = self.results.iter().map(|trial| trial.to_json(&self.baseline));
         json!({
             "rate": self.rate,
             "seconds": self.seconds,
-            "base": honest_json(&self.base),
-            "attacks": trials.collect::<Vec<_>>(),
+            "base": honest_json(&self.baseline),
+            "attacks": results.collect::<Vec<_>>(),
             "verified": self.verified,
-            "ok": self.is_right(),
+            "ok": self.passed(),
         })
     }
 
-    fn tell(&self) {
-        let mark = if self.is_right() { green("✓") } else { red("✗") };
-        let all = "nothing was gained, no honest payment lost, the whole ledger verified";
-        say!("{mark} {}", bold(if self.is_right() { all } else { "something is wrong" }));
+    fn print(&self) {
+        let mark = if self.passed() { green("✓") } else { red("✗") };
+        let all = "no attack succeeded, no honest payment was lost, and the ledger verified";
+        say!("{mark} {}", bold(if self.passed() { all } else { "the drill failed" }));
     }
 
-    fn write(&self, path: &Path) -> Done {
-        let fail = |error: std::io::Error| Fail::file(path, error);
+    fn write(&self, path: &Path) -> CliResult {
+        let fail = |error: std::io::Error| CliError::file(path, error);
         std::fs::write(path, self.markdown()).map_err(fail)
     }
 }
@@ -148,17 +152,18 @@ impl Report {
     fn markdown(&self) -> String {
         let mut out = self.head();
         self.table(&mut out);
-        // Writing to a string can't fail.
-        let _ = write!(out, "\n## What was sent, what it met, and why\n");
-        self.trials.iter().for_each(|trial| section(trial, &self.base, &mut out));
-        let verified = if self.verified { "nothing wrong" } else { "**something wrong**" };
+        // Writing to a `String` cannot fail.
+        let _ = write!(out, "\n## Requests, responses and defences\n");
+        self.results.iter().for_each(|trial| section(trial, &self.baseline, &mut out));
+        let verified = if self.verified { "no errors" } else { "**errors**" };
         let _ = write!(
             out,
-            "\n## Afterwards\n\n\
-             After each attack all nodes were asked for the roots of all their tables, and what victim, attacker and honest\n\
-             receivers hold was compared with what they should hold. At the end `kanjo verify` recomputed the whole ledger from\n\
-             the files of a stopped node and found {verified}.\n\n\
-             ## What was not tried\n\n{NOT_TRIED}"
+            "\n## Final checks\n\n\
+             After each attack, the table roots of all nodes were compared, and the balances of\n\
+             the victim, the attacker and the honest receivers were checked against their\n\
+             expected values. At the end, `kanjo verify` re-executed the whole ledger from the\n\
+             files of a stopped node and found {verified}.\n\n\
+             ## Not tested\n\n{NOT_TESTED}"
         );
         out
     }
@@ -166,34 +171,36 @@ impl Report {
     fn head(&self) -> String {
         let date = utc(now_ms());
         let date = date.split('T').next().unwrap_or_default();
-        let only = if self.trials.len() == super::catalogue::ALL.len() {
+        let only = if self.results.len() == super::catalogue::ALL.len() {
             String::new()
         } else {
-            self.trials.iter().map(|trial| format!(" --only {}", trial.attack.name)).collect()
+            self.results.iter().map(|trial| format!(" --only {}", trial.attack.name)).collect()
         };
-        let result = if self.is_right() {
-            "**No attack moved money that it should not have, and no honest payment was lost.**"
+        let result = if self.passed() {
+            "**No attack moved money without authorisation, and no honest payment was lost.**"
         } else {
-            "**Something went wrong: see the attacks marked below.**"
+            "**The drill failed: see the attacks marked below.**"
         };
         let mut out = format!(
             "# Attacks on a running cluster\n\n\
-             Written by `kanjo drill attack --rate {} --seconds {}{only}` on {date}. Three nodes with their sentinels, honest payers and\n\
-             the attacker shared one machine with {} cores. Honest payers made {} payments a second throughout, through all nodes;\n\
-             each attack went on beside them for {} seconds or more, over the same sockets that clients and nodes use.\n\n{result}\n",
+             Generated by `kanjo drill attack --rate {} --seconds {}{only}` on {date}.\n\
+             Three nodes with their sentinels, the honest payers and the attacker shared one\n\
+             machine with {} cores. Honest payers sent {} payments per second throughout, via\n\
+             all nodes. Each attack ran alongside them for at least {} seconds, on the same\n\
+             ports that clients and nodes use.\n\n{result}\n",
             self.rate,
             self.seconds,
             crate::load::cores(),
             grouped(self.rate),
             self.seconds,
         );
-        let hurt = self.trials.iter().filter_map(|trial| {
-            let harm = trial.honest.harm(&self.base)?;
+        let hurt = self.results.iter().filter_map(|trial| {
+            let harm = trial.honest.impact(&self.baseline)?;
             Some(format!("- **{}**: {harm}\n", trial.attack.title))
         });
         let hurt: Vec<String> = hurt.collect();
         out.push_str(if hurt.is_empty() {
-            "No attack slowed honest payments in a way that a payer would notice.\n"
+            "No attack slowed honest payments noticeably.\n"
         } else {
             "\nThese attacks slowed honest payments while they lasted:\n\n"
         });
@@ -203,17 +210,17 @@ impl Report {
 
     fn table(&self, out: &mut String) {
         out.push_str(
-            "\n| attack | sent | what it met most | the ledger | payments/s | p50, ms | p99, ms |\n\
+            "\n| attack | sent | most common response | ledger | payments/s | p50, ms | p99, ms |\n\
              |---|---|---|---|---|---|---|\n",
         );
-        let figures = |honest: &Honest| {
-            let [p50, p99] = [honest.p50_us, honest.p99_us].map(ms_of_us);
+        let format_stats = |honest: &TrafficStats| {
+            let [p50, p99] = [honest.p50_us, honest.p99_us].map(us_to_ms);
             format!("{} | {p50} | {p99}", grouped(honest.rate()))
         };
-        let _ = writeln!(out, "| none: the base line | – | – | – | {} |", figures(&self.base));
-        for trial in &self.trials {
+        let _ = writeln!(out, "| none (baseline) | – | – | – | {} |", format_stats(&self.baseline));
+        for trial in &self.results {
             let is_untouched = trial.changes.is_empty() && trial.tally.breaches.is_empty();
-            let most = trial.tally.met.iter().max_by_key(|(_, count)| **count);
+            let most = trial.tally.responses.iter().max_by_key(|(_, count)| **count);
             let most = most.map_or("–", |((_, met), _)| met.as_str());
             let _ = writeln!(
                 out,
@@ -221,27 +228,26 @@ impl Report {
                 trial.attack.title,
                 grouped(trial.tally.sent()),
                 if is_untouched { "unchanged" } else { "**changed**" },
-                figures(&trial.honest)
+                format_stats(&trial.honest)
             );
         }
     }
 }
 
-/// One attack in full.
-fn section(trial: &Trial, base: &Honest, out: &mut String) {
-    let Trial { attack, tally, honest, changes } = trial;
-    // Writing to a string can't fail.
-    let _ =
-        write!(out, "\n### {}\n\n| sent | what it met | times |\n|---|---|---|\n", attack.title);
-    for ((sent, met), count) in &tally.met {
+/// Appends the detailed section for one attack.
+fn section(trial: &AttackResult, baseline: &TrafficStats, out: &mut String) {
+    let AttackResult { attack, tally, honest, changes } = trial;
+    // Writing to a `String` cannot fail.
+    let _ = write!(out, "\n### {}\n\n| sent | response | count |\n|---|---|---|\n", attack.title);
+    for ((sent, met), count) in &tally.responses {
         let _ = writeln!(out, "| {sent} | {met} | {} |", grouped(*count));
     }
-    let harm = honest.harm(base);
-    let harm = harm.map_or("no difference to speak of".to_owned(), |harm| format!("**{harm}**"));
+    let harm = honest.impact(baseline);
+    let harm = harm.map_or("negligible".to_owned(), |harm| format!("**{harm}**"));
     let _ = write!(
         out,
-        "\n**What stopped it:** {}\n\nTo honest payers: {harm}. The attacker sent {} kB.\n",
-        attack.stopped_by,
+        "\n**Defence:** {}\n\nImpact on honest payments: {harm}. The attacker sent {} kB.\n",
+        attack.defence,
         grouped(tally.bytes / 1_000)
     );
     if !tally.notes.is_empty() {
@@ -249,7 +255,7 @@ fn section(trial: &Trial, base: &Honest, out: &mut String) {
     }
     tally.notes.iter().for_each(|note| out.push_str(&format!("- {note}\n")));
     for wrong in tally.breaches.iter().chain(changes) {
-        let _ = write!(out, "\n**Wrong: {wrong}**\n");
+        let _ = write!(out, "\n**Failure: {wrong}**\n");
     }
 }
 
@@ -259,37 +265,44 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    fn honest(p99_us: u64) -> Honest {
+    fn honest(p99_us: u64) -> TrafficStats {
         let elapsed = Duration::from_secs(1);
-        Honest { asked: 100, paid: 100, elapsed, p50_us: 4_000, p99_us, trouble: None }
+        TrafficStats { attempted: 100, paid: 100, elapsed, p50_us: 4_000, p99_us, error: None }
     }
 
-    fn report(change: impl FnOnce(&mut Trial)) -> Report {
+    fn report(change: impl FnOnce(&mut AttackResult)) -> Report {
         let mut tally = Tally { bytes: 5_000, ..Tally::default() };
         tally.count("a forged payment", "refused: bad_signature");
         let mut trial =
-            Trial { attack: &ALL[0], tally, honest: honest(90_000), changes: Vec::new() };
+            AttackResult { attack: &ALL[0], tally, honest: honest(90_000), changes: Vec::new() };
         change(&mut trial);
-        Report { rate: 100, seconds: 1, base: honest(9_000), trials: vec![trial], verified: true }
+        Report {
+            rate: 100,
+            seconds: 1,
+            baseline: honest(9_000),
+            results: vec![trial],
+            verified: true,
+        }
     }
 
     #[test]
-    fn harm_is_said_first_and_in_words() {
+    fn impact_is_reported_before_the_table() {
         let report = report(|_| {});
-        assert!(report.is_right());
+        assert!(report.passed());
         let text = report.markdown();
-        let harm = text.find("the slowest 1 in 100 took at least 10 times as long").expect("said");
+        let harm =
+            text.find("the slowest 1% of payments took at least 10 times as long").expect("said");
         assert!(harm < text.find("| attack |").expect("a table"), "{text}");
         assert!(text.contains("--only forge"), "{text}");
         assert!(text.contains("| a forged payment | refused: bad_signature | 1 |"), "{text}");
     }
 
     #[test]
-    fn a_change_of_the_ledger_and_a_lost_payment_are_wrong() {
+    fn a_ledger_change_or_a_lost_payment_fails_the_drill() {
         let stolen = report(|trial| trial.changes.push("the victim holds less".to_owned()));
-        assert!(!stolen.is_right());
-        assert!(stolen.markdown().contains("**Wrong: the victim holds less**"));
-        assert!(!report(|trial| trial.honest.paid = 99).is_right());
-        assert!(!report(|trial| trial.tally.breaches.push("done".to_owned())).is_right());
+        assert!(!stolen.passed());
+        assert!(stolen.markdown().contains("**Failure: the victim holds less**"));
+        assert!(!report(|trial| trial.honest.paid = 99).passed());
+        assert!(!report(|trial| trial.tally.breaches.push("done".to_owned())).passed());
     }
 }

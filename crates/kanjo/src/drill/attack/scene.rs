@@ -1,16 +1,16 @@
-//! Who is there: the nodes and their addresses, honest payers, a victim, and the attacker, who is a
-//! user of the ledger like any other.
+//! Fixture for the attack drill: the nodes, honest payers, a victim, and the attacker, who is an
+//! ordinary user of the ledger.
 
 use super::tally::DONE;
-use super::traffic::ANSWER_MAX;
-use super::wire::{Line, Reply};
-use crate::bench::members::Members;
-use crate::drill::ending::patient;
-use crate::fail::{Done, Fail};
-use crate::load::{Ready, on_all_cores};
+use super::traffic::RESPONSE_TIMEOUT;
+use super::wire::{RawConnection, Reply};
+use crate::bench::members::TestCluster;
+use crate::drill::ending::retrying_limits;
+use crate::fail::{CliError, CliResult};
+use crate::load::{PreparedRequest, on_all_cores};
 use crate::member;
 use kanjo_api::{SubmitOutcome, frames};
-use kanjo_client::{Client, Draft};
+use kanjo_client::{Client, TransactionBuilder};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::transaction::OPERATIONS_MAX;
 use kanjo_types::{
@@ -21,82 +21,83 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The token that is paid: VSM, the first of the genesis.
+/// The token that is transferred: VSM, the first token of the genesis.
 pub const TOKEN: TokenId = TokenId(1);
-/// How long signed payments may be used.
+/// Validity period of signed payments.
 pub const VALID_FOR: Duration = Duration::from_secs(3_600);
-/// Honest payers, and wallets that they pay into.
+/// Numbers of honest payers and of the wallets they pay into.
 const PAYERS: u64 = 1_000;
 const RECEIVERS: u64 = 16;
-/// What each of them holds: more than a payer can spend in a run.
+/// Initial balance of each payer: more than it can spend in a run.
 const FUNDS: u128 = 1_000_000_000;
-/// What the attacker spends twice.
-pub const PURSE: u128 = 1_000;
-/// The attacker's wallets, and what each holds: for what it steals, what it spends twice, two where
-/// that goes, and two for small change.
-const ATTACKER_FUNDS: [u128; 6] = [0, PURSE, 0, 0, PURSE, 0];
-/// See [`ATTACKER_FUNDS`].
-pub const LOOT: u64 = 0;
-/// See [`ATTACKER_FUNDS`].
-pub const SPENT: u64 = 1;
-/// See [`ATTACKER_FUNDS`].
-pub const LEFT: u64 = 2;
-/// See [`ATTACKER_FUNDS`].
-pub const RIGHT: u64 = 3;
-/// See [`ATTACKER_FUNDS`].
-const CHANGE: u64 = 4;
-/// Keys of a committee: as many as a user can have.
-pub const COMMITTEE_KEYS: u8 = 16;
-/// Domains of the seeds of keys.
+/// The amount that the attacker tries to double-spend.
+pub const DOUBLE_SPEND_AMOUNT: u128 = 1_000;
+/// Initial balances of the attacker's wallets: one for stolen funds, the source of the double
+/// spend, its two destinations, and two for filler payments.
+const ATTACKER_FUNDS: [u128; 6] = [0, DOUBLE_SPEND_AMOUNT, 0, 0, DOUBLE_SPEND_AMOUNT, 0];
+/// Index in [`ATTACKER_FUNDS`] of the wallet for stolen funds.
+pub const LOOT_WALLET: u64 = 0;
+/// Index in [`ATTACKER_FUNDS`] of the source of the double spend.
+pub const SOURCE_WALLET: u64 = 1;
+/// Index in [`ATTACKER_FUNDS`] of the first destination of the double spend.
+pub const LEFT_WALLET: u64 = 2;
+/// Index in [`ATTACKER_FUNDS`] of the second destination of the double spend.
+pub const RIGHT_WALLET: u64 = 3;
+/// Index in [`ATTACKER_FUNDS`] of the source of filler payments.
+const FILLER_WALLET: u64 = 4;
+/// Keys of a multisig user: the maximum allowed.
+pub const MULTISIG_KEYS: u8 = 16;
+/// Domain separators for key seeds.
 const SEED_PAYER: u8 = 11;
 const SEED_VICTIM: u8 = 12;
 const SEED_ATTACKER: u8 = 13;
-/// How often it is asked what came of a transaction, and the pause in between.
-const ASKED_MAX: u32 = 100;
-const ASK_PAUSE: Duration = Duration::from_millis(50);
+/// Maximum number of polls for a transaction's outcome, and the interval between them.
+const POLLS_MAX: u32 = 100;
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A node under attack.
 #[derive(Debug, Clone)]
 pub struct Node {
-    /// Its number in the membership.
+    /// Member number.
     pub number: u16,
-    /// Where clients speak to it.
+    /// Address of the client API.
     pub api: SocketAddr,
-    /// Where other nodes speak to it.
-    pub link: String,
-    /// Its key on that link.
+    /// Address of the node-to-node port.
+    pub peer_address: String,
+    /// Public transport key.
     pub link_key: [u8; 32],
 }
 
-/// A user with one key.
-pub struct Person {
-    /// Its key.
+/// A user with a single key.
+pub struct TestUser {
+    /// The user's key.
     pub key: SecretKey,
-    /// Its id.
+    /// The user's id.
     pub user: UserId,
     chain: ChainId,
 }
 
-fn secret(kind: KeyKind, domain: u8, number: u64) -> Done<SecretKey> {
+fn secret(kind: KeyKind, domain: u8, number: u64) -> CliResult<SecretKey> {
     let mut seed = [domain; 32];
     seed.iter_mut().zip(number.to_le_bytes()).for_each(|(to, from)| *to = from);
-    SecretKey::from_seed(kind, seed).map_err(|error| Fail::new("key", error))
+    SecretKey::from_seed(kind, seed).map_err(|error| CliError::new("key", error))
 }
 
-impl Person {
-    fn new(chain: ChainId, domain: u8, number: u64) -> Done<Self> {
+impl TestUser {
+    fn new(chain: ChainId, domain: u8, number: u64) -> CliResult<Self> {
         let key = secret(KeyKind::Ed25519, domain, number)?;
         let user = UserId::derive(chain, &Access::Single(key.public()), 0);
         Ok(Self { key, user, chain })
     }
 
-    /// One of its wallets.
+    /// Returns the id of the user's wallet `number`.
     pub fn wallet(&self, number: u64) -> WalletId {
         WalletId::derive(self.chain, self.user, number)
     }
 
-    /// What the operator does to make it, with a wallet for each of `funds`.
-    fn made(&self, funds: &[u128]) -> Vec<Operation> {
+    /// Returns the operator's operations that create this user with one wallet per entry of
+    /// `funds`.
+    fn create_operations(&self, funds: &[u128]) -> Vec<Operation> {
         let access = Access::Single(self.key.public());
         let mut operations = vec![Operation::CreateUser { access, number: 0 }];
         for (number, amount) in (0..).zip(funds) {
@@ -110,204 +111,220 @@ impl Person {
     }
 }
 
-/// A user with sixteen keys that must all sign.
-pub struct Committee {
-    /// Its id.
+/// A 16-of-16 multisig user.
+pub struct MultisigUser {
+    /// The user's id.
     pub user: UserId,
-    /// One of its keys.
+    /// One of the user's keys.
     pub key: SecretKey,
-    /// All of them.
+    /// The access policy with all keys.
     pub access: Access,
 }
 
-impl Committee {
-    fn new(chain: ChainId, kind: KeyKind, domain: u8) -> Done<Self> {
-        let keys: Vec<SecretKey> = (0..u64::from(COMMITTEE_KEYS))
+impl MultisigUser {
+    fn new(chain: ChainId, kind: KeyKind, domain: u8) -> CliResult<Self> {
+        let keys: Vec<SecretKey> = (0..u64::from(MULTISIG_KEYS))
             .map(|number| secret(kind, domain, number + 1))
-            .collect::<Done<_>>()?;
+            .collect::<CliResult<_>>()?;
         let public = keys.iter().map(SecretKey::public).collect();
         let access =
-            Access::new(COMMITTEE_KEYS, public).map_err(|error| Fail::new("key", error))?;
+            Access::new(MULTISIG_KEYS, public).map_err(|error| CliError::new("key", error))?;
         let user = UserId::derive(chain, &access, 0);
-        let key = keys.into_iter().next().ok_or_else(|| Fail::new("key", "no keys"))?;
+        let key = keys.into_iter().next().ok_or_else(|| CliError::new("key", "no keys"))?;
         Ok(Self { user, key, access })
     }
 }
 
-/// What is held, as the ledger says.
+/// Balances according to the ledger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Balances {
-    /// By the victim.
+    /// The victim's balance.
     pub victim: u128,
-    /// By the attacker, in all its wallets.
+    /// The total of the attacker's wallets.
     pub attacker: u128,
-    /// By those who are paid honestly.
+    /// The total of the honest receivers.
     pub received: u128,
-    /// In circulation.
+    /// The token's supply.
     pub supply: u128,
 }
 
-/// Everybody and everything.
-pub struct Scene {
-    /// The ledger.
+/// The nodes and users that take part in the drill.
+pub struct Fixture {
+    /// Chain id of the ledger.
     pub chain: ChainId,
-    /// Its nodes.
+    /// The cluster's nodes.
     pub nodes: Vec<Node>,
-    /// Whom money is to be taken from.
-    pub victim: Person,
-    /// Who tries.
-    pub attacker: Person,
-    /// Two users of the attacker, with keys of P-256 and of secp256k1.
-    pub committees: Vec<Committee>,
-    /// To ask what became of things; it goes on with another node when one is gone.
+    /// The user whose money is targeted.
+    pub victim: TestUser,
+    /// The attacking user.
+    pub attacker: TestUser,
+    /// Two multisig users of the attacker, one with P-256 keys and one with secp256k1 keys.
+    pub multisig_users: Vec<MultisigUser>,
+    /// Client for setup and for checking outcomes. Fails over to another node when one is down.
     pub client: Client,
-    payers: Vec<Person>,
+    payers: Vec<TestUser>,
     operator: SecretKey,
     operator_id: UserId,
-    made: AtomicU64,
+    next_payment: AtomicU64,
     salt: AtomicU64,
 }
 
-impl Scene {
-    /// Makes all users and wallets on a running cluster.
-    pub fn new(members: &Members, genesis: &Genesis, operator: SecretKey) -> Done<Self> {
+impl Fixture {
+    /// Creates all users and wallets on a running cluster.
+    pub fn new(members: &TestCluster, genesis: &Genesis, operator: SecretKey) -> CliResult<Self> {
         let chain = genesis.chain_id();
         let operator_id =
-            genesis.user_id("operator").ok_or_else(|| Fail::new("genesis", "no operator"))?;
+            genesis.user_id("operator").ok_or_else(|| CliError::new("genesis", "no operator"))?;
         let mut nodes = Vec::new();
         for (number, dir) in (0u16..).zip(members.dirs()) {
             let file = member::read(&dir)?;
             let (link, link_key) = (file.certificate.address, file.certificate.link_key);
-            nodes.push(Node { number, api: file.listen, link, link_key });
+            nodes.push(Node { number, api: file.listen, peer_address: link, link_key });
         }
         let scene = Self {
             chain,
             nodes,
-            victim: Person::new(chain, SEED_VICTIM, 0)?,
-            attacker: Person::new(chain, SEED_ATTACKER, 0)?,
-            committees: vec![
-                Committee::new(chain, KeyKind::P256, SEED_ATTACKER)?,
-                Committee::new(chain, KeyKind::Secp256k1, SEED_ATTACKER)?,
+            victim: TestUser::new(chain, SEED_VICTIM, 0)?,
+            attacker: TestUser::new(chain, SEED_ATTACKER, 0)?,
+            multisig_users: vec![
+                MultisigUser::new(chain, KeyKind::P256, SEED_ATTACKER)?,
+                MultisigUser::new(chain, KeyKind::Secp256k1, SEED_ATTACKER)?,
             ],
-            client: Client::with_limits(&members.addresses_from(0), patient(ANSWER_MAX))?,
+            client: Client::with_limits(
+                &members.addresses_from(0),
+                retrying_limits(RESPONSE_TIMEOUT),
+            )?,
             payers: (0..PAYERS)
-                .map(|number| Person::new(chain, SEED_PAYER, number))
-                .collect::<Done<_>>()?,
+                .map(|number| TestUser::new(chain, SEED_PAYER, number))
+                .collect::<CliResult<_>>()?,
             operator,
             operator_id,
-            made: AtomicU64::new(0),
+            next_payment: AtomicU64::new(0),
             salt: AtomicU64::new(1 << 48),
         };
         scene.create()?;
         Ok(scene)
     }
 
-    fn create(&self) -> Done {
+    fn create(&self) -> CliResult {
         let mut operations = Vec::new();
         for number in 0..RECEIVERS {
             operations.push(Operation::CreateWallet { owner: self.operator_id, number });
         }
         for payer in &self.payers {
-            operations.extend(payer.made(&[FUNDS]));
+            operations.extend(payer.create_operations(&[FUNDS]));
         }
-        operations.extend(self.victim.made(&[FUNDS]));
-        operations.extend(self.attacker.made(&ATTACKER_FUNDS));
-        for committee in &self.committees {
+        operations.extend(self.victim.create_operations(&[FUNDS]));
+        operations.extend(self.attacker.create_operations(&ATTACKER_FUNDS));
+        for committee in &self.multisig_users {
             let access = committee.access.clone();
             operations.push(Operation::CreateUser { access, number: 0 });
         }
-        operations.chunks(OPERATIONS_MAX).try_for_each(|part| self.order(part.to_vec()))
+        operations
+            .chunks(OPERATIONS_MAX)
+            .try_for_each(|part| self.execute_as_operator(part.to_vec()))
     }
 
-    /// The operator does this.
-    pub fn order(&self, operations: Vec<Operation>) -> Done {
-        let draft = Draft::new(self.chain, self.operator_id).operations(operations);
+    /// Executes `operations` as the operator.
+    pub fn execute_as_operator(&self, operations: Vec<Operation>) -> CliResult {
+        let draft = TransactionBuilder::new(self.chain, self.operator_id).operations(operations);
         let body = draft.valid_for(VALID_FOR).body_with_salt(self.salt());
-        self.settle(&body.sign(&self.operator))
+        self.submit_expecting_success(&body.sign(&self.operator))
     }
 
-    /// Has something done that must be possible, and waits for it.
-    pub fn settle(&self, signed: &SignedTransaction) -> Done {
+    /// Submits a transaction that is expected to succeed and waits for finality.
+    pub fn submit_expecting_success(&self, signed: &SignedTransaction) -> CliResult {
         match self.client.submit_binary(signed)? {
             SubmitOutcome::Recorded { result, .. } if result.is_ok() => Ok(()),
-            other => Err(Fail::new("settle", format!("what must be possible failed: {other:?}"))),
+            other => Err(CliError::new("settle", format!("a valid transaction failed: {other:?}"))),
         }
     }
 
-    /// A number that no transaction has had.
+    /// Returns an unused salt.
     pub fn salt(&self) -> u64 {
         self.salt.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Where clients speak to the nodes.
+    /// Returns the API addresses of all nodes.
     pub fn apis(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.api).collect()
     }
 
-    /// A connection to each node.
-    pub fn lines(&self) -> Vec<Line> {
-        self.apis().into_iter().map(Line::new).collect()
+    /// Returns a connection to each node.
+    pub fn connections(&self) -> Vec<RawConnection> {
+        self.apis().into_iter().map(RawConnection::new).collect()
     }
 
     // ---- Honest payments ----
 
-    /// A wallet that is paid honestly.
+    /// Returns the id of a wallet that receives honest payments.
     pub fn receiver(&self, number: u64) -> WalletId {
         WalletId::derive(self.chain, self.operator_id, number % RECEIVERS)
     }
 
-    /// The next `count` honest payments, one unit each, in requests of `each`.
-    pub fn requests(&self, count: u64, each: u64) -> Done<Vec<Ready>> {
-        let each = each.max(1);
-        let first = self.made.fetch_add(count, Ordering::Relaxed);
-        let requests = usize::try_from(count.div_ceil(each)).map_err(|e| Fail::new("load", e))?;
+    /// Signs the next `count` honest payments of one unit each, in requests of `per_request`.
+    pub fn requests(&self, count: u64, per_request: u64) -> CliResult<Vec<PreparedRequest>> {
+        let per_request = per_request.max(1);
+        let first = self.next_payment.fetch_add(count, Ordering::Relaxed);
+        let requests =
+            usize::try_from(count.div_ceil(per_request)).map_err(|e| CliError::new("load", e))?;
         on_all_cores(requests, |position| {
-            let from = first + position as u64 * each;
-            let to = (from + each).min(first + count);
+            let from = first + position as u64 * per_request;
+            let to = (from + per_request).min(first + count);
             let mut bytes = Vec::new();
             for number in from..to {
                 frames::append(&codec::to_bytes(&self.honest(number)?), &mut bytes);
             }
             let payments = to - from;
-            Ok(Ready { bytes, transactions: payments as usize, payments })
+            Ok(PreparedRequest { bytes, transactions: payments as usize, payments })
         })
     }
 
-    fn honest(&self, number: u64) -> Done<SignedTransaction> {
-        let place = usize::try_from(number % PAYERS).unwrap_or(0);
-        let payer = self.payers.get(place).ok_or_else(|| Fail::new("load", "there is no payer"))?;
+    fn honest(&self, number: u64) -> CliResult<SignedTransaction> {
+        let index = usize::try_from(number % PAYERS).unwrap_or(0);
+        let payer = self.payers.get(index).ok_or_else(|| CliError::new("load", "no such payer"))?;
         let operation = transfer(payer.wallet(0), self.receiver(number), 1);
-        let draft = Draft::new(self.chain, payer.user).operation(operation).valid_for(VALID_FOR);
+        let draft = TransactionBuilder::new(self.chain, payer.user)
+            .operation(operation)
+            .valid_for(VALID_FOR);
         Ok(draft.body_with_salt(number).sign(&payer.key))
     }
 
     // ---- Payments of the victim and the attacker ----
 
-    /// A payment of the victim to the attacker, signed by the victim.
-    pub fn of_victim(&self, amount: u128) -> SignedTransaction {
-        let (from, to) = (self.victim.wallet(0), self.attacker.wallet(LOOT));
+    /// Returns a payment from the victim to the attacker, signed by the victim.
+    pub fn victim_payment(&self, amount: u128) -> SignedTransaction {
+        let (from, to) = (self.victim.wallet(0), self.attacker.wallet(LOOT_WALLET));
         self.signed(&self.victim, from, to, amount)
     }
 
-    /// A payment between two wallets of the attacker.
-    pub fn of_attacker(&self, from: u64, to: u64, amount: u128) -> SignedTransaction {
+    /// Returns a payment between two of the attacker's wallets.
+    pub fn attacker_payment(&self, from: u64, to: u64, amount: u128) -> SignedTransaction {
         let attacker = &self.attacker;
         self.signed(attacker, attacker.wallet(from), attacker.wallet(to), amount)
     }
 
-    fn signed(&self, by: &Person, from: WalletId, to: WalletId, amount: u128) -> SignedTransaction {
-        let draft = Draft::new(self.chain, by.user).operation(transfer(from, to, amount));
+    fn signed(
+        &self,
+        by: &TestUser,
+        from: WalletId,
+        to: WalletId,
+        amount: u128,
+    ) -> SignedTransaction {
+        let draft =
+            TransactionBuilder::new(self.chain, by.user).operation(transfer(from, to, amount));
         draft.valid_for(VALID_FOR).body_with_salt(self.salt()).sign(&by.key)
     }
 
-    /// A small payment, so that there is a block to make. Whether it is made does not matter.
-    pub fn nudge(&self) {
-        let _ = self.client.submit_binary(&self.of_attacker(CHANGE, CHANGE + 1, 1));
+    /// Submits a small payment so that the cluster produces a block. The outcome is ignored.
+    pub fn trigger_block(&self) {
+        let _ =
+            self.client.submit_binary(&self.attacker_payment(FILLER_WALLET, FILLER_WALLET + 1, 1));
     }
 
-    /// Was this payment made? `reply` is what a node answered to it alone; where that leaves it
-    /// open, the ledger is asked.
-    pub fn is_made(&self, payment: &SignedTransaction, reply: &Reply) -> Done<bool> {
+    /// Returns whether `payment` succeeded. `reply` is a node's response to a request with only
+    /// this payment; if it is inconclusive, the ledger is queried.
+    pub fn succeeded(&self, payment: &SignedTransaction, reply: &Reply) -> CliResult<bool> {
         match reply.outcomes().first() {
             Some(SubmitOutcome::Recorded { result, .. }) => return Ok(result.is_ok()),
             Some(SubmitOutcome::Refused { refusal: Refusal::AlreadyUsed, .. }) => {
@@ -318,21 +335,22 @@ impl Scene {
             }
             _ => {}
         }
-        // The same bytes again: done once at most.
+        // Resubmitting the same bytes is idempotent.
         match self.client.submit_binary(payment)? {
             SubmitOutcome::Recorded { result, .. } => Ok(result.is_ok()),
             SubmitOutcome::Refused { .. } => self.is_recorded(payment),
         }
     }
 
-    /// Is it in a block, and done? One that is used up is in a block soon.
-    fn is_recorded(&self, payment: &SignedTransaction) -> Done<bool> {
+    /// Polls the ledger and returns whether `payment` was recorded as successful. A transaction
+    /// whose id is already used appears in a block shortly.
+    fn is_recorded(&self, payment: &SignedTransaction) -> CliResult<bool> {
         let id = payment.body.id();
-        for _ in 0..ASKED_MAX {
+        for _ in 0..POLLS_MAX {
             match self.client.transaction(id) {
                 Ok(view) => return Ok(view.result.is_ok()),
                 Err(error) if error.is_not_found() || error.is_temporary() => {
-                    std::thread::sleep(ASK_PAUSE);
+                    std::thread::sleep(POLL_INTERVAL);
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -340,22 +358,22 @@ impl Scene {
         Ok(false)
     }
 
-    // ---- What is held ----
+    // ---- Balances ----
 
-    /// What everybody holds now.
-    pub fn balances(&self) -> Done<Balances> {
+    /// Returns the current balances.
+    pub fn balances(&self) -> CliResult<Balances> {
         let wallets = 0..ATTACKER_FUNDS.len() as u64;
         let attacker = wallets.map(|number| self.attacker.wallet(number));
         let receivers = (0..RECEIVERS).map(|number| self.receiver(number));
         Ok(Balances {
-            victim: self.held(std::iter::once(self.victim.wallet(0)))?,
-            attacker: self.held(attacker)?,
-            received: self.held(receivers)?,
+            victim: self.total_balance(std::iter::once(self.victim.wallet(0)))?,
+            attacker: self.total_balance(attacker)?,
+            received: self.total_balance(receivers)?,
             supply: self.client.token(TOKEN)?.supply.0,
         })
     }
 
-    fn held(&self, mut wallets: impl Iterator<Item = WalletId>) -> Done<u128> {
+    fn total_balance(&self, mut wallets: impl Iterator<Item = WalletId>) -> CliResult<u128> {
         wallets.try_fold(0u128, |sum, wallet| {
             let view = self.client.wallet(wallet)?;
             let held = view.balances.iter().filter(|held| held.token == TOKEN);
@@ -364,20 +382,20 @@ impl Scene {
     }
 }
 
-/// Money from one wallet to another.
+/// Returns a transfer between two wallets.
 pub fn transfer(from: WalletId, to: WalletId, amount: u128) -> Operation {
     let (amount, reference) = (Amount(amount), String::new());
     Operation::Transfer { token: TOKEN, from, to, amount, reference }
 }
 
-/// The frame of one transaction.
+/// Encodes one transaction as a frame.
 pub fn frame(transaction: &SignedTransaction) -> Vec<u8> {
     let mut frame = Vec::new();
     frames::append(&codec::to_bytes(transaction), &mut frame);
     frame
 }
 
-/// Does this answer say that the payment was made?
-pub fn says_done(reply: &Reply) -> bool {
-    reply.met().iter().any(|met| met == DONE)
+/// Returns whether `reply` reports a successful payment.
+pub fn reports_success(reply: &Reply) -> bool {
+    reply.labels().iter().any(|met| met == DONE)
 }

@@ -1,103 +1,104 @@
-//! What an attack sent and what it met, counted by all its threads; and when it is to end.
+//! Counts an attack's requests and responses across its threads, and signals when to stop.
 
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// The answer to a payment that was made.
+/// Response label of a successful payment.
 pub const DONE: &str = "done";
 
-/// When attackers stop: when the honest payments beside them are through.
-pub struct Until {
-    over: AtomicBool,
-    latest: Instant,
+/// Tells attacker threads to stop once the concurrent honest payments have finished.
+pub struct StopSignal {
+    stopped: AtomicBool,
+    deadline: Instant,
 }
 
-impl Until {
-    /// Ends after `most` in any case.
-    pub fn new(most: Duration) -> Self {
-        Self { over: AtomicBool::new(false), latest: Instant::now() + most }
+impl StopSignal {
+    /// Creates a signal that fires by itself after `timeout`.
+    pub fn new(timeout: Duration) -> Self {
+        Self { stopped: AtomicBool::new(false), deadline: Instant::now() + timeout }
     }
 
-    /// Tells all to stop.
-    pub fn end(&self) {
-        self.over.store(true, Ordering::Release);
+    /// Signals all threads to stop.
+    pub fn stop(&self) {
+        self.stopped.store(true, Ordering::Release);
     }
 
-    /// Is it time to stop?
-    pub fn is_over(&self) -> bool {
-        self.over.load(Ordering::Acquire) || Instant::now() >= self.latest
+    /// Returns whether the signal has fired.
+    pub fn is_stopped(&self) -> bool {
+        self.stopped.load(Ordering::Acquire) || Instant::now() >= self.deadline
     }
 }
 
-/// What was sent, and what it met.
+/// The requests an attack sent and the responses it received.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// How often, by what was sent and what was answered.
-    pub met: BTreeMap<(&'static str, String), u64>,
+    /// Counts by request label and response label.
+    pub responses: BTreeMap<(&'static str, String), u64>,
     /// Bytes sent.
     pub bytes: u64,
-    /// Times at which the attacker got what nobody may get.
+    /// Security violations: cases in which the attack succeeded.
     pub breaches: Vec<String>,
-    /// What else a reader should know.
+    /// Additional notes for the report.
     pub notes: Vec<String>,
-    /// What the victim paid the attacker of its own will: an attack may begin with a real payment.
-    pub willing: u128,
+    /// Amount the victim legitimately paid the attacker, since an attack may start from a genuine
+    /// payment.
+    pub authorized_amount: u128,
 }
 
 impl Tally {
-    /// Counts one answer.
+    /// Counts one response.
     pub fn count(&mut self, sent: &'static str, met: impl Into<String>) {
-        *self.met.entry((sent, met.into())).or_default() += 1;
+        *self.responses.entry((sent, met.into())).or_default() += 1;
     }
 
-    /// Both together.
+    /// Merges two tallies.
     #[must_use]
-    pub fn with(mut self, other: Self) -> Self {
-        for (key, count) in other.met {
-            *self.met.entry(key).or_default() += count;
+    pub fn merge(mut self, other: Self) -> Self {
+        for (key, count) in other.responses {
+            *self.responses.entry(key).or_default() += count;
         }
         self.bytes += other.bytes;
         self.breaches.extend(other.breaches);
         self.notes.extend(other.notes);
-        self.willing += other.willing;
+        self.authorized_amount += other.authorized_amount;
         self
     }
 
-    /// How many things were sent.
+    /// Returns the number of responses counted.
     pub fn sent(&self) -> u64 {
-        self.met.values().sum()
+        self.responses.values().sum()
     }
 
-    /// None of this may have been done: what was is a breach.
+    /// Records every successful payment in this tally as a breach.
     #[must_use]
-    pub fn nothing_done(mut self) -> Self {
-        let done = self.met.iter().filter(|((_, met), _)| met == DONE);
+    pub fn expect_no_success(mut self) -> Self {
+        let done = self.responses.iter().filter(|((_, met), _)| met == DONE);
         let breaches: Vec<String> =
-            done.map(|((sent, _), count)| format!("{sent}: done {count} times")).collect();
+            done.map(|((sent, _), count)| format!("{sent}: succeeded {count} times")).collect();
         self.breaches.extend(breaches);
         self
     }
 }
 
-/// Does `work` on so many threads, each with its number, and puts together what they met.
-pub fn many(threads: usize, work: impl Fn(usize) -> Tally + Sync) -> Done<Tally> {
+/// Runs `work` on `threads` threads, passing each its index, and merges their tallies.
+pub fn run_threads(threads: usize, work: impl Fn(usize) -> Tally + Sync) -> CliResult<Tally> {
     let work = &work;
     std::thread::scope(|scope| {
         let threads: Vec<_> =
             (0..threads).map(|number| scope.spawn(move || work(number))).collect();
         let joined: Vec<_> = threads.into_iter().map(|thread| thread.join().ok()).collect();
         joined.into_iter().try_fold(Tally::default(), |all, part| match part {
-            Some(part) => Ok(all.with(part)),
+            Some(part) => Ok(all.merge(part)),
             None => Err(panicked()),
         })
     })
 }
 
-/// A thread of an attack came to grief.
-pub fn panicked() -> Fail {
-    Fail::new("attack", "a thread of the attack panicked")
+/// Returns the error for a panicked attacker thread.
+pub fn panicked() -> CliError {
+    CliError::new("attack", "an attacker thread panicked")
 }
 
 #[cfg(test)]
@@ -105,8 +106,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn threads_are_counted_together_and_what_was_done_is_a_breach() {
-        let all = many(3, |number| {
+    fn tallies_merge_and_a_success_is_a_breach() {
+        let all = run_threads(3, |number| {
             let mut tally = Tally { bytes: 7, ..Tally::default() };
             tally.count("a forged payment", "bad_signature");
             if number == 1 {
@@ -116,16 +117,19 @@ mod tests {
         });
         let all = all.expect("counted");
         assert_eq!((all.sent(), all.bytes), (4, 21));
-        assert_eq!(all.clone().nothing_done().breaches, ["a forged payment: done 1 times"]);
+        assert_eq!(
+            all.clone().expect_no_success().breaches,
+            ["a forged payment: succeeded 1 times"]
+        );
         assert!(all.breaches.is_empty());
     }
 
     #[test]
-    fn an_attack_ends_when_it_is_told_or_at_the_latest() {
-        let until = Until::new(Duration::from_secs(60));
-        assert!(!until.is_over());
-        until.end();
-        assert!(until.is_over());
-        assert!(Until::new(Duration::ZERO).is_over());
+    fn the_signal_fires_on_stop_or_at_the_deadline() {
+        let until = StopSignal::new(Duration::from_secs(60));
+        assert!(!until.is_stopped());
+        until.stop();
+        assert!(until.is_stopped());
+        assert!(StopSignal::new(Duration::ZERO).is_stopped());
     }
 }

@@ -1,47 +1,47 @@
-//! One bit after the other changed in the files of a stopped node.
+//! Single-bit flips in the files of a stopped node.
 
-use super::Drill;
-use super::image::{Flip, remove};
+use super::TamperContext;
+use super::image::{BitFlip, remove};
 use super::layout;
-use super::operator::{self, Said};
-use super::outcome::{Outcome, Seen, Tally};
+use super::operator::{self, QueryReply};
+use super::outcome::{Observation, Outcome, Tally};
 use crate::bench::bar;
 use crate::context::Context;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::load::on_all_cores;
 
-/// What came of the changes of one kind of field.
+/// Results of the bit flips in one kind of field.
 pub struct FieldResult {
     /// Kind of file.
     pub file: String,
     /// Kind of field.
     pub name: String,
-    /// Bytes of that kind.
+    /// Total size of all fields of this kind, in bytes.
     pub bytes: u64,
-    /// How often each outcome came.
+    /// Count of each outcome.
     pub tally: Tally,
-    /// Of those at which the node did not start, how many `kanjo verify` found as well.
+    /// Number of flips that prevented start-up and were also detected by `kanjo verify`.
     pub also_found: u64,
-    /// What was said to the first of them, outcomes that need words first.
+    /// The first message that any flip produced.
     pub example: Option<String>,
-    /// What was missed, in full.
+    /// A description of every undetected flip.
     pub missed: Vec<String>,
 }
 
-/// Changes `count` bits of each kind of field, each in a copy of its own.
-pub fn run(ctx: &Context, drill: &Drill, count: u64) -> Done<Vec<FieldResult>> {
-    let fields = layout::fields(&drill.world.image, drill.world.chain);
-    let flips: Vec<Vec<Flip>> = fields.iter().map(|field| field.flips(count)).collect();
-    let all: Vec<Flip> = flips.iter().flatten().copied().collect();
+/// Flips `count` bits in each kind of field, each in a fresh copy of the data directory.
+pub fn run(ctx: &Context, drill: &TamperContext, count: u64) -> CliResult<Vec<FieldResult>> {
+    let fields = layout::fields(&drill.ledger.image, drill.ledger.chain);
+    let flips: Vec<Vec<BitFlip>> = fields.iter().map(|field| field.flips(count)).collect();
+    let all: Vec<BitFlip> = flips.iter().flatten().copied().collect();
     let progress = bar(ctx, "Data", all.len() as u64);
-    let seen = on_all_cores(all.len(), |number| {
-        let flip = all.get(number).ok_or_else(|| Fail::new("drill", "no such change"))?;
-        let seen = look(drill, number, *flip);
+    let observed = on_all_cores(all.len(), |number| {
+        let flip = all.get(number).ok_or_else(|| CliError::new("drill", "no such change"))?;
+        let observed = observe_flip(drill, number, *flip);
         progress.inc(1);
-        seen
+        observed
     });
     progress.finish_and_clear();
-    let mut seen = seen?.into_iter();
+    let mut observed = observed?.into_iter();
     let results = fields.into_iter().zip(flips).map(|(field, flips)| {
         let mut result = FieldResult {
             bytes: field.bytes(),
@@ -52,8 +52,8 @@ pub fn run(ctx: &Context, drill: &Drill, count: u64) -> Done<Vec<FieldResult>> {
             example: None,
             missed: Vec::new(),
         };
-        for (flip, seen) in flips.iter().zip(seen.by_ref()) {
-            result.take(drill, *flip, &seen);
+        for (flip, observed) in flips.iter().zip(observed.by_ref()) {
+            result.record(drill, *flip, &observed);
         }
         result
     });
@@ -61,71 +61,77 @@ pub fn run(ctx: &Context, drill: &Drill, count: u64) -> Done<Vec<FieldResult>> {
 }
 
 impl FieldResult {
-    fn take(&mut self, drill: &Drill, flip: Flip, seen: &Seen) {
-        let outcome = seen.outcome();
+    fn record(&mut self, drill: &TamperContext, flip: BitFlip, observed: &Observation) {
+        let outcome = observed.outcome();
         self.tally.add(outcome as usize);
-        if outcome == Outcome::Refused && seen.found.is_some() {
+        if outcome == Outcome::RefusedAtStart && observed.verify_finding.is_some() {
             self.also_found += 1;
         }
         if outcome == Outcome::Missed {
-            let path = drill.world.image.files.get(flip.file).map(|stored| stored.path.display());
+            let path = drill.ledger.image.files.get(flip.file).map(|stored| stored.path.display());
             let path = path.map(|path| path.to_string()).unwrap_or_default();
-            let what = seen.message().unwrap_or_default();
-            let Flip { offset, mask, .. } = flip;
+            let what = observed.message().unwrap_or_default();
+            let BitFlip { offset, mask, .. } = flip;
             self.missed.push(format!("{path}, byte {offset}, bits {mask:#04x}: {what}"));
         }
         if self.example.is_none() {
-            self.example = seen.message().map(str::to_owned);
+            self.example = observed.message().map(str::to_owned);
         }
     }
 }
 
-/// Changes one bit, verifies the files, starts the node and asks it.
-fn look(drill: &Drill, number: usize, flip: Flip) -> Done<Seen> {
-    let image = &drill.world.image;
-    let dir = drill.place.join(format!("copy-{number}"));
+/// Flips one bit, verifies the files, then starts a node on them and queries it.
+fn observe_flip(drill: &TamperContext, number: usize, flip: BitFlip) -> CliResult<Observation> {
+    let image = &drill.ledger.image;
+    let dir = drill.scratch.join(format!("copy-{number}"));
     image.write(&dir, Some(flip))?;
-    let found = operator::verify(&dir).map(|finding| operator::in_words(&finding, &dir));
+    let found = operator::verify(&dir).map(|finding| operator::format_finding(&finding, &dir));
     remove(&dir)?;
-    // Opening the log to verify it may mend it: the node gets a copy of its own.
+    // Opening the log for verification may repair it, so the node gets a fresh copy.
     image.write(&dir, Some(flip))?;
-    // Damage in the index shows when the transaction is looked up that stands there.
+    // Index damage only shows when the affected transaction is looked up, so query them all.
     let stored = image.files.get(flip.file);
     let is_index = stored.is_some_and(|stored| stored.path.starts_with("index"));
-    let questions = &drill.world.questions;
-    let asked = if is_index { questions.len() } else { drill.world.usual };
-    let visit = operator::visit(&dir, questions.get(..asked).unwrap_or(questions))?;
-    let is_remade = image.is_remade(&dir, flip);
+    let queries = &drill.ledger.queries;
+    let query_count = if is_index { queries.len() } else { drill.ledger.basic_query_count };
+    let visit = operator::run_node(&dir, queries.get(..query_count).unwrap_or(queries))?;
+    let was_rebuilt = image.was_rebuilt(&dir, flip);
     remove(&dir)?;
-    let mut seen = Seen {
-        refused: visit.refused,
-        found,
-        unread: visit.trouble,
-        warned: visit.warned,
-        is_remade,
-        ..Seen::default()
+    let mut observed = Observation {
+        start_error: visit.start_error,
+        verify_finding: found,
+        read_error: visit.stop_error,
+        warning: visit.warning,
+        was_rebuilt,
+        ..Observation::default()
     };
-    for ((said, expected), question) in visit.said.iter().zip(&drill.expected).zip(questions) {
-        match said {
-            Said::Refused(why) => {
-                seen.unread.get_or_insert_with(|| why.clone());
+    for ((reply, expected), query) in visit.replies.iter().zip(&drill.expected).zip(queries) {
+        match reply {
+            QueryReply::Failed(why) => {
+                observed.read_error.get_or_insert_with(|| why.clone());
             }
-            Said::Answer(_) if said == expected => {}
-            Said::Answer(answer) => {
-                seen.otherwise = Some(format!("{question:?} was answered otherwise: {answer}"));
+            QueryReply::Response(_) if reply == expected => {}
+            QueryReply::Response(answer) => {
+                observed.wrong_response =
+                    Some(format!("{query:?} returned a different response: {answer}"));
             }
         }
     }
-    has_room(&seen)?;
-    Ok(seen)
+    check_not_out_of_space(&observed)?;
+    Ok(observed)
 }
 
-/// A copy for which there was no room says nothing about the change.
-fn has_room(seen: &Seen) -> Done {
-    let mut said = [&seen.refused, &seen.found, &seen.unread, &seen.warned].into_iter().flatten();
-    match said.find(|text| text.contains("No space left")) {
+/// Fails if the copy ran out of disk space, which would invalidate the observation.
+fn check_not_out_of_space(observed: &Observation) -> CliResult {
+    let mut reply =
+        [&observed.start_error, &observed.verify_finding, &observed.read_error, &observed.warning]
+            .into_iter()
+            .flatten();
+    match reply.find(|text| text.contains("No space left")) {
         None => Ok(()),
-        Some(text) => Err(Fail::new("file", format!("no room for copies: {text}"))
-            .next("give a directory with more room: kanjo drill tamper --copies DIR")),
+        Some(text) => {
+            Err(CliError::new("file", format!("not enough disk space for copies: {text}"))
+                .hint("use a directory with more free space: kanjo drill tamper --copies DIR"))
+        }
     }
 }

@@ -1,6 +1,6 @@
-//! Which bits are changed: so many of each kind of field, spread over all places where it stands.
+//! Selects the bits to flip: a fixed number per kind of field, spread over all its occurrences.
 
-use super::image::Flip;
+use super::image::BitFlip;
 use std::ops::Range;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,33 +15,33 @@ impl Span {
     }
 }
 
-/// A kind of field: all bytes that mean the same in files of one kind.
+/// A kind of field: all bytes with the same meaning in files of one kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Field {
     /// Kind of file.
     pub file: String,
-    /// What it is.
+    /// Name of the field.
     pub name: String,
     spans: Vec<Span>,
 }
 
 impl Field {
-    /// Bytes in all places.
+    /// Returns the total size of all occurrences, in bytes.
     pub fn bytes(&self) -> u64 {
         self.spans.iter().map(Span::length).sum()
     }
 
-    /// `count` bits to be changed, one at a time.
-    pub fn flips(&self, count: u64) -> Vec<Flip> {
+    /// Returns up to `count` distinct bit flips.
+    pub fn flips(&self, count: u64) -> Vec<BitFlip> {
         let flip = |(at, bit): (u64, u8)| {
-            let (file, offset) = self.place(at)?;
-            Some(Flip { file, offset, mask: 1 << bit })
+            let (file, offset) = self.locate(at)?;
+            Some(BitFlip { file, offset, mask: 1 << bit })
         };
         spread(self.bytes(), count).into_iter().filter_map(flip).collect()
     }
 
-    /// File and offset of the byte with this number, counted through all places.
-    fn place(&self, mut at: u64) -> Option<(usize, u64)> {
+    /// Maps a byte index, counted across all occurrences, to a file and an offset.
+    fn locate(&self, mut at: u64) -> Option<(usize, u64)> {
         for span in &self.spans {
             let length = span.length();
             if at < length {
@@ -53,12 +53,12 @@ impl Field {
     }
 }
 
-/// Fields in the order in which they were found.
+/// Fields in order of discovery.
 #[derive(Debug, Default)]
 pub struct Fields(pub Vec<Field>);
 
 impl Fields {
-    /// Notes a place of a field: a range of bytes in a file of the image.
+    /// Adds an occurrence of a field: a byte range in a file of the image.
     pub fn add(&mut self, kind: &str, name: &str, file: usize, range: Range<u64>) {
         if range.is_empty() {
             return;
@@ -73,15 +73,15 @@ impl Fields {
     }
 }
 
-/// `count` different bits among so many bytes, spread evenly and the same in every run: number of
-/// the byte, number of the bit.
+/// Selects up to `count` distinct bits among `bytes` bytes, evenly and deterministically. Returns
+/// (byte index, bit index) pairs.
 pub fn spread(bytes: u64, count: u64) -> Vec<(u64, u8)> {
     let count = count.min(bytes.saturating_mul(8));
     let one = |number: u64| {
         let (at, bit) = if count <= bytes {
             ((2 * number + 1) * bytes / (2 * count), number * 3)
         } else {
-            // More bits than bytes: each byte comes again with another bit.
+            // More bits than bytes: revisit each byte with a different bit.
             (number % bytes, number / bytes + number % bytes)
         };
         (at, (bit % 8) as u8)
@@ -103,8 +103,8 @@ mod tests {
             assert!(bits.iter().all(|(at, bit)| *at < bytes && *bit < 8), "{bytes} {count}");
             assert_eq!(bits.iter().collect::<BTreeSet<_>>().len(), bits.len(), "{bytes} {count}");
         }
-        let places: Vec<u64> = spread(1_000, 4).into_iter().map(|(at, _)| at).collect();
-        assert_eq!(places, [125, 375, 625, 875]);
+        let positions: Vec<u64> = spread(1_000, 4).into_iter().map(|(at, _)| at).collect();
+        assert_eq!(positions, [125, 375, 625, 875]);
     }
 
     #[test]
@@ -115,9 +115,9 @@ mod tests {
         fields.add("log", "checksum", 5, 100..102);
         let [field] = fields.0.as_slice() else { panic!("one field") };
         assert_eq!(field.bytes(), 4);
-        let places: Vec<(usize, u64)> =
+        let positions: Vec<(usize, u64)> =
             field.flips(4).into_iter().map(|flip| (flip.file, flip.offset)).collect();
-        assert_eq!(places, [(3, 10), (3, 11), (5, 100), (5, 101)]);
+        assert_eq!(positions, [(3, 10), (3, 11), (5, 100), (5, 101)]);
         assert!(field.flips(32).iter().all(|flip| flip.mask.count_ones() == 1));
     }
 }

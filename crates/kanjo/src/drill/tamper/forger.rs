@@ -1,15 +1,16 @@
-//! Somebody who changes the log on purpose and makes all checksums anew. Two tables come of it:
-//! changes that would be worth the trouble, and one bit in each part of a block.
+//! Deliberate forgery of the block log with all checksums recomputed.
+//!
+//! Produces two result tables: meaningful forgeries, and single-bit flips in each part of a block.
 
-use super::Drill;
+use super::TamperContext;
 use super::fields::{Field, Fields};
-use super::image::{Flip, Image, remove};
+use super::image::{BitFlip, Image, remove};
 use super::operator;
 use super::parts::{HEADER, block_parts, header_parts};
-use super::past::{Forger, Past, Written, bare, vote_key, write_log};
+use super::past::{BlockHistory, EncodedBlock, Forger, genesis_and_key, vote_key, write_log};
 use crate::bench::bar;
 use crate::context::Context;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::load::on_all_cores;
 use kanjo_node::audit::Finding;
 use kanjo_types::signature::SecretKey;
@@ -17,40 +18,40 @@ use kanjo_types::stored::{decode_head, decode_signed, encode_block};
 use kanjo_types::{Amount, Operation, Record, ResultCode, SupplyChange, TokenId};
 use std::path::Path;
 
-/// More than anybody has.
-const MUCH: Amount = Amount(1_000_000_000_000);
+/// An amount larger than any balance.
+const LARGE_AMOUNT: Amount = Amount(1_000_000_000_000);
 
-/// Changes a past; `None` when there is nothing that could be changed so.
-type Change = fn(&mut Past, &SecretKey) -> Option<()>;
+/// Modifies the history. Returns `None` if it contains nothing that this change applies to.
+type Change = fn(&mut BlockHistory, &SecretKey) -> Option<()>;
 
-/// What is tried, and how.
+/// The forgeries, each with its description.
 const CHANGES: [(&str, Change); 14] = [
     ("a balance raised", balance),
     ("the amount of a payment changed", amount),
-    ("payer and receiver of a payment exchanged", receiver),
+    ("payer and receiver of a payment swapped", receiver),
     ("a payment put in another user's name", author),
     ("a payment signed with another key", theft),
     ("a signature changed", signature),
-    ("a payment left out", left_out),
-    ("two payments exchanged", exchanged),
-    ("a failed payment called done", called_done),
+    ("a payment removed", remove_payment),
+    ("two payments swapped", swap_payments),
+    ("a failed payment marked as successful", mark_successful),
     ("the time of a block changed", time),
-    ("the root over all tables changed", state_root),
-    ("money issued in the block's summary", supply),
-    ("a whole block left out", block_left_out),
-    ("a block invented at the end", invented),
+    ("the state root changed", state_root),
+    ("an issuance added to the block header", supply),
+    ("a whole block removed", remove_block),
+    ("a fabricated block appended", append_fake_block),
 ];
 
-fn balance(past: &mut Past, _: &SecretKey) -> Option<()> {
-    let Record::WalletState(state) = &mut past.entry(1)?.rows.last_mut()?.record else {
+fn balance(history: &mut BlockHistory, _: &SecretKey) -> Option<()> {
+    let Record::WalletState(state) = &mut history.entry(1)?.rows.last_mut()?.record else {
         return None;
     };
-    state.balance = state.balance.checked_add(MUCH)?;
+    state.balance = state.balance.checked_add(LARGE_AMOUNT)?;
     Some(())
 }
 
-fn amount(past: &mut Past, _: &SecretKey) -> Option<()> {
-    past.sign(1, |mut signed| {
+fn amount(history: &mut BlockHistory, _: &SecretKey) -> Option<()> {
+    history.modify_transaction(1, |mut signed| {
         let Operation::Transfer { amount, .. } = signed.body.operations.first_mut()? else {
             return None;
         };
@@ -59,8 +60,8 @@ fn amount(past: &mut Past, _: &SecretKey) -> Option<()> {
     })
 }
 
-fn receiver(past: &mut Past, _: &SecretKey) -> Option<()> {
-    past.sign(1, |mut signed| {
+fn receiver(history: &mut BlockHistory, _: &SecretKey) -> Option<()> {
+    history.modify_transaction(1, |mut signed| {
         let Operation::Transfer { from, to, .. } = signed.body.operations.first_mut()? else {
             return None;
         };
@@ -69,225 +70,236 @@ fn receiver(past: &mut Past, _: &SecretKey) -> Option<()> {
     })
 }
 
-fn author(past: &mut Past, _: &SecretKey) -> Option<()> {
-    let (other, _) = decode_signed(&past.entry(0)?.raw).ok()?;
-    past.sign(1, |mut signed| {
+fn author(history: &mut BlockHistory, _: &SecretKey) -> Option<()> {
+    let (other, _) = decode_signed(&history.entry(0)?.raw).ok()?;
+    history.modify_transaction(1, |mut signed| {
         signed.body.author = other.body.author;
         Some(signed)
     })
 }
 
-fn theft(past: &mut Past, key: &SecretKey) -> Option<()> {
-    past.sign(1, |signed| Some(signed.body.sign(key)))
+fn theft(history: &mut BlockHistory, key: &SecretKey) -> Option<()> {
+    history.modify_transaction(1, |signed| Some(signed.body.sign(key)))
 }
 
-fn signature(past: &mut Past, _: &SecretKey) -> Option<()> {
-    past.sign(1, |mut signed| {
+fn signature(history: &mut BlockHistory, _: &SecretKey) -> Option<()> {
+    history.modify_transaction(1, |mut signed| {
         *signed.signatures.first_mut()?.signature.first_mut()? ^= 1;
         Some(signed)
     })
 }
 
-fn left_out(past: &mut Past, _: &SecretKey) -> Option<()> {
-    let entries = &mut past.block()?.entries;
+fn remove_payment(history: &mut BlockHistory, _: &SecretKey) -> Option<()> {
+    let entries = &mut history.block()?.entries;
     (entries.len() > 1).then(|| entries.remove(1)).map(|_| ())
 }
 
-fn exchanged(past: &mut Past, _: &SecretKey) -> Option<()> {
-    let entries = &mut past.block()?.entries;
+fn swap_payments(history: &mut BlockHistory, _: &SecretKey) -> Option<()> {
+    let entries = &mut history.block()?.entries;
     (entries.len() > 2).then(|| entries.swap(0, 2))
 }
 
-fn called_done(past: &mut Past, _: &SecretKey) -> Option<()> {
-    let last = past.block()?.entries.last_mut()?;
+fn mark_successful(history: &mut BlockHistory, _: &SecretKey) -> Option<()> {
+    let last = history.block()?.entries.last_mut()?;
     (last.result, last.failed_operation) = (ResultCode::Ok, None);
     Some(())
 }
 
-fn time(past: &mut Past, _: &SecretKey) -> Option<()> {
-    past.block()?.header.time_ms += 1;
+fn time(history: &mut BlockHistory, _: &SecretKey) -> Option<()> {
+    history.block()?.header.time_ms += 1;
     Some(())
 }
 
-fn state_root(past: &mut Past, _: &SecretKey) -> Option<()> {
-    *past.block()?.header.state_root.0.first_mut()? ^= 1;
+fn state_root(history: &mut BlockHistory, _: &SecretKey) -> Option<()> {
+    *history.block()?.header.state_root.0.first_mut()? ^= 1;
     Some(())
 }
 
-fn supply(past: &mut Past, _: &SecretKey) -> Option<()> {
-    let change = SupplyChange { token: TokenId(1), issued: MUCH, redeemed: Amount::ZERO };
-    past.block()?.header.supply.push(change);
+fn supply(history: &mut BlockHistory, _: &SecretKey) -> Option<()> {
+    let change = SupplyChange { token: TokenId(1), issued: LARGE_AMOUNT, redeemed: Amount::ZERO };
+    history.block()?.header.supply.push(change);
     Some(())
 }
 
-fn block_left_out(past: &mut Past, _: &SecretKey) -> Option<()> {
-    (past.blocks.len() > past.at + 1).then(|| past.blocks.remove(past.at)).map(|_| ())
+fn remove_block(history: &mut BlockHistory, _: &SecretKey) -> Option<()> {
+    (history.blocks.len() > history.target + 1)
+        .then(|| history.blocks.remove(history.target))
+        .map(|_| ())
 }
 
-fn invented(past: &mut Past, _: &SecretKey) -> Option<()> {
-    let mut block = past.blocks.get(past.at)?.clone();
-    let last = &past.blocks.last()?.header;
+fn append_fake_block(history: &mut BlockHistory, _: &SecretKey) -> Option<()> {
+    let mut block = history.blocks.get(history.target)?.clone();
+    let last = &history.blocks.last()?.header;
     (block.header.height, block.header.time_ms) = (last.height + 1, last.time_ms);
     block.header.parents = vec![last.hash()];
-    past.blocks.push(block);
+    history.blocks.push(block);
     Some(())
 }
 
-/// What came of a forgery.
-pub struct Forged {
-    /// What was changed.
+/// The result of one forgery.
+pub struct ForgeryResult {
+    /// Description of the change.
     pub what: &'static str,
-    /// For each forger, in order.
-    pub by: Vec<Caught>,
-    /// Does a node start on what the strongest forger made? A start executes nothing.
+    /// The detection result for each forger capability, weakest first.
+    pub detections: Vec<Detection>,
+    /// Whether a node starts on the strongest forger's files. Start-up does not re-execute
+    /// transactions.
     pub starts: bool,
 }
 
-/// How a forger was found out.
-pub struct Caught {
-    /// What the forger could do.
+/// How one forger's attempt was detected.
+pub struct Detection {
+    /// The forger's capability.
     pub forger: Forger,
-    /// What `kanjo verify` found, in a few words and in its own; nothing when it was missed.
+    /// The check that failed and the message from `kanjo verify`, or `None` if the forgery went
+    /// undetected.
     pub found: Option<(&'static str, String)>,
 }
 
-/// What came of single bits in a part of a block.
+/// Results of the bit flips in one part of a block.
 pub struct PartResult {
-    /// Which part.
+    /// Name of the part.
     pub name: String,
-    /// Bits changed.
+    /// Number of bits flipped.
     pub flips: u64,
-    /// How many of them `kanjo verify` found.
+    /// Number of flips that `kanjo verify` detected.
     pub found: u64,
-    /// What it said to the first.
+    /// The message for the first detected flip.
     pub example: Option<String>,
 }
 
-/// Everything about forgers.
-pub struct ForgedResults {
-    /// Changes on purpose.
-    pub changes: Vec<Forged>,
-    /// Single bits.
+/// Results of all forgery tests.
+pub struct ForgeryResults {
+    /// Deliberate changes.
+    pub changes: Vec<ForgeryResult>,
+    /// Single-bit flips.
     pub parts: Vec<PartResult>,
 }
 
-/// Forges blocks in every way, and changes `count` bits in each part of one.
-pub fn run(ctx: &Context, drill: &Drill, count: u64) -> Done<ForgedResults> {
-    let world = &drill.world;
-    let past = Past::read(&world.image, &drill.place.join("past"), world.chain)?;
+/// Tries every forgery, and flips `count` bits in each part of one block.
+pub fn run(ctx: &Context, drill: &TamperContext, count: u64) -> CliResult<ForgeryResults> {
+    let world = &drill.ledger;
+    let history = BlockHistory::read(&world.image, &drill.scratch.join("past"), world.chain)?;
     let key = vote_key(&world.image)?;
-    // The forger leaves nothing behind that a node could compare the log with.
-    let bare = bare(&world.image);
-    let changes = changes(ctx, drill, &past, &key, &bare)?;
-    let parts = parts(ctx, drill, &past, &bare, count)?;
-    Ok(ForgedResults { changes, parts })
+    // The forger deletes all derived files that a node could compare the log with.
+    let bare = genesis_and_key(&world.image);
+    let changes = changes(ctx, drill, &history, &key, &bare)?;
+    let parts = parts(ctx, drill, &history, &bare, count)?;
+    Ok(ForgeryResults { changes, parts })
 }
 
 fn changes(
     ctx: &Context,
-    drill: &Drill,
-    past: &Past,
+    drill: &TamperContext,
+    history: &BlockHistory,
     key: &SecretKey,
     bare: &Image,
-) -> Done<Vec<Forged>> {
+) -> CliResult<Vec<ForgeryResult>> {
     let each = Forger::ALL.len();
     let progress = bar(ctx, "Forgeries", (CHANGES.len() * each) as u64);
     let caught = on_all_cores(CHANGES.len() * each, |number| {
         let forger = Forger::ALL.get(number % each).copied();
         let change = CHANGES.get(number / each).copied().zip(forger);
         let ((what, change), forger) =
-            change.ok_or_else(|| Fail::new("drill", "no such change"))?;
-        let mut past = past.clone();
-        let nothing = || Fail::new("drill", format!("the ledger has nothing for: {what}"));
-        change(&mut past, key).ok_or_else(nothing)?;
-        past.seal(forger, key);
-        let dir = drill.place.join(format!("forged-{number}"));
-        let finding = verify(&dir, drill, bare, &past.written())?;
+            change.ok_or_else(|| CliError::new("drill", "no such change"))?;
+        let mut history = history.clone();
+        let nothing =
+            || CliError::new("drill", format!("the ledger has no suitable data for: {what}"));
+        change(&mut history, key).ok_or_else(nothing)?;
+        history.seal(forger, key);
+        let dir = drill.scratch.join(format!("forged-{number}"));
+        let finding = verify(&dir, drill, bare, &history.encoded())?;
         let is_strongest = forger == Forger::Key;
-        let starts = is_strongest && operator::visit(&dir, &[])?.refused.is_none();
+        let starts = is_strongest && operator::run_node(&dir, &[])?.start_error.is_none();
         remove(&dir)?;
         progress.inc(1);
-        let found = finding.map(|finding| (how(&finding), operator::in_words(&finding, &dir)));
-        Ok((Caught { forger, found }, starts))
+        let found = finding
+            .map(|finding| (detected_by(&finding), operator::format_finding(&finding, &dir)));
+        Ok((Detection { forger, found }, starts))
     });
     progress.finish_and_clear();
     let mut caught = caught?.into_iter();
     let forged = |(what, _): (&'static str, Change)| {
-        let (by, starts): (Vec<Caught>, Vec<bool>) = caught.by_ref().take(each).unzip();
-        Forged { what, by, starts: starts.contains(&true) }
+        let (by, starts): (Vec<Detection>, Vec<bool>) = caught.by_ref().take(each).unzip();
+        ForgeryResult { what, detections: by, starts: starts.contains(&true) }
     };
     Ok(CHANGES.into_iter().map(forged).collect())
 }
 
-/// Writes a data directory with these blocks, and verifies it. It stays.
-fn verify(dir: &Path, drill: &Drill, bare: &Image, blocks: &[Written]) -> Done<Option<Finding>> {
+/// Writes a data directory with `blocks` and verifies it. The directory is left in place.
+fn verify(
+    dir: &Path,
+    drill: &TamperContext,
+    bare: &Image,
+    blocks: &[EncodedBlock],
+) -> CliResult<Option<Finding>> {
     bare.write(dir, None)?;
-    write_log(dir, drill.world.chain, blocks)?;
+    write_log(dir, drill.ledger.chain, blocks)?;
     Ok(operator::verify(dir))
 }
 
-/// By what a forgery was found, in a few words.
-fn how(finding: &Finding) -> &'static str {
+/// Returns a short name for the check that detected a forgery.
+fn detected_by(finding: &Finding) -> &'static str {
     let record = finding.record.as_str();
     match record {
         "signature" => "the payer's signature",
-        "header or certificate" => "the node's signature under the block",
-        "header.parents" => "the hash of the block before",
-        "header.history_root" => "the root over all earlier blocks",
-        "header.state_root" => "the root over all tables",
-        "header.transactions_root" | "header.receipts_root" => "the root over the block's content",
-        "header hash in the log" | "header hash beside the log" => "the hash of the block",
-        "block" => "what can't be read as a block",
-        _ if record.starts_with("header.") => "the block's header, recomputed",
-        _ => "the payment, executed again",
+        "header or certificate" => "the node's block signature",
+        "header.parents" => "the parent hash",
+        "header.history_root" => "the history root",
+        "header.state_root" => "the state root",
+        "header.transactions_root" | "header.receipts_root" => "the transactions or receipts root",
+        "header hash in the log" | "header hash in the log's sidecar" => "the block hash",
+        "block" => "block decoding",
+        _ if record.starts_with("header.") => "the recomputed block header",
+        _ => "re-execution of the payment",
     }
 }
 
 fn parts(
     ctx: &Context,
-    drill: &Drill,
-    past: &Past,
+    drill: &TamperContext,
+    history: &BlockHistory,
     bare: &Image,
     count: u64,
-) -> Done<Vec<PartResult>> {
-    let none = || Fail::new("drill", "there is no block to be changed");
-    let block = past.blocks.get(past.at).ok_or_else(none)?;
-    let (blocks, bytes) = (past.written(), encode_block(block));
-    // The same fields in all transactions of the block are one part.
+) -> CliResult<Vec<PartResult>> {
+    let none = || CliError::new("drill", "there is no block to modify");
+    let block = history.blocks.get(history.target).ok_or_else(none)?;
+    let (blocks, bytes) = (history.encoded(), encode_block(block));
+    // The same field in all transactions of the block counts as one part.
     let mut fields = Fields::default();
-    let others = block_parts(&bytes, drill.world.chain).into_iter();
+    let others = block_parts(&bytes, drill.ledger.chain).into_iter();
     let others = others.filter(|(name, _)| *name != HEADER);
     for (name, range) in header_parts(&block.header).into_iter().chain(others) {
         fields.add("block", name, 0, range);
     }
-    let flips: Vec<Vec<Flip>> = fields.0.iter().map(|field| field.flips(count)).collect();
-    let all: Vec<Flip> = flips.iter().flatten().copied().collect();
+    let flips: Vec<Vec<BitFlip>> = fields.0.iter().map(|field| field.flips(count)).collect();
+    let all: Vec<BitFlip> = flips.iter().flatten().copied().collect();
     let progress = bar(ctx, "Blocks", all.len() as u64);
     let found = on_all_cores(all.len(), |number| {
         let mut blocks = blocks.clone();
         let flip = all.get(number).ok_or_else(none)?;
-        let (hash, bytes) = blocks.get_mut(past.at).ok_or_else(none)?;
+        let (hash, bytes) = blocks.get_mut(history.target).ok_or_else(none)?;
         let byte = usize::try_from(flip.offset).ok().and_then(|at| bytes.get_mut(at));
         *byte.ok_or_else(none)? ^= flip.mask;
-        // The log keeps the hash of the header beside the block: that is made to fit, too.
+        // The log stores the header hash next to the block, so update that too.
         if let Ok((header, _)) = decode_head(bytes) {
             *hash = header.hash().0;
         }
-        let dir = drill.place.join(format!("block-{number}"));
+        let dir = drill.scratch.join(format!("block-{number}"));
         let finding = verify(&dir, drill, bare, &blocks)?;
         remove(&dir)?;
         progress.inc(1);
-        Ok(finding.map(|finding| operator::in_words(&finding, &dir)))
+        Ok(finding.map(|finding| operator::format_finding(&finding, &dir)))
     });
     progress.finish_and_clear();
     let mut found = found?.into_iter();
-    let result = |(field, flips): (Field, Vec<Flip>)| {
-        let words: Vec<String> = found.by_ref().take(flips.len()).flatten().collect();
+    let result = |(field, flips): (Field, Vec<BitFlip>)| {
+        let messages: Vec<String> = found.by_ref().take(flips.len()).flatten().collect();
         PartResult {
             name: field.name,
             flips: flips.len() as u64,
-            found: words.len() as u64,
-            example: words.into_iter().next(),
+            found: messages.len() as u64,
+            example: messages.into_iter().next(),
         }
     };
     Ok(fields.0.into_iter().zip(flips).map(result).collect())
@@ -298,15 +310,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_finding_is_told_in_a_few_words() {
+    fn a_finding_maps_to_the_check_that_failed() {
         let finding = |record: &str| Finding {
             height: Some(3),
             position: None,
             record: record.to_owned(),
             problem: "differs".to_owned(),
         };
-        assert_eq!(how(&finding("signature")), "the payer's signature");
-        assert_eq!(how(&finding("header.time_ms")), "the block's header, recomputed");
-        assert_eq!(how(&finding("row 2")), "the payment, executed again");
+        assert_eq!(detected_by(&finding("signature")), "the payer's signature");
+        assert_eq!(detected_by(&finding("header.time_ms")), "the recomputed block header");
+        assert_eq!(detected_by(&finding("row 2")), "re-execution of the payment");
     }
 }

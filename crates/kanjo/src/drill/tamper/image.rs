@@ -1,45 +1,46 @@
-//! A stopped node's files in memory, to be written again and again with one bit changed.
+//! An in-memory image of a stopped node's data directory, which can be written out repeatedly with
+//! one bit flipped.
 
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// A file.
+/// One file of the image.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stored {
-    /// Its path below the data directory.
+pub struct ImageFile {
+    /// Path relative to the data directory.
     pub path: PathBuf,
-    /// Its bytes up to the last one that is not zero: files are allocated ahead, some by 64 MiB.
+    /// Contents without trailing zeros. Files are preallocated, some by 64 MiB.
     pub bytes: Vec<u8>,
-    /// Its length.
+    /// File length in bytes.
     pub length: u64,
 }
 
-/// One bit to be changed.
+/// A single-bit flip.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Flip {
-    /// Which file of the image.
+pub struct BitFlip {
+    /// Index of the file in the image.
     pub file: usize,
-    /// Which byte of it.
+    /// Byte offset in the file.
     pub offset: u64,
-    /// Which bit of that, as a mask.
+    /// Mask of the bit to flip.
     pub mask: u8,
 }
 
-/// A data directory as it was when its node had stopped.
+/// The contents of a data directory after its node stopped.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Image {
-    /// All files, by path.
-    pub files: Vec<Stored>,
-    /// All directories below it, empty ones, too.
+    /// All files, sorted by path.
+    pub files: Vec<ImageFile>,
+    /// All subdirectories, including empty ones.
     dirs: Vec<PathBuf>,
 }
 
-impl Stored {
-    /// All bytes, the zeros at the end included.
-    pub fn whole(&self) -> Vec<u8> {
+impl ImageFile {
+    /// Returns the full contents, including trailing zeros.
+    pub fn contents(&self) -> Vec<u8> {
         let mut bytes = self.bytes.clone();
         bytes.resize(usize::try_from(self.length).unwrap_or(bytes.len()), 0);
         bytes
@@ -50,7 +51,7 @@ impl Stored {
         at.and_then(|at| self.bytes.get(at)).copied().unwrap_or_default()
     }
 
-    fn write(&self, dir: &Path, flip: Option<Flip>) -> io::Result<()> {
+    fn write(&self, dir: &Path, flip: Option<BitFlip>) -> io::Result<()> {
         let file = File::create(dir.join(&self.path))?;
         file.write_all_at(&self.bytes, 0)?;
         file.set_len(self.length)?;
@@ -63,9 +64,9 @@ impl Stored {
 
 impl Image {
     /// Reads a data directory.
-    pub fn read(dir: &Path) -> Done<Self> {
+    pub fn read(dir: &Path) -> CliResult<Self> {
         let mut image = Self::default();
-        image.read_below(dir, Path::new("")).map_err(|error| Fail::file(dir, error))?;
+        image.read_below(dir, Path::new("")).map_err(|error| CliError::file(dir, error))?;
         image.files.sort_by(|a, b| a.path.cmp(&b.path));
         image.dirs.sort();
         Ok(image)
@@ -85,20 +86,20 @@ impl Image {
             let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
             bytes.truncate(used);
             bytes.shrink_to_fit();
-            self.files.push(Stored { path, bytes, length });
+            self.files.push(ImageFile { path, bytes, length });
         }
         Ok(())
     }
 
-    /// The same with these files and directories alone.
-    pub fn only(&self, keep: impl Fn(&Path) -> bool) -> Self {
+    /// Returns a copy with only the files and directories that `keep` accepts.
+    pub fn filtered(&self, keep: impl Fn(&Path) -> bool) -> Self {
         let files = self.files.iter().filter(|stored| keep(&stored.path));
         let dirs = self.dirs.iter().filter(|dir| keep(dir));
         Self { files: files.cloned().collect(), dirs: dirs.cloned().collect() }
     }
 
-    /// Writes it to a new directory, with one bit changed if there is one to be.
-    pub fn write(&self, dir: &Path, flip: Option<Flip>) -> Done {
+    /// Writes the image to a new directory, applying `flip` if given.
+    pub fn write(&self, dir: &Path, flip: Option<BitFlip>) -> CliResult {
         let write = || -> io::Result<()> {
             fs::create_dir_all(dir)?;
             for below in &self.dirs {
@@ -109,11 +110,12 @@ impl Image {
             }
             Ok(())
         };
-        write().map_err(|error| Fail::file(dir, error))
+        write().map_err(|error| CliError::file(dir, error))
     }
 
-    /// Is a changed byte no longer as it was changed? Then somebody has made it anew since.
-    pub fn is_remade(&self, dir: &Path, flip: Flip) -> bool {
+    /// Returns whether the flipped byte in `dir` has since been overwritten or removed, which means
+    /// that the file was rebuilt.
+    pub fn was_rebuilt(&self, dir: &Path, flip: BitFlip) -> bool {
         let Some(stored) = self.files.get(flip.file) else { return false };
         let mut byte = [0u8];
         let file = File::open(dir.join(&stored.path));
@@ -122,9 +124,9 @@ impl Image {
     }
 }
 
-/// Removes a directory with all that is in it.
-pub fn remove(dir: &Path) -> Done {
-    fs::remove_dir_all(dir).map_err(|error| Fail::file(dir, error))
+/// Removes a directory recursively.
+pub fn remove(dir: &Path) -> CliResult {
+    fs::remove_dir_all(dir).map_err(|error| CliError::file(dir, error))
 }
 
 #[cfg(test)]
@@ -132,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_image_is_written_as_it_was_but_for_one_bit() {
+    fn an_image_round_trips_except_for_the_flipped_bit() {
         let dir = tempfile::tempdir().expect("a directory");
         let from = dir.path().join("from");
         fs::create_dir_all(from.join("log/empty")).expect("made");
@@ -144,16 +146,16 @@ mod tests {
 
         let to = dir.path().join("to");
         let number = image.files.iter().position(|stored| stored.path.ends_with("a"));
-        let flip = Flip { file: number.expect("there"), offset: 6, mask: 4 };
+        let flip = BitFlip { file: number.expect("there"), offset: 6, mask: 4 };
         image.write(&to, Some(flip)).expect("written");
         assert!(to.join("log/empty").is_dir());
         assert_eq!(fs::read(to.join("b")).expect("read"), b"text");
         assert_eq!(fs::read(to.join("log/a")).expect("read"), [7, 0, 9, 0, 0, 0, 4, 0]);
-        assert!(!image.is_remade(&to, flip));
+        assert!(!image.was_rebuilt(&to, flip));
         fs::write(to.join("log/a"), &content).expect("written");
-        assert!(image.is_remade(&to, flip));
+        assert!(image.was_rebuilt(&to, flip));
 
-        let bare = image.only(|path| !path.starts_with("log"));
+        let bare = image.filtered(|path| !path.starts_with("log"));
         assert_eq!(bare.files.len(), 1);
         assert_eq!(Image::read(&from).expect("read"), image);
     }

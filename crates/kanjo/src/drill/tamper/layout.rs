@@ -1,4 +1,4 @@
-//! What the bytes of each kind of file mean: `docs/format-storage.md` as ranges.
+//! Maps each kind of file to named byte ranges, following `docs/format-storage.md`.
 //!
 //! ```text
 //! segment  header 512 │ frame │ frame │ … │ blank
@@ -7,7 +7,7 @@
 //! ```
 
 use super::fields::{Field, Fields};
-use super::image::{Image, Stored};
+use super::image::{Image, ImageFile};
 use super::parts::block_parts;
 use kanjo_store::log::{DecodedFrame, decode_frame};
 use kanjo_types::ChainId;
@@ -16,69 +16,69 @@ use std::path::Path;
 
 const SECTOR: u64 = 512;
 const TAG: u64 = 8;
-/// Tag and header of a frame.
+/// Size of a frame's first sector tag plus its header.
 const FRAME_HEAD: u64 = 96;
-/// Payload in the first sector of a frame, and in each other one.
+/// Payload capacity of a frame's first sector, and of each later one.
 const FIRST_DATA: u64 = SECTOR - FRAME_HEAD;
 const DATA: u64 = SECTOR - TAG;
-/// Bytes in front of each block.
+/// Size of the prefix before each block.
 const BLOCK_PREFIX: u64 = 44;
-/// More zeros than this at the end of a file are space that was allocated ahead.
+/// At least this many trailing zeros in a file count as preallocated space.
 const BLANK_MIN: u64 = 4_096;
 
 const SEGMENT_HEADER: [(&str, u64, u64); 8] = [
-    ("file header: mark and format version", 0, 10),
+    ("file header: magic and format version", 0, 10),
     ("file header: reserved, sector size", 10, 16),
     ("file header: chain id", 16, 48),
     ("file header: first height and sequence", 48, 64),
-    ("file header: the file and the frame before", 64, 88),
-    ("file header: length of the file", 88, 96),
+    ("file header: previous file and frame", 64, 88),
+    ("file header: file length", 88, 96),
     ("file header: checksum", 96, 112),
-    ("file header: unused rest of its sector", 112, SECTOR),
+    ("file header: sector padding", 112, SECTOR),
 ];
 const FRAME_HEADER: [(&str, u64, u64); 5] = [
-    ("frame: mark and format version", 8, 16),
+    ("frame: magic and format version", 8, 16),
     ("frame: sequence, height, counts, lengths", 16, 48),
-    ("frame: id of the frame before", 48, 64),
-    ("frame: checksum of what it holds", 64, 80),
-    ("frame: its own id", 80, FRAME_HEAD),
+    ("frame: id of the previous frame", 48, 64),
+    ("frame: payload checksum", 64, 80),
+    ("frame: id", 80, FRAME_HEAD),
 ];
 
-/// Kinds of files, as the report names them.
-const SEALED: &str = "log, a full file";
-const LAST: &str = "log, the last file";
-const TABLES: &str = "log, tables beside a full file";
-const PREPARED: &str = "log, next file, made ahead";
+/// Kinds of file, as named in the report.
+const SEALED: &str = "log, sealed segment";
+const ACTIVE: &str = "log, active segment";
+const SIDECAR: &str = "log, segment sidecar";
+const PREALLOCATED: &str = "log, preallocated segment";
 const CHECKPOINTS: &str = "checkpoints";
 const INDEX: &str = "index";
 
-/// All kinds of fields in the files of a node.
+/// Returns every kind of field in a node's files.
 pub fn fields(image: &Image, chain: ChainId) -> Vec<Field> {
     let mut fields = Fields::default();
-    for at in of(image, "genesis.json", "json") {
-        let text = image.files.get(at).map(Stored::whole).unwrap_or_default();
+    for at in select(image, "genesis.json", "json") {
+        let text = image.files.get(at).map(ImageFile::contents).unwrap_or_default();
         json_parts(&text).into_iter().for_each(|(name, range)| {
             fields.add("genesis.json", name, at, range);
         });
     }
-    for at in of(image, "vote.key", "key") {
+    for at in select(image, "vote.key", "key") {
         fields.add("vote.key", "the node's secret key", at, 0..length(image, at));
     }
-    let mut segments = of(image, "log", "seg");
+    let mut segments = select(image, "log", "seg");
     if let Some(last) = segments.pop() {
-        // One from the middle stands for all that are full.
+        // One segment from the middle represents all sealed segments.
         if let Some(at) = segments.get(segments.len() / 2) {
             segment(&mut fields, SEALED, *at, image, chain);
         }
-        segment(&mut fields, LAST, last, image, chain);
+        segment(&mut fields, ACTIVE, last, image, chain);
     }
-    for at in of(image, "log", "idx") {
+    for at in select(image, "log", "idx") {
         sidecar(&mut fields, at, image);
     }
-    for at in of(image, "log", "tmp") {
-        fields.add(PREPARED, "blank space", at, 0..length(image, at));
+    for at in select(image, "log", "tmp") {
+        fields.add(PREALLOCATED, "blank space", at, 0..length(image, at));
     }
-    let checkpoints = of(image, "checkpoints", "ckpt");
+    let checkpoints = select(image, "checkpoints", "ckpt");
     for (number, at) in checkpoints.iter().enumerate() {
         let next = checkpoints.get(number + 1);
         let is_newest = partition(image, Some(at)) != partition(image, next);
@@ -90,10 +90,10 @@ pub fn fields(image: &Image, chain: ChainId) -> Vec<Field> {
     fields.0
 }
 
-/// Numbers of the files below a path, with an ending.
-fn of(image: &Image, below: &str, ending: &str) -> Vec<usize> {
+/// Returns the indices of the files under `below` that have the given extension.
+fn select(image: &Image, below: &str, extension: &str) -> Vec<usize> {
     let fits =
-        |path: &Path| path.starts_with(below) && path.extension().is_some_and(|e| e == ending);
+        |path: &Path| path.starts_with(below) && path.extension().is_some_and(|e| e == extension);
     let all = image.files.iter().enumerate();
     all.filter(|(_, stored)| fits(&stored.path)).map(|(at, _)| at).collect()
 }
@@ -102,14 +102,14 @@ fn length(image: &Image, at: usize) -> u64 {
     image.files.get(at).map_or(0, |stored| stored.length)
 }
 
-/// The partition in the name of a checkpoint, such as `p00007-….ckpt`.
+/// Returns the partition prefix of a checkpoint's file name, such as `p00007` for `p00007-….ckpt`.
 fn partition(image: &Image, at: Option<&usize>) -> Option<String> {
     let name = image.files.get(*at?)?.path.file_name()?.to_str()?;
     Some(name.split_once('-')?.0.to_owned())
 }
 
 fn segment(fields: &mut Fields, kind: &str, at: usize, image: &Image, chain: ChainId) {
-    let bytes = image.files.get(at).map(Stored::whole).unwrap_or_default();
+    let bytes = image.files.get(at).map(ImageFile::contents).unwrap_or_default();
     for (name, start, end) in SEGMENT_HEADER {
         fields.add(kind, name, at, start..end);
     }
@@ -121,14 +121,14 @@ fn segment(fields: &mut Fields, kind: &str, at: usize, image: &Image, chain: Cha
         }
         offset += decoded.header.extent_bytes();
     }
-    fields.add(kind, "blank space behind the frames", at, offset..bytes.len() as u64);
+    fields.add(kind, "blank space after the frames", at, offset..bytes.len() as u64);
 }
 
-/// What the bytes of a frame mean, counted from its start.
+/// Returns the named byte ranges of a frame, relative to its start.
 fn frame(frame: &DecodedFrame, chain: ChainId) -> Vec<(&'static str, Range<u64>)> {
     let header = &frame.header;
     let sectors = u64::from(header.sectors);
-    let tag = |sector: u64| ("frame: tag of a sector", sector * SECTOR..sector * SECTOR + TAG);
+    let tag = |sector: u64| ("frame: sector tag", sector * SECTOR..sector * SECTOR + TAG);
     let mut parts: Vec<(&'static str, Range<u64>)> = (0..sectors).map(tag).collect();
     parts.extend(FRAME_HEADER.map(|(name, start, end)| (name, start..end)));
     let mut payload = |name: &'static str, range: Range<u64>| {
@@ -144,58 +144,58 @@ fn frame(frame: &DecodedFrame, chain: ChainId) -> Vec<(&'static str, Range<u64>)
         }
         at += bytes.len() as u64;
     }
-    let room = FIRST_DATA + sectors.saturating_sub(1) * DATA;
-    payload("frame: padding", at..room);
+    let capacity = FIRST_DATA + sectors.saturating_sub(1) * DATA;
+    payload("frame: padding", at..capacity);
     parts
 }
 
-/// Where a part of a frame's payload lies in the frame, between the tags of its sectors.
+/// Maps a payload range to ranges within the frame, skipping the sector tags.
 fn in_frame(part: Range<u64>) -> Vec<Range<u64>> {
-    let mut pieces = Vec::new();
+    let mut ranges = Vec::new();
     let mut at = part.start;
     while at < part.end {
-        let (start, room) = match at.checked_sub(FIRST_DATA) {
+        let (start, capacity) = match at.checked_sub(FIRST_DATA) {
             None => (FRAME_HEAD + at, FIRST_DATA - at),
             Some(rest) => {
                 let used = rest % DATA;
                 (SECTOR * (1 + rest / DATA) + TAG + used, DATA - used)
             }
         };
-        let length = room.min(part.end - at);
-        pieces.push(start..start + length);
+        let length = capacity.min(part.end - at);
+        ranges.push(start..start + length);
         at += length;
     }
-    pieces
+    ranges
 }
 
-/// The tables beside a full file of the log.
+/// Adds the fields of a sealed segment's sidecar.
 fn sidecar(fields: &mut Fields, at: usize, image: &Image) {
-    let bytes = image.files.get(at).map(Stored::whole).unwrap_or_default();
+    let bytes = image.files.get(at).map(ImageFile::contents).unwrap_or_default();
     let count = bytes.get(12..16).and_then(|count| <[u8; 4]>::try_from(count).ok());
     let frames = 100 + 12 * u64::from(count.map_or(0, u32::from_le_bytes));
     let hashes = (bytes.len() as u64).saturating_sub(16);
     for (name, range) in [
-        ("mark and format version", 0..12),
-        ("numbers of frames and blocks", 12..20),
+        ("magic and format version", 0..12),
+        ("frame and block counts", 12..20),
         ("chain id", 20..52),
-        ("where it begins and ends", 52..100),
+        ("start and end of the segment", 52..100),
         ("table of frames", 100..frames),
         ("header hashes", frames..hashes),
         ("checksum", hashes..bytes.len() as u64),
     ] {
-        fields.add(TABLES, name, at, range);
+        fields.add(SIDECAR, name, at, range);
     }
 }
 
 fn checkpoint(fields: &mut Fields, at: usize, image: &Image, is_newest: bool) {
     let length = length(image, at);
     if !is_newest {
-        fields.add(CHECKPOINTS, "any byte of the one before the newest", at, 0..length);
+        fields.add(CHECKPOINTS, "any byte of the second-newest checkpoint", at, 0..length);
         return;
     }
     let (payload, sum) = (length.saturating_sub(40), length.saturating_sub(32));
     for (name, range) in [
-        ("mark, format version, partition", 0..12),
+        ("magic, format version, partition", 0..12),
         ("reserved", 12..16),
         ("chain id", 16..48),
         ("height", 48..56),
@@ -207,9 +207,9 @@ fn checkpoint(fields: &mut Fields, at: usize, image: &Image, is_newest: bool) {
     }
 }
 
-/// Files of the index have a format of their own; they are told apart by name. Files elsewhere that
-/// nobody expects here are not left out either.
-fn index_file(fields: &mut Fields, at: usize, stored: &Stored) {
+/// Adds an index file. The index has its own format, so its files are distinguished only by name.
+/// Unexpected files elsewhere are included as well.
+fn index_file(fields: &mut Fields, at: usize, stored: &ImageFile) {
     let known = ["genesis.json", "vote.key", "log", "checkpoints"];
     if known.iter().any(|known| stored.path.starts_with(known)) {
         return;
@@ -226,7 +226,7 @@ fn index_file(fields: &mut Fields, at: usize, stored: &Stored) {
     fields.add(kind, &format!("{name}, blank space"), at, used..stored.length);
 }
 
-/// A path in which numbers are `N`, so that files of one kind have one name.
+/// Replaces each number in a path with `N`, so that files of one kind share a name.
 fn label(path: &Path) -> String {
     let mut label = String::new();
     for letter in path.to_string_lossy().chars() {
@@ -239,7 +239,7 @@ fn label(path: &Path) -> String {
     label
 }
 
-/// What the bytes of a JSON text are: names of fields, values, or what stands between.
+/// Classifies the bytes of a JSON text as field names, values, or punctuation and whitespace.
 fn json_parts(text: &[u8]) -> Vec<(&'static str, Range<u64>)> {
     let mut parts = Vec::new();
     let mut at = 0;
@@ -248,10 +248,10 @@ fn json_parts(text: &[u8]) -> Vec<(&'static str, Range<u64>)> {
             Some(b'"') => {
                 let length = string_length(rest);
                 let behind = rest.iter().skip(length).find(|byte| !byte.is_ascii_whitespace());
-                (if behind == Some(&b':') { "names of fields" } else { "values" }, length)
+                (if behind == Some(&b':') { "field names" } else { "values" }, length)
             }
             Some(byte) if byte.is_ascii_alphanumeric() || b"+-.".contains(byte) => ("values", 1),
-            _ => ("punctuation and blank space", 1),
+            _ => ("punctuation and whitespace", 1),
         };
         parts.push((name, at as u64..(at + length) as u64));
         at += length;
@@ -259,7 +259,7 @@ fn json_parts(text: &[u8]) -> Vec<(&'static str, Range<u64>)> {
     parts
 }
 
-/// Length of the string at the start of a JSON text, quotes included.
+/// Returns the length of the string at the start of a JSON text, including its quotes.
 fn string_length(text: &[u8]) -> usize {
     let mut is_escaped = false;
     for (at, byte) in text.iter().enumerate().skip(1) {
@@ -286,17 +286,17 @@ mod tests {
     }
 
     #[test]
-    fn json_is_told_apart() {
+    fn json_bytes_are_classified() {
         let text = br#"{ "a:\"b" : [12, "c"] }"#;
-        let of = |wanted: &str| {
+        let select = |wanted: &str| {
             let parts = json_parts(text).into_iter().filter(|(name, _)| *name == wanted);
             let bytes =
                 parts.flat_map(|(_, range)| &text[range.start as usize..range.end as usize]);
             String::from_utf8(bytes.copied().collect()).expect("text")
         };
-        assert_eq!(of("names of fields"), r#""a:\"b""#);
-        assert_eq!(of("values"), r#"12"c""#);
-        assert_eq!(of("punctuation and blank space"), "{  : [, ] }");
+        assert_eq!(select("field names"), r#""a:\"b""#);
+        assert_eq!(select("values"), r#"12"c""#);
+        assert_eq!(select("punctuation and whitespace"), "{  : [, ] }");
     }
 
     #[test]

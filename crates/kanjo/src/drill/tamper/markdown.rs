@@ -1,4 +1,4 @@
-//! The report as Markdown, for somebody who has never seen the system.
+//! Renders the tamper report as Markdown, for readers who do not know the system.
 
 use super::outcome::{Outcome, Tally};
 use super::past::Forger;
@@ -7,34 +7,38 @@ use super::report::Report;
 use crate::text::{clipped, grouped, utc};
 use std::fmt::Write as _;
 
-/// Longest example in a cell.
+/// Maximum length of an example in a table cell, in characters.
 const EXAMPLE_MAX: usize = 150;
 
-const WORDS: &str = "\
-| word | what happened |
+const OUTCOME_LEGEND: &str = "\
+| outcome | meaning |
 |---|---|
-| refused at start | the node says what is damaged and does not start |
-| found by verify | the node starts, because a start reads only what it needs; `kanjo verify` names what is wrong |
-| refused when read | the node starts; whoever asks for what is damaged gets an error, not an answer |
-| healed | the file is made from the log: the node made it anew, and every answer was as before |
-| without effect | every answer was as before: the byte is blank or reserved, or written in another way that means the same |
-| missed | an answer was another than before, and nobody noticed |
+| refused at start | the node reports the damage and does not start |
+| found by verify | the node starts, since it reads only what it needs; `kanjo verify` finds it |
+| refused when read | the node starts; a request for the damaged data returns an error |
+| healed | the node rebuilt the file from the log, and all responses were unchanged |
+| no effect | all responses were unchanged: the byte is blank, reserved or encodes the same |
+| missed | a response changed, and the node did not detect it |
 
 ";
 
-const LIMITS: &str = "\
-## What this can't show
+const LIMITATIONS: &str = "\
+## Limitations
 
-- **One bit at a time.** Of each kind of field some bits were changed, not all, and no combinations but those made on purpose.
-- **Files alone don't know that they are old.** Where a whole older copy was put back, or all blocks were signed anew with the node's own
-  key, only a proof or a block hash kept elsewhere tells. Keep them: `kanjo proof`, `kanjo status`.
-- **This ledger had one node**, whose secret key lies beside its data: who has the files has the key. In a cluster the keys are with
-  sentinels, a block needs the votes of more than half, and the other nodes have copies.
-- **Not changed here**: the further files of a cluster's members (certificates, the sentinel's record) and archived parts of the log.
-  They have checksums of the same kind, and tests of their own.
-- **A disk that loses the very last write** after it promised to keep it looks like a write that was never finished: it is cut off.
-  [format-storage.md](../format-storage.md) says what else the log does not catch.
-- **The programs**: who can replace the program that verifies can have it say anything.
+- **One bit at a time.** A sample of bits was flipped in each kind of field. Combinations were
+  tested only in the deliberate forgeries.
+- **Files alone cannot reveal a rollback.** If a complete older copy is restored, or all blocks are
+  re-signed with the node's own key, only a proof or block hash kept elsewhere detects it. Keep
+  them: `kanjo proof`, `kanjo status`.
+- **This ledger had one node**, whose secret key is stored with its data, so whoever has the files
+  has the key. In a cluster, sentinels hold the keys, a block needs a majority of votes, and the
+  other nodes have replicas.
+- **Not tested here**: the additional files of cluster members (certificates, the sentinel's signing
+  history) and archived log segments. They have the same kind of checksums, and their own tests.
+- **A disk that loses the very last write** after acknowledging it is indistinguishable from a torn
+  write, which is truncated. [format-storage.md](../format-storage.md) lists what else the log
+  cannot detect.
+- **The binaries**: an attacker who can replace the verifier can make it report anything.
 ";
 
 fn cell(text: &str) -> String {
@@ -45,11 +49,11 @@ fn count(number: u64) -> String {
     if number == 0 { "–".to_owned() } else { grouped(number) }
 }
 
-/// One row of a table.
+/// Appends one table row.
 fn row(out: &mut String, cells: impl IntoIterator<Item = String>) {
     out.push('|');
     for cell in cells {
-        // Writing to a string can't fail.
+        // Writing to a `String` cannot fail.
         let _ = write!(out, " {cell} |");
     }
     out.push('\n');
@@ -62,7 +66,7 @@ fn header(out: &mut String, titles: &[&str]) {
 
 fn outcomes(tally: &Tally) -> [String; Outcome::ALL.len()] {
     Outcome::ALL.map(|outcome| {
-        let times = tally.of(outcome as usize);
+        let times = tally.count_at(outcome as usize);
         if outcome == Outcome::Missed && times > 0 {
             return format!("**{}**", grouped(times));
         }
@@ -70,15 +74,15 @@ fn outcomes(tally: &Tally) -> [String; Outcome::ALL.len()] {
     })
 }
 
-/// The whole report, written at this time.
-pub fn of(report: &Report, now_ms: u64) -> String {
-    let mut out = String::from("# Who notices when data is changed\n\n");
+/// Renders the whole report, dated `now_ms`.
+pub fn render(report: &Report, now_ms: u64) -> String {
+    let mut out = String::from("# Tamper detection\n\n");
     introduction(&mut out, report, now_ms);
     data(&mut out, report);
     forger(&mut out, report);
-    older(&mut out, report);
+    rollback(&mut out, report);
     proofs(&mut out, report);
-    out.push_str(LIMITS);
+    out.push_str(LIMITATIONS);
     out
 }
 
@@ -87,14 +91,14 @@ fn introduction(out: &mut String, report: &Report, now_ms: u64) {
     let (missed, tried) = (report.missed(), grouped(report.tried()));
     let _ = write!(
         out,
-        "Written by `kanjo drill tamper --flips {flips} --payments {payments}` on {}.\n\n",
+        "Generated by `kanjo drill tamper --flips {flips} --payments {payments}` on {}.\n\n",
         utc(now_ms)
     );
     if missed.is_empty() {
-        let _ = write!(out, "**{tried} changes were tried. None went unnoticed.**\n\n");
+        let _ = write!(out, "**{tried} changes were tried. None went undetected.**\n\n");
     } else {
         let lost = grouped(missed.len() as u64);
-        let _ = write!(out, "**{tried} changes were tried. {lost} went unnoticed:**\n\n");
+        let _ = write!(out, "**{tried} changes were tried. {lost} went undetected:**\n\n");
         missed.iter().for_each(|line| {
             let _ = writeln!(out, "- {}", cell(line));
         });
@@ -102,8 +106,9 @@ fn introduction(out: &mut String, report: &Report, now_ms: u64) {
     }
     let _ = write!(
         out,
-        "The command made a ledger with {} payments, a reservation, a scheduled payment, a frozen wallet and a table of\n\
-         its own, and stopped its node cleanly. What follows was done with copies of the node's {} files.\n\n",
+        "The drill created a ledger with {} payments, a reservation, a scheduled payment, a\n\
+         frozen wallet and a user-defined table, and stopped its node cleanly. All tests below\n\
+         used copies of the node's {} files.\n\n",
         grouped(*payments),
         grouped(report.files)
     );
@@ -112,30 +117,36 @@ fn introduction(out: &mut String, report: &Report, now_ms: u64) {
 fn data(out: &mut String, report: &Report) {
     let _ = write!(
         out,
-        "## A changed bit in the files of a stopped node\n\n\
-         Of every kind of field in every kind of file up to {} bits were changed, one at a time and each in a fresh copy. Then came\n\
-         what an operator does: `kanjo verify`, which recomputes the ledger from its first block, and a start of the node, which was\n\
-         asked for balances, payments and history.\n\n",
+        "## Bit flips in the files of a stopped node\n\n\
+         Up to {} bits were flipped in every kind of field of every kind of file, one at a time\n\
+         and each in a fresh copy. The drill then did what an operator would: it ran\n\
+         `kanjo verify`, which re-executes the ledger from genesis, started the node, and\n\
+         queried balances, payments and history.\n\n",
         grouped(report.flips)
     );
-    out.push_str(WORDS);
+    out.push_str(OUTCOME_LEGEND);
     let titles = Outcome::ALL.map(Outcome::title);
     header(out, &[&["file", "changes"][..], &titles].concat());
     for (file, tally) in report.by_file() {
-        row(out, [file.to_owned(), grouped(tally.all())].into_iter().chain(outcomes(&tally)));
+        row(out, [file.to_owned(), grouped(tally.total())].into_iter().chain(outcomes(&tally)));
     }
-    let refused: u64 = report.data.iter().map(|f| f.tally.of(Outcome::Refused as usize)).sum();
+    let refused: u64 =
+        report.data.iter().map(|f| f.tally.count_at(Outcome::RefusedAtStart as usize)).sum();
     let both: u64 = report.data.iter().map(|field| field.also_found).sum();
     let _ = write!(
         out,
-        "\nOf the {} changes at which the node did not start, `kanjo verify` found {} as well. It does not need the node's secret\n\
-         key, and so does not look at it.\n\n### Field by field\n\n",
+        "\nOf the {} changes that prevented the node from starting, `kanjo verify` also found {}.\n\
+         It does not need the node's secret key, and so does not check it.\n\n\
+         ### Results by field\n\n",
         grouped(refused),
         grouped(both)
     );
-    header(out, &[&["file", "field", "bytes", "changes"][..], &titles, &["for example"]].concat());
+    header(
+        out,
+        &[&["file", "field", "bytes", "changes"][..], &titles, &["example message"]].concat(),
+    );
     for field in &report.data {
-        let (bytes, changes) = (grouped(field.bytes), grouped(field.tally.all()));
+        let (bytes, changes) = (grouped(field.bytes), grouped(field.tally.total()));
         let head = [field.file.clone(), cell(&field.name), bytes, changes];
         let example = cell(field.example.as_deref().unwrap_or_default());
         row(out, head.into_iter().chain(outcomes(&field.tally)).chain([example]));
@@ -145,31 +156,32 @@ fn data(out: &mut String, report: &Report) {
 
 fn forger(out: &mut String, report: &Report) {
     out.push_str(
-        "## Somebody who makes all checksums anew\n\n\
-         Checksums have no key: whoever changes a file on purpose can make them fit. So blocks were changed and written into a new log\n\
-         without a wrong checksum, by three forgers: one who does just that; one who also recomputes all hashes that follow; and one\n\
-         who has the node's secret key, too, and signs the blocks anew. The table says by what `kanjo verify` found them out, and\n\
-         whether a node starts on what the last one made.\n\n",
+        "## Forgeries with valid checksums\n\n\
+         Checksums are not keyed, so an attacker who changes a file can recompute them. Blocks\n\
+         were therefore modified and written to a new log with valid checksums, by three\n\
+         forgers: one who does only that, one who also recomputes all dependent hashes, and one\n\
+         who also has the node's secret key and re-signs the blocks. The table shows which check\n\
+         of `kanjo verify` detected each, and whether a node starts on the last forger's files.\n\n",
     );
     let forgers = Forger::ALL.map(|forger| match forger {
-        Forger::Checksums => "checksums made anew",
-        Forger::Hashes => "hashes, too",
-        Forger::Key => "signed with the node's key, too",
+        Forger::Checksums => "checksums recomputed",
+        Forger::Hashes => "hashes also recomputed",
+        Forger::Key => "also re-signed with the node's key",
     });
     header(out, &[&["change"][..], &forgers, &["a node starts"]].concat());
     for forged in &report.forged.changes {
-        let found = forged.by.iter().map(|caught| caught.found.as_ref());
+        let found = forged.detections.iter().map(|caught| caught.found.as_ref());
         let by = found.map(|found| found.map_or("**missed**", |(how, _)| *how).to_owned());
         let starts = if forged.starts { "yes" } else { "no" };
         let ends = [starts.to_owned()];
         row(out, std::iter::once(forged.what.to_owned()).chain(by).chain(ends));
     }
     out.push_str(
-        "\nA start compares the balances with the last block and executes nothing again. When in doubt about the files, run\n\
-         `kanjo verify` before the node.\n\n\
-         The same with single bits in every part of a block, checksums made anew:\n\n",
+        "\nAt start-up, a node checks its state against the last block but does not re-execute\n\
+         transactions. If the files are suspect, run `kanjo verify` before starting the node.\n\n\
+         Single-bit flips in every part of a block, with checksums recomputed:\n\n",
     );
-    header(out, &["part", "changes", "found by verify", "missed", "for example"]);
+    header(out, &["part", "changes", "found by verify", "missed", "example message"]);
     for part in &report.forged.parts {
         let missed = count(part.flips.saturating_sub(part.found));
         let example = cell(part.example.as_deref().unwrap_or_default());
@@ -179,17 +191,27 @@ fn forger(out: &mut String, report: &Report) {
     out.push('\n');
 }
 
-fn older(out: &mut String, report: &Report) {
+fn rollback(out: &mut String, report: &Report) {
     out.push_str(
-        "## Whole copies put back\n\n\
-         Here every file is right in itself. The last column is a proof of a balance that somebody got from the node before: does it\n\
-         contradict the files?\n\n",
+        "## Rollback to older copies\n\n\
+         In these cases every file is valid by itself. The last column shows whether a balance\n\
+         proof obtained from the node earlier contradicts the files.\n\n",
     );
-    header(out, &["change", "`kanjo verify`", "start of the node", "a proof kept elsewhere"]);
-    let said = |said: &Option<String>| said.as_deref().map_or("**notices nothing**".into(), cell);
-    for older in &report.older {
-        let what = older.what.to_owned();
-        row(out, [what, said(&older.verify), said(&older.start), said(&older.kept)]);
+    header(out, &["change", "`kanjo verify`", "node start-up", "a proof kept elsewhere"]);
+    let message_cell = |message_cell: &Option<String>| {
+        message_cell.as_deref().map_or("**not detected**".into(), cell)
+    };
+    for rollback in &report.rollbacks {
+        let what = rollback.what.to_owned();
+        row(
+            out,
+            [
+                what,
+                message_cell(&rollback.verify),
+                message_cell(&rollback.start),
+                message_cell(&rollback.retained),
+            ],
+        );
     }
     out.push('\n');
 }
@@ -197,25 +219,26 @@ fn older(out: &mut String, report: &Report) {
 fn proofs(out: &mut String, report: &Report) {
     let _ = write!(
         out,
-        "## Changed proofs\n\n\
-         A proof is a file that anybody checks with the ledger's genesis alone. Of every byte of each file {} of its 8 bits were\n\
-         changed, one at a time.\n\n",
+        "## Modified proofs\n\n\
+         A proof is a file that anyone can verify with only the ledger's genesis. In every byte\n\
+         of each file, {} of the 8 bits were flipped, one at a time.\n\n",
         report.flips.min(8)
     );
     let titles = Verdict::ALL.map(Verdict::title);
     header(out, &[&["proof of", "bytes", "changes"][..], &titles].concat());
     for proof in &report.proofs.bytes {
-        let head = [proof.name.to_owned(), grouped(proof.bytes), grouped(proof.verdicts.all())];
-        let verdicts = Verdict::ALL.map(|verdict| count(proof.verdicts.of(verdict as usize)));
+        let head = [proof.name.to_owned(), grouped(proof.bytes), grouped(proof.verdicts.total())];
+        let verdicts = Verdict::ALL.map(|verdict| count(proof.verdicts.count_at(verdict as usize)));
         row(out, head.into_iter().chain(verdicts));
     }
     out.push_str(
-        "\n*Says the same*: only the writing is another, as with a capital letter in a hash. *Answers another question*: a proof that\n\
-         something is absent, or that a list is complete, names the keys it is of. With another key in it it is a right proof about\n\
-         that key, so look at what a proof is of, not only at whether it holds.\n\n\
-         On purpose:\n\n",
+        "\n*Same statement*: only the encoding differs, such as an upper-case digit in a hash.\n\
+         *Different query*: a proof of absence or completeness names the keys it covers. With a\n\
+         different key it is a valid proof about that key, so check what a proof states, not\n\
+         only whether it verifies.\n\n\
+         Deliberate forgeries:\n\n",
     );
-    header(out, &["change", "refused, because"]);
+    header(out, &["change", "reason for rejection"]);
     for forged in &report.proofs.forged {
         let why = forged.refused.as_deref().map_or("**accepted**".to_owned(), cell);
         row(out, [forged.what.to_owned(), why]);

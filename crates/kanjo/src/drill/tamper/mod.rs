@@ -1,15 +1,15 @@
-//! `kanjo drill tamper` (mission C9): every kind of byte of a stopped node's data and of a proof is
-//! changed, one bit at a time, and what notices it is counted.
+//! `kanjo drill tamper`: tamper-detection test. Flips bits, one at a time, in every kind of field
+//! of a stopped node's data and of proofs, and counts which check detects each flip.
 //!
 //! ```text
-//!  world.rs     a ledger of its own, its files, its proofs
+//!  world.rs     a temporary ledger with its files and proofs
 //!     │
-//!     ├─ data.rs      fields.rs, layout.rs: which bits; each changed in a copy (image.rs)
-//!     │                  ├─ kanjo verify ─┐
-//!     │                  └─ node, asked ──┴▶ outcome.rs: refused, found, healed, nothing, missed
-//!     ├─ forger.rs    blocks changed on purpose, all checksums right
-//!     ├─ older.rs     whole copies put back: what files alone can't tell
-//!     └─ proofs.rs    every byte of a proof, and proofs forged on purpose
+//!     ├─ data.rs      fields.rs, layout.rs select the bits; each is flipped in a copy (image.rs)
+//!     │                  ├─ kanjo verify ──┐
+//!     │                  └─ node, queried ─┴▶ outcome.rs: refused, found, healed, missed, …
+//!     ├─ forger.rs    deliberately modified blocks with valid checksums
+//!     ├─ older.rs     rollback to older copies, which the files alone cannot reveal
+//!     └─ proofs.rs    flips in every byte of a proof, and deliberately forged proofs
 //! ```
 
 mod data;
@@ -29,106 +29,109 @@ mod world;
 
 use super::ending::finish;
 use crate::context::Context;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use clap::Args;
-use operator::Said;
+use operator::QueryReply;
 use report::Report;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 use tempfile::TempDir;
-use world::World;
+use world::TestLedger;
 
-/// What `kanjo help drill tamper` says at the end.
+/// Trailing help text of `kanjo help drill tamper`.
 pub const HELP: &str = "Example:\n  kanjo drill tamper\n  \
     kanjo drill tamper --report docs/reports/tamper.md\n  \
     kanjo drill tamper --flips 1 --payments 200 --json\n\n\
-    Makes a small ledger of its own. For each kind of field in each kind of file it changes some\n\
-    bits, each in a fresh copy, verifies the copy and starts a node on it. Then it forges blocks\n\
-    with right checksums, puts back older copies, and changes every byte of proofs. Exit code 0\n\
-    when nothing went unnoticed, 1 otherwise.";
+    Creates a small temporary ledger. For each kind of field in each kind of file, flips some\n\
+    bits, each in a fresh copy, then verifies the copy and starts a node on it. Also forges\n\
+    blocks with valid checksums, restores older copies, and modifies every byte of proofs.\n\
+    Exits with 0 if no change went undetected, and 1 otherwise.";
 
-/// Where copies are made unless told otherwise: they are made and thrown away by the thousand, and
-/// nothing in them has to last. In memory no disk is waited for.
-const IN_MEMORY: &str = "/dev/shm";
+/// Default location for copies. Thousands are created and discarded and none must be durable, so
+/// tmpfs avoids waiting for the disk.
+const TMPFS_DIR: &str = "/dev/shm";
 
 /// Options of `kanjo drill tamper`.
 #[derive(Debug, Args)]
 pub struct TamperArgs {
-    /// Bits changed of each kind of field; and of each byte of a proof, where there are eight.
+    /// Bits to flip in each kind of field, and in each byte of a proof (at most eight).
     #[arg(long, value_name = "N", default_value_t = 8,
         value_parser = clap::value_parser!(u64).range(1..=10_000))]
     flips: u64,
-    /// Payments in the ledger.
+    /// Number of payments in the ledger.
     #[arg(long, value_name = "N", default_value_t = 1_000,
         value_parser = clap::value_parser!(u64).range(200..=100_000))]
     payments: u64,
     /// Write the report to FILE (Markdown).
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
-    /// Directory for copies, which are removed again; in memory where the system has a place there.
+    /// Directory for temporary copies (default: /dev/shm, if available).
     #[arg(long, value_name = "DIR")]
     copies: Option<PathBuf>,
 }
 
-/// What all parts of the drill start from.
-struct Drill {
-    /// The ledger.
-    world: World,
-    /// What a node says when nothing was changed.
-    expected: Vec<Said>,
-    /// Where copies are made.
-    place: PathBuf,
+/// State shared by all parts of the drill.
+struct TamperContext {
+    /// The ledger under test.
+    ledger: TestLedger,
+    /// The responses of a node with unmodified files.
+    expected: Vec<QueryReply>,
+    /// Directory in which copies are made.
+    scratch: PathBuf,
 }
 
 /// Runs `kanjo drill tamper`.
-pub fn run(ctx: &Context, args: &TamperArgs) -> Done {
-    let place = place(args.copies.as_deref())?;
-    crate::interrupt::remove_on_interrupt(place.path().to_path_buf());
+pub fn run(ctx: &Context, args: &TamperArgs) -> CliResult {
+    let scratch = scratch(args.copies.as_deref())?;
+    crate::interrupt::remove_on_interrupt(scratch.path().to_path_buf());
     let start = Instant::now();
-    let drill = Drill::new(place.path(), args.payments)?;
+    let drill = TamperContext::new(scratch.path(), args.payments)?;
     let report = Report {
         flips: args.flips,
         payments: args.payments,
-        files: drill.world.image.files.len() as u64,
+        files: drill.ledger.image.files.len() as u64,
         data: data::run(ctx, &drill, args.flips)?,
         forged: forger::run(ctx, &drill, args.flips)?,
-        older: older::run(&drill)?,
+        rollbacks: older::run(&drill)?,
         proofs: proofs::run(ctx, &drill, args.flips)?,
-        took: start.elapsed(),
+        elapsed: start.elapsed(),
     };
-    finish(ctx, &report, args.report.as_deref(), "a change went unnoticed: see above")
+    finish(ctx, &report, args.report.as_deref(), "a change went undetected: see above")
 }
 
-fn place(wanted: Option<&Path>) -> Done<TempDir> {
+fn scratch(wanted: Option<&Path>) -> CliResult<TempDir> {
     let made = match wanted {
         Some(dir) => tempfile::tempdir_in(dir),
-        None => tempfile::tempdir_in(IN_MEMORY).or_else(|_| tempfile::tempdir()),
+        None => tempfile::tempdir_in(TMPFS_DIR).or_else(|_| tempfile::tempdir()),
     };
-    made.map_err(|error| Fail::new("file", format!("no directory for copies: {error}")))
+    made.map_err(|error| {
+        CliError::new("file", format!("cannot create a directory for copies: {error}"))
+    })
 }
 
-impl Drill {
-    /// Makes the ledger, and looks at an unchanged copy as at all that come after it.
-    fn new(place: &Path, payments: u64) -> Done<Self> {
-        let world = World::make(place, payments)?;
-        let dir = place.join("unchanged");
+impl TamperContext {
+    /// Creates the ledger and records the baseline by checking an unmodified copy like all later
+    /// ones.
+    fn new(scratch: &Path, payments: u64) -> CliResult<Self> {
+        let ledger = TestLedger::create(scratch, payments)?;
+        let dir = scratch.join("unchanged");
         let wrong = |what: String| {
-            Fail::new("drill", format!("something is wrong before anything was changed: {what}"))
+            CliError::new("drill", format!("the unmodified ledger failed its checks: {what}"))
         };
-        world.image.write(&dir, None)?;
+        ledger.image.write(&dir, None)?;
         if let Some(finding) = operator::verify(&dir) {
-            return Err(wrong(operator::in_words(&finding, &dir)));
+            return Err(wrong(operator::format_finding(&finding, &dir)));
         }
-        let visit = operator::visit(&dir, &world.questions)?;
-        if let Some(why) = visit.refused.or(visit.trouble) {
+        let visit = operator::run_node(&dir, &ledger.queries)?;
+        if let Some(why) = visit.start_error.or(visit.stop_error) {
             return Err(wrong(why));
         }
-        for said in &visit.said {
-            if let Said::Refused(why) = said {
+        for reply in &visit.replies {
+            if let QueryReply::Failed(why) = reply {
                 return Err(wrong(why.clone()));
             }
         }
         image::remove(&dir)?;
-        Ok(Self { world, expected: visit.said, place: place.to_path_buf() })
+        Ok(Self { ledger, expected: visit.replies, scratch: scratch.to_path_buf() })
     }
 }

@@ -1,110 +1,127 @@
-//! Whole copies put back, and a past signed anew: what files alone can and can't tell, and whether
-//! a proof that somebody kept does.
+//! Rollback attacks: truncated logs, restored older copies and a re-signed history. Tests what the
+//! files alone can detect, and whether a proof retained elsewhere detects the rest.
 
-use super::Drill;
+use super::TamperContext;
 use super::image::{Image, remove};
 use super::operator;
-use super::past::{Forger, Past, Written, bare, vote_key, write_log};
-use crate::fail::{Done, Fail};
+use super::past::{BlockHistory, EncodedBlock, Forger, genesis_and_key, vote_key, write_log};
+use crate::fail::{CliError, CliResult};
 use kanjo_proof::ProofFile;
-use kanjo_proof::trust::Final;
+use kanjo_proof::trust::VerifiedHeader;
 use std::path::Path;
 
-/// Blocks taken from the end of the log.
-const TAKEN: usize = 2;
+/// Number of blocks removed from the end of the log.
+const BLOCKS_REMOVED: usize = 2;
 
-/// What came of it.
-pub struct Older {
-    /// What was done with the files.
+/// The result of one rollback attack.
+pub struct RollbackResult {
+    /// Description of the change to the files.
     pub what: &'static str,
-    /// What `kanjo verify` found.
+    /// The finding of `kanjo verify`, if any.
     pub verify: Option<String>,
-    /// Why the node did not start.
+    /// The reason the node did not start, if it did not.
     pub start: Option<String>,
-    /// In what a proof handed out before contradicts the log.
-    pub kept: Option<String>,
+    /// How a previously issued proof contradicts the log, if it does.
+    pub retained: Option<String>,
 }
 
-impl Older {
-    /// Did nothing at all tell?
+impl RollbackResult {
+    /// Returns whether no check detected the change.
     pub fn is_missed(&self) -> bool {
-        self.verify.is_none() && self.start.is_none() && self.kept.is_none()
+        self.verify.is_none() && self.start.is_none() && self.retained.is_none()
     }
 }
 
-/// Tries all of it.
-pub fn run(drill: &Drill) -> Done<Vec<Older>> {
-    let world = &drill.world;
+/// Runs all rollback attacks.
+pub fn run(drill: &TamperContext) -> CliResult<Vec<RollbackResult>> {
+    let world = &drill.ledger;
     let (image, earlier) = (&world.image, &world.earlier);
-    let kept = kept(drill)?;
-    let read = |image: &Image| Past::read(image, &drill.place.join("past"), world.chain);
-    let past = read(image)?;
-    let mut cut = past.written();
-    cut.truncate(cut.len().saturating_sub(TAKEN));
-    let cut = cut.as_slice();
-    let rest = image.only(|path| !path.starts_with("log"));
-    let bare = bare(image);
+    let retained = retained(drill)?;
+    let read = |image: &Image| BlockHistory::read(image, &drill.scratch.join("past"), world.chain);
+    let history = read(image)?;
+    let mut truncated = history.encoded();
+    truncated.truncate(truncated.len().saturating_sub(BLOCKS_REMOVED));
+    let truncated = truncated.as_slice();
+    let rest = image.filtered(|path| !path.starts_with("log"));
+    let bare = genesis_and_key(image);
 
-    let mut anew = past.clone();
-    if let Some(block) = anew.block() {
+    let mut resigned = history.clone();
+    if let Some(block) = resigned.block() {
         block.entries.pop();
     }
-    anew.seal(Forger::Key, &vote_key(image)?);
-    let anew = anew.written();
-    let anew = anew.as_slice();
+    resigned.seal(Forger::Key, &vote_key(image)?);
+    let resigned = resigned.encoded();
+    let resigned = resigned.as_slice();
 
     let mut results = Vec::new();
-    let mut note = |what, files: &Image, log: Option<&[Written]>, now: &[Written]| -> Done {
-        let dir = drill.place.join("older");
-        let [verify, start] = look(drill, &dir, files, log)?;
-        results.push(Older { what, verify, start, kept: contradiction(now, &kept) });
-        Ok(())
-    };
-    note("the newest blocks removed, the other files left", &rest, Some(cut), cut)?;
-    note("the newest blocks removed, and all that was made from them", &bare, Some(cut), cut)?;
-    note("all files replaced by an older copy", earlier, None, &read(earlier)?.written())?;
-    note("a failed payment removed and all later blocks signed anew", &bare, Some(anew), anew)?;
+    let mut note =
+        |what, files: &Image, log: Option<&[EncodedBlock]>, now: &[EncodedBlock]| -> CliResult {
+            let dir = drill.scratch.join("older");
+            let [verify, start] = verify_and_start(drill, &dir, files, log)?;
+            results.push(RollbackResult {
+                what,
+                verify,
+                start,
+                retained: contradiction(now, &retained),
+            });
+            Ok(())
+        };
+    note(
+        "the latest blocks removed, other files left in place",
+        &rest,
+        Some(truncated),
+        truncated,
+    )?;
+    note("the latest blocks removed, with all derived files", &bare, Some(truncated), truncated)?;
+    note("all files replaced by an older copy", earlier, None, &read(earlier)?.encoded())?;
+    note(
+        "a failed payment removed and all later blocks re-signed",
+        &bare,
+        Some(resigned),
+        resigned,
+    )?;
     Ok(results)
 }
 
-/// What `kanjo verify` and a start say about these files, with another log if one is given.
-fn look(
-    drill: &Drill,
+/// Returns the errors from `kanjo verify` and from starting a node on `files`, with `log` as the
+/// block log if given.
+fn verify_and_start(
+    drill: &TamperContext,
     dir: &Path,
     files: &Image,
-    log: Option<&[Written]>,
-) -> Done<[Option<String>; 2]> {
-    let write = || -> Done {
+    log: Option<&[EncodedBlock]>,
+) -> CliResult<[Option<String>; 2]> {
+    let write = || -> CliResult {
         files.write(dir, None)?;
-        log.map_or(Ok(()), |log| write_log(dir, drill.world.chain, log))
+        log.map_or(Ok(()), |log| write_log(dir, drill.ledger.chain, log))
     };
     write()?;
-    let found = operator::verify(dir).map(|finding| operator::in_words(&finding, dir));
+    let found = operator::verify(dir).map(|finding| operator::format_finding(&finding, dir));
     remove(dir)?;
     write()?;
-    let visit = operator::visit(dir, &[])?;
+    let visit = operator::run_node(dir, &[])?;
     remove(dir)?;
-    Ok([found, visit.refused])
+    Ok([found, visit.start_error])
 }
 
-/// The newest block, as a proof says that somebody kept.
-fn kept(drill: &Drill) -> Done<Final> {
-    let proof = drill.world.proofs.iter().find(|proof| proof.name == "balance");
-    let proof = proof.ok_or_else(|| Fail::new("drill", "no proof was kept"))?;
+/// Returns the final header certified by a previously issued proof.
+fn retained(drill: &TamperContext) -> CliResult<VerifiedHeader> {
+    let proof = drill.ledger.proofs.iter().find(|proof| proof.name == "balance");
+    let proof = proof.ok_or_else(|| CliError::new("drill", "no balance proof was exported"))?;
     let text = std::fs::read_to_string(&proof.path);
-    let text = text.map_err(|error| Fail::file(&proof.path, error))?;
-    let proof = ProofFile::from_json(&text).map_err(|error| Fail::new("bad_proof", error))?;
-    let statement = proof.check(&drill.world.genesis);
-    Ok(statement.map_err(|error| Fail::new("proof_fails", error))?.at)
+    let text = text.map_err(|error| CliError::file(&proof.path, error))?;
+    let proof = ProofFile::from_json(&text).map_err(|error| CliError::new("bad_proof", error))?;
+    let statement = proof.check(&drill.ledger.genesis);
+    Ok(statement.map_err(|error| CliError::new("proof_fails", error))?.at)
 }
 
-/// In what a log contradicts a header that was final.
-fn contradiction(log: &[Written], kept: &Final) -> Option<String> {
-    let found = usize::try_from(kept.height).ok().and_then(|height| log.get(height));
+/// Describes how `log` contradicts a header that was final, if it does.
+fn contradiction(log: &[EncodedBlock], retained: &VerifiedHeader) -> Option<String> {
+    let found = usize::try_from(retained.height).ok().and_then(|height| log.get(height));
     match found {
-        None => Some(format!("it names block {}, which is not there", kept.height)),
-        Some((header, _)) if *header != kept.header.0 => {
-            Some(format!("it names another header of block {}", kept.height))
+        None => Some(format!("the proof names block {}, which is missing", retained.height)),
+        Some((header, _)) if *header != retained.header.0 => {
+            Some(format!("the proof names a different header for block {}", retained.height))
         }
         Some(_) => None,
     }
@@ -114,17 +131,19 @@ fn contradiction(log: &[Written], kept: &Final) -> Option<String> {
 mod tests {
     use super::*;
     use kanjo_types::Hash;
-    use kanjo_types::membership::Vouched;
+    use kanjo_types::membership::CertificateSigners;
 
     #[test]
-    fn a_kept_header_tells_of_lost_and_of_other_blocks() {
-        let vouched = Vouched { signed_by: Vec::new(), executors: 1, voters: 1 };
+    fn a_retained_header_reveals_missing_and_replaced_blocks() {
+        let vouched = CertificateSigners { signed_by: Vec::new(), executors: 1, voters: 1 };
         let header = Hash([1; 32]);
-        let kept = Final { height: 1, time_ms: 5, header, epoch: 0, vouched };
+        let retained = VerifiedHeader { height: 1, time_ms: 5, header, epoch: 0, vouched };
         let block = |number: u8| ([number; 32], Vec::new());
-        assert_eq!(contradiction(&[block(0), block(1), block(2)], &kept), None);
-        assert!(contradiction(&[block(0)], &kept).is_some_and(|text| text.contains("not there")));
-        let other = contradiction(&[block(0), block(7)], &kept);
-        assert!(other.is_some_and(|text| text.contains("another header")));
+        assert_eq!(contradiction(&[block(0), block(1), block(2)], &retained), None);
+        assert!(
+            contradiction(&[block(0)], &retained).is_some_and(|text| text.contains("is missing"))
+        );
+        let other = contradiction(&[block(0), block(7)], &retained);
+        assert!(other.is_some_and(|text| text.contains("different header")));
     }
 }

@@ -1,10 +1,11 @@
-//! What an operator does with the files of a stopped node: `kanjo verify`, then start it and ask.
+//! The checks an operator would run on a stopped node's files: `kanjo verify`, then starting the
+//! node and querying it.
 //!
-//! The node is a process of its own: whatever a changed byte does to it, the drill goes on.
+//! The node runs as a child process, so the drill survives any crash that a modified byte causes.
 
 use super::world::SEGMENT_BYTES;
-use crate::fail::{Done, Fail};
-use kanjo_client::{Client, ClientError, Limits, Of, Page};
+use crate::fail::{CliError, CliResult};
+use kanjo_client::{Client, ClientError, Limits, Page, Subject};
 use kanjo_node::audit::{self, Finding};
 use kanjo_types::{Table, TokenId, TransactionId, UserId, WalletId};
 use serde::Serialize;
@@ -17,17 +18,17 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-/// Longest wait for a node to run, and to stop.
-const WAIT_MAX: Duration = Duration::from_secs(60);
-/// Longest wait for an index that is being made anew.
-const INDEX_MAX: Duration = Duration::from_secs(10);
-/// Versions in a page of a history.
+/// Timeout for a node to start or stop.
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for the index to be rebuilt.
+const INDEX_TIMEOUT: Duration = Duration::from_secs(10);
+/// Page size for history and listing queries.
 const PAGE: usize = 20;
 
-/// What a running node is asked.
+/// A query to a running node.
 #[derive(Debug, Clone)]
-pub enum Question {
-    /// Height, header hash, numbers of rows.
+pub enum Query {
+    /// Height, header hash and row counts.
     Status,
     /// The roots of all tables at a height.
     Tables(u64),
@@ -35,39 +36,39 @@ pub enum Question {
     Block(u64),
     /// A wallet's balances.
     Wallet(WalletId),
-    /// A user and its wallets: from the index.
+    /// A user and its wallets, served from the index.
     User(UserId),
-    /// Earlier balances of a wallet: from the log.
+    /// A wallet's earlier balances, served from the log.
     History(WalletId, TokenId),
-    /// Rows that concern somebody: from the index.
-    Records(Table, Of),
-    /// A transaction: found by the index, read from the log.
+    /// Rows related to a subject, served from the index.
+    Records(Table, Subject),
+    /// A transaction, located through the index and read from the log.
     Transaction(TransactionId),
 }
 
-/// What it says.
+/// A node's reply to a query.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Said {
-    /// An answer; "there is none" is one, too.
-    Answer(Value),
-    /// Why it does not answer.
-    Refused(String),
+pub enum QueryReply {
+    /// A successful response. "Not found" counts as one.
+    Response(Value),
+    /// An error, with its message.
+    Failed(String),
 }
 
-/// What a start came to.
+/// The result of starting, querying and stopping a node.
 #[derive(Debug, Default)]
-pub struct Visit {
-    /// Why the node did not start.
-    pub refused: Option<String>,
-    /// What it said to each question.
-    pub said: Vec<Said>,
-    /// The first warning in its log.
-    pub warned: Option<String>,
-    /// Why it did not stop as it should.
-    pub trouble: Option<String>,
+pub struct NodeRun {
+    /// The reason the node did not start, if it did not.
+    pub start_error: Option<String>,
+    /// The reply to each query.
+    pub replies: Vec<QueryReply>,
+    /// The first warning in the node's log.
+    pub warning: Option<String>,
+    /// The reason the node did not stop cleanly, if it did not.
+    pub stop_error: Option<String>,
 }
 
-/// What `kanjo verify` finds wrong with the files in `dir`.
+/// Returns the first error that `kanjo verify` finds in the files in `dir`.
 pub fn verify(dir: &Path) -> Option<Finding> {
     let wrong = |record: &str, problem: String| {
         Some(Finding { height: None, position: None, record: record.to_owned(), problem })
@@ -76,34 +77,35 @@ pub fn verify(dir: &Path) -> Option<Finding> {
     match audited {
         Ok(Ok(report)) if report.ok => None,
         Ok(Ok(report)) => {
-            report.first_error.or_else(|| wrong("ledger", "something is wrong".to_owned()))
+            report.first_error.or_else(|| wrong("ledger", "verification failed".to_owned()))
         }
         Ok(Err(error)) => wrong("files", error.to_string()),
-        Err(_) => wrong("files", "the audit ended itself: what it met can't be".to_owned()),
+        Err(_) => wrong("files", "the audit panicked on inconsistent data".to_owned()),
     }
 }
 
-/// A finding in one line, without the directory.
-pub fn in_words(finding: &Finding, dir: &Path) -> String {
+/// Formats a finding as one line, without the temporary directory's path.
+pub fn format_finding(finding: &Finding, dir: &Path) -> String {
     let height = finding.height.map_or_else(String::new, |height| format!("block {height}, "));
     let position = finding.position.map(|position| format!("transaction {position}, "));
-    let place = height + &position.unwrap_or_default();
-    without(dir, &format!("{place}{}: {}", finding.record, finding.problem))
+    let location = height + &position.unwrap_or_default();
+    strip_dir(dir, &format!("{location}{}: {}", finding.record, finding.problem))
 }
 
-/// A text in which paths begin below the data directory.
-fn without(dir: &Path, text: &str) -> String {
+/// Rewrites the paths in `text` to be relative to the data directory.
+fn strip_dir(dir: &Path, text: &str) -> String {
     let dir = dir.display().to_string();
     text.replace(&format!("{dir}/"), "").replace(&dir, "the data directory")
 }
 
-/// Starts a node on `dir`, asks it, and stops it cleanly.
-pub fn visit(dir: &Path, questions: &[Question]) -> Done<Visit> {
-    let fail = |error: std::io::Error| Fail::new("child", format!("can't start a node: {error}"));
+/// Starts a node on `dir`, runs `queries` and stops it cleanly.
+pub fn run_node(dir: &Path, queries: &[Query]) -> CliResult<NodeRun> {
+    let fail =
+        |error: std::io::Error| CliError::new("child", format!("cannot start a node: {error}"));
     let log = dir.with_extension("log");
-    let errors = File::create(&log).map_err(|error| Fail::file(&log, error))?;
-    let program = std::env::current_exe().map_err(fail)?;
-    let child = Command::new(program)
+    let errors = File::create(&log).map_err(|error| CliError::file(&log, error))?;
+    let binary = std::env::current_exe().map_err(fail)?;
+    let child = Command::new(binary)
         .args(["node", "--json", "--stop-with-stdin", "--listen", "127.0.0.1:0"])
         .args(["--verify-threads", "1", "--segment-bytes", &SEGMENT_BYTES.to_string(), "--data"])
         .arg(dir)
@@ -114,54 +116,56 @@ pub fn visit(dir: &Path, questions: &[Question]) -> Done<Visit> {
         .stderr(errors)
         .spawn()
         .map_err(fail)?;
-    let mut node = Node(child);
-    let told = node.0.stdout.take().map(listen);
-    let told = told.and_then(|told| told.recv_timeout(WAIT_MAX).ok()).unwrap_or_default();
-    let announced: Option<Value> = serde_json::from_str(&told).ok();
-    let Some(api) = announced.as_ref().and_then(|told| told.get("api")?.as_str()) else {
+    let mut node = NodeGuard(child);
+    let output = node.0.stdout.take().map(read_startup_output);
+    let output =
+        output.and_then(|output| output.recv_timeout(PROCESS_TIMEOUT).ok()).unwrap_or_default();
+    let announced: Option<Value> = serde_json::from_str(&output).ok();
+    let Some(api) = announced.as_ref().and_then(|output| output.get("api")?.as_str()) else {
         drop(node);
-        let refused = Some(without(dir, &why(announced.as_ref(), &log)));
-        return Ok(Visit { refused, ..Visit::default() });
+        let refused = Some(strip_dir(dir, &start_failure_reason(announced.as_ref(), &log)));
+        return Ok(NodeRun { start_error: refused, ..NodeRun::default() });
     };
-    let limits = Limits { attempts: 1, read: INDEX_MAX, ..Limits::default() };
+    let limits = Limits { attempts: 1, read: INDEX_TIMEOUT, ..Limits::default() };
     let client = Client::with_limits(api, limits)?;
-    let said = questions.iter().map(|question| question.ask(&client, dir)).collect();
-    // A node that stops waits a little for connections that are open.
+    let said = queries.iter().map(|query| query.run(&client, dir)).collect();
+    // A stopping node waits briefly for open connections.
     drop(client);
-    let trouble = node.stop().err().map(|trouble| {
-        let last = last_words(&log).unwrap_or_default();
-        without(dir, &format!("{trouble}: {last}"))
+    let stop_error = node.stop().err().map(|stop_error| {
+        let last = last_message(&log).unwrap_or_default();
+        strip_dir(dir, &format!("{stop_error}: {last}"))
     });
-    let warned = first_warning(&log).map(|warning| without(dir, &warning));
-    Ok(Visit { refused: None, said, warned, trouble })
+    let warned = first_warning(&log).map(|warning| strip_dir(dir, &warning));
+    Ok(NodeRun { start_error: None, replies: said, warning: warned, stop_error })
 }
 
-/// The first words of a node: one line when it runs; one document, and then the end, when not.
-fn listen(out: ChildStdout) -> Receiver<String> {
-    let (tell, told) = channel();
+/// Reads a node's first output on a thread: one line if it started, or an error document up to end
+/// of file if not.
+fn read_startup_output(out: ChildStdout) -> Receiver<String> {
+    let (sender, output) = channel();
     std::thread::spawn(move || {
         let (mut out, mut text) = (BufReader::new(out), String::new());
         if out.read_line(&mut text).is_ok() && !text.contains("\"api\"") {
             let _ = out.read_to_string(&mut text);
         }
-        // Nobody waits any more for a node that took too long.
-        let _ = tell.send(text);
+        // The receiver is gone if the node timed out.
+        let _ = sender.send(text);
     });
-    told
+    output
 }
 
-fn why(told: Option<&Value>, log: &Path) -> String {
-    let message = told.and_then(|told| told.pointer("/error/message")?.as_str());
-    let message = message.map(str::to_owned).or_else(|| last_words(log));
-    message.unwrap_or_else(|| "it neither ran nor said why".to_owned())
+fn start_failure_reason(output: Option<&Value>, log: &Path) -> String {
+    let message = output.and_then(|output| output.pointer("/error/message")?.as_str());
+    let message = message.map(str::to_owned).or_else(|| last_message(log));
+    message.unwrap_or_else(|| "the node did not start and gave no reason".to_owned())
 }
 
-/// What a program wrote before it ended: the panic, if there was one.
-fn last_words(log: &Path) -> Option<String> {
+/// Returns the panic message from a node's log if there is one, otherwise its last line.
+fn last_message(log: &Path) -> Option<String> {
     let text = std::fs::read_to_string(log).ok()?;
     let panic: Vec<&str> = text.lines().skip_while(|line| !line.contains("panicked")).collect();
     match panic.as_slice() {
-        [_, words, ..] => Some(format!("the program ended itself: {words}")),
+        [_, message, ..] => Some(format!("the node panicked: {message}")),
         _ => text.lines().last().map(str::to_owned),
     }
 }
@@ -172,17 +176,17 @@ fn first_warning(log: &Path) -> Option<String> {
     warnings.next().map(|(_, warning)| warning.trim().to_owned())
 }
 
-/// A node that does not outlive the drill.
-struct Node(Child);
+/// A node process that is killed on drop.
+struct NodeGuard(Child);
 
-impl Node {
+impl NodeGuard {
     fn stop(mut self) -> Result<(), String> {
         drop(self.0.stdin.take());
         let start = Instant::now();
-        while start.elapsed() < WAIT_MAX {
+        while start.elapsed() < PROCESS_TIMEOUT {
             match self.0.try_wait() {
                 Ok(Some(status)) if status.success() => return Ok(()),
-                Ok(Some(status)) => return Err(format!("the node ended with {status}")),
+                Ok(Some(status)) => return Err(format!("the node exited with {status}")),
                 Ok(None) => std::thread::sleep(Duration::from_millis(2)),
                 Err(error) => return Err(error.to_string()),
             }
@@ -191,9 +195,9 @@ impl Node {
     }
 }
 
-impl Drop for Node {
+impl Drop for NodeGuard {
     fn drop(&mut self) {
-        // After a clean stop it is gone.
+        // After a clean stop the process has already exited.
         if matches!(self.0.try_wait(), Ok(None)) {
             let _ = self.0.kill();
             let _ = self.0.wait();
@@ -201,23 +205,23 @@ impl Drop for Node {
     }
 }
 
-impl Question {
-    fn ask(&self, client: &Client, dir: &Path) -> Said {
+impl Query {
+    fn run(&self, client: &Client, dir: &Path) -> QueryReply {
         let start = Instant::now();
         loop {
-            match self.put(client) {
-                Ok(answer) => return Said::Answer(answer),
+            match self.send(client) {
+                Ok(answer) => return QueryReply::Response(answer),
                 Err(error) if error.is_not_found() => {
-                    return Said::Answer(json!({ "there_is_none": error.code() }));
+                    return QueryReply::Response(json!({ "there_is_none": error.code() }));
                 }
                 Err(error)
-                    if error.code() == Some("index_behind") && start.elapsed() < INDEX_MAX => {}
-                Err(error) => return Said::Refused(without(dir, &error.to_string())),
+                    if error.code() == Some("index_behind") && start.elapsed() < INDEX_TIMEOUT => {}
+                Err(error) => return QueryReply::Failed(strip_dir(dir, &error.to_string())),
             }
         }
     }
 
-    fn put(&self, client: &Client) -> Result<Value, ClientError> {
+    fn send(&self, client: &Client) -> Result<Value, ClientError> {
         let page = Page { before: None, limit: Some(PAGE) };
         match self {
             Self::Status => value(client.status()),
@@ -249,21 +253,21 @@ mod tests {
             record: "block".to_owned(),
             problem: "/tmp/x/copy-7/log/0.seg is damaged".to_owned(),
         };
-        assert_eq!(in_words(&finding, dir), "block 3, block: log/0.seg is damaged");
-        assert_eq!(without(dir, "no ledger in /tmp/x/copy-7"), "no ledger in the data directory");
+        assert_eq!(format_finding(&finding, dir), "block 3, block: log/0.seg is damaged");
+        assert_eq!(strip_dir(dir, "no ledger in /tmp/x/copy-7"), "no ledger in the data directory");
     }
 
     #[test]
-    fn a_panic_is_told_by_its_own_words() {
+    fn a_panic_is_reported_with_its_message() {
         let dir = tempfile::tempdir().expect("a directory");
         let log = dir.path().join("log");
         std::fs::write(&log, "WARN a\nthread 'main' panicked at b.rs:1:\nc is wrong\nnote: d\n")
             .expect("written");
-        assert_eq!(last_words(&log).as_deref(), Some("the program ended itself: c is wrong"));
+        assert_eq!(last_message(&log).as_deref(), Some("the node panicked: c is wrong"));
         std::fs::write(&log, "09:00Z  WARN a\n09:01Z  WARN b\n").expect("written");
-        assert_eq!(why(None, &log), "09:01Z  WARN b");
+        assert_eq!(start_failure_reason(None, &log), "09:01Z  WARN b");
         assert_eq!(first_warning(&log).as_deref(), Some("a"));
-        let told = json!({ "error": { "message": "e" } });
-        assert_eq!(why(Some(&told), &log), "e");
+        let output = json!({ "error": { "message": "e" } });
+        assert_eq!(start_failure_reason(Some(&output), &log), "e");
     }
 }

@@ -1,105 +1,112 @@
-//! What a change of one bit came to.
+//! Classification of the effect of a single-bit flip.
 
-/// What became of it, in the order in which it is judged.
+/// The outcome of a bit flip, in the order of the report's columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// The node did not start.
-    Refused,
-    /// The node started, and `kanjo verify` found it.
-    Found,
-    /// The node started, and refused to answer what depends on it.
-    Unread,
-    /// The node made the damaged file anew from the log, and says what it said before.
+    /// The node refused to start.
+    RefusedAtStart,
+    /// The node started, but `kanjo verify` detected the change.
+    FoundByVerify,
+    /// The node started, but returned errors for queries that depend on the changed data.
+    RefusedWhenRead,
+    /// The node rebuilt the damaged file from the log, and its responses are unchanged.
     Healed,
-    /// The bit is still changed, and everything is as before: it carries nothing.
-    Nothing,
-    /// The ledger says something else, or is damaged, and nobody noticed.
+    /// The bit is still flipped and nothing else changed, so it carries no information.
+    NoEffect,
+    /// The node returned a different response without detecting the change.
     Missed,
 }
 
 impl Outcome {
-    /// All, in order.
-    pub const ALL: [Self; 6] =
-        [Self::Refused, Self::Found, Self::Unread, Self::Healed, Self::Nothing, Self::Missed];
+    /// All outcomes, in order.
+    pub const ALL: [Self; 6] = [
+        Self::RefusedAtStart,
+        Self::FoundByVerify,
+        Self::RefusedWhenRead,
+        Self::Healed,
+        Self::NoEffect,
+        Self::Missed,
+    ];
 
-    /// For machines.
+    /// Returns the key used in JSON output.
     pub fn key(self) -> &'static str {
         match self {
-            Self::Refused => "refused_at_start",
-            Self::Found => "found_by_verify",
-            Self::Unread => "refused_when_read",
+            Self::RefusedAtStart => "refused_at_start",
+            Self::FoundByVerify => "found_by_verify",
+            Self::RefusedWhenRead => "refused_when_read",
             Self::Healed => "healed",
-            Self::Nothing => "without_effect",
+            Self::NoEffect => "without_effect",
             Self::Missed => "missed",
         }
     }
 
-    /// For people.
+    /// Returns the human-readable title.
     pub fn title(self) -> &'static str {
         match self {
-            Self::Refused => "refused at start",
-            Self::Found => "found by verify",
-            Self::Unread => "refused when read",
+            Self::RefusedAtStart => "refused at start",
+            Self::FoundByVerify => "found by verify",
+            Self::RefusedWhenRead => "refused when read",
             Self::Healed => "healed",
-            Self::Nothing => "without effect",
+            Self::NoEffect => "no effect",
             Self::Missed => "missed",
         }
     }
 }
 
-/// What was seen after a change.
+/// The observations made after a bit flip.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Seen {
-    /// Why the node did not start.
-    pub refused: Option<String>,
-    /// What `kanjo verify` found.
-    pub found: Option<String>,
-    /// What the running node said otherwise than before the change.
-    pub otherwise: Option<String>,
-    /// Why the running node did not answer.
-    pub unread: Option<String>,
-    /// What the node wrote to its log about it.
-    pub warned: Option<String>,
-    /// The changed byte is no longer as it was changed.
-    pub is_remade: bool,
+pub struct Observation {
+    /// The reason the node did not start.
+    pub start_error: Option<String>,
+    /// The finding of `kanjo verify`.
+    pub verify_finding: Option<String>,
+    /// A response that differs from the one before the change.
+    pub wrong_response: Option<String>,
+    /// An error that the running node returned.
+    pub read_error: Option<String>,
+    /// The first warning in the node's log.
+    pub warning: Option<String>,
+    /// Whether the flipped byte has been overwritten or removed.
+    pub was_rebuilt: bool,
 }
 
-impl Seen {
-    /// Judges it. A node that says something false has missed the change, whoever else found it.
+impl Observation {
+    /// Classifies the observations. A wrong response counts as a miss even if `kanjo verify`
+    /// detected the change.
     pub fn outcome(&self) -> Outcome {
-        if self.refused.is_some() {
-            Outcome::Refused
-        } else if self.otherwise.is_some() {
+        if self.start_error.is_some() {
+            Outcome::RefusedAtStart
+        } else if self.wrong_response.is_some() {
             Outcome::Missed
-        } else if self.found.is_some() {
-            Outcome::Found
-        } else if self.unread.is_some() {
-            Outcome::Unread
-        } else if self.is_remade {
+        } else if self.verify_finding.is_some() {
+            Outcome::FoundByVerify
+        } else if self.read_error.is_some() {
+            Outcome::RefusedWhenRead
+        } else if self.was_rebuilt {
             Outcome::Healed
         } else {
-            Outcome::Nothing
+            Outcome::NoEffect
         }
     }
 
-    /// The words that belong to the outcome.
+    /// Returns the message that explains the outcome.
     pub fn message(&self) -> Option<&str> {
         match self.outcome() {
-            Outcome::Refused => self.refused.as_deref(),
-            Outcome::Found => self.found.as_deref(),
-            Outcome::Unread => self.unread.as_deref(),
-            Outcome::Missed => self.otherwise.as_deref(),
-            Outcome::Healed => self.warned.as_deref(),
-            Outcome::Nothing => None,
+            Outcome::RefusedAtStart => self.start_error.as_deref(),
+            Outcome::FoundByVerify => self.verify_finding.as_deref(),
+            Outcome::RefusedWhenRead => self.read_error.as_deref(),
+            Outcome::Missed => self.wrong_response.as_deref(),
+            Outcome::Healed => self.warning.as_deref(),
+            Outcome::NoEffect => None,
         }
     }
 }
 
-/// How often each of N things came.
+/// Counters for `N` categories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Counts<const N: usize>([u64; N]);
 
-/// How often each outcome came: places are those of [`Outcome`].
+/// Count of each outcome, indexed by [`Outcome`].
 pub type Tally = Counts<{ Outcome::ALL.len() }>;
 
 impl<const N: usize> Default for Counts<N> {
@@ -109,25 +116,25 @@ impl<const N: usize> Default for Counts<N> {
 }
 
 impl<const N: usize> Counts<N> {
-    /// Counts the thing with this place.
-    pub fn add(&mut self, place: usize) {
-        if let Some(count) = self.0.get_mut(place) {
+    /// Increments the counter at `index`.
+    pub fn add(&mut self, index: usize) {
+        if let Some(count) = self.0.get_mut(index) {
             *count += 1;
         }
     }
 
-    /// Counts all that another has counted.
-    pub fn join(&mut self, other: &Self) {
+    /// Adds the counts of `other`.
+    pub fn merge(&mut self, other: &Self) {
         self.0.iter_mut().zip(other.0).for_each(|(count, more)| *count += more);
     }
 
-    /// How often the thing with this place came.
-    pub fn of(&self, place: usize) -> u64 {
-        self.0.get(place).copied().unwrap_or_default()
+    /// Returns the count at `index`.
+    pub fn count_at(&self, index: usize) -> u64 {
+        self.0.get(index).copied().unwrap_or_default()
     }
 
-    /// All together.
-    pub fn all(&self) -> u64 {
+    /// Returns the sum of all counts.
+    pub fn total(&self) -> u64 {
         self.0.iter().sum()
     }
 }
@@ -142,28 +149,28 @@ mod tests {
 
     #[test]
     fn the_first_to_notice_counts_and_a_false_answer_is_a_miss() {
-        let seen = Seen::default();
-        assert_eq!((seen.outcome(), seen.message()), (Outcome::Nothing, None));
-        let seen = Seen { is_remade: true, warned: some(), ..seen };
-        assert_eq!((seen.outcome(), seen.message()), (Outcome::Healed, Some("why")));
-        let seen = Seen { unread: some(), ..seen };
-        assert_eq!(seen.outcome(), Outcome::Unread);
-        let seen = Seen { found: some(), ..seen };
-        assert_eq!((seen.outcome(), seen.message()), (Outcome::Found, Some("why")));
-        let seen = Seen { otherwise: some(), ..seen };
-        assert_eq!(seen.outcome(), Outcome::Missed);
-        let seen = Seen { refused: some(), ..seen };
-        assert_eq!(seen.outcome(), Outcome::Refused);
+        let observed = Observation::default();
+        assert_eq!((observed.outcome(), observed.message()), (Outcome::NoEffect, None));
+        let observed = Observation { was_rebuilt: true, warning: some(), ..observed };
+        assert_eq!((observed.outcome(), observed.message()), (Outcome::Healed, Some("why")));
+        let observed = Observation { read_error: some(), ..observed };
+        assert_eq!(observed.outcome(), Outcome::RefusedWhenRead);
+        let observed = Observation { verify_finding: some(), ..observed };
+        assert_eq!((observed.outcome(), observed.message()), (Outcome::FoundByVerify, Some("why")));
+        let observed = Observation { wrong_response: some(), ..observed };
+        assert_eq!(observed.outcome(), Outcome::Missed);
+        let observed = Observation { start_error: some(), ..observed };
+        assert_eq!(observed.outcome(), Outcome::RefusedAtStart);
     }
 
     #[test]
-    fn outcomes_are_counted_apart() {
+    fn outcomes_are_counted_separately() {
         let mut tally = Tally::default();
         Outcome::ALL.into_iter().for_each(|outcome| tally.add(outcome as usize));
         tally.add(Outcome::Healed as usize);
         let mut both = tally;
-        both.join(&tally);
-        let of = |outcome| both.of(outcome as usize);
-        assert_eq!((of(Outcome::Healed), of(Outcome::Missed), both.all()), (4, 2, 14));
+        both.merge(&tally);
+        let of = |outcome| both.count_at(outcome as usize);
+        assert_eq!((of(Outcome::Healed), of(Outcome::Missed), both.total()), (4, 2, 14));
     }
 }

@@ -1,8 +1,8 @@
-//! The blocks of a log, to be changed and written again with right checksums.
+//! A decoded copy of the block log that can be modified and written back with valid checksums.
 
 use super::image::Image;
 use super::world::SEGMENT_BYTES;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use kanjo_proof::{AppendTree, merkle};
 use kanjo_store::BlockRef;
 use kanjo_store::disk::RealDisk;
@@ -14,22 +14,22 @@ use kanjo_types::{ChainId, Hash, SignedTransaction, codec};
 use std::path::Path;
 use std::sync::Arc;
 
-/// What a forger can do.
+/// The capability of a forger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Forger {
-    /// Recomputes all checksums of the files.
+    /// Recomputes all file checksums.
     Checksums,
-    /// Also all hashes and roots that follow from transactions and blocks.
+    /// Also recomputes all hashes and roots derived from transactions and blocks.
     Hashes,
-    /// Has the node's secret key, too, and signs the blocks anew.
+    /// Also holds the node's secret key and re-signs the blocks.
     Key,
 }
 
 impl Forger {
-    /// All, the weakest first.
+    /// All capabilities, weakest first.
     pub const ALL: [Self; 3] = [Self::Checksums, Self::Hashes, Self::Key];
 
-    /// For machines.
+    /// Returns the key used in JSON output.
     pub fn key(self) -> &'static str {
         match self {
             Self::Checksums => "checksums",
@@ -39,16 +39,16 @@ impl Forger {
     }
 }
 
-/// A block as the log holds it: the hash of its header, and its bytes.
-pub type Written = ([u8; 32], Vec<u8>);
+/// A block as stored in the log: its header hash and its encoding.
+pub type EncodedBlock = ([u8; 32], Vec<u8>);
 
-/// The blocks of a log, and the one that is changed.
+/// The decoded blocks of a log, with the one selected for modification.
 #[derive(Clone)]
-pub struct Past {
-    /// All blocks, by height.
+pub struct BlockHistory {
+    /// All blocks, indexed by height.
     pub blocks: Vec<Block>,
-    /// Place of the block to be changed.
-    pub at: usize,
+    /// Index of the block to modify.
+    pub target: usize,
     chain: ChainId,
 }
 
@@ -56,14 +56,14 @@ fn options() -> LogOptions {
     LogOptions { segment_bytes: SEGMENT_BYTES, first_height: 0 }
 }
 
-fn log_error(error: impl std::fmt::Display) -> Fail {
-    Fail::new("log", error)
+fn log_error(error: impl std::fmt::Display) -> CliError {
+    CliError::new("log", error)
 }
 
-impl Past {
-    /// Reads the log of `image`, by way of a copy in `dir`. The block to be changed is the first
-    /// with some payments the last of which failed.
-    pub fn read(image: &Image, dir: &Path, chain: ChainId) -> Done<Self> {
+impl BlockHistory {
+    /// Reads the log of `image` through a temporary copy in `dir`. Selects the first block with
+    /// more than three transactions whose last one failed.
+    pub fn read(image: &Image, dir: &Path, chain: ChainId) -> CliResult<Self> {
         image.write(dir, None)?;
         let log = BlockLog::open(Arc::new(RealDisk), &dir.join("log"), chain.0.0, options());
         let (log, _) = log.map_err(log_error)?;
@@ -78,22 +78,22 @@ impl Past {
             block.entries.len() > 3 && block.entries.last().is_some_and(|last| !last.result.is_ok())
         };
         let at = blocks.iter().position(fits);
-        let at = at.ok_or_else(|| Fail::new("drill", "no block has a payment that failed"))?;
-        Ok(Self { blocks, at, chain })
+        let at = at.ok_or_else(|| CliError::new("drill", "no block contains a failed payment"))?;
+        Ok(Self { blocks, target: at, chain })
     }
 
-    /// The block to be changed.
+    /// Returns the selected block.
     pub fn block(&mut self) -> Option<&mut Block> {
-        self.blocks.get_mut(self.at)
+        self.blocks.get_mut(self.target)
     }
 
-    /// One of its transactions, with what came of it.
+    /// Returns the entry at `position` in the selected block.
     pub fn entry(&mut self, position: usize) -> Option<&mut Entry> {
         self.block()?.entries.get_mut(position)
     }
 
-    /// Changes a signed transaction of the block.
-    pub fn sign(
+    /// Applies `change` to a signed transaction in the selected block.
+    pub fn modify_transaction(
         &mut self,
         position: usize,
         change: impl FnOnce(SignedTransaction) -> Option<SignedTransaction>,
@@ -104,17 +104,19 @@ impl Past {
         Some(())
     }
 
-    /// Makes everything from the changed block on fit together again, as far as `forger` can.
+    /// Recomputes hashes and signatures from the selected block onwards, as far as `forger` is able
+    /// to.
     pub fn seal(&mut self, forger: Forger, key: &SecretKey) {
         if forger == Forger::Checksums {
             return;
         }
         let (mut history, mut parent) = (AppendTree::new(), Hash::ZERO);
         for (height, block) in self.blocks.iter_mut().enumerate() {
-            if height >= self.at {
+            if height >= self.target {
                 block.header.height = height as u64;
                 block.header.transactions = u32::try_from(block.entries.len()).unwrap_or(u32::MAX);
-                // Reading computes ids, positions and links that follow from the content.
+                // Decoding recomputes the ids, positions and hash links that derive from the
+                // content.
                 if let Ok(read) = decode_block(&encode_block(block), self.chain) {
                     block.entries = read.entries;
                 }
@@ -125,20 +127,20 @@ impl Past {
             }
             parent = block.header.hash();
             history.push(parent);
-            if height >= self.at && forger == Forger::Key {
+            if height >= self.target && forger == Forger::Key {
                 vote(block, &parent, key);
             }
         }
     }
 
-    /// The blocks as a log holds them.
-    pub fn written(&self) -> Vec<Written> {
-        let written = |block: &Block| (block.header.hash().0, encode_block(block));
-        self.blocks.iter().map(written).collect()
+    /// Encodes the blocks as the log stores them.
+    pub fn encoded(&self) -> Vec<EncodedBlock> {
+        let encoded = |block: &Block| (block.header.hash().0, encode_block(block));
+        self.blocks.iter().map(encoded).collect()
     }
 }
 
-/// Roots over the transactions and over the receipts of a block.
+/// Returns the transactions root and the receipts root of a block.
 fn roots(entries: &[Entry]) -> (Hash, Hash) {
     let receipt = |entry: &Entry| {
         let rows: Vec<Hash> = entry.rows.iter().map(|row| row.hash).collect();
@@ -156,24 +158,25 @@ fn vote(block: &mut Block, header: &Hash, key: &SecretKey) {
     }
 }
 
-/// Genesis and key alone: a node makes everything else from its log.
-pub fn bare(image: &Image) -> Image {
-    image.only(|path| path.ends_with("genesis.json") || path.ends_with("vote.key"))
+/// Returns an image with only the genesis and the key. A node rebuilds everything else from its
+/// log.
+pub fn genesis_and_key(image: &Image) -> Image {
+    image.filtered(|path| path.ends_with("genesis.json") || path.ends_with("vote.key"))
 }
 
-/// The secret key of the node whose files these are: who has all files has it, too.
-pub fn vote_key(image: &Image) -> Done<SecretKey> {
+/// Reads the node's secret key from its files, as anyone with access to them could.
+pub fn vote_key(image: &Image) -> CliResult<SecretKey> {
     let stored = image.files.iter().find(|stored| stored.path.ends_with("vote.key"));
     let mut secret = [0u8; 32];
     let decoded = stored.map(|stored| hex::decode_to_slice(&stored.bytes, &mut secret));
     if !matches!(decoded, Some(Ok(()))) {
-        return Err(Fail::new("drill", "the node's secret key can't be read"));
+        return Err(CliError::new("drill", "cannot read the node's secret key"));
     }
-    SecretKey::from_seed(KeyKind::Ed25519, secret).map_err(|error| Fail::new("key", error))
+    SecretKey::from_seed(KeyKind::Ed25519, secret).map_err(|error| CliError::new("key", error))
 }
 
-/// Writes a log of these blocks below `dir`, every checksum in it right.
-pub fn write_log(dir: &Path, chain: ChainId, blocks: &[Written]) -> Done {
+/// Writes a log of `blocks` under `dir`, with valid checksums.
+pub fn write_log(dir: &Path, chain: ChainId, blocks: &[EncodedBlock]) -> CliResult {
     let log = BlockLog::open(Arc::new(RealDisk), &dir.join("log"), chain.0.0, options());
     let (mut log, _) = log.map_err(log_error)?;
     for (height, (header_hash, bytes)) in (0..).zip(blocks) {

@@ -1,127 +1,132 @@
-//! Every byte of proof files changed, and proofs forged on purpose; each is checked as `kanjo proof
-//! check` does, from the genesis alone.
+//! Tampering with proofs: bit flips in every byte of a proof file, and deliberate forgeries. Each
+//! is verified from the genesis alone, as `kanjo proof check` does.
 
-use super::Drill;
+use super::TamperContext;
 use super::outcome::Counts;
 use crate::bench::bar;
 use crate::context::Context;
-use crate::fail::{Done, Fail};
+use crate::fail::{CliError, CliResult};
 use crate::load::on_all_cores;
 use kanjo_proof::{Fact, Proof, ProofError, ProofFile, Statement};
 use kanjo_types::{Amount, Genesis, Operation, Record};
 use std::collections::BTreeMap;
 
-/// What a changed proof came to.
+/// The result of verifying a modified proof.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// The file can't be read: it is no text, no JSON, or no proof.
+    /// The file is not valid UTF-8, not JSON, or not a proof.
     Unreadable,
-    /// It is of another ledger or another version.
-    Ledger,
-    /// The votes under the block don't count.
-    Votes,
-    /// What it shows does not lead to what was voted for.
-    Hashes,
-    /// Its parts contradict each other.
-    Parts,
-    /// It says the same: only the writing is another, as with a capital letter in a hash.
-    Same,
-    /// It answers another question, and rightly: a list or an absence names the keys it is of.
-    Other,
-    /// It was accepted and says something else.
+    /// The proof is for another ledger or version.
+    OtherLedger,
+    /// The block's certificate is invalid.
+    InvalidCertificate,
+    /// The Merkle paths do not lead to the certified root.
+    HashMismatch,
+    /// The proof's parts contradict each other.
+    Inconsistent,
+    /// The statement is unchanged and only its encoding differs, such as an upper-case digit in a
+    /// hash.
+    SameStatement,
+    /// The proof is valid for a different query. A range or absence proof names the keys it covers.
+    DifferentQuery,
+    /// The proof was accepted with a different statement.
     Missed,
 }
 
 impl Verdict {
-    /// All, in order.
+    /// All verdicts, in order.
     pub const ALL: [Self; 8] = [
         Self::Unreadable,
-        Self::Ledger,
-        Self::Votes,
-        Self::Hashes,
-        Self::Parts,
-        Self::Same,
-        Self::Other,
+        Self::OtherLedger,
+        Self::InvalidCertificate,
+        Self::HashMismatch,
+        Self::Inconsistent,
+        Self::SameStatement,
+        Self::DifferentQuery,
         Self::Missed,
     ];
 
-    /// For machines.
+    /// Returns the key used in JSON output.
     pub fn key(self) -> &'static str {
         match self {
             Self::Unreadable => "unreadable",
-            Self::Ledger => "other_ledger",
-            Self::Votes => "votes",
-            Self::Hashes => "hashes",
-            Self::Parts => "contradiction",
-            Self::Same => "says_the_same",
-            Self::Other => "answers_another_question",
+            Self::OtherLedger => "other_ledger",
+            Self::InvalidCertificate => "votes",
+            Self::HashMismatch => "hashes",
+            Self::Inconsistent => "contradiction",
+            Self::SameStatement => "says_the_same",
+            Self::DifferentQuery => "answers_another_question",
             Self::Missed => "missed",
         }
     }
 
-    /// For people.
+    /// Returns the human-readable title.
     pub fn title(self) -> &'static str {
         match self {
-            Self::Unreadable => "can't be read",
-            Self::Ledger => "other ledger or version",
-            Self::Votes => "votes don't count",
-            Self::Hashes => "hashes lead elsewhere",
-            Self::Parts => "parts contradict",
-            Self::Same => "says the same",
-            Self::Other => "answers another question",
+            Self::Unreadable => "parse error",
+            Self::OtherLedger => "other ledger or version",
+            Self::InvalidCertificate => "invalid certificate",
+            Self::HashMismatch => "hash mismatch",
+            Self::Inconsistent => "inconsistent parts",
+            Self::SameStatement => "same statement",
+            Self::DifferentQuery => "different query",
             Self::Missed => "missed",
         }
     }
 }
 
-/// How often each verdict came: places are those of [`Verdict`].
+/// Count of each verdict, indexed by [`Verdict`].
 pub type Verdicts = Counts<{ Verdict::ALL.len() }>;
 
-/// What came of the changed bytes of a proof.
+/// Results of the bit flips in one proof.
 pub struct ProofResult {
-    /// What the proof is of.
+    /// The kind of proof.
     pub name: &'static str,
-    /// Length of its file.
+    /// File size in bytes.
     pub bytes: u64,
-    /// How often each verdict came.
+    /// Count of each verdict.
     pub verdicts: Verdicts,
-    /// What was missed, in full.
+    /// A description of every undetected flip.
     pub missed: Vec<String>,
 }
 
-/// A proof that was forged on purpose.
+/// The result of one deliberate forgery.
 pub struct ForgedProof {
-    /// How.
+    /// Description of the forgery.
     pub what: &'static str,
-    /// Why it was refused; nothing when it was accepted.
+    /// The reason for rejection, or `None` if the proof was accepted.
     pub refused: Option<String>,
 }
 
-/// Everything about proofs.
+/// Results of all proof tests.
 pub struct ProofResults {
-    /// Single bits.
+    /// Single-bit flips.
     pub bytes: Vec<ProofResult>,
-    /// On purpose.
+    /// Deliberate forgeries.
     pub forged: Vec<ForgedProof>,
 }
 
-/// Changes `count` bits (at most all eight) of every byte of each proof, and forges some.
-pub fn run(ctx: &Context, drill: &Drill, count: u64) -> Done<ProofResults> {
-    let genesis = &drill.world.genesis;
+/// Flips `count` bits (at most eight) in every byte of each proof, and tries the deliberate
+/// forgeries.
+pub fn run(ctx: &Context, drill: &TamperContext, count: u64) -> CliResult<ProofResults> {
+    let genesis = &drill.ledger.genesis;
     let mut files = BTreeMap::new();
     let mut results = Vec::new();
-    for proof in &drill.world.proofs {
-        let bytes = std::fs::read(&proof.path).map_err(|error| Fail::file(&proof.path, error))?;
-        let right = check(&bytes, genesis).map_err(|(_, why)| Fail::new("proof_fails", why))?;
-        results.push(change(ctx, proof.name, &bytes, &right, genesis, count)?);
+    for proof in &drill.ledger.proofs {
+        let bytes =
+            std::fs::read(&proof.path).map_err(|error| CliError::file(&proof.path, error))?;
+        let original =
+            check(&bytes, genesis).map_err(|(_, why)| CliError::new("proof_fails", why))?;
+        results.push(flip_all_bytes(ctx, proof.name, &bytes, &original, genesis, count)?);
         let text = String::from_utf8_lossy(&bytes).into_owned();
-        let file = ProofFile::from_json(&text).map_err(|error| Fail::new("bad_proof", error))?;
+        let file =
+            ProofFile::from_json(&text).map_err(|error| CliError::new("bad_proof", error))?;
         files.insert(proof.name, file);
     }
     Ok(ProofResults { bytes: results, forged: forge(&files, genesis)? })
 }
 
-/// Reads and checks a proof file.
+/// Parses and verifies a proof file.
 fn check(bytes: &[u8], genesis: &Genesis) -> Result<Statement, (Verdict, String)> {
     let unreadable = |error: String| (Verdict::Unreadable, error);
     let text = std::str::from_utf8(bytes).map_err(|error| unreadable(error.to_string()))?;
@@ -132,45 +137,45 @@ fn check(bytes: &[u8], genesis: &Genesis) -> Result<Statement, (Verdict, String)
 fn reason(error: &ProofError) -> Verdict {
     match error {
         ProofError::WrongChain { .. } | ProofError::HeaderVersion(_) | ProofError::Genesis(_) => {
-            Verdict::Ledger
+            Verdict::OtherLedger
         }
-        ProofError::Certificate(_) | ProofError::Epoch { .. } | ProofError::OtherEpoch { .. } => {
-            Verdict::Votes
+        ProofError::Certificate(_) | ProofError::Epoch { .. } | ProofError::WrongEpoch { .. } => {
+            Verdict::InvalidCertificate
         }
         ProofError::StatePath { .. }
-        | ProofError::OtherStateRoot { .. }
-        | ProofError::Tree { .. } => Verdict::Hashes,
-        _ => Verdict::Parts,
+        | ProofError::StateRootMismatch { .. }
+        | ProofError::Tree { .. } => Verdict::HashMismatch,
+        _ => Verdict::Inconsistent,
     }
 }
 
-/// Judges a statement that was accepted although a bit of its proof was changed.
-fn accepted(right: &Statement, found: &Statement) -> Verdict {
-    if right == found {
-        return Verdict::Same;
+/// Classifies a statement that was accepted although a bit of its proof was flipped.
+fn accepted(original: &Statement, found: &Statement) -> Verdict {
+    if original == found {
+        return Verdict::SameStatement;
     }
-    let is_same_time = (right.chain, &right.at) == (found.chain, &found.at);
-    let is_same_answer = match (&right.fact, &found.fact) {
+    let is_same_time = (original.chain, &original.at) == (found.chain, &found.at);
+    let is_same_answer = match (&original.fact, &found.fact) {
         (Fact::Absence { table: a, .. }, Fact::Absence { table: b, .. }) => a == b,
         (Fact::Ranges { lists: a }, Fact::Ranges { lists: b }) => {
-            let same = |(a, b): (&kanjo_proof::Listed, &kanjo_proof::Listed)| {
+            let same = |(a, b): (&kanjo_proof::VerifiedRange, &kanjo_proof::VerifiedRange)| {
                 (a.table, &a.records) == (b.table, &b.records)
             };
             a.len() == b.len() && a.iter().zip(b).all(same)
         }
         _ => false,
     };
-    if is_same_time && is_same_answer { Verdict::Other } else { Verdict::Missed }
+    if is_same_time && is_same_answer { Verdict::DifferentQuery } else { Verdict::Missed }
 }
 
-fn change(
+fn flip_all_bytes(
     ctx: &Context,
     name: &'static str,
     bytes: &[u8],
-    right: &Statement,
+    original: &Statement,
     genesis: &Genesis,
     count: u64,
-) -> Done<ProofResult> {
+) -> CliResult<ProofResult> {
     let progress = bar(ctx, "Proof", bytes.len() as u64);
     let judged = on_all_cores(bytes.len(), |at| {
         let (mut verdicts, mut missed) = (Verdicts::default(), Vec::new());
@@ -179,13 +184,15 @@ fn change(
             let mask = 1u8 << ((at + number) % 8);
             flip(&mut changed, at, mask);
             let verdict = match check(&changed, genesis) {
-                Ok(found) => accepted(right, &found),
+                Ok(found) => accepted(original, &found),
                 Err((verdict, _)) => verdict,
             };
             flip(&mut changed, at, mask);
             verdicts.add(verdict as usize);
             if verdict == Verdict::Missed {
-                missed.push(format!("byte {at}, bits {mask:#04x}: accepted, and says otherwise"));
+                missed.push(format!(
+                    "byte {at}, bits {mask:#04x}: accepted with a different statement"
+                ));
             }
         }
         progress.inc(1);
@@ -196,7 +203,7 @@ fn change(
     let verdicts = Verdicts::default();
     let mut result = ProofResult { name, bytes: length, verdicts, missed: Vec::new() };
     for (verdicts, missed) in judged? {
-        result.verdicts.join(&verdicts);
+        result.verdicts.merge(&verdicts);
         result.missed.extend(missed);
     }
     Ok(result)
@@ -208,20 +215,26 @@ fn flip(bytes: &mut [u8], at: usize, mask: u8) {
     }
 }
 
-/// Changes a proof; another one lies at hand. `None` when it is not of the kind that is meant.
+/// Modifies a proof, possibly with parts of a second one. Returns `None` if a proof is of the wrong
+/// kind.
 type Forge = fn(&mut Proof, &Proof) -> Option<()>;
 
-/// What is forged: how, which proof, and which other one is used for it.
+/// The forgeries: description, proof to modify, proof to borrow parts from, and function.
 const FORGERIES: [(&str, &str, &str, Forge); 9] = [
-    ("payment: another amount", "payment", "balance", amount),
-    ("payment: another receiver", "payment", "balance", receiver),
-    ("payment: another amount, and ids and hashes made to fit", "payment", "balance", fitted),
-    ("balance: more money", "balance", "balance", money),
-    ("balance: the way to the root taken from another proof", "balance", "another balance", path),
-    ("balance: the votes left out", "balance", "balance", votes),
-    ("balance: the votes of another block", "balance", "payment", other_votes),
-    ("balance: shown under the header of another block", "balance", "payment", header),
-    ("wallet: a token that it holds left out", "wallet", "balance", left_out),
+    ("payment: different amount", "payment", "balance", amount),
+    ("payment: different receiver", "payment", "balance", receiver),
+    (
+        "payment: different amount, with ids and hashes recomputed",
+        "payment",
+        "balance",
+        amount_with_hashes,
+    ),
+    ("balance: increased", "balance", "balance", raise_balance),
+    ("balance: Merkle path taken from another proof", "balance", "another balance", path),
+    ("balance: votes removed", "balance", "balance", votes),
+    ("balance: votes taken from another block", "balance", "payment", other_votes),
+    ("balance: header taken from another block", "balance", "payment", header),
+    ("wallet: one held token omitted", "wallet", "balance", omit_token),
 ];
 
 fn transfer(proof: &mut Proof) -> Option<&mut Operation> {
@@ -241,7 +254,7 @@ fn receiver(proof: &mut Proof, _: &Proof) -> Option<()> {
     Some(())
 }
 
-fn fitted(proof: &mut Proof, other: &Proof) -> Option<()> {
+fn amount_with_hashes(proof: &mut Proof, other: &Proof) -> Option<()> {
     amount(proof, other)?;
     let Proof::Transaction(proof) = proof else { return None };
     let (transaction, receipt) = (&mut proof.transaction, &mut proof.receipt.receipt);
@@ -251,7 +264,7 @@ fn fitted(proof: &mut Proof, other: &Proof) -> Option<()> {
     Some(())
 }
 
-fn money(proof: &mut Proof, _: &Proof) -> Option<()> {
+fn raise_balance(proof: &mut Proof, _: &Proof) -> Option<()> {
     let Proof::State(proof) = proof else { return None };
     let Record::WalletState(state) = &mut proof.row.record else { return None };
     state.balance = state.balance.checked_add(Amount(1_000_000))?;
@@ -281,33 +294,36 @@ fn header(proof: &mut Proof, other: &Proof) -> Option<()> {
     Some(())
 }
 
-fn left_out(proof: &mut Proof, _: &Proof) -> Option<()> {
+fn omit_token(proof: &mut Proof, _: &Proof) -> Option<()> {
     let Proof::Wallet(proof) = proof else { return None };
     proof.states.pop().map(|_| ())
 }
 
-fn forge(files: &BTreeMap<&'static str, ProofFile>, genesis: &Genesis) -> Done<Vec<ForgedProof>> {
+fn forge(
+    files: &BTreeMap<&'static str, ProofFile>,
+    genesis: &Genesis,
+) -> CliResult<Vec<ForgedProof>> {
     let file = |name: &str| {
-        files.get(name).ok_or_else(|| Fail::new("drill", format!("there is no proof '{name}'")))
+        files.get(name).ok_or_else(|| CliError::new("drill", format!("no proof named '{name}'")))
     };
     let mut forged = Vec::new();
     for (what, name, other, forge) in FORGERIES {
         let (mut changed, other) = (file(name)?.clone(), file(other)?);
-        let unfit = || Fail::new("drill", format!("the proof does not fit: {what}"));
-        forge(&mut changed.proof, &other.proof).ok_or_else(unfit)?;
-        let text = changed.to_json().map_err(|error| Fail::new("bad_proof", error))?;
+        let wrong_kind = || CliError::new("drill", format!("wrong kind of proof for: {what}"));
+        forge(&mut changed.proof, &other.proof).ok_or_else(wrong_kind)?;
+        let text = changed.to_json().map_err(|error| CliError::new("bad_proof", error))?;
         let refused = check(text.as_bytes(), genesis).err().map(|(_, why)| why);
         forged.push(ForgedProof { what, refused });
     }
-    // A ledger that differs in its name alone: same users, same keys, same voters.
+    // A ledger that differs only in its name, with the same users, keys and voters.
     let mut another = genesis.clone();
     another.name.push('2');
     let mut moved = file("balance")?.clone();
     let refused = moved.check(&another).err().map(|error| error.to_string());
-    forged.push(ForgedProof { what: "balance: shown for another ledger", refused });
+    forged.push(ForgedProof { what: "balance: presented for another ledger", refused });
     moved.chain = another.chain_id();
     let refused = moved.check(&another).err().map(|error| error.to_string());
-    let what = "balance: shown for another ledger, whose id is written over the file's";
+    let what = "balance: presented for another ledger, with the chain id in the file replaced";
     forged.push(ForgedProof { what, refused });
     Ok(forged)
 }
@@ -315,33 +331,39 @@ fn forge(files: &BTreeMap<&'static str, ProofFile>, genesis: &Genesis) -> Done<V
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kanjo_proof::trust::Final;
-    use kanjo_types::membership::Vouched;
+    use kanjo_proof::trust::VerifiedHeader;
+    use kanjo_types::membership::CertificateSigners;
     use kanjo_types::record::RowKey;
     use kanjo_types::{ChainId, Hash, Table};
 
     fn absence(key: u8, height: u64) -> Statement {
-        let vouched = Vouched { signed_by: Vec::new(), executors: 1, voters: 1 };
-        let at = Final { height, time_ms: 1, header: Hash([3; 32]), epoch: 0, vouched };
+        let vouched = CertificateSigners { signed_by: Vec::new(), executors: 1, voters: 1 };
+        let at = VerifiedHeader { height, time_ms: 1, header: Hash([3; 32]), epoch: 0, vouched };
         let fact = Fact::Absence { table: Table::Freezes, key: RowKey(Hash([key; 32])) };
         Statement { chain: ChainId::default(), at, fact }
     }
 
     #[test]
-    fn an_accepted_change_is_the_same_another_question_or_a_miss() {
-        let right = absence(1, 7);
-        assert_eq!(accepted(&right, &absence(1, 7)), Verdict::Same);
-        assert_eq!(accepted(&right, &absence(2, 7)), Verdict::Other);
-        assert_eq!(accepted(&right, &absence(1, 8)), Verdict::Missed);
-        let block = Fact::Extends { earlier: right.at.clone() };
-        assert_eq!(accepted(&right, &Statement { fact: block, ..right.clone() }), Verdict::Missed);
+    fn accepted_changes_are_classified() {
+        let original = absence(1, 7);
+        assert_eq!(accepted(&original, &absence(1, 7)), Verdict::SameStatement);
+        assert_eq!(accepted(&original, &absence(2, 7)), Verdict::DifferentQuery);
+        assert_eq!(accepted(&original, &absence(1, 8)), Verdict::Missed);
+        let block = Fact::Extends { earlier: original.at.clone() };
+        assert_eq!(
+            accepted(&original, &Statement { fact: block, ..original.clone() }),
+            Verdict::Missed
+        );
     }
 
     #[test]
-    fn reasons_are_told_apart() {
-        assert_eq!(reason(&ProofError::HeaderVersion(2)), Verdict::Ledger);
-        assert_eq!(reason(&ProofError::Epoch { found: 2, known: 0 }), Verdict::Votes);
+    fn errors_map_to_verdicts() {
+        assert_eq!(reason(&ProofError::HeaderVersion(2)), Verdict::OtherLedger);
+        assert_eq!(reason(&ProofError::Epoch { found: 2, known: 0 }), Verdict::InvalidCertificate);
         let what = "the height";
-        assert_eq!(reason(&ProofError::Disagree { what, expected: 1, found: 2 }), Verdict::Parts);
+        assert_eq!(
+            reason(&ProofError::ValueMismatch { what, expected: 1, found: 2 }),
+            Verdict::Inconsistent
+        );
     }
 }

@@ -1,13 +1,13 @@
-//! What the drill found: for people, for machines, and for `docs/reports`.
+//! The report of `kanjo drill tamper`, as terminal output, JSON and Markdown for `docs/reports`.
 
 use super::data::FieldResult;
-use super::forger::ForgedResults;
+use super::forger::ForgeryResults;
 use super::markdown;
-use super::older::Older;
+use super::older::RollbackResult;
 use super::outcome::{Outcome, Tally};
 use super::proofs::{ProofResults, Verdict};
-use crate::drill::ending::Findings;
-use crate::fail::{Done, Fail};
+use crate::drill::ending::DrillReport;
+use crate::fail::{CliError, CliResult};
 use crate::figures::seconds;
 use crate::say;
 use crate::text::{Align, Table, bold, green, grouped, red};
@@ -15,28 +15,28 @@ use serde_json::{Map, Value, json};
 use std::path::Path;
 use std::time::Duration;
 
-/// Everything that was tried and what came of it.
+/// The results of all tamper tests.
 pub struct Report {
-    /// Bits changed of each kind of field.
+    /// Bits flipped per kind of field.
     pub flips: u64,
-    /// Payments in the ledger.
+    /// Number of payments in the ledger.
     pub payments: u64,
-    /// Files of its node.
+    /// Number of files in the node's data directory.
     pub files: u64,
-    /// Single bits in the files of a stopped node.
+    /// Bit flips in the files of a stopped node.
     pub data: Vec<FieldResult>,
-    /// Blocks changed by somebody who makes all checksums anew.
-    pub forged: ForgedResults,
-    /// Whole copies put back.
-    pub older: Vec<Older>,
-    /// Proofs changed.
+    /// Forged blocks with valid checksums.
+    pub forged: ForgeryResults,
+    /// Rollback attacks.
+    pub rollbacks: Vec<RollbackResult>,
+    /// Modified proofs.
     pub proofs: ProofResults,
-    /// How long all of it took.
-    pub took: Duration,
+    /// Duration of the whole drill.
+    pub elapsed: Duration,
 }
 
-impl Findings for Report {
-    fn is_right(&self) -> bool {
+impl DrillReport for Report {
+    fn passed(&self) -> bool {
         self.missed().is_empty()
     }
 
@@ -49,26 +49,26 @@ impl Findings for Report {
             "flips": self.flips,
             "payments": self.payments,
             "files": self.files,
-            "seconds": seconds(self.took),
+            "seconds": seconds(self.elapsed),
             "data": self.data.iter().map(field_json).collect::<Vec<_>>(),
             "forger": self.forged_json(),
-            "older_copies": self.older.iter().map(|older| json!({
+            "older_copies": self.rollbacks.iter().map(|older| json!({
                 "change": older.what,
                 "verify": older.verify,
                 "start": older.start,
-                "kept_proof": older.kept,
+                "kept_proof": older.retained,
             })).collect::<Vec<_>>(),
             "proofs": self.proofs_json(),
         })
     }
 
-    fn tell(&self) {
+    fn print(&self) {
         let mut columns = vec![("file", Align::Left), ("changes", Align::Right)];
         columns.extend(Outcome::ALL.map(|outcome| (outcome.title(), Align::Right)));
         let mut table = Table::new(&columns).indented(2);
         for (file, tally) in self.by_file() {
-            let counts = Outcome::ALL.map(|outcome| grouped(tally.of(outcome as usize)));
-            table.row([file.to_owned(), grouped(tally.all())].into_iter().chain(counts));
+            let counts = Outcome::ALL.map(|outcome| grouped(tally.count_at(outcome as usize)));
+            table.row([file.to_owned(), grouped(tally.total())].into_iter().chain(counts));
         }
         table.print();
         say!();
@@ -78,38 +78,38 @@ impl Findings for Report {
         }
         let tried = grouped(self.tried());
         if missed.is_empty() {
-            let noticed = format!("{tried} changes of files, blocks and proofs, none missed");
+            let noticed = format!("{tried} changes to files, blocks and proofs, none missed");
             say!("{} {}", green("✓"), bold(&noticed));
         } else {
             let lost = grouped(missed.len() as u64);
-            say!("{} {}", red("✗"), bold(&format!("{lost} of {tried} changes went unnoticed")));
+            say!("{} {}", red("✗"), bold(&format!("{lost} of {tried} changes went undetected")));
         }
-        say!("  took     {} s", seconds(self.took));
+        say!("  took     {} s", seconds(self.elapsed));
     }
 
-    fn write(&self, path: &Path) -> Done {
-        let text = markdown::of(self, kanjo_client::now_ms());
-        std::fs::write(path, text).map_err(|error| Fail::file(path, error))
+    fn write(&self, path: &Path) -> CliResult {
+        let text = markdown::render(self, kanjo_client::now_ms());
+        std::fs::write(path, text).map_err(|error| CliError::file(path, error))
     }
 }
 
 impl Report {
-    /// Everything that went unnoticed, a line each.
+    /// Returns one line for each undetected change.
     pub fn missed(&self) -> Vec<String> {
         let mut missed = Vec::new();
         for field in &self.data {
             missed.extend(field.missed.iter().cloned());
         }
         for forged in &self.forged.changes {
-            for caught in forged.by.iter().filter(|caught| caught.found.is_none()) {
+            for caught in forged.detections.iter().filter(|caught| caught.found.is_none()) {
                 missed.push(format!("{}, forged with {}", forged.what, caught.forger.key()));
             }
         }
         for part in self.forged.parts.iter().filter(|part| part.found < part.flips) {
             let bits = part.flips.saturating_sub(part.found);
-            missed.push(format!("{bits} bits of {}, with right checksums", part.name));
+            missed.push(format!("{bits} bits of {}, with valid checksums", part.name));
         }
-        for older in self.older.iter().filter(|older| older.is_missed()) {
+        for older in self.rollbacks.iter().filter(|older| older.is_missed()) {
             missed.push(older.what.to_owned());
         }
         for proof in &self.proofs.bytes {
@@ -122,22 +122,22 @@ impl Report {
         missed
     }
 
-    /// All changes that were tried.
+    /// Returns the total number of changes tried.
     pub fn tried(&self) -> u64 {
-        let data: u64 = self.data.iter().map(|field| field.tally.all()).sum();
-        let forged: usize = self.forged.changes.iter().map(|forged| forged.by.len()).sum();
+        let data: u64 = self.data.iter().map(|field| field.tally.total()).sum();
+        let forged: usize = self.forged.changes.iter().map(|forged| forged.detections.len()).sum();
         let parts: u64 = self.forged.parts.iter().map(|part| part.flips).sum();
-        let proofs: u64 = self.proofs.bytes.iter().map(|proof| proof.verdicts.all()).sum();
-        let on_purpose = forged + self.older.len() + self.proofs.forged.len();
+        let proofs: u64 = self.proofs.bytes.iter().map(|proof| proof.verdicts.total()).sum();
+        let on_purpose = forged + self.rollbacks.len() + self.proofs.forged.len();
         data + parts + proofs + on_purpose as u64
     }
 
-    /// Outcomes by kind of file, in the order of the files.
+    /// Returns the outcome counts per kind of file, in file order.
     pub fn by_file(&self) -> Vec<(&str, Tally)> {
         let mut files: Vec<(&str, Tally)> = Vec::new();
         for field in &self.data {
             if let Some((_, tally)) = files.iter_mut().find(|(file, _)| *file == field.file) {
-                tally.join(&field.tally);
+                tally.merge(&field.tally);
                 continue;
             }
             files.push((field.file.as_str(), field.tally));
@@ -147,7 +147,7 @@ impl Report {
 
     fn forged_json(&self) -> Value {
         let changes = self.forged.changes.iter().map(|forged| {
-            let by = forged.by.iter().map(|caught| {
+            let by = forged.detections.iter().map(|caught| {
                 let (how, message) = caught.found.clone().unzip();
                 (caught.forger.key().to_owned(), json!({ "how": how, "message": message }))
             });
@@ -170,9 +170,12 @@ impl Report {
             let mut json = Map::new();
             json.insert("proof".to_owned(), proof.name.into());
             json.insert("bytes".to_owned(), proof.bytes.into());
-            json.insert("flips".to_owned(), proof.verdicts.all().into());
+            json.insert("flips".to_owned(), proof.verdicts.total().into());
             for verdict in Verdict::ALL {
-                json.insert(verdict.key().to_owned(), proof.verdicts.of(verdict as usize).into());
+                json.insert(
+                    verdict.key().to_owned(),
+                    proof.verdicts.count_at(verdict as usize).into(),
+                );
             }
             Value::Object(json)
         });
@@ -187,9 +190,9 @@ fn field_json(field: &FieldResult) -> Value {
     json.insert("file".to_owned(), field.file.as_str().into());
     json.insert("field".to_owned(), field.name.as_str().into());
     json.insert("bytes".to_owned(), field.bytes.into());
-    json.insert("flips".to_owned(), field.tally.all().into());
+    json.insert("flips".to_owned(), field.tally.total().into());
     for outcome in Outcome::ALL {
-        json.insert(outcome.key().to_owned(), field.tally.of(outcome as usize).into());
+        json.insert(outcome.key().to_owned(), field.tally.count_at(outcome as usize).into());
     }
     json.insert("refused_and_found".to_owned(), field.also_found.into());
     json.insert("example".to_owned(), field.example.clone().into());
