@@ -110,7 +110,7 @@ impl Cluster {
             let is_executor = index < executors;
             let name = format!("{}{}", if is_executor { "n" } else { "w" }, index + 1);
             let (link, api) = (kanjo_testing::free_port(), kanjo_testing::free_port());
-            init.arg(if is_executor { "--node" } else { "--witness" });
+            init.arg(if is_executor { "--executor" } else { "--witness" });
             init.arg(format!("{name}=127.0.0.1:{link},127.0.0.1:{api}"));
             places.push((name, is_executor, link, api));
         }

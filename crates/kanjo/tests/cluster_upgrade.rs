@@ -89,7 +89,7 @@ fn start(temporary: &Path) -> Nodes {
     let mut harness = Harness::new(temporary);
     let dir = harness.dir.display().to_string();
     let mut args = vec!["cluster", "init", &dir, "--no-passphrase"];
-    NAMES.iter().for_each(|name| args.extend(["--node", name]));
+    NAMES.iter().for_each(|name| args.extend(["--executor", name]));
     let created = harness.run(&args);
     let api = |node: &Value| node["member"]["certificate"]["api"].as_str().unwrap().to_owned();
     harness.apis = created["nodes"].as_array().expect("nodes").iter().map(api).collect();

@@ -127,9 +127,9 @@ fn voter(new: &NewMember) -> Voter {
 /// Options of `kanjo cluster init`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
-    kanjo cluster init ./bank --node a=10.0.0.1:8490,10.0.0.1:8480 \\\n    \
-    --node b=10.0.0.2:8490,10.0.0.2:8480 --node c=10.0.0.3:8490,10.0.0.3:8480\n  \
-    kanjo cluster init ./trial --node a --node b --node c --witness w\n\n\
+    kanjo cluster init ./bank --executor a=10.0.0.1:8490,10.0.0.1:8480 \\\n    \
+    --executor b=10.0.0.2:8490,10.0.0.2:8480 --executor c=10.0.0.3:8490,10.0.0.3:8480\n  \
+    kanjo cluster init ./trial --executor a --executor b --executor c --witness w\n\n\
     LINK is the address for other nodes and API the address for clients; both default to free\n\
     loopback ports. Each node gets a directory DIR/NAME with everything that it and its sentinel\n\
     need, including secret keys. Move that directory to the node's machine.")]
@@ -137,7 +137,7 @@ pub struct InitArgs {
     /// Parent directory for the nodes' directories.
     dir: PathBuf,
     /// An executor node. Can be repeated.
-    #[arg(long = "node", value_name = "NAME[=LINK,API]", required = true)]
+    #[arg(long = "executor", value_name = "NAME[=LINK,API]", required = true)]
     nodes: Vec<String>,
     /// A witness node. Can be repeated.
     #[arg(long = "witness", value_name = "NAME[=LINK,API]")]
