@@ -29,7 +29,7 @@ cargo xtask <verb>
   vectors       write the fixed test vectors anew
 
 Tests need Rust, a C compiler, swtpm (a TPM simulator), psql, Java with Maven, Node.js and Python, which
-are installed with apt-get when they are missing, and the libraries that tests/clients name, which are
+are installed with apt-get when they are missing, and the libraries that testing/pg-clients name, which are
 fetched before the tests begin; everything runs on loopback.
 ";
 
@@ -166,11 +166,11 @@ fn test_programs() -> Step {
     Ok(())
 }
 
-/// Fetches the libraries of `tests/clients`, so that the tests themselves need no network.
+/// Fetches the libraries of `testing/pg-clients`, so that the tests themselves need no network.
 fn client_libraries() -> Step {
     let in_directory = |directory: &str, program: &str, arguments: &[&str]| {
         let mut command = Command::new(program);
-        run(command.args(arguments).current_dir(Path::new("tests/clients").join(directory)))
+        run(command.args(arguments).current_dir(Path::new("testing/pg-clients").join(directory)))
     };
     let python = ["install", "--quiet", "--upgrade", "--target", "../../../target/clients/python"];
     let python = [&python[..], &["--requirement", "requirements.txt"]].concat();

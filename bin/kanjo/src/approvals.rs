@@ -1,0 +1,277 @@
+//! Helpers for administrative actions: finding the role holders, proposing, approving, and
+//! reporting outstanding approvals.
+
+use crate::context::{Context, Session};
+use crate::error::{CliError, CliResult};
+use crate::output::describe::{Labels, action_text};
+use crate::output::text::{bold, dim, parse_duration, utc};
+use crate::say;
+use crate::submit::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
+use clap::Args;
+use kanjo_client::now_ms;
+use kanjo_types::money::{ActionRequest, AdminAction, Reason, ReversalEvidence, Scope};
+use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
+use kanjo_types::record::{RowKey, Table};
+use kanjo_types::{ActId, Operation, Record, UserId};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// Options for proposing an administrative action.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Order")]
+pub struct ProposalArgs {
+    /// Reason code: 1 to 16 characters from A-Z, 0-9 and _, such as COURT_ORDER. Required for
+    /// freezes and reversals.
+    #[arg(long, value_name = "CODE")]
+    pub reason: Option<String>,
+    /// Case number or similar, at most 64 bytes. It is public and permanent: do not include
+    /// personal data.
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    pub reference: String,
+    /// The proposer; repeat for holders who sign together. Default: the first role holder with a
+    /// local key.
+    #[arg(long = "as", value_name = "USER")]
+    pub signers: Vec<String>,
+    /// How long the other holders have to approve, if more approvals are needed.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "7d")]
+    pub expires_in: Duration,
+    /// Signing options.
+    #[command(flatten)]
+    pub sign: SignArgs,
+}
+
+/// The outcome of a transaction that proposed, approved, rejected or executed an action.
+pub struct ActionOutcome {
+    /// The outcome of the transaction.
+    pub sent: SendOutcome,
+    /// Action id.
+    pub id: ActId,
+    /// The action's current record, or `None` if only a draft was written.
+    pub record: Option<ActionRecord>,
+}
+
+/// Returns the holders of the role that `act` requires, and their approval threshold.
+pub fn holders_of(session: &Session, act: &AdminAction) -> CliResult<(Vec<UserId>, u8)> {
+    let role = act.role();
+    match act.scope() {
+        Scope::Token(token) => {
+            let view = session.client.token(token)?;
+            let found = view.authorities.into_iter().find(|one| one.role == role);
+            Ok(found.map_or((vec![view.issuer], 1), |one| (one.holders, one.threshold)))
+        }
+        Scope::User(user) => {
+            let key = RowKey::authority(Scope::User(user), role);
+            let view = session.client.record(Table::Authorities, key).map_err(|error| {
+                if error.is_not_found() {
+                    let name = session.user_label(user);
+                    CliError::new("no_guardians", format!("{name} has not appointed any guardians"))
+                        .hint(
+                            "users must appoint them before losing their keys: kanjo recovery \
+                            guardians USER …",
+                        )
+                } else {
+                    error.into()
+                }
+            })?;
+            match view.record {
+                Record::Authority(record) => Ok((record.holders, record.threshold)),
+                _ => Err(CliError::new(
+                    "bad_answer",
+                    "the node returned an unexpected type of record",
+                )),
+            }
+        }
+    }
+}
+
+/// Returns the users named with `--as`, or else the first of `candidates` with a local key.
+fn signers_of(
+    ctx: &Context,
+    session: &Session,
+    candidates: &[UserId],
+    named: &[String],
+    sign: &SignArgs,
+) -> CliResult<Vec<UserId>> {
+    if named.is_empty() {
+        return Ok(vec![pick_signer(ctx, session, candidates, None, sign)?]);
+    }
+    named.iter().map(|user| session.book.user(user)).collect()
+}
+
+/// Returns whether `users` includes at least `threshold` of the `holders`.
+pub fn meets_threshold(holders: &[UserId], threshold: u8, users: &[UserId]) -> bool {
+    let count = holders.iter().filter(|holder| users.contains(holder)).count();
+    count >= usize::from(threshold)
+}
+
+/// Proposes an action, which executes at once if the signers reach the threshold. Without a
+/// `default_reason`, `--reason` is required.
+pub fn order(
+    ctx: &Context,
+    session: &Session,
+    act: AdminAction,
+    evidence: Vec<ReversalEvidence>,
+    args: &ProposalArgs,
+    default_reason: Option<&str>,
+) -> CliResult<ActionOutcome> {
+    let code = args.reason.as_deref().or(default_reason);
+    let code = code.ok_or_else(|| {
+        CliError::usage("a reason is required: pass --reason CODE, such as FRAUD")
+    })?;
+    let reason = Reason { code: code.to_owned(), reference: args.reference.clone() };
+    let (holders, threshold) = holders_of(session, &act)?;
+    let signers = signers_of(ctx, session, &holders, &args.signers, &args.sign)?;
+    // The ledger accepts inclusion proofs only with the approval that executes a reversal.
+    let evidence =
+        if meets_threshold(&holders, threshold, &signers) { evidence } else { Vec::new() };
+    let expires_in = u64::try_from(args.expires_in.as_millis()).unwrap_or(u64::MAX);
+    let order = ActionRequest { act, reason, expires_ms: now_ms().saturating_add(expires_in) };
+    let operation = Operation::Act { order: Box::new(order), evidence };
+    let sent = send_cosigned(ctx, session, &signers, vec![operation], &args.sign)?;
+    let id = ActId::derive(sent.id(), operation_number(&signers, 0), 0);
+    fetch_outcome(session, sent, id)
+}
+
+/// Options that select a proposal and the users who sign.
+#[derive(Debug, Args)]
+pub struct ApprovalArgs {
+    /// Action id.
+    pub act: ActId,
+    /// The signer; repeat for holders who sign together. Default: the first eligible user with a
+    /// local key.
+    #[arg(long = "as", value_name = "USER")]
+    pub signers: Vec<String>,
+    /// Signing options.
+    #[command(flatten)]
+    pub sign: SignArgs,
+}
+
+/// Approves, rejects or executes a proposal, signed by the users named with `--as` or by one of
+/// `candidates`. `operation` builds the operation for the chosen signers.
+pub fn advance_proposal(
+    ctx: &Context,
+    session: &Session,
+    candidates: &[UserId],
+    args: &ApprovalArgs,
+    operation: impl FnOnce(&[UserId]) -> CliResult<Operation>,
+) -> CliResult<ActionOutcome> {
+    let signers = signers_of(ctx, session, candidates, &args.signers, &args.sign)?;
+    let operations = vec![operation(&signers)?];
+    let sent = send_cosigned(ctx, session, &signers, operations, &args.sign)?;
+    fetch_outcome(session, sent, args.act)
+}
+
+fn fetch_outcome(session: &Session, sent: SendOutcome, id: ActId) -> CliResult<ActionOutcome> {
+    let record = match &sent {
+        SendOutcome::Recorded { .. } => Some(fetch_action(session, id)?),
+        SendOutcome::Drafted { .. } => None,
+    };
+    Ok(ActionOutcome { sent, id, record })
+}
+
+/// Fetches an action's record from the ledger.
+pub fn fetch_action(session: &Session, id: ActId) -> CliResult<ActionRecord> {
+    let view = session.client.record(Table::Acts, RowKey::item(id.0)).map_err(|error| {
+        if error.is_not_found() {
+            CliError::new("unknown_act", format!("there is no action {id} on this ledger"))
+                .hint("list the actions: kanjo act list TOKEN")
+        } else {
+            error.into()
+        }
+    })?;
+    match view.record {
+        Record::Act(record) => Ok(*record),
+        _ => Err(CliError::new("bad_answer", "the node's response is not an action record")),
+    }
+}
+
+/// Returns the name of an action's status, as used in JSON.
+pub fn status_label(status: ActionStatus) -> &'static str {
+    match status {
+        ActionStatus::Proposed => "proposed",
+        ActionStatus::Waiting(_) => "waiting",
+        ActionStatus::Done => "done",
+        ActionStatus::Rejected => "rejected",
+    }
+}
+
+impl ActionOutcome {
+    /// Returns the JSON output, merged with the fields of `extra`.
+    pub fn json(&self, extra: Value) -> Value {
+        let mut json = json!({
+            "act": self.id,
+            "status": self.record.as_ref().map(|record| status_label(record.status)),
+            "agreed": self.record.as_ref().map(|record| &record.agreed),
+            "sent": self.sent,
+        });
+        if let (Some(all), Value::Object(extra)) = (json.as_object_mut(), extra) {
+            all.extend(extra);
+        }
+        json
+    }
+
+    /// Prints `done` if the action was executed, and otherwise its status and the next command.
+    pub fn print(&self, ctx: &Context, session: &Session, done: &str) -> CliResult {
+        let Some(record) = &self.record else {
+            say!("  {}", dim(&self.sent.summary()));
+            return Ok(());
+        };
+        match record.status {
+            ActionStatus::Done => {
+                say!("{done}");
+                say!("  action  {}", self.id);
+                say!("  {}", dim(&self.sent.summary()));
+                Ok(())
+            }
+            _ => {
+                let next = print_action_status(session, self.id, record)?;
+                say!("  {}", dim(&self.sent.summary()));
+                next.iter().for_each(|next| ctx.suggest(next));
+                Ok(())
+            }
+        }
+    }
+}
+
+/// Prints an action's status with its outstanding approvals or remaining delay. Returns the command
+/// to suggest next.
+pub fn print_action_status(
+    session: &Session,
+    id: ActId,
+    record: &ActionRecord,
+) -> CliResult<Option<String>> {
+    let labels = Labels::of(session)?;
+    let head = match record.status {
+        ActionStatus::Proposed => "Proposed, awaiting approval",
+        ActionStatus::Waiting(_) => "Approved, not executed yet",
+        ActionStatus::Done => "Done",
+        ActionStatus::Rejected => "Rejected",
+    };
+    say!("{}: {}.", bold(head), action_text(&record.act, &labels));
+    say!("  action  {id}");
+    let names = |users: &[UserId]| {
+        users.iter().map(|user| session.user_label(*user)).collect::<Vec<_>>().join(", ")
+    };
+    match record.status {
+        ActionStatus::Proposed => {
+            let (holders, threshold) = holders_of(session, &record.act)?;
+            let (agreed, open): (Vec<UserId>, Vec<UserId>) =
+                holders.iter().partition(|user| record.agreed.contains(user));
+            let count = agreed.len();
+            let role = record.act.role().name();
+            say!("  agreed  {count} of {threshold} required: {}", names(&record.agreed));
+            say!("  needs   another {role} by {}: {}", utc(record.expires_ms), names(&open));
+            let first = open.first().map(|user| session.user_label(*user));
+            Ok(first.map(|first| format!("act approve {id} --as {first}")))
+        }
+        ActionStatus::Waiting(ready_ms) => {
+            say!("  agreed  {}", names(&record.agreed));
+            say!("  waits   until {}; after that anyone can finish it", utc(ready_ms));
+            Ok(Some(format!("act finish {id}")))
+        }
+        ActionStatus::Done | ActionStatus::Rejected => {
+            say!("  agreed  {}", names(&record.agreed));
+            Ok(None)
+        }
+    }
+}

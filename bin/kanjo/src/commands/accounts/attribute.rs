@@ -1,0 +1,310 @@
+//! `kanjo attribute`: personal attributes. Values are stored locally; the ledger records only a
+//! commitment to each value and, later, its erasure.
+
+use crate::attributes::AttributeStore;
+use crate::commands::listing::{self, ListArgs};
+use crate::context::{Context, Session};
+use crate::error::{CliError, CliResult};
+use crate::output::text::{Align, Table, bold, dim, green, red, utc};
+use crate::say;
+use crate::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
+use clap::{Args, Subcommand};
+use kanjo_client::AttributeOpening;
+use kanjo_types::record::auxiliary::AttributeRecord;
+use kanjo_types::record::{Record, RowKey, Table as Rows};
+use kanjo_types::{Hash, Operation, UserId};
+use serde_json::json;
+use std::io::Read;
+
+/// Personal attributes.
+#[derive(Debug, Subcommand)]
+pub enum AttributeCommand {
+    /// Store an attribute locally and record its commitment on the ledger. The user or their
+    /// sponsor signs.
+    #[command(after_help = "Example:\n  \
+        kanjo attribute set alice legal_name \"Alice Example\" --as operator\n  \
+        kanjo attribute set alice passport - < passport.txt\n\n\
+        Only a salted hash is sent to the ledger. The signer becomes the attribute's custodian.")]
+    Set(SetArgs),
+    /// Show the locally stored value and salt, for disclosure, and the ledger's record.
+    #[command(after_help = "Example:\n  kanjo attribute show alice legal_name")]
+    Show {
+        /// User id or local name.
+        user: String,
+        /// Attribute name.
+        name: String,
+    },
+    /// Check a disclosed value and its salt against the ledger.
+    #[command(after_help = "Example:\n  \
+        kanjo attribute check alice legal_name --value \"Alice Example\" --salt 9f3c…\n\n\
+        Exits with 0 if the value and salt match the commitment, and with 1 if they do not.")]
+    Check(CheckArgs),
+    /// Erase a locally stored attribute, then record the erasure on the ledger.
+    #[command(after_help = "Example:\n  kanjo attribute erase alice legal_name\n\n\
+        The file is overwritten and removed. You must erase other copies, backups and old file\n\
+        system blocks yourself: the ledger records your declaration that you did.")]
+    Erase(EraseArgs),
+    /// List a user's attributes that have commitments on the ledger.
+    #[command(after_help = "Example:\n  kanjo attribute list alice")]
+    List(ListArgs),
+}
+
+/// Options of `kanjo attribute set`.
+#[derive(Debug, Args)]
+pub struct SetArgs {
+    /// User id or local name.
+    user: String,
+    /// Name of the attribute, such as legal_name: a-z, 0-9 and _.
+    name: String,
+    /// The value. Use "-" to read it from standard input and keep it out of the shell history.
+    value: String,
+    /// The signer, who becomes the custodian: the user or their sponsor.
+    #[arg(long = "as", value_name = "USER")]
+    author: Option<String>,
+    #[command(flatten)]
+    sign: SignArgs,
+}
+
+/// Options of `kanjo attribute check`.
+#[derive(Debug, Args)]
+pub struct CheckArgs {
+    /// User id or local name.
+    user: String,
+    /// Attribute name.
+    name: String,
+    /// The value that was disclosed.
+    #[arg(long)]
+    value: String,
+    /// The salt that was disclosed, 64 hexadecimal digits.
+    #[arg(long, value_name = "HEX")]
+    salt: Hash,
+}
+
+/// Options of `kanjo attribute erase`.
+#[derive(Debug, Args)]
+pub struct EraseArgs {
+    /// User id or local name.
+    user: String,
+    /// Attribute name.
+    name: String,
+    /// The signer: the custodian or the user.
+    #[arg(long = "as", value_name = "USER")]
+    author: Option<String>,
+    #[command(flatten)]
+    sign: SignArgs,
+}
+
+/// Maximum size of a value read from standard input, in bytes.
+const VALUE_BYTES_MAX: u64 = 64 << 10;
+
+/// Runs `kanjo attribute`.
+pub fn attribute(ctx: &Context, command: AttributeCommand) -> CliResult {
+    match command {
+        AttributeCommand::Set(args) => set(ctx, &args),
+        AttributeCommand::Show { user, name } => show(ctx, &user, &name),
+        AttributeCommand::Check(args) => check(ctx, &args),
+        AttributeCommand::Erase(args) => erase(ctx, &args),
+        AttributeCommand::List(list) => show_list(ctx, list),
+    }
+}
+
+fn store(ctx: &Context, session: &Session) -> AttributeStore {
+    AttributeStore::new(ctx.home.directory(), session.status.chain)
+}
+
+fn read_value(given: &str) -> CliResult<String> {
+    if given != "-" {
+        return Ok(given.to_owned());
+    }
+    let mut text = String::new();
+    let mut input = std::io::stdin().take(VALUE_BYTES_MAX + 1);
+    input.read_to_string(&mut text).map_err(|error| CliError::new("file", error))?;
+    if text.len() as u64 > VALUE_BYTES_MAX {
+        return Err(CliError::usage("the value is larger than 64 KiB"));
+    }
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+}
+
+/// Fetches the attribute's record from the ledger, if there is one.
+fn fetch_record(session: &Session, user: UserId, name: &str) -> CliResult<Option<AttributeRecord>> {
+    match session.client.record(Rows::Attributes, RowKey::attribute(user, name)) {
+        Ok(view) => match view.record {
+            Record::Attribute(record) => Ok(Some(*record)),
+            _ => Err(listing::unexpected_record()),
+        },
+        Err(error) if error.is_not_found() => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn sponsor_of(session: &Session, user: UserId) -> CliResult<UserId> {
+    match session.client.user(user)?.current.record {
+        Record::User(record) => Ok(record.sponsor),
+        _ => Err(listing::unexpected_record()),
+    }
+}
+
+fn set(ctx: &Context, args: &SetArgs) -> CliResult {
+    let session = ctx.session()?;
+    let user = session.book.user(&args.user)?;
+    if args.sign.draft.is_some() {
+        return Err(CliError::usage(
+            "an attribute must be signed on the machine that stores it; omit --draft",
+        ));
+    }
+    let candidates = [user, sponsor_of(&session, user)?];
+    let author = pick_signer(ctx, &session, &candidates, args.author.as_ref(), &args.sign)?;
+    let opening = AttributeOpening::generate(&args.name, &read_value(&args.value)?)?;
+    let store = store(ctx, &session);
+    // Persist the value before submitting: a commitment that nobody can open is worse than an
+    // orphaned file.
+    store.prepare(user, &opening)?;
+    let operations = vec![opening.operation(user)];
+    let sent = send_cosigned(ctx, &session, &[author], operations, &args.sign);
+    if let Err(fail) = &sent
+        && !matches!(fail.code.as_str(), "timeout" | "unreachable" | "bad_answer")
+    {
+        store.finish(user, &args.name, false)?;
+    }
+    let sent = sent?;
+    store.finish(user, &args.name, true)?;
+    let path = store.path(user, &args.name)?;
+    let json = json!({
+        "user": user, "name": args.name, "commitment": opening.commitment(), "custodian": author,
+        "file": path, "sent": sent,
+    });
+    ctx.output(&json, || {
+        say!("Recorded a commitment to {} of {}.", bold(&args.name), session.user_label(user));
+        say!("  commitment  {}", opening.commitment());
+        say!("  custodian   {}", session.user_label(author));
+        say!("  stored in   {}", path.display());
+        say!("  {}", dim(&sent.summary()));
+    })
+}
+
+fn show(ctx: &Context, user: &str, name: &str) -> CliResult {
+    let session = ctx.session()?;
+    let user = session.book.user(user)?;
+    let stored = store(ctx, &session).load(user, name)?;
+    let record = fetch_record(&session, user, name)?;
+    if stored.is_none() && record.is_none() {
+        return Err(CliError::new("unknown_attribute", format!("there is no attribute {name}"))
+            .hint("list the attributes: kanjo attribute list USER"));
+    }
+    let opens = stored.as_ref().zip(record.as_ref());
+    let opens = opens.map(|(stored, record)| stored.commitment() == record.commitment);
+    let json = json!({ "user": user, "kept": stored, "record": record, "opens": opens });
+    ctx.output(&json, || {
+        say!("{} of {}", bold(name), session.user_label(user));
+        match &stored {
+            Some(stored) => {
+                say!("  value       {}", stored.value);
+                say!("  salt        {}", stored.salt);
+            }
+            None => say!("  value       not stored locally"),
+        }
+        if let Some(record) = &record {
+            say!("  commitment  {}", record.commitment);
+            say!("  custodian   {}", session.user_label(record.custodian));
+            if let Some(erased_ms) = record.erased_ms {
+                say!("  erased      {}", utc(erased_ms));
+            }
+        }
+        match opens {
+            Some(true) => say!("  {} the local value matches the commitment", green("✓")),
+            Some(false) => say!("  {} the local value does not match the commitment", red("✗")),
+            None => {}
+        }
+    })
+}
+
+fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
+    let session = ctx.session()?;
+    let user = session.book.user(&args.user)?;
+    let record = fetch_record(&session, user, &args.name)?.ok_or_else(|| {
+        let name = session.user_label(user);
+        CliError::new("unknown_attribute", format!("{name} has no attribute {}", args.name))
+            .hint("list the attributes: kanjo attribute list USER")
+    })?;
+    let opening =
+        AttributeOpening { name: args.name.clone(), value: args.value.clone(), salt: args.salt };
+    if opening.commitment() != record.commitment {
+        return Err(CliError::new(
+            "commitment_differs",
+            "the value and salt do not match the commitment on the ledger",
+        )
+        .hint("request both again from the custodian; whitespace is significant"));
+    }
+    let json = json!({
+        "ok": true, "commitment": record.commitment, "custodian": record.custodian,
+        "erased_ms": record.erased_ms,
+    });
+    ctx.output(&json, || {
+        let name = session.user_label(user);
+        say!("{} This is the {} of {name}.", green("✓"), bold(&args.name));
+        say!("  committed to by {}", session.user_label(record.custodian));
+        if let Some(erased_ms) = record.erased_ms {
+            say!("  declared erased {}", utc(erased_ms));
+        }
+    })
+}
+
+fn erase(ctx: &Context, args: &EraseArgs) -> CliResult {
+    let session = ctx.session()?;
+    let user = session.book.user(&args.user)?;
+    let record = fetch_record(&session, user, &args.name)?;
+    let record = record.ok_or_else(|| {
+        let name = session.user_label(user);
+        CliError::new("unknown_attribute", format!("{name} has no attribute {}", args.name))
+            .hint("list the attributes: kanjo attribute list USER")
+    })?;
+    let candidates = [record.custodian, user];
+    // Choose the signer first, so that a missing key is reported before anything is erased.
+    let author = pick_signer(ctx, &session, &candidates, args.author.as_ref(), &args.sign)?;
+    let store = store(ctx, &session);
+    let was_stored = store.erase(user, &args.name)?;
+    let operations = vec![Operation::EraseAttribute { user, name: args.name.clone() }];
+    let sent = send_cosigned(ctx, &session, &[author], operations, &args.sign)?;
+    let json = json!({
+        "user": user, "name": args.name, "file_erased": was_stored, "sent": sent,
+    });
+    ctx.output(&json, || {
+        let (what, name) = (bold(&args.name), session.user_label(user));
+        if was_stored {
+            say!("Erased {what} of {name} locally: the file was overwritten and removed.");
+        } else {
+            say!("{what} of {name} was not stored locally.");
+        }
+        if matches!(sent, SendOutcome::Recorded { .. }) {
+            say!("  the ledger records the erasure by {}", session.user_label(author));
+        }
+        say!("  {}", dim(&sent.summary()));
+    })
+}
+
+fn show_list(ctx: &Context, list: ListArgs) -> CliResult {
+    let session = ctx.session()?;
+    let store = store(ctx, &session);
+    // Attributes belong to users, so resolve the name as a user even if a wallet has the same name.
+    let page = listing::page(&session, Rows::Attributes, &ListArgs { user: true, ..list })?;
+    let table = Table::new(&[
+        ("user", Align::Left),
+        ("attribute", Align::Left),
+        ("custodian", Align::Left),
+        ("erased", Align::Left),
+        ("stored locally", Align::Left),
+    ]);
+    listing::print_page(ctx, &page, table, |record| match record {
+        Record::Attribute(one) => {
+            let stored = store.load(one.user, &one.name).ok().flatten().is_some();
+            Some(vec![
+                session.user_label(one.user),
+                one.name.clone(),
+                session.user_label(one.custodian),
+                one.erased_ms.map_or_else(String::new, utc),
+                if stored { "yes" } else { "no" }.to_owned(),
+            ])
+        }
+        _ => None,
+    })
+}

@@ -1,0 +1,7 @@
+//! Commands for keys, users, wallets, attributes and key recovery.
+
+pub(crate) mod attribute;
+pub(crate) mod key;
+pub(crate) mod recovery;
+pub(crate) mod user;
+pub(crate) mod wallet;

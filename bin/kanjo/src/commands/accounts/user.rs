@@ -1,0 +1,286 @@
+//! `kanjo user`: register, show, change keys.
+
+use crate::context::{Context, Session};
+use crate::error::{CliError, CliResult};
+use crate::home::check_name;
+use crate::output::text::{bold, dim, utc};
+use crate::say;
+use crate::submit::{AuthoredOperations, SendOutcome, SignArgs, access_of, send};
+use clap::{Args, Subcommand};
+use kanjo_types::record::Record;
+use kanjo_types::{Access, Operation, UserId, WalletId};
+use serde_json::json;
+
+/// Users: register, show, change keys.
+#[derive(Debug, Subcommand)]
+pub enum UserCommand {
+    /// Register a user with a single key, or with several keys and a signature threshold.
+    #[command(after_help = "Example:\n  kanjo user create alice --key alice --with-wallet\n  \
+        kanjo user create board --shared \"2 of ann,ben,cleo\"\n  \
+        kanjo user create bob --key bob.pub --sponsor operator")]
+    Create(CreateArgs),
+    /// Show a user's keys and wallets.
+    #[command(after_help = "Example:\n  kanjo user show alice")]
+    Show {
+        /// User id or local name.
+        user: String,
+    },
+    /// Replace a user's keys. The current keys sign.
+    #[command(after_help = "Example:\n  kanjo key new alice-2\n  \
+        kanjo user rotate-keys alice --new-key alice-2")]
+    RotateKeys(RotateArgs),
+    /// Assign a local name to a user id.
+    #[command(after_help = "Example:\n  kanjo user name bob kju1…")]
+    Name {
+        /// Local name.
+        name: String,
+        /// User id.
+        id: UserId,
+    },
+}
+
+/// Options of `kanjo user create`.
+#[derive(Debug, Args)]
+pub struct CreateArgs {
+    /// Local name of the user. Default: the key's name.
+    name: Option<String>,
+    /// The user's key: a key name, a public key, or a file containing one.
+    #[arg(long, value_name = "KEY", conflicts_with = "shared", required_unless_present = "shared")]
+    key: Option<String>,
+    /// Several keys with a signature threshold, such as "2 of ann,ben,cleo".
+    #[arg(long, value_name = "K of KEYS", value_parser = parse_shared, requires = "name")]
+    shared: Option<MultisigSpec>,
+    /// Distinguishes users that have the same keys; 0 for the first.
+    #[arg(long, default_value_t = 0)]
+    number: u64,
+    /// Also open the user's first wallet, in the same transaction.
+    #[arg(long)]
+    with_wallet: bool,
+    /// The user who signs the registration. Default: the new user.
+    #[arg(long, value_name = "USER")]
+    sponsor: Option<String>,
+    /// The sponsor's key, if it is not found automatically.
+    #[arg(long, value_name = "KEY", requires = "sponsor")]
+    sponsor_key: Vec<String>,
+}
+
+/// Options that specify a user's new keys.
+#[derive(Debug, Args)]
+pub struct KeysArgs {
+    /// The new key: a key name, a public key, or a file containing one.
+    #[arg(long, value_name = "KEY", conflicts_with = "shared", required_unless_present = "shared")]
+    new_key: Option<String>,
+    /// Several keys with a signature threshold, such as "2 of ann,ben,cleo".
+    #[arg(long, value_name = "K of KEYS", value_parser = parse_shared)]
+    shared: Option<MultisigSpec>,
+}
+
+/// Options of `kanjo user rotate-keys`.
+#[derive(Debug, Args)]
+pub struct RotateArgs {
+    /// User id or local name.
+    user: String,
+    #[command(flatten)]
+    keys: KeysArgs,
+    #[command(flatten)]
+    sign: SignArgs,
+}
+
+/// A multi-signature rule, written `K of a,b,c`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MultisigSpec {
+    threshold: u8,
+    keys: Vec<String>,
+}
+
+fn parse_shared(text: &str) -> Result<MultisigSpec, String> {
+    let invalid = || {
+        format!(
+            "invalid multi-signature rule '{text}': expected, for example, \"2 of ann,ben,cleo\""
+        )
+    };
+    let (threshold, keys) = text.split_once(" of ").ok_or_else(invalid)?;
+    let threshold = threshold.trim().parse().map_err(|_| invalid())?;
+    let keys: Vec<String> = keys.split(',').map(|key| key.trim().to_owned()).collect();
+    if keys.iter().any(String::is_empty) {
+        Err(invalid())
+    } else {
+        Ok(MultisigSpec { threshold, keys })
+    }
+}
+
+/// Resolves the key options to public keys and a threshold.
+pub fn access(ctx: &Context, keys: &KeysArgs) -> CliResult<Access> {
+    access_of_keys(ctx, keys.new_key.as_deref(), keys.shared.as_ref())
+}
+
+fn access_of_keys(
+    ctx: &Context,
+    key: Option<&str>,
+    shared: Option<&MultisigSpec>,
+) -> CliResult<Access> {
+    let one = key.map(|key| MultisigSpec { threshold: 1, keys: vec![key.to_owned()] });
+    let rule = shared
+        .cloned()
+        .or(one)
+        .ok_or_else(|| CliError::usage("pass --key KEY or --shared \"2 of ann,ben,cleo\""))?;
+    let keys = rule.keys.iter().map(|key| ctx.public_key(key)).collect::<CliResult<Vec<_>>>()?;
+    Access::new(rule.threshold, keys).map_err(|error| CliError::new("invalid_keys", error))
+}
+
+/// Runs `kanjo user`.
+pub fn user(ctx: &Context, command: UserCommand) -> CliResult {
+    match command {
+        UserCommand::Create(args) => create(ctx, &args),
+        UserCommand::Show { user } => show(ctx, &user),
+        UserCommand::RotateKeys(args) => rotate(ctx, &args),
+        UserCommand::Name { name, id } => {
+            check_name(&name)?;
+            let mut session = ctx.session()?;
+            session.client.user(id)?;
+            session.book.users.insert(name.clone(), id);
+            ctx.home.save_book(&session.book)?;
+            ctx.output(&json!({ "name": name, "id": id }), || say!("{name} now refers to {id}."))
+        }
+    }
+}
+
+fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
+    let access = access_of_keys(ctx, args.key.as_deref(), args.shared.as_ref())?;
+    let mut session = ctx.session()?;
+    let id = UserId::derive(session.status.chain, &access, args.number);
+    let name = local_name(ctx, args)?;
+    check_name_unused(&session, &name, id)?;
+    let mut operations =
+        vec![Operation::CreateUser { access: access.clone(), number: args.number }];
+    let wallet = WalletId::derive(session.status.chain, id, 0);
+    if args.with_wallet {
+        operations.push(Operation::CreateWallet { owner: id, number: 0 });
+    }
+    let (author, author_access, keys) = match &args.sponsor {
+        Some(sponsor) => {
+            let sponsor = session.book.user(sponsor)?;
+            (sponsor, access_of(&session.client, sponsor)?, args.sponsor_key.clone())
+        }
+        None => (id, access, Vec::new()),
+    };
+    let sign = SignArgs { keys, valid_for: kanjo_client::VALID_FOR_DEFAULT, draft: None };
+    let authored = AuthoredOperations { author, access: author_access, operations };
+    let sent = send(ctx, &session, authored, &sign)
+        .map_err(|fail| explain_closed_registration(fail, args))?;
+    session.book.users.insert(name.clone(), id);
+    if args.with_wallet {
+        session.book.wallets.insert(name.clone(), wallet);
+    }
+    ctx.home.save_book(&session.book)?;
+    let wallet = args.with_wallet.then_some(wallet);
+    ctx.output(&json!({ "user": id, "name": name, "wallet": wallet, "sent": sent }), || {
+        say!("User {} registered.", bold(&name));
+        say!("  user    {id}");
+        if let Some(wallet) = wallet {
+            say!("  wallet  {wallet}");
+        }
+        say!("  {}", dim(&sent.summary()));
+        if wallet.is_none() {
+            ctx.suggest(&format!("wallet create {name} --user {name}"));
+        }
+    })
+}
+
+fn local_name(ctx: &Context, args: &CreateArgs) -> CliResult<String> {
+    let name = match (&args.name, &args.key) {
+        (Some(name), _) => name.clone(),
+        (None, Some(key)) if ctx.home.keys().path(key).is_ok_and(|path| path.exists()) => {
+            key.clone()
+        }
+        _ => return Err(CliError::usage("give the user a name: kanjo user create NAME --key KEY")),
+    };
+    check_name(&name)?;
+    Ok(name)
+}
+
+fn check_name_unused(session: &Session, name: &str, id: UserId) -> CliResult {
+    match session.book.users.get(name) {
+        Some(other) if *other != id => Err(CliError::new(
+            "name_taken",
+            format!("'{name}' is the local name of another user, {other}"),
+        )
+        .hint("choose another name")),
+        _ => Ok(()),
+    }
+}
+
+/// Rewrites the `unknown_author` refusal that self-registration gets on a ledger where only
+/// operators may register users.
+fn explain_closed_registration(fail: CliError, args: &CreateArgs) -> CliError {
+    if fail.code == "unknown_author" && args.sponsor.is_none() {
+        return CliError::new("not_permitted", "only operators can register users on this ledger")
+            .hint("have an operator sponsor the user: add --sponsor OPERATOR");
+    }
+    fail
+}
+
+fn show(ctx: &Context, user: &str) -> CliResult {
+    let session = ctx.session()?;
+    let id = session.book.user(user)?;
+    let view = session.client.user(id)?;
+    ctx.output(&view, || {
+        say!("User {}", bold(&session.user_label(id)));
+        say!("  id        {id}");
+        if let Record::User(record) = &view.current.record {
+            let (threshold, keys) = (record.access.threshold(), record.access.keys());
+            for (position, key) in keys.iter().enumerate() {
+                let title = if position == 0 { "keys" } else { "" };
+                say!("  {title:<8}  {key}");
+            }
+            if keys.len() > 1 {
+                say!("            {threshold} of {} must sign", keys.len());
+            }
+            say!("  sponsor   {}", session.user_label(record.sponsor));
+            say!("  version   {}", record.version);
+        }
+        say!("  since     block {}, {}", view.current.height, utc(view.current.time_ms));
+        for (position, wallet) in view.wallets.iter().enumerate() {
+            let title = if position == 0 { "wallets" } else { "" };
+            let name = session.book.wallet_name(*wallet).unwrap_or_default();
+            say!("  {title:<8}  {wallet}  {}", dim(name));
+        }
+        if view.wallets.is_empty() {
+            say!("  wallets   none");
+        }
+    })
+}
+
+fn rotate(ctx: &Context, args: &RotateArgs) -> CliResult {
+    let new_access = access(ctx, &args.keys)?;
+    let session = ctx.session()?;
+    let id = session.book.user(&args.user)?;
+    let access = access_of(&session.client, id)?;
+    if access == new_access {
+        return Err(CliError::new("same_keys", "the user already has these keys"));
+    }
+    let operations = vec![Operation::RotateKeys { user: id, access: new_access }];
+    let sent =
+        send(ctx, &session, AuthoredOperations { author: id, access, operations }, &args.sign)?;
+    ctx.output(&json!({ "user": id, "sent": sent }), || {
+        if matches!(sent, SendOutcome::Recorded { .. }) {
+            say!("Keys of {} replaced.", bold(&session.user_label(id)));
+        }
+        say!("  {}", dim(&sent.summary()));
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn multisig_rules_are_parsed() {
+        let shared = parse_shared("2 of ann, ben,cleo").expect("fine");
+        assert_eq!(shared.threshold, 2);
+        assert_eq!(shared.keys, ["ann", "ben", "cleo"]);
+        for bad in ["", "2", "two of a,b", "2 of", "2 of a,,b", "300 of a,b"] {
+            assert!(parse_shared(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! `kanjo claim`: lists and settles the debts that reversals left on wallets.
+
+use crate::commands::accounts::wallet;
+use crate::commands::listing::{self, ListArgs};
+use crate::context::Context;
+use crate::error::CliResult;
+use crate::output::describe::Labels;
+use crate::output::text::{Align, Table, bold, dim};
+use crate::say;
+use crate::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
+use clap::{Args, Subcommand};
+use kanjo_types::record::auxiliary::ClaimRecord;
+use kanjo_types::record::{Record, RowKey, Table as Rows};
+use kanjo_types::{Amount, ClaimId, Operation};
+use serde_json::json;
+
+/// Claims left by reversals.
+#[derive(Debug, Subcommand)]
+pub enum ClaimCommand {
+    /// List the claims concerning a wallet or a token.
+    #[command(after_help = "Example:\n  kanjo claim list bob\n  kanjo claim list GBP")]
+    List(ListArgs),
+    /// Settle a claim from the debtor's current balance. Any user may do this.
+    #[command(after_help = "Example:\n  kanjo claim settle kjc1…")]
+    Settle(SettleArgs),
+}
+
+/// Options of `kanjo claim settle`.
+#[derive(Debug, Args)]
+pub struct SettleArgs {
+    /// Claim id.
+    claim: ClaimId,
+    /// The signer. Default: the creditor, the debtor, or else the first user with a local key.
+    #[arg(long = "as", value_name = "USER")]
+    author: Option<String>,
+    #[command(flatten)]
+    sign: SignArgs,
+}
+
+fn outstanding(claim: &ClaimRecord) -> Amount {
+    claim.amount.checked_sub(claim.paid).unwrap_or(Amount::ZERO)
+}
+
+/// Runs `kanjo claim`.
+pub fn claim(ctx: &Context, command: ClaimCommand) -> CliResult {
+    match command {
+        ClaimCommand::List(list) => show_list(ctx, &list),
+        ClaimCommand::Settle(args) => settle(ctx, &args),
+    }
+}
+
+fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
+    let session = ctx.session()?;
+    let labels = Labels::of(&session)?;
+    let page = listing::page(&session, Rows::Claims, list)?;
+    let table = Table::new(&[
+        ("claim", Align::Left),
+        ("debtor", Align::Left),
+        ("creditor", Align::Left),
+        ("original", Align::Right),
+        ("open", Align::Right),
+    ]);
+    listing::print_page(ctx, &page, table, |record| match record {
+        Record::Claim(claim) => Some(vec![
+            claim.id.to_string(),
+            session.wallet_label(claim.debtor),
+            session.wallet_label(claim.creditor),
+            labels.money(claim.token, claim.amount),
+            labels.money(claim.token, outstanding(claim)),
+        ]),
+        _ => None,
+    })
+}
+
+fn settle(ctx: &Context, args: &SettleArgs) -> CliResult {
+    let session = ctx.session()?;
+    let key = RowKey::item(args.claim.0);
+    let what = format!("claim {}", args.claim);
+    let read = || match listing::record(&session, Rows::Claims, key, &what)? {
+        Record::Claim(claim) => Ok(*claim),
+        _ => Err(listing::unexpected_record()),
+    };
+    let before = read()?;
+    let mut candidates = vec![
+        wallet::find(&session, before.creditor)?.owner,
+        wallet::find(&session, before.debtor)?.owner,
+    ];
+    candidates.extend(session.book.users.values().copied());
+    let author = pick_signer(ctx, &session, &candidates, args.author.as_ref(), &args.sign)?;
+    let operations = vec![Operation::SettleClaim { claim: args.claim }];
+    let sent = send_cosigned(ctx, &session, &[author], operations, &args.sign)?;
+    let after = match &sent {
+        SendOutcome::Recorded { .. } => Some(read()?),
+        SendOutcome::Drafted { .. } => None,
+    };
+    let labels = Labels::of(&session)?;
+    ctx.output(&json!({ "claim": after.as_ref(), "sent": sent }), || {
+        if let Some(after) = &after {
+            let paid = after.paid.checked_sub(before.paid).unwrap_or(Amount::ZERO);
+            let paid = bold(&labels.money(after.token, paid));
+            let creditor = session.wallet_label(after.creditor);
+            say!(
+                "Paid {paid} to {creditor}; {} outstanding.",
+                labels.money(after.token, outstanding(after))
+            );
+        }
+        say!("  {}", dim(&sent.summary()));
+    })
+}

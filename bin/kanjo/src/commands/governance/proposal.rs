@@ -1,0 +1,254 @@
+//! `kanjo act`: administrative actions and their maker-checker approval by role holders.
+
+use crate::approvals::{
+    ActionOutcome, ApprovalArgs, ProposalArgs, advance_proposal, fetch_action, holders_of,
+    meets_threshold, order, print_action_status, status_label,
+};
+use crate::commands::listing::{self, ListArgs};
+use crate::context::{Context, Session};
+use crate::error::{CliError, CliResult};
+use crate::output::describe::{Labels, action_text};
+use crate::output::text::{Align, Table, bold, clipped, dim};
+use crate::say;
+use clap::{Args, Subcommand};
+use kanjo_types::money::{AdminAction, ReversalEvidence};
+use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
+use kanjo_types::record::{Record, Table as Rows};
+use kanjo_types::{ActId, Hash, Operation, UserId};
+use serde_json::json;
+
+/// Administrative actions.
+#[derive(Debug, Subcommand)]
+pub enum ActCommand {
+    /// List the actions concerning a token or a user, newest first.
+    #[command(after_help = "Example:\n  kanjo act list GBP\n  kanjo act list GBP --open")]
+    List {
+        #[command(flatten)]
+        list: ListArgs,
+        /// Only list actions that have been neither executed nor rejected.
+        #[arg(long)]
+        open: bool,
+    },
+    /// Show an action: its content, reason, proposer and outstanding approvals.
+    #[command(after_help = "Example:\n  kanjo act show kja1…")]
+    Show {
+        /// Action id.
+        act: ActId,
+    },
+    /// Approve a proposal as a holder of the required role. The last required approval executes it.
+    #[command(after_help = "Example:\n  kanjo act approve kja1… --as bob")]
+    Approve(ApprovalArgs),
+    /// Reject a proposal, as a holder of the required role, as its proposer, or as the user whose
+    /// keys it would replace.
+    #[command(after_help = "Example:\n  kanjo act reject kja1… --as bob")]
+    Reject(ApprovalArgs),
+    /// Execute an approved action whose delay has passed.
+    #[command(after_help = "Example:\n  kanjo act finish kja1… --as alice")]
+    Finish(ApprovalArgs),
+    /// Record on the ledger that a block was audited, as an auditor of a token.
+    #[command(
+        after_help = "Example:\n  kanjo verify --data ./copy     # prints the last header's hash\n  \
+        kanjo act audit JPY --height 1200 --header 9f3c… --reference \"audit 2026-4\""
+    )]
+    Audit(AuditArgs),
+}
+
+/// Options of `kanjo act audit`.
+#[derive(Debug, Args)]
+pub struct AuditArgs {
+    /// Symbol or number of the token whose auditor signs.
+    token: String,
+    /// Height of the block.
+    #[arg(long)]
+    height: u64,
+    /// Hash of the block's header, as computed by the audit.
+    #[arg(long, value_name = "HASH")]
+    header: Hash,
+    #[command(flatten)]
+    order: ProposalArgs,
+}
+
+/// Runs `kanjo act`.
+pub fn act(ctx: &Context, command: ActCommand) -> CliResult {
+    match command {
+        ActCommand::List { list, open } => show_list(ctx, &list, open),
+        ActCommand::Show { act } => show(ctx, act),
+        ActCommand::Approve(args) => approve(ctx, &args),
+        ActCommand::Reject(args) => reject(ctx, &args),
+        ActCommand::Finish(args) => finish(ctx, &args),
+        ActCommand::Audit(args) => audit(ctx, &args),
+    }
+}
+
+fn audit(ctx: &Context, args: &AuditArgs) -> CliResult {
+    let session = ctx.session()?;
+    let token = session.token(&args.token)?;
+    let (height, header) = (args.height, args.header);
+    let on_ledger = session.client.block(height)?.hash;
+    if on_ledger != header {
+        let found = format!("block {height} of this ledger has header {on_ledger}, not {header}");
+        return Err(CliError::new("other_header", found).hint(
+            "check the height and hash; if both are correct, this node has a different history",
+        ));
+    }
+    let act = AdminAction::Audit { token: token.id, height, header };
+    let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("AUDIT"))?;
+    if ctx.json {
+        let extra = json!({ "height": height, "header": header });
+        return ctx.output(&outcome.json(extra), || {});
+    }
+    let done = format!("{} header {header}.", bold(&format!("Audited: block {height},")));
+    outcome.print(ctx, &session, &done)
+}
+
+/// Maximum width of an action's description in a list, in characters. `act show` prints it in full.
+const WIDTH_MAX: usize = 72;
+
+fn show_list(ctx: &Context, list: &ListArgs, open: bool) -> CliResult {
+    let session = ctx.session()?;
+    let labels = Labels::of(&session)?;
+    let mut page = listing::page(&session, Rows::Acts, list)?;
+    if open {
+        page.records.retain(|view| match &view.record {
+            Record::Act(act) => {
+                matches!(act.status, ActionStatus::Proposed | ActionStatus::Waiting(_))
+            }
+            _ => false,
+        });
+    }
+    let table = Table::new(&[
+        ("act", Align::Left),
+        ("status", Align::Left),
+        ("by", Align::Left),
+        ("reason", Align::Left),
+        ("what", Align::Left),
+    ]);
+    listing::print_page(ctx, &page, table, |record| match record {
+        Record::Act(act) => Some(vec![
+            act.id.to_string(),
+            status_label(act.status).to_owned(),
+            session.user_label(act.maker),
+            act.reason.code.clone(),
+            clipped(&action_text(&act.act, &labels), WIDTH_MAX),
+        ]),
+        _ => None,
+    })
+}
+
+fn show(ctx: &Context, id: ActId) -> CliResult {
+    let session = ctx.session()?;
+    let record = fetch_action(&session, id)?;
+    if ctx.json {
+        return ctx.output(&record, || {});
+    }
+    let next = print_action_status(&session, id, &record)?;
+    say!("  role    {}", record.act.role().name());
+    say!("  maker   {}", session.user_label(record.maker));
+    let reference = &record.reason.reference;
+    let reference = if reference.is_empty() { String::new() } else { format!(", \"{reference}\"") };
+    say!("  reason  {}{reference}", record.reason.code);
+    if let Some(user) = record.rejected_by {
+        say!("  rejected by {}", session.user_label(user));
+    }
+    next.iter().for_each(|next| ctx.suggest(next));
+    Ok(())
+}
+
+/// Returns the role holders who have not approved yet.
+fn remaining_approvers(session: &Session, record: &ActionRecord) -> CliResult<Vec<UserId>> {
+    let (holders, _) = holders_of(session, &record.act)?;
+    let open: Vec<UserId> =
+        holders.iter().copied().filter(|user| !record.agreed.contains(user)).collect();
+    // If all have approved, let the ledger fail the request: its error is clearer than "no key".
+    Ok(if open.is_empty() { holders } else { open })
+}
+
+/// Returns the inclusion proofs that an approval must carry. Only the approval that executes a
+/// reversal needs any.
+fn reversal_proofs(
+    session: &Session,
+    record: &ActionRecord,
+    signers: &[UserId],
+) -> CliResult<Vec<ReversalEvidence>> {
+    let AdminAction::Reverse { originals, trail, .. } = &record.act else { return Ok(Vec::new()) };
+    let (holders, threshold) = holders_of(session, &record.act)?;
+    let agreed: Vec<UserId> = record.agreed.iter().chain(signers).copied().collect();
+    if !meets_threshold(&holders, threshold, &agreed) {
+        return Ok(Vec::new());
+    }
+    let ids: Vec<_> = originals.iter().chain(trail).copied().collect();
+    Ok(session.client.evidence_of(&ids)?)
+}
+
+fn print_outcome(
+    ctx: &Context,
+    session: &Session,
+    outcome: &ActionOutcome,
+    done: &str,
+) -> CliResult {
+    if ctx.json {
+        return ctx.output(&outcome.json(json!({})), || {});
+    }
+    outcome.print(ctx, session, done)
+}
+
+/// Approves a proposal.
+pub fn approve(ctx: &Context, args: &ApprovalArgs) -> CliResult {
+    let session = ctx.session()?;
+    let record = fetch_action(&session, args.act)?;
+    let labels = Labels::of(&session)?;
+    let candidates = remaining_approvers(&session, &record)?;
+    let outcome = advance_proposal(ctx, &session, &candidates, args, |signers| {
+        let evidence = reversal_proofs(&session, &record, signers)?;
+        Ok(Operation::ApproveAct { act: args.act, evidence })
+    })?;
+    let done = format!("{}: {}.", bold("Approved and executed"), action_text(&record.act, &labels));
+    print_outcome(ctx, &session, &outcome, &done)
+}
+
+/// Rejects a proposal.
+pub fn reject(ctx: &Context, args: &ApprovalArgs) -> CliResult {
+    let session = ctx.session()?;
+    let record = fetch_action(&session, args.act)?;
+    let (mut candidates, _) = holders_of(&session, &record.act)?;
+    candidates.insert(0, record.maker);
+    if let AdminAction::Recover { user, .. } = &record.act {
+        candidates.insert(0, *user);
+    }
+    reject_as(ctx, &session, &record, &candidates, args)
+}
+
+/// Rejects a proposal, signing as one of `candidates`.
+pub fn reject_as(
+    ctx: &Context,
+    session: &Session,
+    record: &ActionRecord,
+    candidates: &[UserId],
+    args: &ApprovalArgs,
+) -> CliResult {
+    let outcome = advance_proposal(ctx, session, candidates, args, |_| {
+        Ok(Operation::RejectAct { act: args.act })
+    })?;
+    let labels = Labels::of(session)?;
+    ctx.output(&outcome.json(json!({})), || {
+        if outcome.record.is_some() {
+            say!("{}: {}.", bold("Rejected"), action_text(&record.act, &labels));
+        }
+        say!("  {}", dim(&outcome.sent.summary()));
+    })
+}
+
+/// Executes an approved action whose delay has passed.
+pub fn finish(ctx: &Context, args: &ApprovalArgs) -> CliResult {
+    let session = ctx.session()?;
+    let record = fetch_action(&session, args.act)?;
+    let labels = Labels::of(&session)?;
+    // Any user may do this: try the role holders first, then everyone in the address book.
+    let (mut candidates, _) = holders_of(&session, &record.act)?;
+    candidates.extend(session.book.users.values().copied());
+    let outcome = advance_proposal(ctx, &session, &candidates, args, |_| {
+        Ok(Operation::FinishAct { act: args.act })
+    })?;
+    let done = format!("{}: {}.", bold("Done"), action_text(&record.act, &labels));
+    print_outcome(ctx, &session, &outcome, &done)
+}

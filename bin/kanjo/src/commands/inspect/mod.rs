@@ -1,0 +1,9 @@
+//! Commands that read and verify a ledger.
+
+pub(crate) mod block;
+pub(crate) mod proof;
+#[cfg(feature = "sql")]
+pub(crate) mod sql;
+pub(crate) mod status;
+pub(crate) mod tx;
+pub(crate) mod verify;

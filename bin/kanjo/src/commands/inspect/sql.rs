@@ -1,0 +1,92 @@
+//! `kanjo sql`: the SQL client, as an interactive shell or for scripts.
+
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::sql::{Connection, Console, OutputFormat, Target, URL_DEFAULT, Verifier, repl, sign};
+use clap::Args;
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
+
+/// Options of `kanjo sql`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo sql\n  \
+    kanjo sql -c 'SELECT symbol, max(amount) AS most FROM balances GROUP BY symbol' --csv\n  \
+    kanjo sql --url postgresql://127.0.0.1:5433/kanjo --json < report.sql\n  \
+    kanjo sql --verify --genesis genesis.json -c 'SELECT * FROM invoices WHERE id = 1'\n\n\
+    On a terminal this is a REPL with history and completion; \\? lists its commands. With -c,\n\
+    or if standard input is not a terminal, it runs statements until the first error and then\n\
+    exits with 1.\n\n\
+    --json prints one object per statement: {\"columns\": […], \"rows\": [{…}], \"count\": N},\n\
+    or one with \"error\". smallint, integer, bigint up to 2^53 - 1, real and double precision\n\
+    become JSON numbers, and boolean becomes true or false. All other types become strings,\n\
+    including numeric (amounts), which JSON parsers would round. A duplicate column name gets\n\
+    the suffix _2.\n\
+    --csv prints a header and the rows; NULL and the empty string are both empty fields.\n\
+    The default format shows control characters as symbols and NULL as NULL, and never truncates.")]
+pub struct SqlArgs {
+    /// One or more statements separated by semicolons, or a command such as '\dt'. Can be repeated.
+    #[arg(short = 'c', long = "command", value_name = "SQL")]
+    statements: Vec<String>,
+    /// URL of the SQL server [env: KANJO_SQL; default: postgresql://127.0.0.1:5433/kanjo].
+    #[arg(long, value_name = "URL")]
+    url: Option<String>,
+    /// Role to log in as. Default: the user in the URL, or else the operating system user.
+    #[arg(long, short = 'U')]
+    user: Option<String>,
+    /// Database name. Default: the one in the URL, or else kanjo.
+    #[arg(long, short = 'd')]
+    database: Option<String>,
+    /// Require TLS and verify the server against the certificates in this PEM file. Without this
+    /// option, TLS is used if the server offers it; sslmode=require in the URL makes it mandatory.
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// Print CSV with a header.
+    #[arg(long)]
+    csv: bool,
+    /// Verify results against the genesis file, and report for each one whether it is proven or
+    /// only computed by the node.
+    #[arg(long, requires = "genesis")]
+    verify: bool,
+    /// The ledger's genesis file, from a source you trust.
+    #[arg(long, value_name = "FILE", requires = "verify")]
+    genesis: Option<PathBuf>,
+    /// Sign locally with this key instead of a custodial key: the node (--node) plans the
+    /// statements, and the resulting transaction is shown before you sign it.
+    #[arg(long, value_name = "KEY[@USER]", requires = "statements", conflicts_with_all = ["csv", "url"])]
+    sign_with: Option<String>,
+    /// Sign without asking for confirmation.
+    #[arg(long, requires = "sign_with")]
+    yes: bool,
+}
+
+/// Runs `kanjo sql`.
+pub fn sql(ctx: &Context, args: &SqlArgs) -> CliResult {
+    if let Some(key) = &args.sign_with {
+        return sign::sign(ctx, key, &args.statements, args.yes);
+    }
+    let form = match (ctx.json, args.csv) {
+        (true, true) => return Err(CliError::usage("--json and --csv cannot be used together")),
+        (true, false) => OutputFormat::Json,
+        (false, true) => OutputFormat::Csv,
+        (false, false) => OutputFormat::Aligned,
+    };
+    let from_env = std::env::var("KANJO_SQL").ok().filter(|url| !url.is_empty());
+    let url = args.url.clone().or(from_env).unwrap_or_else(|| URL_DEFAULT.to_owned());
+    let (user, database) = (args.user.as_deref(), args.database.as_deref());
+    let target = Target::new(&url, user, database, args.ca.as_deref())?;
+    let is_repl = args.statements.is_empty() && std::io::stdin().is_terminal();
+    let genesis = args.genesis.as_deref().map(super::proof::read_genesis).transpose()?;
+    let connection = Connection::open(target)?;
+    let verifier = genesis.map(|genesis| Verifier::new(genesis, connection.user()));
+    let mut console = Console::new(connection, form, is_repl);
+    if let Some(verifier) = verifier {
+        console.verify(verifier);
+    }
+    if is_repl {
+        return repl::run(&mut console, &ctx.home);
+    }
+    if args.statements.is_empty() {
+        return console.script(std::io::stdin().lock());
+    }
+    args.statements.iter().try_for_each(|text| console.text(text).map(|_| ()))
+}

@@ -1,0 +1,67 @@
+//! `kanjo status` and `kanjo genesis`: show a node's status and fetch its genesis.
+
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::output::text::{bold, dim, green, grouped, red, utc};
+use crate::say;
+use clap::Args;
+use serde_json::json;
+use std::path::PathBuf;
+
+/// Options of `kanjo genesis`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo genesis --out genesis.json\n\n\
+    A proof is only as trustworthy as the genesis it is verified against. Check the chain id\n\
+    against one from a source you trust.")]
+pub struct GenesisArgs {
+    /// Write the genesis to FILE instead of standard output.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+}
+
+/// Runs `kanjo status`.
+pub fn status(ctx: &Context) -> CliResult {
+    let client = ctx.client()?;
+    let status = client.status()?;
+    ctx.output(&status, || {
+        say!("{} at {}", bold(&status.ledger), client.url());
+        let state = if status.state == "running" { green("running") } else { red(&status.state) };
+        say!("  state         {state}, kanjo {}", status.version);
+        say!("  chain         {}", status.chain);
+        say!("  height        {}, {}", grouped(status.height), utc(status.time_ms));
+        say!("  header        {}", status.header_hash);
+        say!("  transactions  {}", grouped(status.transactions));
+        let rows = &status.rows;
+        say!(
+            "  holds         {} users, {} wallets, {} tokens, {} balances",
+            grouped(rows.users),
+            grouped(rows.wallets),
+            grouped(rows.tokens),
+            grouped(rows.wallet_states)
+        );
+        let standing = rows.standing.iter().filter(|(_, count)| **count > 0);
+        let standing: Vec<String> =
+            standing.map(|(name, count)| format!("{} {name}", grouped(*count))).collect();
+        if !standing.is_empty() {
+            say!("                {}", standing.join(", "));
+        }
+    })
+}
+
+/// Runs `kanjo genesis`.
+pub fn genesis(ctx: &Context, args: &GenesisArgs) -> CliResult {
+    let genesis = ctx.client()?.genesis()?;
+    let chain = genesis.chain_id();
+    let Some(path) = &args.out else {
+        crate::context::print_json(&genesis);
+        return Ok(());
+    };
+    let text =
+        serde_json::to_string_pretty(&genesis).map_err(|error| CliError::file(path, error))?;
+    std::fs::write(path, format!("{text}\n")).map_err(|error| CliError::file(path, error))?;
+    ctx.output(&json!({ "chain": chain, "file": path }), || {
+        say!("Genesis of {} written to {}.", bold(&genesis.name), path.display());
+        say!("  chain  {chain}");
+        say!("{}", dim("Check the chain id against one from a source you trust."));
+    })
+}

@@ -1,0 +1,96 @@
+//! Shared helpers for paginated listings of the rows that concern a wallet, a user or a token.
+
+use crate::args::resolve_subject;
+use crate::context::{Context, Session};
+use crate::error::{CliError, CliResult};
+use crate::output::text::{Table as TextTable, dim};
+use crate::say;
+use clap::Args;
+use kanjo_api::RecordPage;
+use kanjo_client::Subject;
+use kanjo_types::record::{Record, RowKey, Table};
+
+/// The subject and page of a listing.
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    /// The wallet, user or token to list for, by name, symbol or id.
+    #[arg(value_name = "WALLET|USER|TOKEN")]
+    pub subject: String,
+    /// Treat the name as a user even if a wallet has the same name.
+    #[arg(long)]
+    pub user: bool,
+    /// Maximum number of rows.
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=999))]
+    pub limit: u16,
+    /// Cursor printed by the previous page.
+    #[arg(long, value_name = "CURSOR")]
+    pub cursor: Option<String>,
+}
+
+/// Fetches one page of `table` for the subject in `args`.
+pub fn page(session: &Session, table: Table, args: &ListArgs) -> CliResult<RecordPage> {
+    // These tables are indexed only by user, so a wallet with the same name is irrelevant.
+    let user_first = args.user || matches!(table, Table::Bundles | Table::Attributes);
+    let subject = resolve_subject(session, &args.subject, user_first)?;
+    check_kind(table, subject)?;
+    let limit = usize::from(args.limit);
+    Ok(session.client.records(table, subject, limit, args.cursor.as_deref())?)
+}
+
+/// Rejects a subject by which `table` is not indexed. The listing would otherwise be silently
+/// empty.
+fn check_kind(table: Table, subject: Subject) -> CliResult {
+    let (is_indexed, by) = match table {
+        Table::Bundles | Table::Attributes => (matches!(subject, Subject::User(_)), "user"),
+        Table::Schedules | Table::Claims | Table::Terms => {
+            (!matches!(subject, Subject::User(_)), "wallet or token")
+        }
+        Table::Pendings => (true, "wallet, token or agent"),
+        _ => (true, "wallet, user or token"),
+    };
+    if is_indexed {
+        return Ok(());
+    }
+    Err(CliError::usage(format!("these records are listed by {by}: pass the name or id of a {by}")))
+}
+
+/// Prints a page as JSON, or as a table whose cells `row` produces.
+pub fn print_page(
+    ctx: &Context,
+    page: &RecordPage,
+    mut table: TextTable,
+    row: impl Fn(&Record) -> Option<Vec<String>>,
+) -> CliResult {
+    ctx.output(page, || {
+        if page.records.is_empty() && page.next_cursor.is_none() {
+            say!("None.");
+            return;
+        }
+        for cells in page.records.iter().filter_map(|view| row(&view.record)) {
+            table.row(cells);
+        }
+        table.print();
+        if let Some(cursor) = &page.next_cursor {
+            say!("{}", dim(&format!("More: add --cursor {cursor}")));
+        }
+    })
+}
+
+/// Fetches the latest version of a row. `what` names the row in the not-found error.
+pub fn record(session: &Session, table: Table, key: RowKey, what: &str) -> CliResult<Record> {
+    let view = session.client.record(table, key).map_err(|error| {
+        if error.is_not_found() {
+            let message = format!("there is no {what} on this ledger");
+            CliError::new("not_found", message)
+                .hint("check the id; the 'list' subcommand shows the existing ones")
+        } else {
+            CliError::from(error)
+        }
+    })?;
+    Ok(view.record)
+}
+
+/// Returns the error for a response that contains the wrong type of record.
+pub fn unexpected_record() -> CliError {
+    CliError::new("bad_answer", "the node returned an unexpected type of record")
+}

@@ -1,0 +1,99 @@
+//! `kanjo interest`: pays interest on wallet balances.
+
+use crate::args::parse_rate;
+use crate::commands::accounts::wallet;
+use crate::context::Context;
+use crate::error::CliResult;
+use crate::output::text::{bold, dim};
+use crate::say;
+use crate::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
+use clap::{Args, Subcommand};
+use kanjo_types::Operation;
+use kanjo_types::money::Role;
+use serde_json::json;
+
+/// Interest on balances.
+#[derive(Debug, Subcommand)]
+pub enum InterestCommand {
+    /// Pay interest on current balances. The issuer and the owner of the paying wallet both sign.
+    Pay(PayArgs),
+}
+
+/// Options of `kanjo interest pay`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Example:\n  kanjo interest pay --token JPY --from operator --rate 2.5% --days 30 \
+    alice bob\n\n\
+    Each wallet gets balance × rate × days / year, rounded down to the smallest unit."
+)]
+pub struct PayArgs {
+    /// Wallets that receive interest: ids or local names.
+    #[arg(value_name = "WALLET", required = true)]
+    to: Vec<String>,
+    /// Token symbol or number.
+    #[arg(long, value_name = "SYMBOL")]
+    token: String,
+    /// Paying wallet: id or local name.
+    #[arg(long, value_name = "WALLET")]
+    from: String,
+    /// Annual rate, such as 2.5%.
+    #[arg(long, value_name = "PERCENT", value_parser = parse_rate)]
+    rate: u32,
+    /// Length of the interest period, in days.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    days: u16,
+    /// Days per year: 360, 365 or 366.
+    #[arg(long, default_value = "365", value_parser = parse_year)]
+    year: u16,
+    /// The issuer who signs. Default: the first issuer with a local key.
+    #[arg(long = "as", value_name = "USER")]
+    signers: Vec<String>,
+    #[command(flatten)]
+    sign: SignArgs,
+}
+
+fn parse_year(text: &str) -> Result<u16, String> {
+    match text {
+        "360" => Ok(360),
+        "365" => Ok(365),
+        "366" => Ok(366),
+        _ => Err("a year has 360, 365 or 366 days".to_owned()),
+    }
+}
+
+/// Runs `kanjo interest`.
+pub fn interest(ctx: &Context, command: &InterestCommand) -> CliResult {
+    let InterestCommand::Pay(args) = command;
+    let session = ctx.session()?;
+    let token = session.token(&args.token)?;
+    let from = session.book.wallet(&args.from)?;
+    let to = args.to.iter().map(|to| session.book.wallet(to)).collect::<CliResult<Vec<_>>>()?;
+    let holders = token.authorities.iter().find(|one| one.role == Role::Issuer);
+    let holders = holders.map_or_else(|| vec![token.issuer], |one| one.holders.clone());
+    let mut signers = if args.signers.is_empty() {
+        vec![pick_signer(ctx, &session, &holders, None, &args.sign)?]
+    } else {
+        args.signers.iter().map(|user| session.book.user(user)).collect::<CliResult<Vec<_>>>()?
+    };
+    signers.push(wallet::find(&session, from)?.owner);
+    let operation = Operation::PayInterest {
+        token: token.id,
+        from,
+        to: to.clone(),
+        rate_ppm: args.rate,
+        days: args.days,
+        year: args.year,
+    };
+    let sent = send_cosigned(ctx, &session, &signers, vec![operation], &args.sign)?;
+    let json = json!({
+        "token": token.id, "from": from, "to": to, "rate_ppm": args.rate, "days": args.days,
+        "year": args.year, "sent": sent,
+    });
+    ctx.output(&json, || {
+        if matches!(sent, SendOutcome::Recorded { .. }) {
+            let (count, symbol) = (to.len(), &token.symbol);
+            say!("{}", bold(&format!("Interest paid in {symbol} to {count} wallets.")));
+        }
+        say!("  {}", dim(&sent.summary()));
+    })
+}

@@ -1,0 +1,138 @@
+//! `kanjo pay`: transfers tokens between two wallets, optionally under conditions.
+
+use crate::args::{ConditionArg, parse_condition};
+use crate::commands::accounts::wallet;
+use crate::commands::money::token::parse_amount;
+use crate::context::{Context, Session};
+use crate::error::CliResult;
+use crate::output::text::{TimeArg, bold, dim, group_digits, parse_when};
+use crate::say;
+use crate::submit::{AuthoredOperations, SendOutcome, SignArgs, access_of, send};
+use clap::Args;
+use kanjo_api::TokenView;
+use kanjo_client::now_ms;
+use kanjo_types::money::Condition;
+use kanjo_types::{Amount, Hash, Operation, WalletId};
+use serde_json::json;
+
+/// Options of `kanjo pay`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Example:\n  kanjo pay alice bob 12.50 --token VSM --reference \"invoice 7\"\n  \
+    kanjo pay alice bob 12.50 --token VSM --require \"balance>=500\" \\\n    \
+    --require \"bob balance<=20\" --not-after 2026-12-01T00:00:00Z\n\n\
+    The owner of the paying wallet signs locally; the private key is never sent. The command\n\
+    returns when the payment is final."
+)]
+pub struct PayArgs {
+    #[command(flatten)]
+    payment: PaymentArgs,
+    #[command(flatten)]
+    sign: SignArgs,
+}
+
+/// The details of a payment.
+#[derive(Debug, Args)]
+pub struct PaymentArgs {
+    /// Paying wallet: id or local name.
+    from: String,
+    /// Receiving wallet: id or local name.
+    to: String,
+    /// Amount in whole tokens, such as 12.50.
+    amount: String,
+    /// Token symbol or number.
+    #[arg(long, value_name = "SYMBOL")]
+    token: String,
+    /// Payment reference, at most 64 bytes. It is public and permanent: do not include personal
+    /// data.
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    reference: String,
+    #[command(flatten)]
+    conditions: ConditionArgs,
+}
+
+/// Preconditions of a payment. If one fails, nothing is paid.
+#[derive(Debug, Default, Args)]
+#[command(next_help_heading = "Conditions")]
+pub struct ConditionArgs {
+    /// A precondition, such as "balance>=500", "bob balance<=20 VSM" or "bob approved". Applies to
+    /// the paying wallet and the payment's token unless it names others. Can be repeated.
+    #[arg(long, value_name = "CONDITION", value_parser = parse_condition)]
+    require: Vec<ConditionArg>,
+    /// Earliest time for the payment: a time (2026-12-01T00:00:00Z) or a duration from now (1h).
+    #[arg(long, value_name = "WHEN", value_parser = parse_when)]
+    not_before: Option<TimeArg>,
+    /// Latest time for the payment: a time or a duration from now.
+    #[arg(long, value_name = "WHEN", value_parser = parse_when)]
+    not_after: Option<TimeArg>,
+    /// Pay only if the paying wallet's latest state has this hash, that is, if it has not changed
+    /// since you read it.
+    #[arg(long, value_name = "HASH")]
+    if_state: Option<Hash>,
+}
+
+impl ConditionArgs {
+    fn resolve(
+        &self,
+        session: &Session,
+        wallet: WalletId,
+        token: &TokenView,
+    ) -> CliResult<Vec<Condition>> {
+        let mut conditions = Vec::new();
+        for text in &self.require {
+            conditions.push(text.resolve(session, Some((wallet, token)))?);
+        }
+        let now = now_ms();
+        let moment = |when: Option<TimeArg>| when.map(|when| when.ms(now));
+        conditions.extend(moment(self.not_before).map(|time_ms| Condition::NotBefore { time_ms }));
+        conditions.extend(moment(self.not_after).map(|time_ms| Condition::NotAfter { time_ms }));
+        let token = token.id;
+        conditions.extend(self.if_state.map(|state| Condition::StateIs { wallet, token, state }));
+        Ok(conditions)
+    }
+}
+
+/// Runs `kanjo pay`.
+pub fn pay(ctx: &Context, args: &PayArgs) -> CliResult {
+    pay_with(ctx, &args.payment, &args.sign)
+}
+
+/// Submits a payment, or writes it to a draft file.
+pub fn pay_with(ctx: &Context, args: &PaymentArgs, sign: &SignArgs) -> CliResult {
+    let session = ctx.session()?;
+    let token = session.token(&args.token)?;
+    let from = session.book.wallet(&args.from)?;
+    let to = session.book.wallet(&args.to)?;
+    let amount = parse_amount(&args.amount, token.decimals)?;
+    let author = wallet::find(&session, from)?.owner;
+    let access = access_of(&session.client, author)?;
+    let reference = args.reference.clone();
+    let conditions = args.conditions.resolve(&session, from, &token)?;
+    let transfer = Operation::Transfer { token: token.id, from, to, amount, reference };
+    let requirements = conditions.into_iter().map(|condition| Operation::Require { condition });
+    let operations = requirements.chain([transfer]).collect();
+    let sent = send(ctx, &session, AuthoredOperations { author, access, operations }, sign)?;
+    let fee = fee(&token, from, amount);
+    let json = json!({
+        "token": token.id, "symbol": token.symbol, "from": from, "to": to, "amount": amount,
+        "fee": fee, "sent": sent,
+    });
+    ctx.output(&json, || {
+        let money = |amount: Amount| {
+            format!("{} {}", group_digits(&amount.to_decimal(token.decimals)), token.symbol)
+        };
+        let shown = money(amount);
+        let (from, to) = (session.wallet_label(from), session.wallet_label(to));
+        if matches!(sent, SendOutcome::Recorded { .. }) {
+            let fee = fee.map_or_else(String::new, |fee| format!(", and a fee of {}", money(fee)));
+            say!("Paid {} from {from} to {to}{fee}.", bold(&shown));
+        }
+        say!("  {}", dim(&sent.summary()));
+    })
+}
+
+/// Returns the fee that the payer owes on top of `amount` under the token's current policy.
+fn fee(token: &TokenView, from: WalletId, amount: Amount) -> Option<Amount> {
+    let fee = token.policy.fee.filter(|fee| fee.receiver != from)?;
+    fee.for_amount(amount).filter(|fee| *fee != Amount::ZERO)
+}

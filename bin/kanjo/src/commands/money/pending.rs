@@ -1,0 +1,288 @@
+//! `kanjo pending`: two-phase payments.
+
+use crate::args::{LegArg, parse_leg};
+use crate::commands::accounts::wallet;
+use crate::commands::listing::{self, ListArgs};
+use crate::commands::parse_amount;
+use crate::context::{Context, Session};
+use crate::error::CliResult;
+use crate::output::describe::Labels;
+use crate::output::text::{Align, Table, bold, dim, parse_duration, utc};
+use crate::say;
+use crate::submit::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
+use clap::{Args, Subcommand};
+use kanjo_client::now_ms;
+use kanjo_types::money::Leg;
+use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
+use kanjo_types::record::{Record, RowKey, Table as Rows};
+use kanjo_types::{Operation, PendingId, UserId};
+use serde_json::json;
+use std::time::Duration;
+
+/// Pending payments.
+#[derive(Debug, Subcommand)]
+pub enum PendingCommand {
+    /// Reserve funds for a payment that its agent later posts or voids.
+    #[command(after_help = "Example:\n  \
+        kanjo pending reserve alice hotel 200 --token JPY --expires-in 2d\n  \
+        kanjo pending reserve alice hotel 200 --token JPY --agent cardco \\\n    \
+        --also \"alice pays 5 JPY to cardco\"\n\n\
+        Payments linked with --also are posted or voided together.")]
+    Reserve(ReserveArgs),
+    /// Complete a pending payment. Its agent signs (the receiver, unless another agent was named).
+    #[command(after_help = "Example:\n  kanjo pending post kjp1…\n  \
+        kanjo pending post kjp1… --amount 180")]
+    Post(PostArgs),
+    /// Cancel a pending payment and release the funds. Its agent signs.
+    #[command(after_help = "Example:\n  kanjo pending void kjp1…")]
+    Void(SettleArgs),
+    /// Show a pending payment.
+    #[command(after_help = "Example:\n  kanjo pending show kjp1…")]
+    Show {
+        /// Pending payment id.
+        pending: PendingId,
+    },
+    /// List the pending payments of a wallet, an agent or a token, newest first.
+    #[command(after_help = "Example:\n  kanjo pending list alice")]
+    List(ListArgs),
+}
+
+/// Options of `kanjo pending reserve`.
+#[derive(Debug, Args)]
+pub struct ReserveArgs {
+    /// Paying wallet: id or local name.
+    from: String,
+    /// Receiving wallet: id or local name.
+    to: String,
+    /// Maximum amount that can be posted, in whole tokens.
+    amount: String,
+    /// Token symbol or number.
+    #[arg(long, value_name = "SYMBOL")]
+    token: String,
+    /// How long the payment can be posted. After that the funds are released automatically.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "7d")]
+    expires_in: Duration,
+    /// The user who posts or voids the payment. Default: the receiver.
+    #[arg(long, value_name = "USER")]
+    agent: Option<String>,
+    /// Payment reference, at most 64 bytes. It is public and permanent: do not include personal
+    /// data.
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    reference: String,
+    /// A linked payment to reserve as well, such as "alice pays 5 JPY to bob". Can be repeated.
+    #[arg(long, value_name = "PAYMENT", value_parser = parse_leg)]
+    also: Vec<LegArg>,
+    #[command(flatten)]
+    sign: SignArgs,
+}
+
+/// Options of `kanjo pending void`.
+#[derive(Debug, Args)]
+pub struct SettleArgs {
+    /// Pending payment id. For linked payments, the id of the first one.
+    pending: PendingId,
+    /// The signer. Default: the payment's agent.
+    #[arg(long = "as", value_name = "USER")]
+    author: Option<String>,
+    #[command(flatten)]
+    sign: SignArgs,
+}
+
+/// Options of `kanjo pending post`.
+#[derive(Debug, Args)]
+pub struct PostArgs {
+    #[command(flatten)]
+    settle: SettleArgs,
+    /// Amount to post, in whole tokens (default: all). The remainder is released.
+    #[arg(long, value_name = "AMOUNT")]
+    amount: Option<String>,
+}
+
+/// Runs `kanjo pending`.
+pub fn pending(ctx: &Context, command: PendingCommand) -> CliResult {
+    match command {
+        PendingCommand::Reserve(args) => reserve(ctx, &args),
+        PendingCommand::Post(args) => settle(ctx, &args.settle, Some(args.amount.as_deref())),
+        PendingCommand::Void(args) => settle(ctx, &args, None),
+        PendingCommand::Show { pending } => show(ctx, pending),
+        PendingCommand::List(list) => show_list(ctx, &list),
+    }
+}
+
+fn reserve(ctx: &Context, args: &ReserveArgs) -> CliResult {
+    let session = ctx.session()?;
+    let token = session.token(&args.token)?;
+    let first = Leg {
+        token: token.id,
+        from: session.book.wallet(&args.from)?,
+        to: session.book.wallet(&args.to)?,
+        amount: parse_amount(&args.amount, token.decimals)?,
+        reference: args.reference.clone(),
+    };
+    let mut legs = vec![first];
+    for also in &args.also {
+        legs.push(also.resolve(&session)?);
+    }
+    let agent = args.agent.as_ref().map(|agent| session.book.user(agent)).transpose()?;
+    let expires_in = u64::try_from(args.expires_in.as_millis()).unwrap_or(u64::MAX);
+    let expires_ms = now_ms().saturating_add(expires_in);
+    let owners = legs.iter().map(|leg| Ok(wallet::find(&session, leg.from)?.owner));
+    let signers = owners.collect::<CliResult<Vec<UserId>>>()?;
+    let operations = legs.iter().enumerate().map(|(number, leg)| Operation::Reserve {
+        token: leg.token,
+        from: leg.from,
+        to: leg.to,
+        amount: leg.amount,
+        expires_ms,
+        agent,
+        linked: number > 0,
+        reference: leg.reference.clone(),
+    });
+    let sent = send_cosigned(ctx, &session, &signers, operations.collect(), &args.sign)?;
+    let id = |number| PendingId::derive(sent.id(), operation_number(&signers, number), 0);
+    let ids: Vec<PendingId> = (0u32..).zip(&legs).map(|(number, _)| id(number)).collect();
+    let head = id(0);
+    let labels = Labels::of(&session)?;
+    let json = json!({ "pending": head, "chain": ids, "expires_ms": expires_ms, "sent": sent });
+    ctx.output(&json, || {
+        if matches!(sent, SendOutcome::Recorded { .. }) {
+            for leg in &legs {
+                let (from, to) = (session.wallet_label(leg.from), session.wallet_label(leg.to));
+                let money = bold(&labels.money(leg.token, leg.amount));
+                say!("Reserved {money} from {from} for {to}.");
+            }
+            say!("  pending  {head}");
+            say!("  until    {}; then released automatically", utc(expires_ms));
+        }
+        say!("  {}", dim(&sent.summary()));
+        if matches!(sent, SendOutcome::Recorded { .. }) {
+            ctx.suggest(&format!("pending post {head}"));
+        }
+    })
+}
+
+fn read(session: &Session, id: PendingId) -> CliResult<PendingRecord> {
+    let what = format!("pending payment {id}");
+    match listing::record(session, Rows::Pendings, RowKey::item(id.0), &what)? {
+        Record::Pending(record) => Ok(*record),
+        _ => Err(listing::unexpected_record()),
+    }
+}
+
+/// Returns the users who must sign for a chain of linked payments: the agent of each payment.
+fn agents(session: &Session, head: &PendingRecord) -> CliResult<Vec<UserId>> {
+    let mut agents = Vec::new();
+    let members = head.members.iter().map(|id| read(session, *id));
+    for one in std::iter::once(Ok(head.clone())).chain(members) {
+        let one = one?;
+        let agent = match one.agent {
+            Some(agent) => agent,
+            None => wallet::find(session, one.to)?.owner,
+        };
+        if !agents.contains(&agent) {
+            agents.push(agent);
+        }
+    }
+    Ok(agents)
+}
+
+/// Posts the payment if `post` is `Some` (with the amount, if one was given), and otherwise voids
+/// it.
+fn settle(ctx: &Context, args: &SettleArgs, post: Option<Option<&str>>) -> CliResult {
+    let session = ctx.session()?;
+    let before = read(&session, args.pending)?;
+    let signers = match (&args.author, agents(&session, &before)?) {
+        (Some(_), agents) => {
+            vec![pick_signer(ctx, &session, &agents, args.author.as_ref(), &args.sign)?]
+        }
+        (None, agents) => agents,
+    };
+    let decimals = session.client.token(before.token)?.decimals;
+    let operation = match post {
+        Some(amount) => Operation::Post {
+            pending: args.pending,
+            amount: amount.map(|text| parse_amount(text, decimals)).transpose()?,
+        },
+        None => Operation::Void { pending: args.pending },
+    };
+    let sent = send_cosigned(ctx, &session, &signers, vec![operation], &args.sign)?;
+    let after = match &sent {
+        SendOutcome::Recorded { .. } => Some(read(&session, args.pending)?),
+        SendOutcome::Drafted { .. } => None,
+    };
+    let labels = Labels::of(&session)?;
+    let status = after.as_ref().map(|record| record.status);
+    ctx.output(&json!({ "pending": args.pending, "status": status, "sent": sent }), || {
+        if let Some(record) = &after {
+            say!("{}: {}.", bold("Done"), status_text(record, &labels));
+            if !record.members.is_empty() {
+                say!("  with {} linked to it", record.members.len());
+            }
+        }
+        say!("  {}", dim(&sent.summary()));
+    })
+}
+
+fn status_text(record: &PendingRecord, labels: &Labels<'_>) -> String {
+    match record.status {
+        PendingStatus::Open => "open".to_owned(),
+        PendingStatus::Posted(amount) => format!("posted {}", labels.money(record.token, amount)),
+        PendingStatus::Voided => "voided, funds released".to_owned(),
+        PendingStatus::Expired => "expired, funds released".to_owned(),
+    }
+}
+
+fn show(ctx: &Context, id: PendingId) -> CliResult {
+    let session = ctx.session()?;
+    let record = read(&session, id)?;
+    let labels = Labels::of(&session)?;
+    let agents = agents(&session, &record)?;
+    ctx.output(&record, || {
+        say!("Pending payment {}", bold(&id.to_string()));
+        say!("  status   {}", status_text(&record, &labels));
+        say!("  from     {}", session.wallet_label(record.from));
+        say!("  to       {}", session.wallet_label(record.to));
+        say!("  amount   {}", labels.money(record.token, record.amount));
+        if record.fee.0 > 0 {
+            say!("  fee      {} reserved on top", labels.money(record.token, record.fee));
+        }
+        let names: Vec<String> = agents.iter().map(|agent| session.user_label(*agent)).collect();
+        say!("  agent    {}", names.join(" and "));
+        say!("  created  {}", utc(record.created_ms));
+        say!("  until    {}", utc(record.expires_ms));
+        if !record.reference.is_empty() {
+            say!("  for      {}", record.reference);
+        }
+        if record.chain != id {
+            say!("  part of  {}", record.chain);
+        }
+        for member in &record.members {
+            say!("  with     {member}");
+        }
+    })
+}
+
+fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
+    let session = ctx.session()?;
+    let labels = Labels::of(&session)?;
+    let page = listing::page(&session, Rows::Pendings, list)?;
+    let table = Table::new(&[
+        ("pending payment", Align::Left),
+        ("status", Align::Left),
+        ("from", Align::Left),
+        ("to", Align::Left),
+        ("amount", Align::Right),
+        ("until", Align::Left),
+    ]);
+    listing::print_page(ctx, &page, table, |record| match record {
+        Record::Pending(one) => Some(vec![
+            one.id.to_string(),
+            status_text(one, &labels),
+            session.wallet_label(one.from),
+            session.wallet_label(one.to),
+            labels.money(one.token, one.amount),
+            utc(one.expires_ms),
+        ]),
+        _ => None,
+    })
+}

@@ -1,0 +1,291 @@
+//! `kanjo token`: create, list, issue, redeem; policy and roles are in [`super::token_rules`].
+
+use super::token_rules::{PolicyCommand, RoleCommand, policy, role, show_rules};
+use crate::approvals::{ProposalArgs, order};
+use crate::args::{GrantArg, parse_grant, resolve_grants};
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::output::describe::Labels;
+use crate::output::policy::PolicyArgs;
+use crate::output::text::{Align, Table, bold, dim, group_digits, parse_duration};
+use crate::say;
+use crate::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
+use clap::{Args, Subcommand};
+use kanjo_api::TokenView;
+use kanjo_types::money::{AdminAction, Role};
+use kanjo_types::policy::Policy;
+use kanjo_types::{Amount, Operation, UserId};
+use serde_json::json;
+use std::time::Duration;
+
+/// Tokens: create, list, issue, redeem, policy, roles.
+#[derive(Debug, Subcommand)]
+pub enum TokenCommand {
+    /// Create a token. Powers that its policy does not grant now can never be enabled later.
+    #[command(after_help = "Example:\n  \
+        kanjo token create EUR --name Euro --decimals 2 --issuer operator\n  \
+        kanjo token create GBP --name Pound --decimals 2 --issuer operator \\\n    \
+        --freezable --reversible 24h --moved-on follow --fee-bp 5 --fee-to operator \\\n    \
+        --credit --floors --class \"payment=100,day=500\" --class none --notice 7d \\\n    \
+        --grant freezer=alice,bob:2 --grant reverser=alice,bob:2\n  \
+        kanjo token create BOND --name \"Bond 2031\" --decimals 0 --issuer operator --allow-list")]
+    Create(Box<CreateArgs>),
+    /// List all tokens.
+    #[command(after_help = "Example:\n  kanjo token list")]
+    List,
+    /// Show a token.
+    #[command(after_help = "Example:\n  kanjo token show JPY")]
+    Show {
+        /// Symbol or number.
+        token: String,
+    },
+    /// Issue new money to a wallet. The issuer signs.
+    #[command(after_help = "Example:\n  kanjo token issue JPY alice 50000")]
+    Issue(SupplyArgs),
+    /// Withdraw money from circulation, out of one of the issuer's wallets. The issuer signs.
+    #[command(after_help = "Example:\n  kanjo token redeem JPY operator 50000")]
+    Redeem(SupplyArgs),
+    /// Change the token's policy, within its charter.
+    #[command(subcommand)]
+    Policy(PolicyCommand),
+    /// Assign the token's roles.
+    #[command(subcommand)]
+    Role(RoleCommand),
+}
+
+/// Options of `kanjo token create`.
+#[derive(Debug, Args)]
+pub struct CreateArgs {
+    /// Unique symbol: up to 12 characters from A-Z and 0-9, starting with a letter.
+    symbol: String,
+    /// Full name.
+    #[arg(long)]
+    name: String,
+    /// Decimal places of amounts.
+    #[arg(long)]
+    decimals: u8,
+    /// The user who issues and redeems: id or local name.
+    #[arg(long, value_name = "USER")]
+    issuer: String,
+    /// The signer. Default: the issuer.
+    #[arg(long = "as", value_name = "USER")]
+    author: Option<String>,
+    #[command(flatten)]
+    policy: PolicyArgs,
+    /// Notice period before a policy change that is unfavourable to holders takes effect.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Policy")]
+    notice: Option<Duration>,
+    /// Holders of a role and the approvals required, as ROLE=USER,USER:HOW_MANY. Can be repeated.
+    /// The issuer holds all other roles.
+    #[arg(long = "grant", value_name = "GRANT", value_parser = parse_grant, help_heading = "Policy")]
+    grants: Vec<GrantArg>,
+    #[command(flatten)]
+    sign: SignArgs,
+}
+
+/// Options of `kanjo token issue` and `redeem`.
+#[derive(Debug, Args)]
+pub struct SupplyArgs {
+    /// Token symbol or number.
+    token: String,
+    /// Wallet id or local name.
+    wallet: String,
+    /// Amount in whole tokens, such as 12.50.
+    amount: String,
+    #[command(flatten)]
+    order: ProposalArgs,
+}
+
+/// Runs `kanjo token`.
+pub fn token(ctx: &Context, command: TokenCommand) -> CliResult {
+    match command {
+        TokenCommand::Create(args) => create(ctx, &args),
+        TokenCommand::List => list(ctx),
+        TokenCommand::Show { token } => show(ctx, &token),
+        TokenCommand::Issue(args) => change_supply(ctx, &args, true),
+        TokenCommand::Redeem(args) => change_supply(ctx, &args, false),
+        TokenCommand::Policy(command) => policy(ctx, command),
+        TokenCommand::Role(command) => role(ctx, command),
+    }
+}
+
+fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
+    let session = ctx.session()?;
+    let issuer = session.book.user(&args.issuer)?;
+    let author = args.author.as_ref().map_or(Ok(issuer), |author| session.book.user(author))?;
+    let mut policy = args.policy.apply(&session, args.decimals, Policy::default())?;
+    if let Some(notice) = args.notice {
+        policy.notice_ms = u64::try_from(notice.as_millis()).unwrap_or(u64::MAX);
+    }
+    let operations = vec![Operation::CreateToken {
+        symbol: args.symbol.clone(),
+        name: args.name.clone(),
+        decimals: args.decimals,
+        issuer,
+        policy: Box::new(policy),
+        grants: resolve_grants(&session, &args.grants)?,
+    }];
+    let sent = send_cosigned(ctx, &session, &[author], operations, &args.sign)?;
+    let token = match &sent {
+        SendOutcome::Recorded { .. } => Some(session.token(&args.symbol)?),
+        SendOutcome::Drafted { .. } => None,
+    };
+    let labels = token.as_ref().map(|_| Labels::of(&session)).transpose()?;
+    ctx.output(&json!({ "token": token, "sent": sent }), || {
+        if let Some(token) = &token {
+            say!("Token {} created, number {}.", bold(&token.symbol), token.id);
+            if let Some(labels) = &labels {
+                show_rules(&session, token, labels);
+            }
+        }
+        say!("  {}", dim(&sent.summary()));
+        if token.is_some() {
+            ctx.suggest(&format!("token issue {} WALLET AMOUNT", args.symbol));
+        }
+    })
+}
+
+fn list(ctx: &Context) -> CliResult {
+    let session = ctx.session()?;
+    let tokens = session.client.tokens()?;
+    ctx.output(&tokens, || {
+        let mut table = Table::new(&[
+            ("number", Align::Right),
+            ("symbol", Align::Left),
+            ("name", Align::Left),
+            ("decimals", Align::Right),
+            ("in circulation", Align::Right),
+            ("issuer", Align::Left),
+            ("rules", Align::Left),
+        ]);
+        for token in &tokens {
+            table.row([
+                token.id.to_string(),
+                token.symbol.clone(),
+                token.name.clone(),
+                token.decimals.to_string(),
+                group_digits(&token.supply.to_decimal(token.decimals)),
+                session.user_label(token.issuer),
+                policy_summary(token),
+            ]);
+        }
+        table.print();
+        if tokens.is_empty() {
+            say!("No tokens yet.");
+        }
+    })
+}
+
+fn show(ctx: &Context, token: &str) -> CliResult {
+    let session = ctx.session()?;
+    let token = session.token(token)?;
+    let shown = |amount: Amount| group_digits(&amount.to_decimal(token.decimals));
+    let labels = Labels::of(&session)?;
+    ctx.output(&token, || {
+        say!("Token {} ({})", bold(&token.symbol), token.name);
+        say!("  number          {}", token.id);
+        say!("  decimals        {}", token.decimals);
+        say!("  issuer          {}", session.user_label(token.issuer));
+        say!("  issued          {}", shown(token.issued));
+        say!("  redeemed        {}", shown(token.redeemed));
+        say!("  in circulation  {}", shown(token.supply));
+        show_rules(&session, &token, &labels);
+    })
+}
+
+/// Summarises a token's policy as a list of keywords.
+fn policy_summary(token: &TokenView) -> String {
+    let policy = &token.policy;
+    let words = [
+        (token.frozen.is_some(), "frozen now"),
+        (policy.supply_cap.is_some(), "cap"),
+        (policy.freezable, "freezable"),
+        (policy.reversal.is_some(), "reversible"),
+        (policy.fee.is_some(), "fee"),
+        (policy.allow_list, "allow-list"),
+        (policy.credit, "credit"),
+        (policy.floors, "floors"),
+        (!policy.classes.is_empty(), "limits"),
+        (token.coming.is_some(), "change pending"),
+    ];
+    let words: Vec<&str> =
+        words.iter().filter(|(holds, _)| *holds).map(|(_, word)| *word).collect();
+    if words.is_empty() { "plain".to_owned() } else { words.join(", ") }
+}
+
+/// Returns the holders of the issuer role and their approval threshold.
+fn issuers(token: &TokenView) -> (Vec<UserId>, u8) {
+    let found = token.authorities.iter().find(|one| one.role == Role::Issuer);
+    found.map_or_else(|| (vec![token.issuer], 1), |one| (one.holders.clone(), one.threshold))
+}
+
+fn change_supply(ctx: &Context, args: &SupplyArgs, issue: bool) -> CliResult {
+    let session = ctx.session()?;
+    let token = session.token(&args.token)?;
+    let wallet = session.book.wallet(&args.wallet)?;
+    let amount = parse_amount(&args.amount, token.decimals)?;
+    let (holders, threshold) = issuers(&token);
+    let shown = group_digits(&amount.to_decimal(token.decimals));
+    let shown = bold(&format!("{shown} {}", token.symbol));
+    let label = session.wallet_label(wallet);
+    let done = if issue {
+        format!("Issued {shown} to {label}.")
+    } else {
+        format!("Redeemed {shown} from {label}.")
+    };
+    let json = json!({ "token": token.id, "wallet": wallet, "amount": amount });
+    if threshold > 1 || args.order.reason.is_some() {
+        let id = token.id;
+        let act = if issue {
+            AdminAction::Issue { token: id, to: wallet, amount }
+        } else {
+            AdminAction::Redeem { token: id, from: wallet, amount }
+        };
+        let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("SUPPLY"))?;
+        if ctx.json {
+            return ctx.output(&outcome.json(json), || {});
+        }
+        return outcome.print(ctx, &session, &done);
+    }
+    let operation = if issue {
+        Operation::Issue { token: token.id, to: wallet, amount }
+    } else {
+        Operation::Redeem { token: token.id, from: wallet, amount }
+    };
+    let named = args.order.signers.first();
+    let issuer = pick_signer(ctx, &session, &holders, named, &args.order.sign)?;
+    let sent = send_cosigned(ctx, &session, &[issuer], vec![operation], &args.order.sign)?;
+    let mut json = json;
+    if let Some(fields) = json.as_object_mut() {
+        fields.insert("sent".to_owned(), json!(sent));
+    }
+    ctx.output(&json, || {
+        if matches!(sent, SendOutcome::Recorded { .. }) {
+            say!("{done}");
+        }
+        say!("  {}", dim(&sent.summary()));
+    })
+}
+
+/// Parses a positive amount given in whole tokens.
+pub fn parse_amount(text: &str, decimals: u8) -> CliResult<Amount> {
+    let amount = Amount::parse_decimal(text, decimals)
+        .map_err(|error| CliError::new("bad_amount", error))?;
+    if amount == Amount::ZERO {
+        return Err(CliError::new("zero_amount", "the amount must be greater than zero"));
+    }
+    Ok(amount)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn amounts_are_read_in_whole_tokens() {
+        assert_eq!(parse_amount("12.50", 6).expect("fine"), Amount(12_500_000));
+        assert_eq!(parse_amount("1.5", 0).expect_err("too precise").code, "bad_amount");
+        assert_eq!(parse_amount("0.00", 2).expect_err("zero").code, "zero_amount");
+        assert!(parse_amount("1e9", 2).is_err());
+    }
+}

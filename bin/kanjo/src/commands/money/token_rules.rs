@@ -1,0 +1,182 @@
+//! `kanjo token policy` and `kanjo token role`, and the display of a token's rules.
+
+use crate::approvals::{ProposalArgs, order};
+use crate::args::{GrantArg, parse_grant};
+use crate::context::{Context, Session};
+use crate::error::{CliError, CliResult};
+use crate::output::describe::{Labels, direction_text, grant_text, holders_text};
+use crate::output::policy::{PolicyArgs, PolicyPart, policy_lines};
+use crate::output::text::{bold, utc};
+use crate::say;
+use clap::{Args, Subcommand};
+use kanjo_api::TokenView;
+use kanjo_types::money::AdminAction;
+use kanjo_types::policy::Policy;
+use serde_json::json;
+
+/// The policy of a token.
+#[derive(Debug, Subcommand)]
+pub enum PolicyCommand {
+    /// Change a token's policy, within its charter. Omitted settings stay unchanged.
+    #[command(after_help = "Example:\n  kanjo token policy set GBP --fee-bp 3\n  \
+        kanjo token policy set GBP --drop freezable --drop fee\n\n\
+        A change that favours holders takes effect immediately. An unfavourable change takes\n\
+        effect after the token's notice period. A change that exceeds the charter is rejected.")]
+    Set(SetPolicyArgs),
+}
+
+/// Options of `kanjo token policy set`.
+#[derive(Debug, Args)]
+pub struct SetPolicyArgs {
+    /// Token symbol or number.
+    token: String,
+    #[command(flatten)]
+    policy: PolicyArgs,
+    /// Remove a part of the policy. Can be repeated.
+    #[arg(long = "drop", value_name = "PART", value_enum, help_heading = "Policy")]
+    dropped: Vec<PolicyPart>,
+    #[command(flatten)]
+    order: ProposalArgs,
+}
+
+/// The roles of a token.
+#[derive(Debug, Subcommand)]
+pub enum RoleCommand {
+    /// Assign a role, as ROLE=USER,USER:HOW_MANY.
+    #[command(after_help = "Example:\n  kanjo token role set GBP freezer=alice,bob:2\n\n\
+        The roles are issuer, freezer, reverser, approver, auditor and governor. With ':2',\n\
+        each action needs the approval of two holders (maker-checker).")]
+    Set(SetRoleArgs),
+}
+
+/// Options of `kanjo token role set`.
+#[derive(Debug, Args)]
+pub struct SetRoleArgs {
+    /// Token symbol or number.
+    token: String,
+    /// The role and its holders.
+    #[arg(value_name = "GRANT", value_parser = parse_grant)]
+    grant: GrantArg,
+    #[command(flatten)]
+    order: ProposalArgs,
+}
+
+/// Runs `kanjo token policy`.
+pub fn policy(ctx: &Context, command: PolicyCommand) -> CliResult {
+    let PolicyCommand::Set(args) = command;
+    let session = ctx.session()?;
+    let token = session.token(&args.token)?;
+    let mut policy = args.policy.apply(&session, token.decimals, token.policy.clone())?;
+    args.dropped.iter().for_each(|part| part.drop_from(&mut policy));
+    if policy == token.policy {
+        return Err(CliError::new("nothing_changed", "the token already has this policy")
+            .hint("see it with: kanjo token show SYMBOL"));
+    }
+    if let Some(field) = policy.stricter_than(&token.charter) {
+        let message = format!(
+            "the charter of {} does not permit this: {field} would be harsher to holders than when \
+             the token was created",
+            token.symbol
+        );
+        let fail = CliError::new("against_charter", message);
+        return Err(CliError { field: Some(format!("policy.{field}")), ..fail }
+            .hint("see the charter with: kanjo token show SYMBOL"));
+    }
+    let act = AdminAction::SetPolicy { token: token.id, policy: Box::new(policy) };
+    let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("POLICY"))?;
+    let after = session.client.token(token.id)?;
+    if ctx.json {
+        let extra = json!({
+            "token": token.id, "policy": after.policy, "coming": after.coming,
+        });
+        return ctx.output(&outcome.json(extra), || {});
+    }
+    let mut when = match &after.coming {
+        Some(coming) => format!("announced, takes effect at {}", utc(coming.from_ms)),
+        None => "in effect now".to_owned(),
+    };
+    if token.coming.is_some() && token.coming != after.coming {
+        when.push_str("; the previously announced change is withdrawn");
+    }
+    outcome.print(
+        ctx,
+        &session,
+        &format!("{}: {when}.", bold(&format!("Policy of {}", token.symbol))),
+    )
+}
+
+/// Runs `kanjo token role`.
+pub fn role(ctx: &Context, command: RoleCommand) -> CliResult {
+    let RoleCommand::Set(args) = command;
+    let session = ctx.session()?;
+    let token = session.token(&args.token)?;
+    let grant = args.grant.resolve(&session)?;
+    let act = AdminAction::SetRole { token: token.id, grant: grant.clone() };
+    let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("ROLE"))?;
+    if ctx.json {
+        return ctx.output(&outcome.json(json!({ "token": token.id, "grant": grant })), || {});
+    }
+    let labels = Labels::of(&session)?;
+    let head = bold(&format!("Roles of {}", token.symbol));
+    outcome.print(ctx, &session, &format!("{head}: {}.", grant_text(&grant, &labels)))
+}
+
+/// Prints a token's freeze, policy, charter, pending policy change and role holders.
+pub fn show_rules(session: &Session, token: &TokenView, labels: &Labels<'_>) {
+    let lines = |policy: &Policy| {
+        let money = |amount| labels.money(token.id, amount);
+        policy_lines(policy, &money, &|id| session.wallet_label(id))
+    };
+    if let Some(freeze) = &token.frozen {
+        let until =
+            freeze.until_ms.map_or_else(String::new, |until| format!(" until {}", utc(until)));
+        say!("  frozen          {} payments{until}", direction_text(freeze.direction));
+    }
+    let in_force = lines(&token.policy);
+    if token.charter.is_plain() {
+        say!("  policy          plain: nobody can freeze, reverse, limit or charge payments");
+    } else {
+        show_lines("policy", &in_force);
+    }
+    if token.charter != token.policy {
+        let mut charter = without(&lines(&token.charter), &in_force);
+        charter.insert(0, "policy changes cannot go beyond these limits:".to_owned());
+        show_lines("charter", &charter);
+    }
+    if let Some(coming) = &token.coming {
+        let coming_lines = lines(&coming.policy);
+        let mut changes = vec![format!("from {}:", utc(coming.from_ms))];
+        changes.extend(without(&coming_lines, &in_force));
+        let removed = without(&in_force, &coming_lines);
+        changes.extend(removed.iter().map(|line| format!("no longer: {line}")));
+        show_lines("coming", &changes);
+    }
+    let others: Vec<_> = token
+        .authorities
+        .iter()
+        .filter(|one| one.threshold > 1 || one.holders != [token.issuer])
+        .collect();
+    for (position, one) in others.iter().enumerate() {
+        let title = if position == 0 { "roles" } else { "" };
+        let holders = holders_text(&one.holders, one.threshold, labels);
+        say!("  {title:<14}  {} {holders}", one.role.name());
+    }
+    if others.is_empty() && !token.charter.is_plain() {
+        say!("  roles           all held by the issuer");
+    }
+}
+
+/// Returns the `lines` that are not in `others`.
+fn without(lines: &[String], others: &[String]) -> Vec<String> {
+    lines.iter().filter(|line| !others.contains(line)).cloned().collect()
+}
+
+fn show_lines(title: &str, lines: &[String]) {
+    if lines.is_empty() {
+        say!("  {title:<14}  plain");
+    }
+    for (position, line) in lines.iter().enumerate() {
+        let title = if position == 0 { title } else { "" };
+        say!("  {title:<14}  {line}");
+    }
+}

@@ -1,0 +1,232 @@
+//! `kanjo netting`: demonstrates decentralised netting and creates netting arrangements on the
+//! ledger.
+
+pub(crate) mod terminal_ring;
+pub(crate) mod terminal;
+
+use crate::context::{Context, print_json};
+use crate::demo::netting::Banks;
+use crate::error::{CliError, CliResult};
+use crate::output::text::{Align, Table, bold, dim, green, grouped};
+use crate::say;
+use crate::submit::{SignArgs, send_cosigned};
+use clap::{Args, Subcommand};
+use kanjo_netting::obligation::{Saving, example, positions};
+use kanjo_netting::ring::{self, NettingTransaction};
+use kanjo_netting::round::{Phase, Round, Timeouts};
+use kanjo_netting::{Obligation, Party};
+use kanjo_terminal::config::{Arrangement, read_json};
+use kanjo_types::{NettingId, Operation};
+use serde_json::{Value, json};
+use std::path::PathBuf;
+
+/// Decentralised netting between banks.
+#[derive(Debug, Subcommand)]
+pub enum NettingCommand {
+    /// Net eight payments between four banks in three ways: plain ring, masked ring and hidden
+    /// round.
+    #[command(after_help = "Example:\n  kanjo netting demo\n\n\
+        Runs the example from patent JP 6971127, then nets the same payments in a hidden round\n\
+        with real signatures, commitments and proofs. See docs/netting.md for what each method\n\
+        reveals.")]
+    Demo,
+    /// Register an arrangement of banks on the ledger, so that they can settle there.
+    #[command(after_help = "Example:\n  kanjo netting create arrangement.json\n\n\
+        The token's issuer signs. Every bank's terminal must have run at least once, because it\n\
+        creates that bank's user and wallet.")]
+    Create(CreateArgs),
+}
+
+/// Options of `kanjo netting create`.
+#[derive(Debug, Args)]
+pub struct CreateArgs {
+    /// The file written by 'kanjo terminal arrange --token'.
+    arrangement: PathBuf,
+    /// The signer. Default: the token's issuer.
+    #[arg(long = "as", value_name = "USER")]
+    author: Option<String>,
+    #[command(flatten)]
+    sign: SignArgs,
+}
+
+/// Runs `kanjo netting`.
+pub fn netting(ctx: &Context, command: &NettingCommand) -> CliResult {
+    match command {
+        NettingCommand::Demo => demo(ctx),
+        NettingCommand::Create(args) => create(ctx, args),
+    }
+}
+
+fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
+    let failed = |error| CliError::new("arrangement", error);
+    let arrangement: Arrangement = read_json(&args.arrangement).map_err(failed)?;
+    arrangement.check().map_err(failed)?;
+    let ledger = arrangement.ledger.ok_or_else(|| {
+        CliError::new("arrangement", "this arrangement does not settle on a ledger")
+            .hint("recreate the arrangement: kanjo terminal arrange --token SYMBOL")
+    })?;
+    let session = ctx.session()?;
+    if ledger.chain != session.status.chain {
+        return Err(CliError::new("wrong_chain", "the arrangement is for another ledger"));
+    }
+    let signer = match &args.author {
+        Some(name) => session.book.user(name)?,
+        None => {
+            let tokens = session.client.tokens()?;
+            let token = tokens.iter().find(|token| token.id == ledger.token);
+            token.ok_or_else(|| CliError::new("unknown_token", "there is no such token"))?.issuer
+        }
+    };
+    let netting = NettingId::derive(arrangement.roster().id(), ledger.token);
+    let create = Operation::CreateNetting {
+        token: ledger.token,
+        context: arrangement.context(),
+        members: arrangement.members(),
+        times: ledger.times,
+    };
+    let sent = send_cosigned(ctx, &session, &[signer], vec![create], &args.sign)?;
+    ctx.output(&json!({ "netting": netting, "transaction": sent }), || {
+        say!("{} {} banks can settle in netting {netting}", green("✓"), arrangement.banks.len());
+        say!("  {}", dim(&sent.summary()));
+    })
+}
+
+/// Deposits of banks 1 to 4, enough to cover their net obligations.
+const FUNDS: [u64; 4] = [0, 80, 0, 20];
+
+fn number(party: Party) -> u32 {
+    u32::from(party.0) + 1
+}
+
+fn demo(ctx: &Context) -> CliResult {
+    let payments = example();
+    let nets: Vec<(Party, i128)> = positions(&payments).into_iter().collect();
+    let mut random = [0; 16];
+    getrandom::fill(&mut random).map_err(|error| CliError::new("random", error))?;
+    let mask = i128::from_le_bytes(random);
+    let run_ring = |mask| ring::run(1, &nets, mask).map_err(|error| CliError::new("ring", error));
+    let (plain, masked) = (run_ring(None)?, run_ring(Some(mask))?);
+    let after = run_hidden_round(&payments)?;
+    if ctx.json {
+        let amounts = |sent: &[NettingTransaction]| -> Vec<String> {
+            sent.iter().map(|one| one.amount.to_string()).collect()
+        };
+        print_json(&json!({
+            "payments": payments.iter().map(payment_json).collect::<Vec<_>>(),
+            "positions": nets.iter().map(|(_, net)| net.to_string()).collect::<Vec<_>>(),
+            "ring": amounts(&plain),
+            "mask": mask.to_string(),
+            "masked_ring": amounts(&masked),
+            "before": FUNDS,
+            "after": after.iter().map(i128::to_string).collect::<Vec<_>>(),
+        }));
+        return Ok(());
+    }
+    let saving = Saving::of(&payments);
+    say!("{}", bold("Eight payments between four banks. Each bank sees only its own."));
+    print_positions(&payments, &nets);
+    say!(
+        "  Gross settlement would move {}; netting needs only {}.\n",
+        grouped(saving.gross),
+        grouped(saving.net)
+    );
+    say!("{}", bold("Ring: each bank subtracts its net position and forwards the result."));
+    say!("  {}", render_ring(&plain, None));
+    say!(
+        "  {}\n",
+        dim("− marks a claim. Bank 4 ends with 0, so the positions cancel. But bank 2 saw 40.")
+    );
+    say!("{}", bold("Masked ring: the first bank adds a random mask r, which returns to it."));
+    say!("  {}", render_ring(&masked, Some(mask)));
+    say!("  {}", dim(&format!("bank 2 gets {}", masked.first().map_or(0, |one| one.amount))));
+    say!(
+        "  {}\n",
+        dim("That value reveals nothing. But banks 2 and 4 can collude to learn that bank 3 \
+            gets 60.")
+    );
+    say!("{}", bold("Hidden round: commitments are summed, and each bank proves that it can pay."));
+    let mut table = Table::new(&[
+        ("bank", Align::Right),
+        ("paid in", Align::Right),
+        ("new balance", Align::Right),
+    ])
+    .indented(2);
+    for ((party, before), after) in (0..).map(Party).zip(FUNDS).zip(&after) {
+        table.row([number(party).to_string(), grouped(before), after.to_string()]);
+    }
+    table.print();
+    say!("  {} settled atomically; each bank knows only its own row", green("✓"));
+    Ok(())
+}
+
+fn payment_json(one: &Obligation) -> Value {
+    json!({ "from": number(one.payer), "to": number(one.payee), "amount": one.amount })
+}
+
+fn print_positions(payments: &[Obligation], nets: &[(Party, i128)]) {
+    let mut table = Table::new(&[
+        ("payment", Align::Right),
+        ("bank 1", Align::Right),
+        ("bank 2", Align::Right),
+        ("bank 3", Align::Right),
+        ("bank 4", Align::Right),
+    ])
+    .indented(2);
+    let signed = |amount: i128| if amount > 0 { format!("+{amount}") } else { amount.to_string() };
+    for one in payments {
+        let amount = i128::from(one.amount);
+        let cell = |party: &Party| match *party {
+            party if party == one.payer => signed(-amount),
+            party if party == one.payee => signed(amount),
+            _ => String::new(),
+        };
+        let name = format!("{} → {}", number(one.payer), number(one.payee));
+        table.row(std::iter::once(name).chain(nets.iter().map(|(party, _)| cell(party))));
+    }
+    let positions = nets.iter().map(|(_, net)| signed(*net));
+    table.row(std::iter::once("position".to_owned()).chain(positions));
+    table.print();
+}
+
+/// Renders the ring's messages as arrows. If there is a `mask`, it is removed from the amounts and
+/// shown as `r`.
+fn render_ring(sent: &[NettingTransaction], mask: Option<i128>) -> String {
+    let mut out = String::new();
+    for one in sent {
+        let shown = match mask {
+            None => one.amount.to_string(),
+            Some(mask) => match one.amount.wrapping_add(mask) {
+                0 => "−r".to_owned(),
+                amount => format!("{amount}−r"),
+            },
+        };
+        out.push_str(&format!("{} ──{}──▶ ", number(one.sender), shown.replace('-', "−")));
+    }
+    out + &sent.last().map_or(0, |last| number(last.receiver)).to_string()
+}
+
+/// Runs a hidden netting round over `payments` and returns each bank's resulting balance.
+fn run_hidden_round(payments: &[Obligation]) -> CliResult<Vec<i128>> {
+    let banks = Banks::new(&FUNDS)?;
+    for one in payments {
+        banks.owe(one.payer, one.payee, vec![one.clone()])?;
+    }
+    let times = Timeouts { gathering_ms: 1, proving_ms: 1 };
+    let mut round = Round::open(banks.books.clone(), 1, times, 0);
+    let parties = || (0..).map(Party).take(FUNDS.len());
+    while round.phase() <= Phase::Proving {
+        for party in parties() {
+            if let Some(message) = banks.next_message(party, &round)? {
+                round.apply(party, message, 0).map_err(|error| CliError::new("round", error))?;
+            }
+        }
+    }
+    let settlement = round.settlement().ok_or_else(|| CliError::new("round", "nothing settled"))?;
+    banks.books.settle(1, &settlement).map_err(|error| CliError::new("settlement", error))?;
+    let after = parties().map(|party| {
+        let mut terminal = banks.terminal(party)?;
+        terminal.settle(&settlement).map_err(|error| CliError::new("terminal", error))?;
+        Ok(terminal.balance())
+    });
+    after.collect()
+}

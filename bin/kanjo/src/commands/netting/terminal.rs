@@ -1,0 +1,628 @@
+//! `kanjo terminal`: runs and controls a bank's netting terminal, which records bilaterally signed
+//! obligations with other banks.
+
+use super::terminal_ring::{RingArgs, print_ring_status, ring};
+use crate::commands::operate::node::{ShutdownSignal, log_to_stderr};
+use crate::context::{Context, print_json};
+use crate::error::{CliError, CliResult};
+use crate::output::text::{
+    Align, Table, bold, dim, green, grouped, note, parse_duration, red, utc,
+};
+use crate::say;
+use clap::{Args, Subcommand, ValueEnum};
+use kanjo_client::now_ms;
+use kanjo_terminal::config::{self, Arrangement, LedgerConfig, PeerInfo, SetupError};
+use kanjo_terminal::control::{
+    self, BilateralPosition, ControlError, Instruction, Request, Response, send_request,
+};
+use kanjo_terminal::limits::{PreferenceChange, PreferencesFile};
+use kanjo_terminal::rings::JoinPolicy;
+use kanjo_terminal::{files, service};
+use kanjo_types::Amount;
+use kanjo_types::netting::NettingTimes;
+use serde_json::json;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Interval between checks for a shutdown request.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Run or control a bank's netting terminal, which holds obligations signed by both banks.
+#[derive(Debug, Subcommand)]
+pub enum TerminalCommand {
+    /// Create a terminal's directory, its keys, and a public card for the other banks.
+    #[command(
+        after_help = "Example:\n  kanjo terminal new --data ./asa --name Asa --address 127.0.0.1:9101\n\n\
+        DIR/card.json is public: send it to whoever writes the arrangement. Keep\n\
+        DIR/terminal.key secret."
+    )]
+    New(NewArgs),
+    /// Combine several banks' cards into an arrangement, their shared configuration.
+    #[command(
+        after_help = "Examples:\n  kanjo terminal arrange --name yen --currency JPY \\\n    \
+        asa/card.json botan/card.json cha/card.json > arrangement.json\n  \
+        kanjo terminal arrange --name yen --token JPY */card.json > arrangement.json\n\n\
+        Every bank saves the same file as arrangement.json in its terminal's directory. With\n\
+        --token, the banks settle their obligations on the ledger; the token's issuer must then\n\
+        run 'kanjo netting create arrangement.json'."
+    )]
+    Arrange(ArrangeArgs),
+    /// Run a terminal.
+    #[command(after_help = "Example:\n  kanjo terminal run --data ./asa\n\n\
+        The terminal connects to those of the other banks, countersigns their obligations and\n\
+        has them countersign its own. Unsigned obligations are resent, even after a restart.")]
+    Run(RunArgs),
+    /// Record an obligation to another bank.
+    #[command(
+        after_help = "Example:\n  kanjo terminal owe --data ./asa Botan 1500 --reference INV-7\n\n\
+        The command is idempotent: each reference is recorded once per bank. Without\n\
+        --reference, a reference is generated and printed; pass it if you retry the command."
+    )]
+    Owe(OweArgs),
+    /// Record the obligations in a CSV, ISO 20022 pacs.008 or pacs.009 file.
+    #[command(after_help = "Example:\n  kanjo terminal import --data ./asa payments.csv\n\n\
+        The CSV columns are to, amount and reference. Each reference is recorded once per bank.\n\
+        A file is imported completely or not at all.")]
+    Import(ImportArgs),
+    /// Write all obligations of this bank to standard output.
+    #[command(after_help = "Example:\n  kanjo terminal export --data ./asa > obligations.csv\n  \
+        kanjo terminal export --data ./asa --format pacs009 > obligations.xml\n\n\
+        A pacs.009 message contains only obligations that both banks have signed.")]
+    Export(ExportArgs),
+    /// Deposit funds from the bank's ledger wallet into the netting.
+    #[command(after_help = "Example:\n  kanjo terminal pay-in --data ./asa 100000\n\n\
+        'kanjo terminal status' shows the wallet. Deposit at least the bank's expected net\n\
+        obligation.")]
+    PayIn(MoneyArgs),
+    /// Withdraw funds from the netting into the bank's ledger wallet.
+    #[command(after_help = "Example:\n  kanjo terminal pay-out --data ./asa 100000")]
+    PayOut(MoneyArgs),
+    /// Open a netting round, in which all banks with running terminals settle their obligations.
+    #[command(after_help = "Example:\n  kanjo terminal net --data ./asa\n\n\
+        'kanjo terminal status' shows the result.")]
+    Net(TerminalDirArgs),
+    /// Limit this bank's net payment per round, to one bank or in total.
+    #[command(after_help = "Examples:\n  kanjo terminal limit --data ./asa 500000\n  \
+        kanjo terminal limit --data ./asa 100000 --to Botan\n  \
+        kanjo terminal limit --data ./asa none --to Botan\n\n\
+        Obligations above the limit remain outstanding until incoming payments offset them. The\n\
+        other banks can see that a limit exists and which bank it applies to, but not its\n\
+        amount.")]
+    Limit(LimitArgs),
+    /// Set the priority of payments to a bank, for rounds in which this bank cannot pay everything.
+    #[command(after_help = "Example:\n  kanjo terminal priority --data ./asa Botan 5")]
+    Priority(PriorityArgs),
+    /// Net by passing a message around all banks. Needs no ledger and settles nothing.
+    ///
+    /// Each bank subtracts its position from the amount that the previous bank pays it, and pays
+    /// the result to the next bank. Without a mask, the next bank learns this bank's position. With
+    /// a mask, its two neighbours can learn it by colluding. See docs/netting.md.
+    #[command(after_help = "Examples:\n  kanjo terminal ring --data ./asa\n  \
+        kanjo terminal ring --data ./asa --plain Asa Botan Cha\n\n\
+        The other terminals must run with --ring, or with --ring=any for an unmasked ring.\n\
+        Alternatively, give each bank only its successor, and run the starting bank's command\n\
+        last:\n  \
+        kanjo terminal ring --data ./botan --id 7 --next Cha\n  \
+        kanjo terminal ring --data ./cha --id 7 --next Asa\n  \
+        kanjo terminal ring --data ./asa --id 7 --next Botan --begin")]
+    Ring(RingArgs),
+    /// Show this bank's net position and its position against each other bank.
+    #[command(after_help = "Example:\n  kanjo terminal status --data ./asa")]
+    Status(TerminalDirArgs),
+}
+
+/// The option that selects a terminal.
+#[derive(Debug, Args)]
+pub struct TerminalDirArgs {
+    /// Directory of the terminal.
+    #[arg(long, value_name = "DIR")]
+    data: PathBuf,
+}
+
+/// Options of `kanjo terminal new`.
+#[derive(Debug, Args)]
+pub struct NewArgs {
+    #[command(flatten)]
+    at: TerminalDirArgs,
+    /// The bank's name.
+    #[arg(long)]
+    name: String,
+    /// The bank's business identifier code (BIC, ISO 9362), required for ISO 20022 files.
+    #[arg(long)]
+    bic: Option<String>,
+    /// Address at which other terminals reach this one.
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9101")]
+    address: String,
+}
+
+/// Options of `kanjo terminal arrange`.
+#[derive(Debug, Args)]
+pub struct ArrangeArgs {
+    /// Name of the arrangement. A different name starts a separate set of accounts.
+    #[arg(long)]
+    name: String,
+    /// ISO 4217 currency code. Defaults to the token's symbol with --token.
+    #[arg(long, value_name = "CODE", required_unless_present = "token")]
+    currency: Option<String>,
+    /// Decimal places of the currency. Taken from the token with --token.
+    #[arg(long, value_name = "N", default_value_t = 0, conflicts_with = "token",
+        value_parser = clap::value_parser!(u8).range(0..=18))]
+    decimals: u8,
+    /// Settle on the ledger, in this token.
+    #[arg(long, value_name = "SYMBOL")]
+    token: Option<String>,
+    /// Timeout for each phase of a round: declaring obligations, and proving the ability to pay.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "10s")]
+    phase: Duration,
+    /// Timeout for a whole round, after which the next one can open.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "2m")]
+    round: Duration,
+    /// The banks' cards.
+    #[arg(required = true, value_name = "CARD", num_args = 2..)]
+    cards: Vec<PathBuf>,
+}
+
+/// The kinds of ring that a terminal joins when another bank starts one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum RingParticipation {
+    /// Only masked rings.
+    Masked,
+    /// Masked and unmasked rings.
+    Any,
+}
+
+/// Options of `kanjo terminal run`.
+#[derive(Debug, Args)]
+pub struct RunArgs {
+    #[command(flatten)]
+    at: TerminalDirArgs,
+    /// Listen address. Default: the address on the terminal's card.
+    #[arg(long, value_name = "HOST:PORT")]
+    listen: Option<String>,
+    /// Join rings that other banks start with 'kanjo terminal ring'. In a masked ring, two
+    /// colluding neighbours can learn this bank's position; in an unmasked ring, the next bank
+    /// learns it.
+    #[arg(long, value_name = "WHICH", value_enum, num_args = 0..=1, require_equals = true,
+        default_missing_value = "masked")]
+    ring: Option<RingParticipation>,
+    /// Stop when standard input closes. For programs that run the terminal as a child process.
+    #[arg(long, hide = true)]
+    stop_with_stdin: bool,
+}
+
+/// Options of `kanjo terminal limit`.
+#[derive(Debug, Args)]
+pub struct LimitArgs {
+    #[command(flatten)]
+    at: TerminalDirArgs,
+    /// The limit, such as 1250.50, or 'none' to remove it.
+    most: String,
+    /// Limit only payments to this bank (name or business identifier code). Default: the total to
+    /// all banks.
+    #[arg(long, value_name = "BANK")]
+    to: Option<String>,
+    /// Apply even if a round is in progress. The bank then drops out of that round.
+    #[arg(long)]
+    now: bool,
+}
+
+/// Options of `kanjo terminal priority`.
+#[derive(Debug, Args)]
+pub struct PriorityArgs {
+    #[command(flatten)]
+    at: TerminalDirArgs,
+    /// Name or business identifier code of the other bank.
+    to: String,
+    /// Payments with higher priority are deferred last. Banks without a priority have 0.
+    priority: u8,
+    /// Apply even if a round is in progress.
+    #[arg(long)]
+    now: bool,
+}
+
+/// Options of `kanjo terminal owe`.
+#[derive(Debug, Args)]
+pub struct OweArgs {
+    #[command(flatten)]
+    at: TerminalDirArgs,
+    /// Name or business identifier code of the other bank.
+    to: String,
+    /// Amount, such as 12.50.
+    amount: String,
+    /// Payment reference, at most 140 bytes. Generated if omitted.
+    #[arg(long)]
+    reference: Option<String>,
+}
+
+/// Options of `kanjo terminal pay-in` and `pay-out`.
+#[derive(Debug, Args)]
+pub struct MoneyArgs {
+    #[command(flatten)]
+    at: TerminalDirArgs,
+    /// Amount, such as 12.50.
+    amount: String,
+    /// Proceed even if a round is in progress. The bank then drops out of that round.
+    #[arg(long)]
+    now: bool,
+}
+
+/// Options of `kanjo terminal import`.
+#[derive(Debug, Args)]
+pub struct ImportArgs {
+    #[command(flatten)]
+    at: TerminalDirArgs,
+    /// The file to import.
+    file: PathBuf,
+}
+
+/// Export formats.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Format {
+    /// Comma-separated values.
+    Csv,
+    /// ISO 20022: credit transfers between banks.
+    Pacs009,
+}
+
+/// Options of `kanjo terminal export`.
+#[derive(Debug, Args)]
+pub struct ExportArgs {
+    #[command(flatten)]
+    at: TerminalDirArgs,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t = Format::Csv)]
+    format: Format,
+}
+
+/// Runs `kanjo terminal`.
+pub fn terminal(ctx: &Context, command: &TerminalCommand) -> CliResult {
+    match command {
+        TerminalCommand::New(args) => new(ctx, args),
+        TerminalCommand::Arrange(args) => arrange(ctx, args),
+        TerminalCommand::Run(args) => run(ctx, args),
+        TerminalCommand::Owe(args) => owe(ctx, args),
+        TerminalCommand::Import(args) => import(ctx, args),
+        TerminalCommand::Export(args) => export(args),
+        TerminalCommand::PayIn(args) => pay(ctx, args, Request::PayIn),
+        TerminalCommand::PayOut(args) => pay(ctx, args, Request::PayOut),
+        TerminalCommand::Net(args) => net(ctx, &args.data),
+        TerminalCommand::Limit(args) => limit(ctx, args),
+        TerminalCommand::Priority(args) => {
+            let preference = PreferenceChange::Priority(args.to.clone(), args.priority);
+            set_preference(ctx, &args.at.data, preference, args.now)
+        }
+        TerminalCommand::Ring(args) => ring(ctx, args),
+        TerminalCommand::Status(args) => status(ctx, &args.data),
+    }
+}
+
+fn setup_error(error: SetupError) -> CliError {
+    CliError::new("terminal", error)
+}
+
+pub(crate) fn load_arrangement(dir: &Path) -> CliResult<Arrangement> {
+    Arrangement::read(dir).map_err(setup_error)
+}
+
+fn new(ctx: &Context, args: &NewArgs) -> CliResult {
+    let NewArgs { at, name, bic, address } = args;
+    let card = config::create(&at.data, name, bic.clone(), address).map_err(setup_error)?;
+    if ctx.json {
+        print_json(&json!(card));
+        return Ok(());
+    }
+    let path = at.data.join("card.json");
+    say!("{} created the terminal of {}", green("✓"), bold(name));
+    say!("  card   {}", path.display());
+    say!("  {}", dim("Next: kanjo terminal arrange, with the cards of all banks."));
+    Ok(())
+}
+
+fn arrange(ctx: &Context, args: &ArrangeArgs) -> CliResult {
+    let read = |path: &PathBuf| config::read_json::<PeerInfo>(path).map_err(setup_error);
+    let banks = args.cards.iter().map(read).collect::<CliResult<Vec<PeerInfo>>>()?;
+    let (name, currency) = (args.name.clone(), args.currency.clone().unwrap_or_default());
+    let mut all = Arrangement { name, currency, decimals: args.decimals, ledger: None, banks };
+    if let Some(symbol) = &args.token {
+        let session = ctx.session()?;
+        let token = session.token(symbol)?;
+        let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        let (gathering_ms, proving_ms) = (ms(args.phase), ms(args.phase));
+        let times = NettingTimes { gathering_ms, proving_ms, round_ms: ms(args.round) };
+        all.ledger = Some(LedgerConfig { chain: session.status.chain, token: token.id, times });
+        all.decimals = token.decimals;
+        if args.currency.is_none() {
+            all.currency = token.symbol.clone();
+        }
+    }
+    all.check().map_err(setup_error)?;
+    let text = serde_json::to_string_pretty(&all).map_err(|error| CliError::new("json", error))?;
+    say!("{text}");
+    Ok(())
+}
+
+fn run(ctx: &Context, args: &RunArgs) -> CliResult {
+    log_to_stderr();
+    let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .thread_name("kanjo-terminal")
+        .enable_all()
+        .build()
+        .map_err(|error| CliError::new("start", error))?;
+    runtime.block_on(async {
+        let node = ctx.client()?;
+        let started = service::start(&args.at.data, args.listen.as_deref(), Some(node)).await;
+        let running = started.map_err(|error| CliError::new("start", error))?;
+        match args.ring {
+            Some(RingParticipation::Masked) => running.service.join_rings(JoinPolicy::Masked),
+            Some(RingParticipation::Any) => running.service.join_rings(JoinPolicy::Any),
+            None => {}
+        }
+        let (address, all) = (running.address(), running.service.arrangement());
+        let name = all.name_of(running.service.me());
+        if ctx.json {
+            print_json(&json!({ "bank": name, "address": address.to_string() }));
+        } else {
+            say!("Terminal of {} on {address}, one of {} banks", bold(&name), all.banks.len());
+            say!("  {}", dim("Ctrl-C stops it without losing data."));
+        }
+        while !shutdown.is_requested() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        running.stop().await;
+        Ok(())
+    })
+}
+
+/// Sends a request to the running terminal. Refusals and unknown outcomes are returned as errors.
+pub(crate) fn call_terminal(
+    dir: &Path,
+    all: &Arrangement,
+    request: &Request,
+) -> CliResult<Response> {
+    match send_request(dir, all.roster().id(), request) {
+        Ok(Response::Refused(why)) => Err(CliError::new("refused", why)),
+        Ok(Response::Unsure(why)) => Err(CliError::new("unsure", why)),
+        Ok(answer) => Ok(answer),
+        Err(error @ ControlError::NotRunning(_)) => Err(CliError::new("terminal", error)
+            .hint(format!("start it: kanjo terminal run --data {}", dir.display()))),
+        Err(error @ ControlError::NoResponse(_)) => Err(CliError::new("no_answer", error)),
+        Err(error @ ControlError::NotSent(_)) => Err(CliError::new("terminal", error)),
+    }
+}
+
+fn record_obligations(
+    ctx: &Context,
+    dir: &Path,
+    all: &Arrangement,
+    owed: Vec<Instruction>,
+) -> CliResult {
+    let reference = match owed.as_slice() {
+        [one] => Some(one.reference.clone()),
+        _ => None,
+    };
+    let answer = call_terminal(dir, all, &Request::Owe(owed)).map_err(|fail| {
+        if !matches!(fail.code.as_str(), "unsure" | "no_answer") {
+            return fail;
+        }
+        fail.hint(format!(
+            "it may have been recorded: check with 'kanjo terminal export --data {}', and \
+                retry only with the same references",
+            dir.display()
+        ))
+    })?;
+    let Response::Done(count) = answer else {
+        return Err(CliError::new("terminal", "unexpected response from the terminal"));
+    };
+    if ctx.json {
+        print_json(&json!({ "obligations": count, "reference": reference }));
+    } else {
+        say!("{} {} recorded, awaiting countersignature", green("✓"), obligations(count));
+    }
+    Ok(())
+}
+
+fn obligations(count: u64) -> String {
+    if count == 1 { "1 obligation".to_owned() } else { format!("{} obligations", grouped(count)) }
+}
+
+/// Generates a unique reference from the date and random digits.
+fn new_reference() -> CliResult<String> {
+    let mut random = [0u8; 6];
+    getrandom::fill(&mut random).map_err(|error| CliError::new("randomness", error))?;
+    let day: String = utc(now_ms()).chars().take(10).collect();
+    Ok(format!("{day}-{}", hex::encode(random)))
+}
+
+fn parse_units(text: &str, all: &Arrangement) -> CliResult<u64> {
+    let amount = Amount::parse_decimal(text, all.decimals).map_err(CliError::usage)?;
+    u64::try_from(amount.0)
+        .map_err(|_| CliError::usage(format!("{text} exceeds the maximum amount")))
+}
+
+fn owe(ctx: &Context, args: &OweArgs) -> CliResult {
+    let all = load_arrangement(&args.at.data)?;
+    let amount = parse_units(&args.amount, &all)?;
+    let reference = match &args.reference {
+        Some(reference) => reference.clone(),
+        None => {
+            let generated = new_reference()?;
+            // Print the reference before sending: the user needs it to retry if no response
+            // arrives.
+            note(&format!(
+                "Generated reference {generated}: to retry, add --reference {generated}"
+            ));
+            generated
+        }
+    };
+    let to = args.to.clone();
+    record_obligations(ctx, &args.at.data, &all, vec![Instruction { to, amount, reference }])
+}
+
+fn import(ctx: &Context, args: &ImportArgs) -> CliResult {
+    let dir = &args.at.data;
+    let all = load_arrangement(dir)?;
+    let text = std::fs::read_to_string(&args.file).map_err(|error| match error.kind() {
+        ErrorKind::InvalidData => CliError::file(&args.file, "not valid UTF-8")
+            .hint("save it as UTF-8, then import it again"),
+        _ => CliError::file(&args.file, error),
+    })?;
+    let read = if text.trim_start_matches('\u{feff}').trim_start().starts_with('<') {
+        let secret = config::secret(dir).map_err(setup_error)?;
+        let me = secret.terminal(dir, &all).map_err(setup_error)?.me();
+        files::read_iso20022(&text, &all, me)
+    } else {
+        files::read_csv(&text, &all)
+    };
+    let read = read.map_err(|error| CliError::new("file", error).hint("nothing was imported"))?;
+    record_obligations(ctx, dir, &all, read)
+}
+
+fn export(args: &ExportArgs) -> CliResult {
+    let (dir, now) = (&args.at.data, now_ms());
+    let all = load_arrangement(dir)?;
+    let Response::List(listed) = call_terminal(dir, &all, &Request::List)? else {
+        return Err(CliError::new("terminal", "unexpected response from the terminal"));
+    };
+    let text = match args.format {
+        Format::Csv => files::write_csv(&listed, &all),
+        Format::Pacs009 => {
+            let left_out = listed.iter().filter(|one| !one.signed).count() as u64;
+            if left_out > 0 {
+                note(&format!("{} left out: not yet signed by both banks", obligations(left_out)));
+            }
+            files::write_iso20022(&listed, &all, &format!("KANJO-{now}"), &utc(now))
+        }
+    };
+    say!("{}", text.map_err(|error| CliError::new("file", error))?.trim_end());
+    Ok(())
+}
+
+fn pay(ctx: &Context, args: &MoneyArgs, request: fn(u64, bool) -> Request) -> CliResult {
+    let all = load_arrangement(&args.at.data)?;
+    let amount = parse_units(&args.amount, &all)?;
+    call_terminal(&args.at.data, &all, &request(amount, args.now))?;
+    ctx.output(&json!({ "amount": amount.to_string() }), || {
+        say!("{} {} {}, final on the ledger", green("✓"), args.amount, all.currency);
+    })
+}
+
+fn net(ctx: &Context, dir: &Path) -> CliResult {
+    let all = load_arrangement(dir)?;
+    call_terminal(dir, &all, &Request::Net)?;
+    ctx.output(&json!({ "opened": true }), || {
+        say!("{} round opened", green("✓"));
+        say!("  {}", dim("'kanjo terminal status' shows the result."));
+    })
+}
+
+fn limit(ctx: &Context, args: &LimitArgs) -> CliResult {
+    let all = load_arrangement(&args.at.data)?;
+    let most = match args.most.as_str() {
+        "none" => None,
+        most => Some(parse_units(most, &all)?),
+    };
+    set_preference(ctx, &args.at.data, PreferenceChange::Limit(args.to.clone(), most), args.now)
+}
+
+fn set_preference(ctx: &Context, dir: &Path, preference: PreferenceChange, now: bool) -> CliResult {
+    let all = load_arrangement(dir)?;
+    call_terminal(dir, &all, &Request::Wish(preference, now))?;
+    ctx.output(&json!({ "kept": true }), || {
+        say!("{} saved; applies from the next round", green("✓"))
+    })
+}
+
+/// Formats a signed amount in whole units of the currency.
+pub(crate) fn signed(amount: i128, all: &Arrangement) -> String {
+    let sign = if amount < 0 { "−" } else { "" };
+    format!("{sign}{}", Amount(amount.unsigned_abs()).to_decimal(all.decimals))
+}
+
+fn print_preferences(preferences: &PreferencesFile, all: &Arrangement) {
+    let amount = |most: u64| signed(most.into(), all);
+    if let Some(most) = preferences.to_all {
+        say!("  net limit per round to all banks: {}", amount(most));
+    }
+    for (bank, most) in &preferences.to_one {
+        say!("  net limit per round to {bank}: {}", amount(*most));
+    }
+    for (bank, priority) in &preferences.priorities {
+        say!("  payments to {bank} have priority {priority}");
+    }
+}
+
+fn print_ledger_status(ledger: &control::LedgerStatus, all: &Arrangement) {
+    let amount = Amount(ledger.balance.unsigned_abs()).to_decimal(all.decimals);
+    say!("  has {amount} {} in the netting; its wallet is {}", all.currency, ledger.wallet);
+    if let Some(phase) = &ledger.phase {
+        say!("  round {} is {phase}", ledger.rounds.unwrap_or_default());
+    }
+    if let Some(last) = &ledger.last {
+        say!("  {last}");
+    }
+    if let Some(trouble) = &ledger.trouble {
+        say!("  {} {trouble}", red("No rounds:"));
+    }
+    print_preferences(&ledger.wishes, all);
+}
+
+fn status(ctx: &Context, dir: &Path) -> CliResult {
+    let all = load_arrangement(dir)?;
+    let answer = call_terminal(dir, &all, &Request::Status)?;
+    let Response::Status { bank, position, with, broken, ledger } = answer else {
+        return Err(CliError::new("terminal", "unexpected response from the terminal"));
+    };
+    let Response::Ring(ring) = call_terminal(dir, &all, &Request::RingStatus)? else {
+        return Err(CliError::new("terminal", "unexpected response from the terminal"));
+    };
+    if ctx.json {
+        print_json(&json!({
+            "bank": bank,
+            "ring": ring,
+            "currency": all.currency,
+            "decimals": all.decimals,
+            "position": position.to_string(),
+            "broken": broken,
+            "ledger": ledger,
+            "with": with.iter().map(|one| json!({
+                "bank": one.bank,
+                "connected": one.connected,
+                "owes_us": one.owing.to_string(),
+                "we_owe": one.owed.to_string(),
+                "not_signed_yet": one.waiting.to_string(),
+                "trouble": one.trouble,
+            })).collect::<Vec<_>>(),
+        }));
+        return Ok(());
+    }
+    let amount = |amount: u128| Amount(amount).to_decimal(all.decimals);
+    say!("{}: position {} {}", bold(&bank), signed(position, &all), all.currency);
+    let mut table = Table::new(&[
+        ("bank", Align::Left),
+        ("connected", Align::Left),
+        ("owes us", Align::Right),
+        ("we owe", Align::Right),
+        ("not signed yet", Align::Right),
+    ])
+    .indented(2);
+    let mut problems = Vec::new();
+    for BilateralPosition { bank, connected, owing, owed, waiting, trouble } in with {
+        problems.extend(trouble.map(|why| format!("{bank} has not signed: {why}")));
+        let connected = if connected { "yes" } else { "no" }.to_owned();
+        table.row([bank, connected, amount(owing), amount(owed), amount(waiting)]);
+    }
+    table.print();
+    problems.iter().for_each(|trouble| say!("  {trouble}"));
+    if let Some(ledger) = &ledger {
+        print_ledger_status(ledger, &all);
+    }
+    if let Some(ring) = &ring {
+        print_ring_status(ring, &all);
+    }
+    if let Some(why) = broken {
+        say!("  {} {why}", red("The terminal accepts no more requests until it is restarted:"));
+    }
+    Ok(())
+}

@@ -1,0 +1,291 @@
+//! `kanjo access`: manages SQL login roles and TLS certificates, and verifies the audit log.
+
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::output::text::{Align, Table, bold, dim, green, grouped};
+use crate::say;
+use crate::sql::access_path;
+use clap::{Args, Subcommand};
+use kanjo_access::audit::reader::{AuditError, AuditReader};
+use kanjo_access::custody::{Kind, Limits};
+use kanjo_access::handshake::roles_path;
+use kanjo_access::roles::{RoleEntry, RoleFile, RolesError, Verifier};
+use kanjo_access::tls;
+use kanjo_types::{Amount, UserId};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+/// Manage SQL access to a node: roles and passwords, TLS certificate, audit log.
+#[derive(Debug, Subcommand)]
+pub enum AccessCommand {
+    /// Add or update a login role. Only a verifier of the password is stored. Once a role exists,
+    /// every login requires a password.
+    Add(AddArgs),
+    /// List the login roles.
+    #[command(after_help = "Example:\n  kanjo access list --data ./bank")]
+    List {
+        /// Data directory of the node.
+        #[arg(long, value_name = "DIR")]
+        data: PathBuf,
+    },
+    /// Remove a login role. Its custodial key can no longer sign.
+    #[command(after_help = "Example:\n  kanjo access remove shop --data ./bank")]
+    Remove {
+        /// Name of the role.
+        name: String,
+        /// Data directory of the node.
+        #[arg(long, value_name = "DIR")]
+        data: PathBuf,
+    },
+    /// Generate a self-signed certificate for development: OUT/sql.crt and OUT/sql.key.
+    #[command(after_help = "Example:\n  kanjo access certificate localhost 127.0.0.1 --out ./tls")]
+    Certificate {
+        /// Host names and addresses at which clients reach the node.
+        #[arg(required = true, value_name = "HOST")]
+        hosts: Vec<String>,
+        /// Output directory for both files.
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+    },
+    /// Verify that no line of the audit log was removed or modified.
+    #[command(after_help = "Example:\n  kanjo access check --data ./bank\n\n\
+        Truncation of the log cannot be detected from the file alone. Store the last hash that\n\
+        this command prints somewhere else, and pass it to --contains later.")]
+    Check {
+        /// Data directory of the node.
+        #[arg(long, value_name = "DIR")]
+        data: PathBuf,
+        /// A hash printed by an earlier check. Fails if it is no longer in the audit log.
+        #[arg(long, value_name = "HASH")]
+        contains: Option<kanjo_types::Hash>,
+    },
+}
+
+/// Options of `kanjo access add`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  \
+    kanjo access add reader --data ./bank\n  \
+    kanjo access add shop --data ./bank --key shop --signs pay,write --payment-max JPY=50000 --day-max JPY=1000000")]
+pub struct AddArgs {
+    /// Name of the role.
+    name: String,
+    /// Data directory of the node.
+    #[arg(long, value_name = "DIR")]
+    data: PathBuf,
+    /// Custodial key that the node holds for the role, by name or path. Append @USER if the user's
+    /// keys have changed since registration. Without a key the role is read-only.
+    #[arg(long, value_name = "KEY[@USER]")]
+    key: Option<String>,
+    /// Kinds of statement that the key may sign: pay, write, define, grant. Default: all.
+    #[arg(long, value_delimiter = ',', value_name = "KIND")]
+    signs: Vec<Kind>,
+    /// Maximum amount per payment; repeat for several tokens. Tokens that are not listed cannot be
+    /// paid.
+    #[arg(long, value_name = "TOKEN=AMOUNT", value_parser = limit)]
+    payment_max: Vec<(String, String)>,
+    /// Maximum amount per day (UTC); used like --payment-max.
+    #[arg(long, value_name = "TOKEN=AMOUNT", value_parser = limit)]
+    day_max: Vec<(String, String)>,
+    /// File containing the password. By default you are prompted for it.
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+}
+
+fn limit(text: &str) -> Result<(String, String), String> {
+    let (token, amount) = text.split_once('=').ok_or("expected TOKEN=AMOUNT, such as JPY=1000")?;
+    // The token's decimals are unknown here; excess precision is detected when the limit is
+    // applied.
+    Amount::parse_decimal(amount, 18).map_err(|error| error.to_string())?;
+    Ok((token.to_ascii_uppercase(), amount.to_owned()))
+}
+
+/// Parses `KEY[@USER]` into a key name or path and an optional user id.
+pub fn key_and_user(text: &str) -> Result<(String, Option<UserId>), String> {
+    match text.rsplit_once("@kju1") {
+        Some((key, user)) => {
+            let user = format!("kju1{user}").parse().map_err(|error| format!("{error}"))?;
+            Ok((key.to_owned(), Some(user)))
+        }
+        None => Ok((text.to_owned(), None)),
+    }
+}
+
+fn roles_error(error: &RolesError) -> CliError {
+    CliError::new("access", error)
+}
+
+/// Runs `kanjo access`.
+pub fn access(ctx: &Context, command: &AccessCommand) -> CliResult {
+    match command {
+        AccessCommand::Add(args) => add(ctx, args),
+        AccessCommand::List { data } => list(ctx, data),
+        AccessCommand::Remove { name, data } => remove(ctx, name, data),
+        AccessCommand::Certificate { hosts, out } => certificate(ctx, hosts, out),
+        AccessCommand::Check { data, contains } => check(ctx, data, *contains),
+    }
+}
+
+fn access_directory(data: &Path) -> CliResult<PathBuf> {
+    if !data.join("genesis.json").exists() {
+        let message = format!("{} does not contain a ledger (no genesis.json)", data.display());
+        return Err(CliError::new("no_ledger", message).hint("pass the node's data directory"));
+    }
+    Ok(access_path(data))
+}
+
+fn add(ctx: &Context, args: &AddArgs) -> CliResult {
+    let path = roles_path(&access_directory(&args.data)?);
+    let (key, user) = match &args.key {
+        Some(text) => {
+            let (key, user) = key_and_user(text).map_err(CliError::usage)?;
+            // Check that the key exists, and store an absolute path because the node may use a
+            // different home directory.
+            let name = ctx.key(&key)?.name().to_owned();
+            let is_path = key.contains('/') || Path::new(&key).is_file();
+            let file = if is_path { PathBuf::from(key) } else { ctx.home.keys().path(&name)? };
+            let file = file.canonicalize().map_err(|error| CliError::file(&file, error))?;
+            (Some(file), user)
+        }
+        None => (None, None),
+    };
+    let password = ctx.new_password(&args.name, args.password_file.as_deref())?;
+    let limits = Limits {
+        signs: args.signs.iter().copied().collect(),
+        payment_max: args.payment_max.iter().cloned().collect(),
+        day_max: args.day_max.iter().cloned().collect(),
+    };
+    let password = Verifier::from_password(&password).map_err(|error| roles_error(&error))?;
+    let has_key = key.is_some();
+    let role = RoleEntry { password, key, user, limits };
+    let existing = RoleFile::load(&path).map_err(|error| roles_error(&error))?;
+    let mut file = match existing {
+        Some(file) => file,
+        None => RoleFile::new().map_err(|error| roles_error(&error))?,
+    };
+    let is_new = file.roles.insert(args.name.clone(), role).is_none();
+    let is_first = is_new && file.roles.len() == 1;
+    file.save(&path).map_err(|error| roles_error(&error))?;
+    ctx.output(&json!({ "role": args.name, "new": is_new, "file": path }), || {
+        let done = if is_new { "can now log in" } else { "was updated" };
+        say!("Role {} {done}.", bold(&args.name));
+        if has_key || is_first {
+            say!("{}", dim("Restart a running node to apply this change."));
+        }
+    })
+}
+
+fn list(ctx: &Context, data: &Path) -> CliResult {
+    let path = roles_path(&access_directory(data)?);
+    let file = RoleFile::load(&path).map_err(|error| roles_error(&error))?;
+    let roles = file.map(|file| file.roles).unwrap_or_default();
+    let shown: BTreeMap<&String, _> = roles
+        .iter()
+        .map(|(name, role)| {
+            (name, json!({ "key": role.key, "user": role.user, "limits": role.limits }))
+        })
+        .collect();
+    ctx.output(&shown, || {
+        if roles.is_empty() {
+            say!("No login roles are defined: anyone who can reach the SQL port can connect.");
+            return;
+        }
+        let columns = [("role", Align::Left), ("signs", Align::Left), ("key", Align::Left)];
+        let mut table = Table::new(&columns);
+        for (name, role) in &roles {
+            let key = role.key.as_ref().map(|key| key.display().to_string());
+            table.row([name.clone(), signs(role), key.unwrap_or_default()]);
+        }
+        table.print();
+    })
+}
+
+/// Describes what a role's key may sign, including its limits.
+fn signs(role: &RoleEntry) -> String {
+    let Limits { signs, payment_max, day_max } = &role.limits;
+    if role.key.is_none() {
+        return "nothing".to_owned();
+    }
+    let mut words: Vec<String> = signs.iter().map(ToString::to_string).collect();
+    if words.is_empty() {
+        words.push("everything".to_owned());
+    }
+    let describe_limits = |of: &BTreeMap<String, String>, when: &str| -> Vec<String> {
+        of.iter().map(|(token, amount)| format!("≤ {amount} {token} {when}")).collect()
+    };
+    words.extend(describe_limits(payment_max, "per payment"));
+    words.extend(describe_limits(day_max, "per day"));
+    words.join(", ")
+}
+
+fn remove(ctx: &Context, name: &str, data: &Path) -> CliResult {
+    let path = roles_path(&access_directory(data)?);
+    let file = RoleFile::load(&path).map_err(|error| roles_error(&error))?;
+    let unknown = || {
+        CliError::new("unknown_role", format!("there is no login role '{name}'"))
+            .hint(format!("list the roles: kanjo access list --data {}", data.display()))
+    };
+    let mut file = file.ok_or_else(unknown)?;
+    file.roles.remove(name).ok_or_else(unknown)?;
+    file.save(&path).map_err(|error| roles_error(&error))?;
+    let left = file.roles.len();
+    ctx.output(&json!({ "role": name, "left": left }), || {
+        say!("Removed role {}. It can no longer log in or sign.", bold(name));
+        if left == 0 {
+            let path = path.display();
+            say!("{}", dim(&format!("Nobody can log in now. If {path} is deleted, anyone can.")));
+        }
+    })
+}
+
+fn certificate(ctx: &Context, hosts: &[String], out: &Path) -> CliResult {
+    let (certificate, key) =
+        tls::self_signed(hosts).map_err(|error| CliError::new("certificate", error))?;
+    std::fs::create_dir_all(out).map_err(|error| CliError::file(out, error))?;
+    let write = |name: &str, text: &str, mode| {
+        let path = out.join(name);
+        let mut options = std::fs::OpenOptions::new();
+        let opened = options.write(true).create_new(true).mode(mode).open(&path);
+        let written = opened.and_then(|mut file| file.write_all(text.as_bytes()));
+        written.map_err(|error| CliError::file(&path, error)).map(|()| path)
+    };
+    let key = write("sql.key", &key, 0o600)?;
+    let certificate = write("sql.crt", &certificate, 0o644)?;
+    ctx.output(&json!({ "certificate": certificate, "key": key }), || {
+        let (certificate, key) = (certificate.display(), key.display());
+        say!("Generated a certificate for {}.", bold(&hosts.join(", ")));
+        say!("  node     --sql-tls-cert {certificate} --sql-tls-key {key}");
+        say!("  clients  kanjo sql --ca {certificate}");
+        say!("{}", dim("The certificate is self-signed. In production, use one from your own CA."));
+    })
+}
+
+fn check(ctx: &Context, data: &Path, contains: Option<kanjo_types::Hash>) -> CliResult {
+    let directory = access_directory(data)?;
+    let to_cli_error = |error: AuditError| match &error {
+        AuditError::Broken { .. } => CliError::new("record_broken", error)
+            .hint("leave the files unchanged and compare them with your backups"),
+        AuditError::Io { .. } => CliError::new("file", error),
+    };
+    let mut lines = AuditReader::open(&directory).map_err(to_cli_error)?;
+    let (mut count, mut found) = (0u64, false);
+    while let Some(line) = lines.next() {
+        line.map_err(to_cli_error)?;
+        count += 1;
+        found |= contains.is_some() && lines.hash() == contains;
+    }
+    if let Some(hash) = contains.filter(|_| !found) {
+        let message = format!("no line has the hash {hash}: the audit log was truncated");
+        return Err(CliError::new("record_broken", message));
+    }
+    let last = lines.hash();
+    ctx.output(&json!({ "ok": true, "lines": count, "last": last }), || {
+        say!("{} {}", green("✓"), bold("No line is missing or changed."));
+        say!("  lines  {}", grouped(count));
+        if let Some(last) = last {
+            say!("  last   {last}");
+        }
+    })
+}

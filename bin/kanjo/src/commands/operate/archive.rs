@@ -1,0 +1,105 @@
+//! `kanjo archive`: moves old blocks out of a node's data directory.
+
+use crate::context::{Context, print_json};
+use crate::error::{CliError, CliResult};
+use crate::output::text::{bold, green, grouped, parse_duration};
+use crate::say;
+use clap::Args;
+use kanjo_client::now_ms;
+use kanjo_node::persist::archive::{ArchiveLedgerError, RetentionPolicy};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Options of `kanjo archive`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Example:\n  kanjo archive --data ./bank --older-than 90d --to /archive/bank\n\n\
+    Moves old blocks, with their payments, receipts and past balances, out of a stopped node's\n\
+    data directory. Only whole segments that every checkpoint covers are moved. Archived blocks\n\
+    and their proofs remain readable. For dropped blocks, only the header hashes are kept. A\n\
+    running node can archive automatically: kanjo node --keep 90d --archive DIR."
+)]
+pub struct ArchiveArgs {
+    /// Data directory of the node.
+    #[arg(long, value_name = "DIR")]
+    data: PathBuf,
+    /// Minimum age of the blocks, such as 90d.
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    older_than: Duration,
+    /// Archive directory; created if it does not exist.
+    #[arg(long, value_name = "DIR", required_unless_present = "drop")]
+    to: Option<PathBuf>,
+    /// Delete the blocks instead. This node can then no longer serve them.
+    #[arg(long, conflicts_with = "to")]
+    drop: bool,
+}
+
+/// Block retention options of a running node.
+#[derive(Debug, Args)]
+pub struct RetentionArgs {
+    /// How long to keep blocks in the data directory before archiving them, such as 90d.
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "archive")]
+    keep: Option<Duration>,
+    /// Archive directory for older blocks.
+    #[arg(long, value_name = "DIR", requires = "keep")]
+    archive: Option<PathBuf>,
+}
+
+impl RetentionArgs {
+    /// Returns the node's archiving settings, or `None` if archiving is off.
+    pub fn archiving(&self) -> CliResult<Option<RetentionPolicy>> {
+        let (Some(keep), Some(to)) = (self.keep, &self.archive) else { return Ok(None) };
+        Ok(Some(RetentionPolicy { older_than_ms: ms(keep), to: Some(absolute_path(to)?) }))
+    }
+}
+
+fn ms(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn absolute_path(path: &Path) -> CliResult<PathBuf> {
+    std::path::absolute(path).map_err(|error| CliError::file(path, error))
+}
+
+/// Runs `kanjo archive`.
+pub fn archive(ctx: &Context, args: &ArchiveArgs) -> CliResult {
+    let to = args.to.as_deref().map(absolute_path).transpose()?;
+    let archiving = RetentionPolicy { older_than_ms: ms(args.older_than), to };
+    let done = kanjo_node::persist::archive::archive(&args.data, &archiving, now_ms()).map_err(
+        |error| {
+            let next = match &error {
+                ArchiveLedgerError::Log(_) => {
+                    "stop the node first, or let it archive automatically: kanjo node --keep"
+                }
+                ArchiveLedgerError::MemberNeedsAll => "use --to DIR",
+                _ => "no blocks were lost; fix the cause and run the command again",
+            };
+            CliError::new("archive", error).hint(next)
+        },
+    )?;
+    if ctx.json {
+        print_json(&json!({
+            "segments": done.segments,
+            "bytes": done.bytes,
+            "archived_below": done.below,
+        }));
+        return Ok(());
+    }
+    let bytes = crate::output::format::bytes(done.bytes);
+    let segments = grouped(done.segments as u64);
+    match (done.segments, &archiving.to) {
+        (0, _) => {
+            say!("Nothing to do: no whole segment is old enough and covered by every checkpoint.")
+        }
+        (_, Some(to)) => say!(
+            "{} {} moved to {}: {segments} log segments",
+            green("✓"),
+            bold(&bytes),
+            to.display()
+        ),
+        (_, None) => say!("{} {} freed: {segments} log segments", green("✓"), bold(&bytes)),
+    }
+    say!("  blocks below {} are no longer in {}", grouped(done.below), args.data.display());
+    Ok(())
+}

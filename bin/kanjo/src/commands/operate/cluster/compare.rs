@@ -1,0 +1,268 @@
+//! `kanjo cluster compare`: compares the table roots of all nodes at one height.
+
+use crate::context::Context;
+use crate::error::{ALREADY_REPORTED, CliError, CliResult, EXIT_FAILED};
+use crate::output::text::{bold, dim, green, grouped, red};
+use crate::say;
+use clap::Args;
+use kanjo_api::cluster::{ClusterStatus, TableRoots, TablesResponse};
+use kanjo_client::{Client, table_name};
+use kanjo_types::membership::{MemberKind, MemberStatus};
+use serde_json::{Value, json};
+
+/// Maximum number of heights to try while the ledger keeps advancing.
+const ATTEMPTS_MAX: u32 = 8;
+/// Number of blocks by which the first retry aims past the latest height.
+const INITIAL_LOOKAHEAD: u64 = 8;
+
+/// Options of `kanjo cluster compare`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo cluster compare\n\n\
+    Requests every node's table roots at the same height. Exits with 0 if they are identical,\n\
+    and with 1 if they differ or a node does not respond.")]
+pub struct CompareArgs {
+    /// Exclude a node by name. Can be repeated.
+    #[arg(long, value_name = "NAME")]
+    without: Vec<String>,
+}
+
+/// One node's response to the request for its table roots.
+enum NodeResponse {
+    Roots(Box<TableRoots>),
+    Witness,
+    Unavailable(String),
+}
+
+/// Runs `kanjo cluster compare`.
+pub fn run(ctx: &Context, args: &CompareArgs) -> CliResult {
+    let status = ctx.client()?.cluster()?;
+    let (height, reply) = query_all(&status, &args.without)?;
+    let answered: Vec<(&str, &TableRoots)> = reply
+        .iter()
+        .filter_map(|(name, reply)| match reply {
+            NodeResponse::Roots(roots) => Some((name.as_str(), &**roots)),
+            _ => None,
+        })
+        .collect();
+    let unavailable: Vec<(&str, &str)> = reply
+        .iter()
+        .filter_map(|(name, reply)| match reply {
+            NodeResponse::Unavailable(why) => Some((name.as_str(), why.as_str())),
+            _ => None,
+        })
+        .collect();
+    let differences = differences(&answered);
+    let ok = differences.is_empty() && unavailable.is_empty() && !answered.is_empty();
+    let json = json!({
+        "height": height,
+        "identical": differences.is_empty() && !answered.is_empty(),
+        "nodes": reply.iter().map(|(name, reply)| node_json(name, reply)).collect::<Vec<_>>(),
+        "differences": differences.iter().map(|one| json!({
+            "node": one.node, "other": one.other, "table": one.table, "partitions": one.partitions,
+        })).collect::<Vec<_>>(),
+    });
+    ctx.output(&json, || print_report(height, &reply, &answered, &differences))?;
+    if ok {
+        return Ok(());
+    }
+    // The details have already been printed.
+    Err(CliError {
+        exit: EXIT_FAILED,
+        ..CliError::new(ALREADY_REPORTED, "the nodes differ or did not respond")
+    })
+}
+
+fn node_json(name: &str, reply: &NodeResponse) -> Value {
+    match reply {
+        NodeResponse::Roots(roots) => json!({
+            "name": name, "answer": "roots", "header": roots.header, "state_root": roots.state_root,
+        }),
+        NodeResponse::Witness => json!({ "name": name, "answer": "no_tables" }),
+        NodeResponse::Unavailable(why) => json!({ "name": name, "answer": "silent", "why": why }),
+    }
+}
+
+/// Requests the table roots of all members, except removed and excluded ones, at a height that none
+/// of them has passed yet.
+fn query_all(
+    status: &ClusterStatus,
+    without: &[String],
+) -> CliResult<(u64, Vec<(String, NodeResponse)>)> {
+    let counts = |status: MemberStatus| status != MemberStatus::Removed;
+    let nodes: Vec<_> = status
+        .nodes
+        .iter()
+        .filter(|node| counts(node.status) && !without.contains(&node.name))
+        .collect();
+    let mut height = 0;
+    for node in &nodes {
+        // Unreachable nodes are reported by the request below.
+        if let Ok(node_status) = Client::new(&node.api)?.status() {
+            height = height.max(node_status.height);
+        }
+    }
+    let mut ahead = INITIAL_LOOKAHEAD;
+    // True if `height` was extrapolated rather than reported by a node.
+    let mut is_guess = false;
+    for _ in 0..ATTEMPTS_MAX {
+        let mut reply = Vec::new();
+        let mut passed = None;
+        let answers: Vec<_> = std::thread::scope(|scope| {
+            let query = |api: &str| {
+                let api = api.to_owned();
+                scope.spawn(move || Client::new(&api).and_then(|client| client.tables(height)))
+            };
+            let threads: Vec<_> = nodes.iter().map(|node| query(&node.api)).collect();
+            threads.into_iter().map(std::thread::ScopedJoinHandle::join).collect()
+        });
+        let mut behind = None;
+        for (node, answer) in nodes.iter().zip(answers) {
+            let one = match answer {
+                Ok(Ok(TablesResponse::Roots(roots))) => NodeResponse::Roots(Box::new(roots)),
+                Ok(Ok(TablesResponse::NoTables)) => NodeResponse::Witness,
+                Ok(Ok(TablesResponse::Passed { height: now })) => {
+                    passed = passed.max(Some(now));
+                    continue;
+                }
+                Ok(Ok(TablesResponse::NotReached { height: now })) => {
+                    behind = behind.max(Some(now));
+                    NodeResponse::Unavailable(format!(
+                        "it is at height {now} and did not reach {height}"
+                    ))
+                }
+                Ok(Err(_)) if node.kind == MemberKind::Witness => {
+                    NodeResponse::Unavailable("the witness did not respond".to_owned())
+                }
+                Ok(Err(error)) => NodeResponse::Unavailable(error.to_string()),
+                Err(_) => NodeResponse::Unavailable("the request failed".to_owned()),
+            };
+            reply.push((node.name.clone(), one));
+        }
+        (height, is_guess) = match (passed, behind) {
+            // The ledger is advancing: aim for a future height.
+            (Some(now), None) => (now + ahead, true),
+            // The ledger stopped short of the target, or is idle: use the latest reported height.
+            (Some(now), Some(_)) => (now, false),
+            (None, Some(now)) if is_guess => (now, false),
+            (None, _) => return Ok((height, reply)),
+        };
+        ahead *= 4;
+    }
+    Err(CliError::new("too_fast", "the ledger advanced past every height that was tried")
+        .hint("try again, preferably under lighter load"))
+}
+
+/// A table in which a node differs from the first node.
+struct Difference<'a> {
+    node: &'a str,
+    other: &'a str,
+    table: &'static str,
+    partitions: Vec<usize>,
+}
+
+fn differences<'a>(answered: &[(&'a str, &'a TableRoots)]) -> Vec<Difference<'a>> {
+    let Some(((other, first), rest)) = answered.split_first() else { return Vec::new() };
+    let mut found = Vec::new();
+    for (node, roots) in rest {
+        for (mine, theirs) in first.tables.iter().zip(&roots.tables) {
+            let pairs = mine.partitions.iter().zip(&theirs.partitions).enumerate();
+            let partitions: Vec<usize> =
+                pairs.filter(|(_, (a, b))| a != b).map(|(at, _)| at).collect();
+            if mine.root != theirs.root || mine.rows != theirs.rows || !partitions.is_empty() {
+                let table = table_name(mine.table);
+                found.push(Difference { node, other, table, partitions });
+            }
+        }
+        if found.is_empty()
+            && (roots.header != first.header || roots.state_root != first.state_root)
+        {
+            found.push(Difference { node, other, table: "header", partitions: Vec::new() });
+        }
+    }
+    found
+}
+
+fn print_report(
+    height: u64,
+    reply: &[(String, NodeResponse)],
+    answered: &[(&str, &TableRoots)],
+    differences: &[Difference<'_>],
+) {
+    let names: Vec<&str> = answered.iter().map(|(name, _)| *name).collect();
+    let at = grouped(height);
+    match answered.first() {
+        None => say!("{} no node answered", red("✗")),
+        Some((_, first)) if differences.is_empty() => {
+            let rows: u64 = first.tables.iter().map(|table| table.rows).sum();
+            let count = answered.len();
+            let head = format!("identical at height {at}");
+            say!(
+                "{} {}: {count} nodes, {} rows in {} tables",
+                green("✓"),
+                bold(&head),
+                grouped(rows),
+                first.tables.len()
+            );
+            say!("  nodes       {}", names.join(", "));
+            say!("  state root  {}", first.state_root);
+            say!("  header      {}", first.header);
+        }
+        Some(_) => {
+            say!("{} {}", red("✗"), bold(&format!("different at height {at}")));
+            for one in differences {
+                let partitions: Vec<String> =
+                    one.partitions.iter().map(ToString::to_string).collect();
+                say!(
+                    "  {} and {}: {} in partitions {}",
+                    one.node,
+                    one.other,
+                    one.table,
+                    partitions.join(", ")
+                );
+            }
+        }
+    }
+    for (name, reply) in reply {
+        match reply {
+            NodeResponse::Witness => {
+                say!("  {}", dim(&format!("{name} is a witness: it holds no tables")))
+            }
+            NodeResponse::Unavailable(why) => say!("  {} {name}: {why}", red("silent")),
+            NodeResponse::Roots(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kanjo_api::cluster::TableRoot;
+    use kanjo_types::{Hash, Table};
+
+    fn roots(changed: Option<usize>) -> TableRoots {
+        let mut partitions = vec![Hash::ZERO; 64];
+        if let Some(at) = changed.and_then(|at| partitions.get_mut(at)) {
+            *at = Hash([1; 32]);
+        }
+        let root = if changed.is_some() { Hash([2; 32]) } else { Hash::ZERO };
+        let table = TableRoot { table: Table::WalletStates, rows: 3, root, partitions };
+        TableRoots { height: 7, header: Hash::ZERO, state_root: root, tables: vec![table] }
+    }
+
+    #[test]
+    fn tables_and_partitions_that_differ_are_named() {
+        let (same, other) = (roots(None), roots(Some(41)));
+        assert!(differences(&[("a", &same), ("b", &same)]).is_empty());
+        let found = differences(&[("a", &same), ("b", &other), ("c", &same)]);
+        assert_eq!(found.len(), 1);
+        assert_eq!((found[0].node, found[0].table), ("b", "wallet_states"));
+        assert_eq!(found[0].partitions, [41]);
+    }
+
+    #[test]
+    fn different_headers_with_equal_tables_are_reported() {
+        let (same, mut other) = (roots(None), roots(None));
+        other.header = Hash([9; 32]);
+        assert_eq!(differences(&[("a", &same), ("b", &other)]).len(), 1);
+    }
+}

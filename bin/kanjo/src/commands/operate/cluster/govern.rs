@@ -1,0 +1,226 @@
+//! Commands that change the cluster's membership. Governors sign each change.
+
+use crate::context::{Context, Session};
+use crate::error::{CliError, CliResult};
+use crate::output::text::{bold, dim, note};
+use crate::say;
+use crate::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
+use clap::Args;
+use kanjo_api::cluster::ClusterStatus;
+use kanjo_sentinel::measure::hash_binary;
+use kanjo_types::membership::{Measurement, MemberStatus, MembershipChange, NodeCertificate};
+use kanjo_types::{Hash, Operation, UserId};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+/// Options that select the governors who sign.
+#[derive(Debug, Args)]
+pub struct GovernArgs {
+    /// Governor who signs; repeat if several signatures are required. Default: governors with local
+    /// keys.
+    #[arg(long = "as", value_name = "USER")]
+    signers: Vec<String>,
+    #[command(flatten)]
+    sign: SignArgs,
+}
+
+/// Options of `kanjo cluster add`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo cluster add ./bank-4/certificate.json\n\n\
+    The node joins as a standby and starts voting automatically once it has caught up.")]
+pub struct AddArgs {
+    /// The node's certificate, written by 'kanjo node join'.
+    certificate: PathBuf,
+    #[command(flatten)]
+    govern: GovernArgs,
+}
+
+/// Options of the commands that act on one member.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo cluster remove node-4 --reason \"machine sold\"\n  \
+    kanjo cluster readmit node-2 --reason \"memory replaced\"")]
+pub struct MemberArgs {
+    /// Name of the node.
+    // Not named `node`, which would clash with the global option.
+    #[arg(value_name = "NODE")]
+    member: String,
+    /// Reason for the change, recorded on the ledger.
+    #[arg(long)]
+    reason: String,
+    #[command(flatten)]
+    govern: GovernArgs,
+}
+
+/// Options of `kanjo cluster allow`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo cluster allow ./new/kanjo --note \"kanjo 0.2\"\n\n\
+    For a rolling upgrade, allow the new binary, restart each node with it, then disallow the\n\
+    old one.")]
+pub struct AllowArgs {
+    /// Path of the binary, or its SHA-256 as 64 hexadecimal digits.
+    program: String,
+    /// Free-form note, such as the version and who built it.
+    #[arg(long, default_value = "")]
+    note: String,
+    #[command(flatten)]
+    govern: GovernArgs,
+}
+
+/// Options of `kanjo cluster disallow`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo cluster disallow 9f3c…")]
+pub struct DisallowArgs {
+    /// Path of the binary, or its SHA-256 as 64 hexadecimal digits.
+    program: String,
+    /// Proceed even if fewer than a quorum of voters would run an allowed binary.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    govern: GovernArgs,
+}
+
+/// Runs `kanjo cluster add`.
+pub fn add(ctx: &Context, args: &AddArgs) -> CliResult {
+    let path = &args.certificate;
+    let text = std::fs::read_to_string(path).map_err(|error| CliError::file(path, error))?;
+    let certificate: NodeCertificate =
+        serde_json::from_str(&text).map_err(|error| CliError::file(path, error))?;
+    let name = certificate.name.clone();
+    let change = MembershipChange::Admit { certificate: Box::new(certificate) };
+    change_membership(ctx, change, &args.govern, &format!("{name} is admitted"))
+}
+
+/// Runs `kanjo cluster remove`.
+pub fn remove(ctx: &Context, args: &MemberArgs) -> CliResult {
+    let (member, reason) = (member_number(ctx, &args.member)?, args.reason.clone());
+    let change = MembershipChange::Remove { member, reason };
+    change_membership(ctx, change, &args.govern, &format!("{} is removed", args.member))
+}
+
+/// Runs `kanjo cluster readmit`.
+pub fn readmit(ctx: &Context, args: &MemberArgs) -> CliResult {
+    let (member, reason) = (member_number(ctx, &args.member)?, args.reason.clone());
+    let change = MembershipChange::Readmit { member, reason };
+    change_membership(ctx, change, &args.govern, &format!("{} is readmitted", args.member))
+}
+
+/// Runs `kanjo cluster allow`.
+pub fn allow(ctx: &Context, args: &AllowArgs) -> CliResult {
+    let measurement = Measurement { program: program(&args.program)?, note: args.note.clone() };
+    let done = format!("{} is allowed", measurement.program);
+    change_membership(ctx, MembershipChange::Allow { measurement }, &args.govern, &done)
+}
+
+/// Runs `kanjo cluster disallow`.
+pub fn disallow(ctx: &Context, args: &DisallowArgs) -> CliResult {
+    let program = program(&args.program)?;
+    if !args.force {
+        check_quorum_remains(&ctx.client()?.cluster()?, &program)?;
+    }
+    let done = format!("{program} is no longer allowed");
+    change_membership(ctx, MembershipChange::Disallow { program }, &args.govern, &done)
+}
+
+/// Checks that a quorum of voters would still run allowed binaries. Otherwise nothing could become
+/// final, not even a transaction that allows the binary again.
+fn check_quorum_remains(status: &ClusterStatus, program: &Hash) -> CliResult {
+    let voters = status.nodes.iter().filter(|node| node.status == MemberStatus::Voting);
+    let (without, with): (Vec<_>, Vec<_>) =
+        voters.partition(|node| node.program == Some(*program) || node.allowed == Some(false));
+    let names: Vec<&str> = without
+        .iter()
+        .filter(|node| node.program == Some(*program))
+        .map(|node| node.name.as_str())
+        .collect();
+    if with.len() < status.quorum && !names.is_empty() {
+        let what = format!(
+            "this binary is in use by {}: only {} voters would be left with an allowed \
+                binary, and {} are needed",
+            names.join(", "),
+            with.len(),
+            status.quorum
+        );
+        return Err(CliError::new("too_few_voters", what)
+            .hint("restart them with another allowed binary first, or pass --force"));
+    }
+    if !names.is_empty() {
+        note(&format!(
+            "warning: this binary is in use by {}, whose votes will no longer count",
+            names.join(", ")
+        ));
+    }
+    Ok(())
+}
+
+fn member_number(ctx: &Context, name: &str) -> CliResult<u16> {
+    let status = ctx.client()?.cluster()?;
+    let found = status.nodes.iter().find(|node| node.name == name);
+    found.map(|node| node.number).ok_or_else(|| {
+        let names: Vec<&str> = status.nodes.iter().map(|node| node.name.as_str()).collect();
+        let what = format!("there is no node '{name}'; the nodes are {}", names.join(", "));
+        CliError::new("unknown_member", what).hint("list the nodes: kanjo cluster status")
+    })
+}
+
+fn program(text: &str) -> CliResult<Hash> {
+    if let Ok(hash) = text.parse() {
+        return Ok(hash);
+    }
+    let path = Path::new(text);
+    hash_binary(path).map_err(|error| CliError::file(path, error))
+}
+
+/// Returns the governors named in the genesis and their signature threshold.
+fn governors(session: &Session) -> CliResult<(Vec<UserId>, u8)> {
+    let genesis = session.client.genesis()?;
+    let cluster = &genesis.cluster;
+    let users: Vec<UserId> =
+        cluster.governors.iter().filter_map(|name| genesis.user_id(name)).collect();
+    if users.is_empty() {
+        return Err(CliError::new(
+            "no_governors",
+            "the genesis names no governors, so nobody can authorise this change",
+        ));
+    }
+    Ok((users, cluster.threshold))
+}
+
+/// Returns the governors named with `--as`, or else enough governors with local keys to reach the
+/// threshold.
+fn signers(ctx: &Context, session: &Session, args: &GovernArgs) -> CliResult<Vec<UserId>> {
+    let (mut candidates, threshold) = governors(session)?;
+    if !args.signers.is_empty() {
+        return args.signers.iter().map(|user| session.book.user(user)).collect();
+    }
+    let mut signers = Vec::new();
+    for _ in 0..threshold.max(1) {
+        let next = pick_signer(ctx, session, &candidates, None, &args.sign)?;
+        candidates.retain(|user| *user != next);
+        signers.push(next);
+    }
+    Ok(signers)
+}
+
+fn change_membership(
+    ctx: &Context,
+    change: MembershipChange,
+    args: &GovernArgs,
+    done: &str,
+) -> CliResult {
+    change.check().map_err(|(refusal, field)| CliError {
+        field: Some(field.to_owned()),
+        ..CliError::new(refusal.code(), refusal.sentence())
+    })?;
+    let session = ctx.session()?;
+    let signers = signers(ctx, &session, args)?;
+    let operations = vec![Operation::ChangeMembership { change: change.clone() }];
+    let sent = send_cosigned(ctx, &session, &signers, operations, &args.sign)?;
+    ctx.output(&json!({ "change": change, "sent": sent }), || {
+        match &sent {
+            SendOutcome::Recorded { .. } => say!("{}.", bold(done)),
+            SendOutcome::Drafted { .. } => say!("{}: {done}, once signed.", bold("Drafted")),
+        }
+        say!("  {}", dim(&sent.summary()));
+        ctx.suggest("cluster status");
+    })
+}

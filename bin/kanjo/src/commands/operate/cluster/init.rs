@@ -1,0 +1,297 @@
+//! `kanjo cluster init`: creates a cluster's genesis and each node's directory.
+
+use crate::attestor::{AttestorArgs, AttestorChoice};
+use crate::commands::operate::init::{
+    GenesisPlan, OPERATOR, VSM_DECIMALS, operators, save_genesis_names, vsm_and_jpy,
+    wallet_with_vsm,
+};
+use crate::commands::operate::node_member::sentinel_command;
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::member::{self, Endpoints, NewMember};
+use crate::output::text::{bold, dim};
+use crate::say;
+use clap::Args;
+use kanjo_sentinel::measure::hash_binary;
+use kanjo_types::genesis::{Cluster, Voter, VoterEndpoint};
+use kanjo_types::membership::{Measurement, MemberKind};
+use kanjo_types::{Amount, Genesis};
+use serde_json::json;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+
+/// A node of a new cluster.
+#[derive(Debug, Clone)]
+pub struct NodePlan {
+    /// Name of the node and of its directory.
+    pub name: String,
+    /// Executor or witness.
+    pub kind: MemberKind,
+    /// Network addresses of the node.
+    pub endpoints: Endpoints,
+    /// Attestor of the node's sentinel.
+    pub attestor: AttestorChoice,
+}
+
+/// The specification of a new cluster.
+pub struct ClusterPlan {
+    /// Initial contents and rules of the ledger.
+    pub ledger: GenesisPlan,
+    /// The initial members.
+    pub nodes: Vec<NodePlan>,
+    /// Hashes of the binaries that nodes may run. Empty allows any binary.
+    pub measurements: Vec<Measurement>,
+    /// Number of governors who must sign a membership change.
+    pub threshold: u8,
+}
+
+/// Returns the measurement (hash) of the running binary, for the allow list.
+pub fn own_measurement() -> CliResult<Measurement> {
+    let fail = |error: std::io::Error| CliError::new("program", error);
+    let program = hash_binary(&std::env::current_exe().map_err(fail)?).map_err(fail)?;
+    Ok(Measurement { program, note: format!("kanjo {}", env!("CARGO_PKG_VERSION")) })
+}
+
+/// Port range for [`free_endpoints`]. It lies below the ephemeral range, so that an outgoing
+/// connection cannot take a chosen port before the node binds it.
+const PORTS: std::ops::Range<u16> = 10_000..30_000;
+
+/// Returns `count` sets of loopback addresses whose ports are currently free.
+pub fn free_endpoints(count: usize) -> CliResult<Vec<Endpoints>> {
+    let mut random = [0u8; 2];
+    getrandom::fill(&mut random).map_err(|error| CliError::new("randomness", error))?;
+    let range = PORTS.end - PORTS.start;
+    let first = u16::from_le_bytes(random) % range;
+    // Scan the whole range once, starting at a random port.
+    let ports = (0..range).map(|step| PORTS.start + (first + step) % range);
+    let listen = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok();
+    // Keep every listener open until all ports are found, so that no port is chosen twice.
+    let listeners: Vec<TcpListener> = ports.filter_map(listen).take(2 * count).collect();
+    let addresses: Vec<SocketAddr> =
+        listeners.iter().filter_map(|listener| listener.local_addr().ok()).collect();
+    let endpoints = |pair: &[SocketAddr]| match pair {
+        [link, api] => Ok(Endpoints {
+            address: link.to_string(),
+            api: format!("http://{api}"),
+            listen: *api,
+            link_listen: None,
+        }),
+        _ => Err(CliError::new("address", "there are not enough free ports on loopback")),
+    };
+    let found: Vec<Endpoints> = addresses.chunks(2).map(endpoints).collect::<CliResult<_>>()?;
+    if found.len() < count {
+        return Err(CliError::new("address", "there are not enough free ports on loopback"));
+    }
+    Ok(found)
+}
+
+impl ClusterPlan {
+    /// Creates each node's directory under `dir` and returns the genesis.
+    pub fn create(&self, dir: &Path) -> CliResult<Genesis> {
+        let mut genesis = self.ledger.genesis()?;
+        let mut created: Vec<(PathBuf, NewMember)> = Vec::new();
+        for node in &self.nodes {
+            let node_dir = dir.join(&node.name);
+            let NodePlan { name, kind, endpoints, attestor } = node;
+            let new = member::new(&node_dir, name, *kind, endpoints, attestor)?;
+            created.push((node_dir, new));
+        }
+        genesis.voters = created.iter().map(|(_, new)| voter(new)).collect();
+        genesis.cluster = Cluster {
+            governors: self.ledger.operators.iter().map(|(name, _)| name.clone()).collect(),
+            threshold: self.threshold,
+            measurements: self.measurements.clone(),
+        };
+        genesis.check().map_err(|error| CliError::new("genesis", error))?;
+        created.iter().try_for_each(|(node_dir, new)| new.create(node_dir, &genesis))?;
+        Ok(genesis)
+    }
+}
+
+fn voter(new: &NewMember) -> Voter {
+    let certificate = new.file.certificate.clone();
+    let link = VoterEndpoint {
+        key: certificate.link_key,
+        address: certificate.address,
+        api: certificate.api,
+        attestor: certificate.attestor,
+    };
+    Voter {
+        name: certificate.name,
+        key: certificate.vote_key,
+        kind: certificate.kind,
+        link: Some(link),
+    }
+}
+
+/// Options of `kanjo cluster init`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  \
+    kanjo cluster init ./bank --executor a=10.0.0.1:8490,10.0.0.1:8480 \\\n    \
+    --executor b=10.0.0.2:8490,10.0.0.2:8480 --executor c=10.0.0.3:8490,10.0.0.3:8480\n  \
+    kanjo cluster init ./trial --executor a --executor b --executor c --witness w\n\n\
+    LINK is the address for other nodes and API the address for clients; both default to free\n\
+    loopback ports. Each node gets a directory DIR/NAME with everything that it and its sentinel\n\
+    need, including secret keys. Move that directory to the node's machine.")]
+pub struct InitArgs {
+    /// Parent directory for the nodes' directories.
+    dir: PathBuf,
+    /// An executor node. Can be repeated.
+    #[arg(long = "executor", value_name = "NAME[=LINK,API]", required = true)]
+    nodes: Vec<String>,
+    /// A witness node. Can be repeated.
+    #[arg(long = "witness", value_name = "NAME[=LINK,API]")]
+    witnesses: Vec<String>,
+    /// Human-readable name of the ledger.
+    #[arg(long, default_value = "Kanjo")]
+    name: String,
+    /// An operator's key: a key name, a public key, or a file containing one. Can be repeated.
+    /// Operators are also the governors. Default: the key 'operator' in the home directory, which
+    /// is generated if missing.
+    #[arg(long = "operator", value_name = "KEY")]
+    operators: Vec<String>,
+    /// Number of governors who must sign a membership change.
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    threshold: u8,
+    /// Do not encrypt a newly generated operator key. For development only.
+    #[arg(long, conflicts_with = "operators")]
+    no_passphrase: bool,
+    /// Allow nodes to run any binary.
+    #[arg(long)]
+    any_program: bool,
+    /// Initial VSM balance of the operator's wallet, in whole tokens.
+    #[arg(long, value_name = "AMOUNT", default_value = "1000000000")]
+    vsm_supply: String,
+    #[command(flatten)]
+    attestors: AttestorArgs,
+}
+
+/// Runs `kanjo cluster init`.
+pub fn run(ctx: &Context, args: &InitArgs) -> CliResult {
+    let supply = Amount::parse_decimal(&args.vsm_supply, VSM_DECIMALS)
+        .map_err(|error| CliError::usage(format!("--vsm-supply: {error}")))?;
+    let operators = operators(ctx, &args.operators, args.no_passphrase)?;
+    let first = operators.first().map_or_else(|| OPERATOR.to_owned(), |(name, _)| name.clone());
+    let mut ledger = GenesisPlan::new(&args.name, operators)?;
+    ledger.tokens = vsm_and_jpy(&first);
+    ledger.wallets = vec![wallet_with_vsm(&first, supply)];
+    let executors = args.nodes.iter().map(|text| (text, MemberKind::Executor));
+    let witnesses = args.witnesses.iter().map(|text| (text, MemberKind::Witness));
+    let all: Vec<(&String, MemberKind)> = executors.chain(witnesses).collect();
+    let free = free_endpoints(all.len())?;
+    let nodes = all.iter().zip(free).map(|((text, kind), free)| parse_node(text, *kind, free));
+    let mut nodes = nodes.collect::<CliResult<Vec<NodePlan>>>()?;
+    assign_attestors(&mut nodes, &args.attestors)?;
+    let plan = ClusterPlan {
+        ledger,
+        nodes,
+        measurements: if args.any_program { Vec::new() } else { vec![own_measurement()?] },
+        threshold: args.threshold,
+    };
+    let genesis = plan.create(&args.dir)?;
+    save_genesis_names(ctx, &genesis)?;
+    print_summary(ctx, &args.dir, &plan, &genesis)
+}
+
+/// Assigns each node the attestor selected in `args`.
+pub fn assign_attestors(nodes: &mut [NodePlan], args: &AttestorArgs) -> CliResult {
+    let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+    let choices = args.choices(&names)?;
+    nodes.iter_mut().zip(choices).for_each(|(node, choice)| node.attestor = choice);
+    Ok(())
+}
+
+fn print_summary(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesis) -> CliResult {
+    let chain = genesis.chain_id();
+    let mut files = Vec::new();
+    for node in &plan.nodes {
+        let node_dir = dir.join(&node.name);
+        let file = member::read(&node_dir)?;
+        files.push((node_dir, file));
+    }
+    let nodes: Vec<_> =
+        files.iter().map(|(dir, file)| json!({ "data": dir, "member": file })).collect();
+    ctx.output(&json!({ "chain": chain, "nodes": nodes }), || {
+        say!("Created cluster {} in {}.", bold(&genesis.name), dir.display());
+        say!("  chain  {chain}");
+        for (dir, file) in &files {
+            let certificate = &file.certificate;
+            say!(
+                "  {}  peer address {}, API {}, {}",
+                bold(&certificate.name),
+                certificate.address,
+                certificate.api,
+                dir.display()
+            );
+        }
+        say!();
+        say!(
+            "{}",
+            dim("Move each directory to its machine, then start the sentinel and the node there:")
+        );
+        for (dir, file) in &files {
+            say!("  {}", sentinel_command(dir, file));
+            say!("  {} node --data {}", ctx.program(), dir.display());
+        }
+    })
+}
+
+fn parse_node(text: &str, kind: MemberKind, free: Endpoints) -> CliResult<NodePlan> {
+    let usage = || CliError::usage(format!("'{text}': expected NAME or NAME=HOST:PORT,HOST:PORT"));
+    let Some((name, addresses)) = text.split_once('=') else {
+        let (name, attestor) = (validate_name(text)?, AttestorChoice::SOFTWARE);
+        return Ok(NodePlan { name, kind, endpoints: free, attestor });
+    };
+    let (address, api) = addresses.split_once(',').ok_or_else(usage)?;
+    let listen: SocketAddr = api.parse().map_err(|_| usage())?;
+    let endpoints = Endpoints {
+        address: address.to_owned(),
+        api: format!("http://{api}"),
+        listen,
+        link_listen: None,
+    };
+    Ok(NodePlan { name: validate_name(name)?, kind, endpoints, attestor: AttestorChoice::SOFTWARE })
+}
+
+/// Validates a node name, which is also used as a directory name.
+fn validate_name(name: &str) -> CliResult<String> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+    if name.is_empty() || !name.chars().all(is_allowed) {
+        return Err(CliError::usage(format!(
+            "'{name}': a name may contain only letters, digits, - and _"
+        )));
+    }
+    Ok(name.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn free() -> Endpoints {
+        free_endpoints(1).expect("free").pop().expect("one")
+    }
+
+    #[test]
+    fn nodes_parse_with_or_without_addresses() {
+        let plan = parse_node("a=h:1,127.0.0.1:2", MemberKind::Executor, free()).expect("a node");
+        assert_eq!((plan.name.as_str(), plan.endpoints.address.as_str()), ("a", "h:1"));
+        assert_eq!(plan.endpoints.api, "http://127.0.0.1:2");
+        assert!(parse_node("a", MemberKind::Executor, free()).is_ok());
+        for bad in ["", "a=b", "../a", "a/b", "a=h:1,api", "a b"] {
+            assert!(parse_node(bad, MemberKind::Executor, free()).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn free_endpoints_are_distinct() {
+        let endpoints = free_endpoints(5).expect("free");
+        let mut all: Vec<String> = endpoints
+            .iter()
+            .flat_map(|endpoints| [endpoints.address.clone(), endpoints.listen.to_string()])
+            .collect();
+        all.sort();
+        all.dedup();
+        assert_eq!(all.len(), 10);
+    }
+}

@@ -1,0 +1,53 @@
+//! `kanjo cluster`: creates, inspects, compares and reconfigures clusters.
+
+mod compare;
+mod dev;
+mod govern;
+mod init;
+mod status;
+
+pub use init::{ClusterPlan, NodePlan, free_endpoints, own_measurement};
+pub use status::wait_ready;
+
+use crate::context::Context;
+use crate::error::CliResult;
+use clap::Subcommand;
+
+/// Cluster commands.
+#[derive(Debug, Subcommand)]
+pub enum ClusterCommand {
+    /// Run a complete cluster on this machine, with each node and sentinel in its own process.
+    Dev(dev::DevArgs),
+    /// Create the genesis and node directories of a new cluster, without starting it.
+    Init(init::InitArgs),
+    /// Show members, leader, heights, lag, roles, integrity and suspected faults, as seen by the
+    /// node at --node.
+    Status(status::StatusArgs),
+    /// Compare the state of all nodes at one height, table by table.
+    Compare(compare::CompareArgs),
+    /// Admit a node, given its certificate.
+    Add(govern::AddArgs),
+    /// Remove a node permanently.
+    Remove(govern::MemberArgs),
+    /// Readmit a quarantined node.
+    Readmit(govern::MemberArgs),
+    /// Allow a binary, so that nodes running it may vote.
+    Allow(govern::AllowArgs),
+    /// Remove a binary from the allow list.
+    Disallow(govern::DisallowArgs),
+}
+
+/// Runs `kanjo cluster`.
+pub fn cluster(ctx: &Context, command: &ClusterCommand) -> CliResult {
+    match command {
+        ClusterCommand::Dev(args) => dev::run(ctx, args),
+        ClusterCommand::Init(args) => init::run(ctx, args),
+        ClusterCommand::Status(args) => status::run(ctx, args),
+        ClusterCommand::Compare(args) => compare::run(ctx, args),
+        ClusterCommand::Add(args) => govern::add(ctx, args),
+        ClusterCommand::Remove(args) => govern::remove(ctx, args),
+        ClusterCommand::Readmit(args) => govern::readmit(ctx, args),
+        ClusterCommand::Allow(args) => govern::allow(ctx, args),
+        ClusterCommand::Disallow(args) => govern::disallow(ctx, args),
+    }
+}

@@ -1,0 +1,163 @@
+//! `kanjo dev`: runs a single-node development ledger on this machine.
+
+use crate::commands::operate::init::{development_plan, save_genesis_names};
+use crate::commands::operate::node::{
+    ListenArgs, ShutdownSignal, log_to_stderr, run_until_shutdown, start,
+};
+use crate::context::Context;
+use crate::error::CliResult;
+use crate::home::{AddressBook, Home};
+use crate::output::text::{bold, dim, grouped};
+use crate::say;
+use crate::sql::{DevServeArgs, Sql};
+use clap::Args;
+use kanjo_node::{Config, RunningNode};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+/// Options of `kanjo dev`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo dev\n\n\
+    The first run creates a ledger with open registration and an unencrypted operator key. Later\n\
+    runs resume it. Keys and names are stored in DIR/home. Ctrl-C stops the node cleanly.")]
+pub struct DevArgs {
+    /// Data directory.
+    #[arg(long, value_name = "DIR", default_value = "./kanjo-dev")]
+    data: PathBuf,
+    #[command(flatten)]
+    listen: ListenArgs,
+    #[command(flatten)]
+    sql: DevServeArgs,
+}
+
+/// Runs `kanjo dev`.
+pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
+    let listen = args.listen.checked()?;
+    let mut sql = args.sql.listen(ctx, &args.data)?;
+    let home = if ctx.home_given { ctx.home.clone() } else { Home::new(args.data.join("home")) };
+    let ctx = &ctx.with_home(home);
+    if sql.is_local() {
+        sql.act_for(&ctx.home);
+    }
+    let is_new = !args.data.join("genesis.json").exists();
+    if is_new {
+        create(ctx, &args.data)?;
+    }
+    log_to_stderr();
+    let mut config = Config::new(&args.data);
+    config.listen = listen;
+    config.mvcc = sql.is_wanted();
+    let node = start(config, &mut sql)?;
+    // Install the signal handlers before announcing readiness, so that an immediate signal still
+    // causes a clean shutdown.
+    let shutdown = ShutdownSignal::listen(false)?;
+    let book = ctx.home.book(node.chain())?;
+    announce(ctx, args, &node, &sql, &book, is_new);
+    run_until_shutdown(node, sql, &shutdown)?;
+    if !ctx.json {
+        say!();
+        say!("Stopped. Run 'kanjo dev' again to resume.");
+    }
+    Ok(())
+}
+
+fn create(ctx: &Context, data: &Path) -> CliResult {
+    let genesis = development_plan(ctx, "Kanjo development ledger")?.create(data)?;
+    save_genesis_names(ctx, &genesis)
+}
+
+fn announce(
+    ctx: &Context,
+    args: &DevArgs,
+    node: &RunningNode,
+    sql: &Sql,
+    book: &AddressBook,
+    is_new: bool,
+) {
+    let api = format!("http://{}", node.address());
+    if ctx.json {
+        let json = json!({
+            "address": node.address().to_string(), "api": api, "chain": node.chain(),
+            "height": node.height(), "data": args.data, "home": ctx.home.directory(),
+            "new": is_new, "sql": sql.url(),
+        });
+        crate::output::text::line(&json.to_string());
+        return;
+    }
+    let data = args.data.display();
+    let state = if is_new {
+        "new".to_owned()
+    } else {
+        format!("resumed at height {}", grouped(node.height()))
+    };
+    say!();
+    say!("  {}  {}", bold("kanjo dev"), dim("one node on this machine, with data stored on disk"));
+    say!();
+    say!("  ledger    {data} ({state})");
+    say!("  API       {api}/v1, described at {api}/v1/openapi.json");
+    if let Some(url) = sql.url() {
+        say!("  SQL       {url}, for psql and other clients");
+    }
+    say!("  chain     {}", node.chain());
+    say!("  operator  an unencrypted key in {}/keys", ctx.home.directory().display());
+    say!();
+    say!("  {}", bold("Try next, from this directory in another terminal"));
+    say!();
+    for (caption, command) in suggestions(ctx, args, &api, sql, book) {
+        if !caption.is_empty() {
+            say!("  {}", dim(&format!("# {caption}")));
+        }
+        say!("  {command}");
+    }
+    say!();
+    say!("  {}", dim("Ctrl-C stops the node; the next 'kanjo dev' resumes the ledger."));
+}
+
+/// Returns example commands that can be pasted unchanged, each with a caption.
+fn suggestions(
+    ctx: &Context,
+    args: &DevArgs,
+    api: &str,
+    sql: &Sql,
+    book: &AddressBook,
+) -> Vec<(String, String)> {
+    let mut prefix = ctx.program_with_home();
+    let program = ctx.program();
+    if api != crate::context::NODE_DEFAULT {
+        prefix.push_str(&format!("--node {api} "));
+    }
+    let data = args.data.display();
+    let mut list: Vec<(String, String)> = Vec::new();
+    let mut add = |caption: &str, command: String| list.push((caption.to_owned(), command));
+    if !book.wallets.contains_key("alice") {
+        if !ctx.home.keys().path("alice").is_ok_and(|path| path.exists()) {
+            add(
+                "create a user with her own key and wallet",
+                format!("{prefix}key new alice --no-passphrase"),
+            );
+        }
+        add("", format!("{prefix}user create alice --key alice --with-wallet"));
+    }
+    add(
+        "make a payment: it is signed locally and final when the command returns",
+        format!("{prefix}pay operator alice 12.50 --token VSM"),
+    );
+    add("issue yen as the operator", format!("{prefix}token issue JPY alice 50000"));
+    add("look at the results", format!("{prefix}wallet history alice --token VSM"));
+    add("", format!("{prefix}block list"));
+    if let Some(url) = sql.url() {
+        let query = "SELECT symbol, count(*) AS wallets, max(amount) AS most FROM balances \
+                        GROUP BY symbol";
+        add("query all balances in SQL", format!("{program} sql --url {url} -c \"{query}\""));
+    }
+    add(
+        "fetch a proof of her balance and verify it offline against the genesis",
+        format!("{prefix}proof state alice VSM --out alice.proof"),
+    );
+    add("", format!("{program} proof check alice.proof --genesis {data}/genesis.json"));
+    add(
+        "after Ctrl-C: re-execute the whole ledger from its genesis",
+        format!("{program} verify --data {data}"),
+    );
+    list
+}

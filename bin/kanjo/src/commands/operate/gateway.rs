@@ -1,0 +1,112 @@
+//! `kanjo gateway`: runs a proxy that serves the node API and routes submissions to the leader.
+
+use crate::commands::operate::node::{ListenArgs, ShutdownSignal};
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::output::text::{bold, dim};
+use crate::say;
+use clap::Args;
+use kanjo_gateway::{Config, StartError};
+use serde_json::json;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// Interval between checks for a shutdown request.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Options of `kanjo gateway`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  \
+    kanjo gateway --nodes http://10.0.0.1:8480,http://10.0.0.2:8480,http://10.0.0.3:8480\n\n\
+    Submissions go to the leader and are retried after a failover, taking effect exactly once.\n\
+    Queries go to the nodes round-robin. The gateway holds no keys and no data. It logs to\n\
+    standard error: KANJO_LOG sets the level, and --json logs one JSON object per line. Ctrl-C\n\
+    stops it.")]
+pub struct GatewayArgs {
+    /// Comma-separated API addresses of the cluster's nodes.
+    #[arg(long, value_name = "URL,URL,…", value_delimiter = ',', required = true)]
+    nodes: Vec<String>,
+    /// Listen address; port 0 picks a free port.
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8470")]
+    listen: SocketAddr,
+    /// Allow a listen address that other machines can reach. The API has no access control.
+    #[arg(long)]
+    allow_remote: bool,
+    /// Timeout for one submission, in seconds. Clients should use a longer one.
+    #[arg(long, value_name = "SECONDS", default_value_t = 30,
+        value_parser = clap::value_parser!(u64).range(1..=3_600))]
+    deadline: u64,
+    /// Maximum concurrent connections; one address may use half of them. Further connections wait
+    /// or are closed.
+    #[arg(long, value_name = "N", default_value_t = 4_096,
+        value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    connections: u32,
+    /// Stop when standard input closes. For programs that run the gateway as a child process.
+    #[arg(long, hide = true)]
+    stop_with_stdin: bool,
+}
+
+/// Runs `kanjo gateway`.
+pub fn gateway(ctx: &Context, args: &GatewayArgs) -> CliResult {
+    let mut config = Config::new(args.nodes.clone());
+    let listen = ListenArgs { listen: args.listen, allow_remote: args.allow_remote };
+    config.listen = listen.checked()?;
+    config.deadline = Duration::from_secs(args.deadline);
+    config.connections_max = usize::try_from(args.connections).unwrap_or(usize::MAX);
+    init_logging(ctx);
+    let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .thread_name("kanjo-gateway")
+        .enable_all()
+        .build()
+        .map_err(|error| CliError::new("start", error))?;
+    runtime.block_on(async {
+        let gateway = kanjo_gateway::start(config).await.map_err(start_error)?;
+        announce(ctx, args, gateway.address());
+        while !shutdown.is_requested() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        gateway.stop().await;
+        CliResult::Ok(())
+    })?;
+    if !ctx.json {
+        say!("Stopped.");
+    }
+    Ok(())
+}
+
+fn start_error(error: StartError) -> CliError {
+    match &error {
+        StartError::Listen { .. } => {
+            CliError::new("start", error).hint("choose another address: --listen 127.0.0.1:0")
+        }
+        StartError::NoNodes | StartError::BadNode(_) => CliError::usage(error),
+    }
+}
+
+fn announce(ctx: &Context, args: &GatewayArgs, address: SocketAddr) {
+    let api = format!("http://{address}");
+    if ctx.json {
+        let json = json!({ "api": api, "address": address.to_string(), "nodes": args.nodes });
+        crate::output::text::line(&json.to_string());
+        return;
+    }
+    say!("Gateway to {} nodes.", bold(&args.nodes.len().to_string()));
+    say!("  API  {api}");
+    say!("{}", dim("Use it like a node: kanjo --node URL … . Ctrl-C stops it."));
+}
+
+/// Sets up logging to standard error, as text or as one JSON object per line.
+fn init_logging(ctx: &Context) {
+    if !ctx.json {
+        return super::node::log_to_stderr();
+    }
+    let filter = tracing_subscriber::EnvFilter::try_from_env("KANJO_LOG")
+        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info"));
+    // Ignore the error if a subscriber is already installed, as in tests.
+    let _ = tracing_subscriber::fmt()
+        .json()
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr)
+        .try_init();
+}

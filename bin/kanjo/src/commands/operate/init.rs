@@ -1,0 +1,274 @@
+//! `kanjo init`: creates a single-node ledger.
+
+use crate::commands::accounts::key::new_key;
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::output::text::{bold, dim, parse_duration};
+use crate::say;
+use clap::Args;
+use kanjo_client::keys::{KeyError, KeyFile, Protection};
+use kanjo_client::now_ms;
+use kanjo_types::genesis::{
+    Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
+};
+use kanjo_types::signature::{KeyKind, SecretKey};
+use kanjo_types::{Access, Amount, Genesis, Policy, PublicKey};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use zeroize::Zeroizing;
+
+/// Default name of the operator's key, user and wallet.
+pub const OPERATOR: &str = "operator";
+/// Number of decimal places of VSM.
+pub const VSM_DECIMALS: u8 = 6;
+/// Initial VSM balance of a development ledger's operator, in whole tokens.
+const DEVELOPMENT_SUPPLY: u128 = 1_000_000;
+
+/// Options of `kanjo init`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Example:\n  kanjo init ./bank --name \"My bank\"\n  kanjo node --data ./bank\n\n\
+    Proofs are verified against DIR/genesis.json, so publish that file. DIR/vote.key is the\n\
+    node's secret key."
+)]
+pub struct InitArgs {
+    /// Data directory of the new node; created if it does not exist.
+    dir: PathBuf,
+    /// Human-readable name of the ledger.
+    #[arg(long, default_value = "Kanjo")]
+    name: String,
+    /// An operator's key: a key name, a public key, or a file containing one. Can be repeated.
+    /// Default: the key 'operator' in the home directory, which is generated if missing.
+    #[arg(long = "operator", value_name = "KEY")]
+    operators: Vec<String>,
+    /// Do not encrypt a newly generated operator key. For development only.
+    #[arg(long, conflicts_with = "operators")]
+    no_passphrase: bool,
+    /// Let anyone register users. By default only operators can.
+    #[arg(long)]
+    open_registration: bool,
+    /// Let anyone create tokens. By default only operators can.
+    #[arg(long)]
+    open_tokens: bool,
+    /// Initial VSM balance of the operator's wallet, in whole tokens.
+    #[arg(long, value_name = "AMOUNT", default_value = "1000000000")]
+    vsm_supply: String,
+    /// Maximum validity period of a transaction, and so how long its id is kept for deduplication:
+    /// 1s to 7d.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "24h")]
+    replay_window: Duration,
+}
+
+/// The initial contents and rules of a new ledger.
+pub struct GenesisPlan {
+    /// Name of the ledger.
+    pub name: String,
+    /// Operators by name.
+    pub operators: Vec<(String, Access)>,
+    /// Whether anyone may register users.
+    pub open_registration: bool,
+    /// Whether anyone may create tokens.
+    pub open_tokens: bool,
+    /// Maximum validity period of a transaction.
+    pub replay_window: Duration,
+    /// Initial tokens.
+    pub tokens: Vec<GenesisToken>,
+    /// Initial wallets.
+    pub wallets: Vec<GenesisWallet>,
+    /// Genesis time, in milliseconds since the Unix epoch.
+    pub time_ms: u64,
+    /// Seed of the node's vote key.
+    pub vote_secret: Zeroizing<[u8; 32]>,
+}
+
+impl GenesisPlan {
+    /// Returns a plan that contains only the operators, with the current time and a random vote
+    /// key.
+    pub fn new(name: &str, operators: Vec<(String, Access)>) -> CliResult<Self> {
+        let mut vote_secret = Zeroizing::new([0u8; 32]);
+        getrandom::fill(vote_secret.as_mut_slice())
+            .map_err(|error| CliError::new("randomness", error))?;
+        Ok(Self {
+            name: name.to_owned(),
+            operators,
+            open_registration: false,
+            open_tokens: false,
+            replay_window: Duration::from_secs(86_400),
+            tokens: Vec::new(),
+            wallets: Vec::new(),
+            time_ms: now_ms(),
+            vote_secret,
+        })
+    }
+
+    /// Builds the genesis.
+    pub fn genesis(&self) -> CliResult<Genesis> {
+        let vote_key = SecretKey::from_seed(KeyKind::Ed25519, *self.vote_secret)
+            .map_err(|error| CliError::new("key", error))?;
+        let PublicKey::Ed25519(key) = vote_key.public() else {
+            return Err(CliError::new("key", "the vote key must be an Ed25519 key"));
+        };
+        let users = self
+            .operators
+            .iter()
+            .map(|(name, access)| GenesisUser { name: name.clone(), access: access.clone() });
+        Ok(Genesis {
+            version: GENESIS_VERSION,
+            name: self.name.clone(),
+            time_ms: self.time_ms,
+            rules: Rules {
+                replay_window_ms: u64::try_from(self.replay_window.as_millis()).unwrap_or(u64::MAX),
+                open_registration: self.open_registration,
+                open_tokens: self.open_tokens,
+                operators: self.operators.iter().map(|(name, _)| name.clone()).collect(),
+            },
+            voters: vec![Voter::standalone("node-1", key)],
+            cluster: Cluster::default(),
+            users: users.collect(),
+            tokens: self.tokens.clone(),
+            wallets: self.wallets.clone(),
+        })
+    }
+
+    /// Writes the data directory of the ledger's node.
+    pub fn create(&self, dir: &Path) -> CliResult<Genesis> {
+        let genesis = self.genesis()?;
+        genesis.check().map_err(|error| CliError::new("genesis", error))?;
+        kanjo_node::persist::data::create(dir, &genesis, *self.vote_secret)
+            .map_err(|error| CliError::new("data", error))?;
+        Ok(genesis)
+    }
+}
+
+/// Returns the plan of a development ledger, on which anyone may register and create tokens.
+/// Generates an unencrypted operator key if the home directory has none.
+pub fn development_plan(ctx: &Context, name: &str) -> CliResult<GenesisPlan> {
+    let store = ctx.home.keys();
+    let key = match store.load(OPERATOR) {
+        Ok(key) => key,
+        Err(KeyError::Unknown { .. }) => {
+            let key = KeyFile::generate(OPERATOR, KeyKind::Ed25519, Protection::Plain)?;
+            store.save(&key)?;
+            key
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let mut plan =
+        GenesisPlan::new(name, vec![(OPERATOR.to_owned(), Access::Single(key.public()))])?;
+    plan.open_registration = true;
+    plan.open_tokens = true;
+    plan.tokens = vsm_and_jpy(OPERATOR);
+    let supply = DEVELOPMENT_SUPPLY.checked_mul(10u128.pow(u32::from(VSM_DECIMALS)));
+    let supply = supply.ok_or_else(|| CliError::usage("the initial supply is too large"))?;
+    plan.wallets = vec![wallet_with_vsm(OPERATOR, Amount(supply))];
+    Ok(plan)
+}
+
+/// Returns the default tokens, both issued by `issuer`: VSM with six decimals and JPY with none.
+pub fn vsm_and_jpy(issuer: &str) -> Vec<GenesisToken> {
+    let token = |symbol: &str, name: &str, decimals| GenesisToken {
+        symbol: symbol.to_owned(),
+        name: name.to_owned(),
+        decimals,
+        issuer: issuer.to_owned(),
+        policy: Policy::default(),
+    };
+    vec![token("VSM", "Versum", VSM_DECIMALS), token("JPY", "Japanese yen deposit", 0)]
+}
+
+/// Returns wallet number 0 of `owner`, with a balance of `vsm`.
+pub fn wallet_with_vsm(owner: &str, vsm: Amount) -> GenesisWallet {
+    let held = (vsm != Amount::ZERO).then(|| ("VSM".to_owned(), vsm));
+    let balances: BTreeMap<String, Amount> = held.into_iter().collect();
+    GenesisWallet { owner: owner.to_owned(), number: 0, balances }
+}
+
+/// Runs `kanjo init`.
+pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
+    let supply = Amount::parse_decimal(&args.vsm_supply, VSM_DECIMALS)
+        .map_err(|error| CliError::usage(format!("--vsm-supply: {error}")))?;
+    if args.dir.join("genesis.json").exists() {
+        let dir = args.dir.display();
+        let fail = CliError::new("already_there", format!("{dir} already contains a ledger"));
+        return Err(fail
+            .hint(format!("run it with 'kanjo node --data {dir}', or choose another directory")));
+    }
+    let operators = operators(ctx, &args.operators, args.no_passphrase)?;
+    let (first, _) = operators.first().ok_or_else(|| CliError::usage("no operator"))?;
+    let first = first.clone();
+    let mut plan = GenesisPlan::new(&args.name, operators)?;
+    plan.open_registration = args.open_registration;
+    plan.open_tokens = args.open_tokens;
+    plan.replay_window = args.replay_window;
+    plan.tokens = vsm_and_jpy(&first);
+    plan.wallets = vec![wallet_with_vsm(&first, supply)];
+    let genesis = plan.create(&args.dir)?;
+    save_genesis_names(ctx, &genesis)?;
+    let chain = genesis.chain_id();
+    let wallet = genesis.wallet_id(&first, 0);
+    let dir = args.dir.display();
+    let json = json!({ "chain": chain, "data": args.dir, "operator": first, "wallet": wallet });
+    ctx.output(&json, || {
+        say!("Created ledger {} in {dir}.", bold(&args.name));
+        say!("  chain     {chain}");
+        say!(
+            "  operator  {first}, holding {} VSM",
+            crate::output::text::group_digits(&args.vsm_supply)
+        );
+        say!("  genesis   {dir}/genesis.json (public: proofs are checked against it)");
+        say!("  vote key  {dir}/vote.key (secret: the node signs blocks with it)");
+        say!();
+        say!("{}", dim("Next:"));
+        say!("  {} node --data {dir}", ctx.program());
+        say!("  {}wallet show {first}", ctx.program_with_home());
+    })
+}
+
+/// Saves the ids of the genesis users and their first wallets in the address book.
+pub fn save_genesis_names(ctx: &Context, genesis: &Genesis) -> CliResult {
+    let mut book = ctx.home.book(genesis.chain_id())?;
+    for user in &genesis.users {
+        if let Some(id) = genesis.user_id(&user.name) {
+            book.users.insert(user.name.clone(), id);
+        }
+    }
+    for wallet in genesis.wallets.iter().filter(|wallet| wallet.number == 0) {
+        if let Some(id) = genesis.wallet_id(&wallet.owner, 0) {
+            book.wallets.insert(wallet.owner.clone(), id);
+        }
+    }
+    ctx.home.save_book(&book)
+}
+
+/// Resolves the `--operator` keys to named operators. Without any, uses the home directory's
+/// operator key, generating it if necessary.
+pub fn operators(
+    ctx: &Context,
+    given: &[String],
+    no_passphrase: bool,
+) -> CliResult<Vec<(String, Access)>> {
+    if given.is_empty() {
+        let key = match ctx.home.keys().load(OPERATOR) {
+            Ok(key) => key,
+            Err(KeyError::Unknown { .. }) => {
+                new_key(ctx, OPERATOR, KeyKind::Ed25519, no_passphrase)?.0
+            }
+            Err(error) => return Err(error.into()),
+        };
+        return Ok(vec![(OPERATOR.to_owned(), Access::Single(key.public()))]);
+    }
+    let mut resolved: Vec<(String, Access)> = Vec::new();
+    for (position, text) in given.iter().enumerate() {
+        let access = Access::Single(ctx.public_key(text)?);
+        let stem = Path::new(text).file_stem().and_then(|stem| stem.to_str()).map(str::to_owned);
+        let name = match stem {
+            Some(stem) if !text.contains(':') => stem,
+            _ if position == 0 => OPERATOR.to_owned(),
+            _ => format!("{OPERATOR}-{}", position + 1),
+        };
+        resolved.push((name, access));
+    }
+    Ok(resolved)
+}

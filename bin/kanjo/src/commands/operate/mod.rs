@@ -1,0 +1,11 @@
+//! Commands that create and run nodes, gateways and clusters.
+
+#[cfg(feature = "sql")]
+pub(crate) mod access;
+pub(crate) mod archive;
+pub(crate) mod cluster;
+pub(crate) mod dev;
+pub(crate) mod gateway;
+pub(crate) mod init;
+pub(crate) mod node;
+pub(crate) mod node_member;

@@ -1,0 +1,390 @@
+//! `kanjo node`: runs a node until shutdown is requested.
+
+use super::archive::RetentionArgs;
+use super::node_member::{self, JoinArgs, LeaveArgs};
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::output::text::{bold, dim, note};
+use crate::say;
+use crate::sql::{ServeArgs, Sql};
+use clap::{Args, Subcommand};
+use kanjo_node::{Config, RunningNode, StartError, StopReason};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// Interval at which a running node is polled for shutdown or failure.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Options of `kanjo node`.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+#[command(after_help = "Example:\n  kanjo node --data ./bank\n\n\
+    Ctrl-C or SIGTERM stops the node cleanly. A cluster member leaves the quorum first; a second\n\
+    Ctrl-C skips that step. KANJO_LOG sets the log level (error, warn, info, debug).")]
+pub struct NodeArgs {
+    #[command(subcommand)]
+    command: Option<NodeCommand>,
+    /// Data directory created by 'kanjo init', 'kanjo cluster init' or 'kanjo node join'.
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    #[command(flatten)]
+    listen: ListenArgs,
+    #[command(flatten)]
+    sql: ServeArgs,
+    #[command(flatten)]
+    keep: RetentionArgs,
+    /// Close a block at most this many milliseconds after its first transaction.
+    #[arg(long, value_name = "MS")]
+    block_interval_ms: Option<u64>,
+    /// Close a block when it has this many transactions.
+    #[arg(long, value_name = "N")]
+    block_transactions: Option<usize>,
+    /// Number of signature verification threads (default: one per core). Half as many hash the
+    /// Merkle trees of a large block.
+    #[arg(long, value_name = "N")]
+    verify_threads: Option<usize>,
+    /// Connect to a member at a different address than its certificate gives, for example through a
+    /// tunnel or NAT. Can be repeated.
+    #[arg(long = "link-via", value_name = "NAME=HOST:PORT", value_parser = parse_peer_override)]
+    link_via: Vec<(String, String)>,
+    /// Verify every signature during catch-up, including those that a majority of executors have
+    /// already verified.
+    #[arg(long)]
+    check_all_signatures: bool,
+    /// Size of a block log segment, in bytes. For tests.
+    #[arg(long, hide = true)]
+    segment_bytes: Option<u64>,
+    /// Seconds between checkpoints of a partition. For tests.
+    #[arg(long, hide = true)]
+    checkpoint_interval_s: Option<u64>,
+    /// Stop when standard input closes. For programs that run the node as a child process.
+    #[arg(long, hide = true)]
+    stop_with_stdin: bool,
+}
+
+/// Subcommands of `kanjo node`.
+#[derive(Debug, Subcommand)]
+enum NodeCommand {
+    /// Prepare a node to join a cluster: create its directory and a certificate for the governors
+    /// to admit.
+    Join(JoinArgs),
+    /// Make a running member leave the quorum before it is stopped.
+    Leave(LeaveArgs),
+}
+
+/// Default listen address of the HTTP API.
+const LISTEN_DEFAULT: &str = "127.0.0.1:8480";
+
+/// Listen options of the HTTP API.
+#[derive(Debug, Args)]
+pub struct ListenArgs {
+    /// Listen address of the HTTP API; port 0 picks a free port.
+    #[arg(long, value_name = "ADDR", default_value = LISTEN_DEFAULT)]
+    pub listen: SocketAddr,
+    /// Allow a listen address that other machines can reach. The API has no access control.
+    #[arg(long)]
+    pub allow_remote: bool,
+}
+
+impl ListenArgs {
+    /// Returns the address if it is a loopback address or `--allow-remote` was given, and a usage
+    /// error otherwise.
+    pub fn checked(&self) -> CliResult<SocketAddr> {
+        if self.listen.ip().is_loopback() {
+            return Ok(self.listen);
+        }
+        if !self.allow_remote {
+            return Err(CliError::usage(format!(
+                "{} is reachable from other machines, and the API has no access control or \
+                 encryption of its own",
+                self.listen
+            ))
+            .hint("listen on 127.0.0.1, or add --allow-remote behind a firewall and a TLS proxy"));
+        }
+        note(&format!(
+            "warning: {} is reachable from other machines; the API has no access control and no \
+             encryption",
+            self.listen
+        ));
+        Ok(self.listen)
+    }
+}
+
+/// Runs `kanjo node`.
+pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
+    match &args.command {
+        Some(NodeCommand::Join(join)) => return node_member::join(ctx, join),
+        Some(NodeCommand::Leave(leave)) => return node_member::leave(ctx, leave),
+        None => {}
+    }
+    let data = args
+        .data
+        .as_ref()
+        .ok_or_else(|| CliError::usage("no data directory specified; pass --data DIR"))?;
+    log_to_stderr();
+    if crate::member::is_member(data) {
+        return node_member::run(ctx, data, args);
+    }
+    let mut sql = args.sql.listen(ctx, data)?;
+    let mut config = args.config(data, args.listen.checked()?)?;
+    config.mvcc = sql.is_wanted();
+    let node = start(config, &mut sql)?;
+    // Install the signal handlers before announcing readiness, so that an immediate signal still
+    // causes a clean shutdown.
+    let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
+    announce(ctx, &node, data, &sql);
+    run_until_shutdown(node, sql, &shutdown)?;
+    if !ctx.json {
+        say!("Stopped. Everything acknowledged is on disk.");
+    }
+    Ok(())
+}
+
+fn parse_peer_override(text: &str) -> Result<(String, String), String> {
+    let (name, address) = text.split_once('=').ok_or("expected NAME=HOST:PORT")?;
+    let port = address.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
+    if name.is_empty() || !matches!(port, Some(Ok(_))) {
+        return Err("expected NAME=HOST:PORT".to_owned());
+    }
+    Ok((name.to_owned(), address.to_owned()))
+}
+
+impl NodeArgs {
+    /// Returns the peer address overrides, by member name.
+    pub fn link_via(&self) -> BTreeMap<String, String> {
+        self.link_via.iter().cloned().collect()
+    }
+
+    /// Returns whether the node should stop when standard input closes.
+    pub fn stops_with_stdin(&self) -> bool {
+        self.stop_with_stdin
+    }
+
+    /// Binds the SQL listener, if SQL is enabled.
+    pub fn sql(&self, ctx: &Context, data: &Path) -> CliResult<Sql> {
+        self.sql.listen(ctx, data)
+    }
+
+    /// Returns a member's API listen address: `listen` from its member file, unless `--listen`
+    /// overrides it.
+    pub fn member_listen(&self, listen: SocketAddr) -> CliResult<SocketAddr> {
+        let is_default = LISTEN_DEFAULT.parse() == Ok(self.listen.listen);
+        let listen = if is_default { listen } else { self.listen.listen };
+        ListenArgs { listen, allow_remote: self.listen.allow_remote }.checked()
+    }
+
+    /// Builds the node's configuration.
+    pub fn config(&self, data: &Path, listen: SocketAddr) -> CliResult<Config> {
+        let mut config = Config::new(data);
+        config.listen = listen;
+        config.archiving = self.keep.archiving()?;
+        self.apply_overrides(&mut config);
+        Ok(config)
+    }
+
+    fn apply_overrides(&self, config: &mut Config) {
+        let args = self;
+        if let Some(interval) = args.block_interval_ms {
+            config.block_interval_ms = interval;
+        }
+        if let Some(transactions) = args.block_transactions {
+            config.block_transactions_max = transactions.max(1);
+        }
+        if let Some(threads) = args.verify_threads {
+            config.verify_threads = threads;
+        }
+        config.check_all_signatures |= args.check_all_signatures;
+        if let Some(bytes) = args.segment_bytes {
+            config.segment_bytes = bytes;
+        }
+        if let Some(interval) = args.checkpoint_interval_s {
+            config.checkpoint_interval_s = interval;
+        }
+    }
+}
+
+/// Prints the running node's addresses, chain id and height.
+pub fn announce(ctx: &Context, node: &RunningNode, data: &Path, sql: &Sql) {
+    let (address, chain, height) = (node.address(), node.chain(), node.height());
+    let api = format!("http://{address}");
+    if ctx.json {
+        let json = json!({
+            "address": address.to_string(), "api": api, "chain": chain, "height": height,
+            "data": data, "sql": sql.url(),
+        });
+        crate::output::text::line(&json.to_string());
+        return;
+    }
+    say!("Node running on {}.", bold(&data.display().to_string()));
+    say!("  API     {api}");
+    if let Some(url) = sql.url() {
+        say!("  SQL     {url}");
+    }
+    say!("  chain   {chain}");
+    say!("  height  {height}");
+    say!("{}", dim("Ctrl-C stops it cleanly."));
+}
+
+/// Starts a node, and its SQL server if enabled. Errors include a hint for the next step.
+pub fn start(config: Config, sql: &mut Sql) -> CliResult<RunningNode> {
+    let data = config.data.display().to_string();
+    if !config.data.join("genesis.json").exists() {
+        return Err(CliError::new(
+            "no_ledger",
+            format!("{data} does not contain a ledger (no genesis.json)"),
+        )
+        .hint(format!("create one: kanjo init {data}")));
+    }
+    let node = kanjo_node::start(config).map_err(|error| {
+        let next = match &error {
+            StartError::Listen { .. } => "choose another address: --listen 127.0.0.1:0".to_owned(),
+            _ => format!("diagnose it: kanjo verify --data {data}"),
+        };
+        CliError::new("start", error).hint(next)
+    })?;
+    with_sql(node, sql)
+}
+
+/// Starts SQL, if enabled, on a node that has just started. Stops the node if that fails.
+pub fn with_sql(node: RunningNode, sql: &mut Sql) -> CliResult<RunningNode> {
+    match sql.open(&node) {
+        Ok(()) => Ok(node),
+        Err(fail) => {
+            let _ = node.stop();
+            Err(fail)
+        }
+    }
+}
+
+/// Log filter used when `KANJO_LOG` is not set. openraft warns twenty times a second about an
+/// unreachable member, whereas the node logs the consequence once.
+const DEFAULT_LOG_FILTER: &str = "warn,openraft=error";
+
+/// Sets up logging to standard error.
+pub fn log_to_stderr() {
+    let filter = tracing_subscriber::EnvFilter::try_from_env("KANJO_LOG")
+        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(DEFAULT_LOG_FILTER));
+    // Ignore the error if a subscriber is already installed, as in tests.
+    let _ = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr)
+        .with_target(false)
+        .try_init();
+}
+
+/// Runs the node until shutdown is requested or the node fails. Stops SQL before the node.
+pub fn run_until_shutdown(node: RunningNode, sql: Sql, shutdown: &ShutdownSignal) -> CliResult {
+    let ended = wait(&node, shutdown);
+    sql.end();
+    let stopped = node.stop();
+    kanjo_node::wait_for_cleanup();
+    if let Some(ended) = ended {
+        return Err(unexpected_stop(&ended));
+    }
+    stopped.map_err(|error| CliError::new("stop", error))
+}
+
+/// Returns the error for a node that stopped without being asked to.
+pub fn unexpected_stop(ended: &StopReason) -> CliError {
+    CliError::new("node_stopped", format!("the node stopped unexpectedly: {ended}"))
+        .hint("no acknowledged data was lost; check the disk, then restart the node")
+}
+
+/// A handle that reports shutdown requests: SIGINT, SIGTERM or the end of standard input.
+#[derive(Clone)]
+pub struct ShutdownSignal(Arc<ShutdownState>);
+
+#[derive(Default)]
+struct ShutdownState {
+    /// Number of SIGINT and SIGTERM signals received.
+    signals: AtomicUsize,
+    stdin_ended: AtomicBool,
+}
+
+impl ShutdownSignal {
+    /// Starts background threads that watch for signals and, if `with_stdin` is set, for the end of
+    /// standard input.
+    pub fn listen(with_stdin: bool) -> CliResult<Self> {
+        let state = Arc::new(ShutdownState::default());
+        if with_stdin {
+            let state = state.clone();
+            std::thread::spawn(move || {
+                let mut rest = [0u8; 64];
+                while std::io::stdin().read(&mut rest).is_ok_and(|read| read > 0) {}
+                state.stdin_ended.store(true, Ordering::Release);
+            });
+        }
+        listen_for_signals(state.clone()).map_err(|error| CliError::new("signals", error))?;
+        Ok(Self(state))
+    }
+
+    /// Returns the number of signals received so far.
+    pub fn signals(&self) -> usize {
+        self.0.signals.load(Ordering::Acquire)
+    }
+
+    /// Returns whether standard input has closed.
+    pub fn stdin_ended(&self) -> bool {
+        self.0.stdin_ended.load(Ordering::Acquire)
+    }
+
+    /// Returns whether shutdown has been requested.
+    pub fn is_requested(&self) -> bool {
+        self.signals() > 0 || self.stdin_ended()
+    }
+}
+
+fn listen_for_signals(state: Arc<ShutdownState>) -> std::io::Result<()> {
+    use tokio::signal::unix::{SignalKind, signal};
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (mut interrupt, mut terminate) = runtime.block_on(async {
+        std::io::Result::Ok((signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?))
+    })?;
+    std::thread::spawn(move || {
+        runtime.block_on(async {
+            loop {
+                tokio::select! {
+                    _ = interrupt.recv() => {}
+                    _ = terminate.recv() => {}
+                }
+                state.signals.fetch_add(1, Ordering::AcqRel);
+            }
+        });
+    });
+    Ok(())
+}
+
+/// Blocks until shutdown is requested. Returns the reason if the node stops by itself first.
+pub fn wait(node: &RunningNode, shutdown: &ShutdownSignal) -> Option<StopReason> {
+    while !shutdown.is_requested() {
+        if let Some(ended) = node.stop_reason() {
+            return Some(ended);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_loopback_unless_allowed() {
+        let listen = |text: &str, allow_remote| ListenArgs {
+            listen: text.parse().expect("an address"),
+            allow_remote,
+        };
+        assert!(listen("127.0.0.1:1", false).checked().is_ok());
+        assert!(listen("[::1]:1", false).checked().is_ok());
+        let fail = listen("0.0.0.0:1", false).checked().expect_err("refused");
+        assert_eq!(fail.exit, crate::error::EXIT_USAGE);
+        assert!(listen("192.168.0.1:1", true).checked().is_ok());
+    }
+}

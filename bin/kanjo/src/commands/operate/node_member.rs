@@ -1,0 +1,377 @@
+//! Lifecycle of a cluster member: running, joining and leaving.
+//!
+//! ```text
+//!  start ──▶ running ── shutdown requested ──▶ leave the quorum ──▶ stop
+//!    ▲        └── rollback needed ──▶ stop, mark the block as void ─┐
+//!    └──────────────────────────────────────────────────────────────┘
+//! ```
+//! The SQL server, if enabled, stops before the node does, and restarts on the same address after a
+//! rollback.
+
+use super::node::{NodeArgs, ShutdownSignal, announce, unexpected_stop, wait, with_sql};
+use crate::attestor::{AttestorArgs, AttestorChoice};
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::member::{self, Endpoints, MemberFile};
+use crate::output::text::{bold, dim, note};
+use crate::say;
+use crate::sql::Sql;
+use clap::Args;
+use kanjo_client::Client;
+use kanjo_node::clock::SystemClock;
+use kanjo_node::{Config, MemberOptions, RetainedState, RunningNode, StartError, StopReason};
+use kanjo_proof::LightClient;
+use kanjo_store::disk::RealDisk;
+use kanjo_types::membership::{MemberKind, MemberStatus};
+use kanjo_types::{Genesis, Hash};
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::time::{Duration, Instant};
+
+/// Timeout for leaving the quorum.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(12);
+/// Maximum number of rollbacks within [`ROLLBACK_WINDOW`]. More indicate a persistent fault.
+const ROLLBACKS_MAX: usize = 20;
+/// Sliding window for [`ROLLBACKS_MAX`].
+const ROLLBACK_WINDOW: Duration = Duration::from_secs(60);
+/// How long to retry a restart after a rollback, since the listen addresses may still be in use.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Runs the member whose directory is `data`.
+pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
+    let file = member::read(data)?;
+    let genesis = kanjo_node::persist::data::load_genesis(data)
+        .map_err(|error| CliError::new("data", error))?;
+    let mut sql = args.sql(ctx, data)?;
+    if sql.is_wanted() && file.certificate.kind == MemberKind::Witness {
+        return Err(CliError::usage("a witness stores no state, so it cannot serve SQL")
+            .hint("serve SQL from an executor node, and run this one without --sql"));
+    }
+    let mut config = args.config(data, args.member_listen(file.listen)?)?;
+    config.mvcc = sql.is_wanted();
+    let supervisor = Supervisor {
+        config,
+        options: MemberOptions {
+            link_via: args.link_via(),
+            ..file.options(file.membership(data, &genesis)?)
+        },
+        genesis: &genesis,
+        data,
+        file: &file,
+    };
+    let shutdown = ShutdownSignal::listen(args.stops_with_stdin())?;
+    let node = with_sql(supervisor.start(&BTreeSet::new(), &mut None)?, &mut sql)?;
+    announce(ctx, &node, data, &sql);
+    let node = supervisor.supervise(node, &mut sql, &shutdown)?;
+    sql.end();
+    // Standard input is closed to stop a whole cluster at once, so no quorum remains to leave.
+    if !shutdown.stdin_ended() {
+        leave_quorum(&node, &shutdown);
+    }
+    node.stop().map_err(|error| CliError::new("stop", error))?;
+    kanjo_node::wait_for_cleanup();
+    if !ctx.json {
+        say!("Stopped. Everything acknowledged is on disk.");
+    }
+    Ok(())
+}
+
+/// Starts a member's node, and restarts it after a rollback.
+struct Supervisor<'a> {
+    config: Config,
+    options: MemberOptions,
+    genesis: &'a Genesis,
+    data: &'a Path,
+    file: &'a MemberFile,
+}
+
+impl Supervisor<'_> {
+    fn start(
+        &self,
+        void: &BTreeSet<(u64, Hash)>,
+        left: &mut Option<RetainedState>,
+    ) -> CliResult<RunningNode> {
+        let signer = self.file.signer(self.data, self.genesis.chain_id())?;
+        let (disk, clock) = (Arc::new(RealDisk), Arc::new(SystemClock));
+        let (config, void) = (self.config.clone(), void.clone());
+        let node = kanjo_node::start_member(config, &self.options, signer, disk, clock, void, left)
+            .map_err(|error| self.start_error(&error))?;
+        let discovery = self.file.discovery(self.data, self.genesis);
+        if let (Some(discovery), Some(bearings)) = (discovery, node.membership_handle()) {
+            discovery.watch(bearings);
+        }
+        Ok(node)
+    }
+
+    /// Returns the error for a node that stopped by itself, because it failed or governors removed
+    /// it.
+    fn ended(&self, ended: &StopReason, node: &RunningNode) -> CliError {
+        let name = &self.file.certificate.name;
+        let membership = node.membership();
+        let me = membership.as_ref().and_then(|all| all.member(all.number_of(name)?));
+        match me {
+            Some(me) if me.status == MemberStatus::Removed => {
+                CliError::new("removed", format!("{name} stopped: {ended}")).hint(
+                    "its member number and keys cannot be reused; join as a new node: kanjo \
+                    node join --help",
+                )
+            }
+            _ => unexpected_stop(ended),
+        }
+    }
+
+    fn start_error(&self, error: &StartError) -> CliError {
+        let fail = CliError::new("start", error);
+        match error {
+            StartError::NoMember(_) => fail.hint(format!(
+                "have a governor admit it: kanjo cluster add {}",
+                self.data.join("certificate.json").display()
+            )),
+            _ => fail.hint("check whether another node is using the addresses in member.json"),
+        }
+    }
+
+    fn restart(
+        &self,
+        void: &BTreeSet<(u64, Hash)>,
+        mut left: Option<RetainedState>,
+    ) -> CliResult<RunningNode> {
+        let deadline = Instant::now() + RESTART_TIMEOUT;
+        loop {
+            match self.start(void, &mut left) {
+                Err(_) if Instant::now() < deadline => {
+                    std::thread::sleep(Duration::from_millis(100));
+                }
+                started => return started,
+            }
+        }
+    }
+
+    /// Keeps the node running until shutdown is requested, restarting it after each rollback.
+    fn supervise(
+        &self,
+        mut node: RunningNode,
+        sql: &mut Sql,
+        shutdown: &ShutdownSignal,
+    ) -> CliResult<RunningNode> {
+        let mut void = BTreeSet::new();
+        let mut rollbacks: Vec<Instant> = Vec::new();
+        loop {
+            let Some(ended) = wait(&node, shutdown) else { return Ok(node) };
+            let fail = self.ended(&ended, &node);
+            sql.pause();
+            let stopped = node.stop_for_rollback();
+            let StopReason::Rollback { reason, void: block } = ended else { return Err(fail) };
+            let left = stopped.unwrap_or_else(|error| {
+                note(&format!("while stopping: {error}"));
+                None
+            });
+            rollbacks.retain(|at| at.elapsed() < ROLLBACK_WINDOW);
+            rollbacks.push(Instant::now());
+            if rollbacks.len() > ROLLBACKS_MAX {
+                let what = format!(
+                    "the ledger was rolled back {ROLLBACKS_MAX} times within a minute: {reason}"
+                );
+                return Err(CliError::new("rewinds", what).hint(
+                    "no acknowledged data was lost; compare the nodes: kanjo cluster compare",
+                ));
+            }
+            note(&format!("rolling back to the last final block: {reason}"));
+            void.extend(block);
+            node = self.restart(&void, left)?;
+            // Keep running without SQL: the member's vote matters more.
+            if let Err(fail) = sql.open(&node) {
+                note(&format!("SQL is no longer being served: {}", fail.message));
+            }
+        }
+    }
+}
+
+/// Leaves the quorum. Exits the process if that times out or another signal arrives.
+fn leave_quorum(node: &RunningNode, shutdown: &ShutdownSignal) {
+    let before = shutdown.signals();
+    std::thread::scope(|scope| {
+        let (sender, left) = channel();
+        scope.spawn(move || {
+            let _ = sender.send(node.leave());
+        });
+        let deadline = Instant::now() + LEAVE_TIMEOUT;
+        loop {
+            match left.recv_timeout(Duration::from_millis(50)) {
+                Ok(Ok(())) => return,
+                Ok(Err(why)) => {
+                    return note(&format!("stopping without leaving the quorum: {why}"));
+                }
+                Err(RecvTimeoutError::Disconnected) => return,
+                Err(RecvTimeoutError::Timeout) => {}
+            }
+            if shutdown.signals() > before || Instant::now() > deadline {
+                note("stopping immediately");
+                // The leave request cannot be cancelled. Exiting is safe: everything acknowledged
+                // is on disk.
+                std::process::exit(0);
+            }
+        }
+    });
+}
+
+/// Options of `kanjo node join`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Example:\n  kanjo node join --contact http://10.0.0.1:8480 --data ./bank-4 \
+    --name node-4 \\\n    --address 10.0.0.4:8490 --api http://10.0.0.4:8480\n\n\
+    Creates the directory, the sentinel's keys and DIR/certificate.json. After a governor\n\
+    admits the node with 'kanjo cluster add', start its sentinel and run\n\
+    'kanjo node --data DIR'. The node catches up and then starts voting."
+)]
+pub struct JoinArgs {
+    /// API address of any node in the cluster.
+    #[arg(long, value_name = "URL")]
+    contact: String,
+    /// Directory of the new node.
+    #[arg(long, value_name = "DIR")]
+    data: PathBuf,
+    /// Name of the node, unique in the cluster.
+    #[arg(long)]
+    name: String,
+    /// Address at which other nodes reach this node.
+    #[arg(long, value_name = "HOST:PORT")]
+    address: String,
+    /// URL at which clients reach this node.
+    #[arg(long, value_name = "URL")]
+    api: String,
+    /// Listen address of the API. Default: the address in --api.
+    #[arg(long, value_name = "ADDR")]
+    listen: Option<SocketAddr>,
+    /// Listen address for connections from other nodes. Default: --address.
+    #[arg(long, value_name = "ADDR")]
+    link_listen: Option<SocketAddr>,
+    /// Join as a witness, which stores the log but holds no balances.
+    #[arg(long)]
+    witness: bool,
+    /// Genesis file from a source you trust. Without it the contact's genesis is used, and you
+    /// should check its chain id.
+    #[arg(long, value_name = "FILE")]
+    genesis: Option<PathBuf>,
+    #[command(flatten)]
+    attestors: AttestorArgs,
+}
+
+/// Runs `kanjo node join`.
+pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
+    let dir = &args.data;
+    if member::is_member(dir) || dir.join("genesis.json").exists() {
+        let what = format!("{} already contains a node", dir.display());
+        return Err(CliError::new("already_there", what).hint("choose another directory"));
+    }
+    let client = Client::new(&args.contact)?;
+    let genesis = match &args.genesis {
+        Some(file) => crate::commands::read_genesis(file)?,
+        None => client.genesis()?,
+    };
+    let chain = genesis.chain_id();
+    let theirs = client.status()?.chain;
+    if theirs != chain {
+        let what =
+            format!("{} serves ledger {theirs}, but the genesis is for {chain}", args.contact);
+        return Err(CliError::new("other_ledger", what).hint("check --contact and --genesis"));
+    }
+    let mut light_client =
+        LightClient::new(&genesis).map_err(|error| CliError::new("genesis", error))?;
+    let memberships = member::fetch_proofs(&client, &mut light_client, Vec::new())?;
+    let listen = match args.listen {
+        Some(listen) => listen,
+        None => {
+            args.api.trim_start_matches("http://").trim_end_matches('/').parse().map_err(|_| {
+                CliError::usage(format!(
+                    "cannot derive a listen address from {}; pass --listen as well",
+                    args.api
+                ))
+            })?
+        }
+    };
+    let endpoints = Endpoints {
+        address: args.address.clone(),
+        api: args.api.clone(),
+        listen,
+        link_listen: args.link_listen,
+    };
+    let kind = if args.witness { MemberKind::Witness } else { MemberKind::Executor };
+    let attestor = args.attestors.choices(&[&args.name])?.pop();
+    let attestor = attestor.unwrap_or(AttestorChoice::SOFTWARE);
+    let mut new = member::new(dir, &args.name, kind, &endpoints, &attestor)?;
+    new.file.contact = Some(args.contact.clone());
+    let certificate = &new.file.certificate;
+    certificate.check().map_err(|(refusal, field)| CliError {
+        field: Some(field.to_owned()),
+        ..CliError::new(refusal.code(), refusal.sentence())
+    })?;
+    let file = dir.join("certificate.json");
+    let text = serde_json::to_string_pretty(certificate).map_err(|e| CliError::file(&file, e))?;
+    std::fs::write(&file, format!("{text}\n")).map_err(|error| CliError::file(&file, error))?;
+    member::store_proofs(dir, &memberships)?;
+    new.create(dir, &genesis)?;
+    let json = json!({
+        "chain": chain, "epoch": light_client.epoch(), "certificate": certificate, "file": file,
+        "data": dir,
+    });
+    ctx.output(&json, || {
+        say!("{} may join {} once governors admit it.", bold(&args.name), bold(&genesis.name));
+        say!("  chain        {chain}");
+        say!("  epoch        {}", light_client.epoch());
+        say!("  certificate  {}", file.display());
+        if args.genesis.is_none() {
+            say!("{}", dim("Check the chain id against one from a source you trust."));
+        }
+        say!();
+        say!("{}", dim("Next, have a governor run:"));
+        say!("  {}--node {} cluster add {}", ctx.program_with_home(), args.contact, file.display());
+        say!("{}", dim("Then start the sentinel and the node on this machine:"));
+        say!("  {}", sentinel_command(dir, &new.file));
+        say!("  {} node --data {}", ctx.program(), dir.display());
+    })
+}
+
+/// Returns the shell command that starts a member's sentinel.
+pub fn sentinel_command(dir: &Path, file: &MemberFile) -> String {
+    format!(
+        "kanjo-sentinel run --dir {} --socket {} --node-key {}",
+        dir.join(&file.sentinel.dir).display(),
+        dir.join(&file.sentinel.socket).display(),
+        hex::encode(file.certificate.link_key)
+    )
+}
+
+/// Options of `kanjo node leave`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo node leave --data ./bank-2\n\n\
+    The other members continue with a smaller quorum. The node keeps running without a vote\n\
+    until it is stopped, and rejoins automatically when restarted. Stopping a node with Ctrl-C\n\
+    or SIGTERM also makes it leave.")]
+pub struct LeaveArgs {
+    /// Data directory of the node. Without it, the node at --node leaves.
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+}
+
+/// Runs `kanjo node leave`.
+pub fn leave(ctx: &Context, args: &LeaveArgs) -> CliResult {
+    let client = match &args.data {
+        Some(dir) => Client::new(&format!("http://{}", member::read(dir)?.listen))?,
+        None => ctx.client()?,
+    };
+    let name = client.cluster()?.name;
+    let left = client.leave(&name)?;
+    ctx.output(&left, || {
+        say!(
+            "{} left the quorum; the membership is now at epoch {}.",
+            bold(&left.node),
+            left.epoch
+        );
+        say!("{}", dim("You can stop it now. It rejoins automatically when restarted."));
+    })
+}

@@ -1,0 +1,282 @@
+//! State shared by all commands: global options, the node's address, the home directory and the
+//! output format.
+
+use crate::cli::Global;
+use crate::error::{CliError, CliResult};
+use crate::home::{AddressBook, Home};
+use crate::output::text;
+use kanjo_api::{Status, TokenView};
+use kanjo_client::Client;
+use kanjo_client::keys::{KeyFile, KeyStore, Passphrase};
+use kanjo_types::signature::SecretKey;
+use kanjo_types::{PublicKey, TokenId};
+use serde::Serialize;
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+use zeroize::Zeroizing;
+
+/// Default URL of a node's API.
+pub const NODE_DEFAULT: &str = "http://127.0.0.1:8480";
+
+/// The options and environment of one invocation.
+pub struct Context {
+    /// Whether to print JSON instead of text.
+    pub json: bool,
+    /// The directory of keys and local names.
+    pub home: Home,
+    /// Whether the home directory was set explicitly, by `--home` or `KANJO_HOME`.
+    pub home_given: bool,
+    node: String,
+    /// Whether `--node` was given.
+    node_given: bool,
+    passphrase_file: Option<PathBuf>,
+}
+
+/// A client for a reachable node, with the address book of its ledger.
+pub struct Session {
+    /// Client for the node.
+    pub client: Client,
+    /// The node's status when the command started.
+    pub status: Status,
+    /// Local names of users and wallets.
+    pub book: AddressBook,
+}
+
+impl Context {
+    /// Builds the context from the global options and the environment.
+    pub fn new(global: Global) -> CliResult<Self> {
+        let from_env = std::env::var("KANJO_NODE").ok().filter(|url| !url.is_empty());
+        let node_given = global.node.is_some();
+        let node = global.node.or(from_env).unwrap_or_else(|| NODE_DEFAULT.to_owned());
+        let home_env = std::env::var_os("KANJO_HOME").is_some_and(|home| !home.is_empty());
+        Ok(Self {
+            json: global.json,
+            home_given: global.home.is_some() || home_env,
+            home: Home::choose(global.home)?,
+            node,
+            node_given,
+            passphrase_file: global.passphrase_file,
+        })
+    }
+
+    /// Returns a copy of this context that uses another home directory.
+    pub fn with_home(&self, home: Home) -> Self {
+        Self {
+            json: self.json,
+            home,
+            home_given: true,
+            node: self.node.clone(),
+            node_given: self.node_given,
+            passphrase_file: self.passphrase_file.clone(),
+        }
+    }
+
+    /// Returns the path by which this binary was invoked, so that suggested commands can be pasted
+    /// unchanged.
+    pub fn program(&self) -> String {
+        let argv0 = std::env::args().next().unwrap_or_default();
+        if argv0.contains('/') { shell_quote(&argv0) } else { "kanjo".to_owned() }
+    }
+
+    /// Returns the prefix for suggested commands: the binary, `--home DIR` if it was set, and a
+    /// trailing space.
+    pub fn program_with_home(&self) -> String {
+        let program = self.program();
+        if self.home_given {
+            let home = shell_quote(&self.home.directory().display().to_string());
+            return format!("{program} --home {home} ");
+        }
+        format!("{program} ")
+    }
+
+    /// Prints a suggestion for the next command.
+    pub fn suggest(&self, command: &str) {
+        let node = if self.node_given { format!("--node {} ", self.node) } else { String::new() };
+        text::line(&text::dim(&format!("Next: {}{node}{command}", self.program_with_home())));
+    }
+
+    /// Returns a client for the node.
+    pub fn client(&self) -> CliResult<Client> {
+        Ok(Client::new(&self.node)?)
+    }
+
+    /// Fetches the node's status and loads the address book of its ledger.
+    pub fn session(&self) -> CliResult<Session> {
+        let client = self.client()?;
+        let status = client.status()?;
+        let book = self.home.book(status.chain)?;
+        Ok(Session { client, status, book })
+    }
+
+    /// Prints the command's result: `json` with `--json`, and otherwise whatever `human` prints.
+    pub fn output(&self, json: &impl Serialize, human: impl FnOnce()) -> CliResult {
+        if self.json {
+            print_json(json)
+        } else {
+            human()
+        }
+        Ok(())
+    }
+
+    /// Returns the passphrase of a key, from the passphrase file, the environment or a prompt.
+    fn passphrase_for(&self, name: &str) -> CliResult<Passphrase> {
+        match self.given_passphrase()? {
+            Some(passphrase) => Ok(passphrase),
+            None => Ok(Passphrase::new(prompt(&format!("Passphrase for key '{name}': "))?)?),
+        }
+    }
+
+    /// Returns the passphrase for a new key. A prompted passphrase must be typed twice.
+    pub fn new_passphrase(&self, name: &str) -> CliResult<Passphrase> {
+        if let Some(passphrase) = self.given_passphrase()? {
+            return Ok(passphrase);
+        }
+        let first = Zeroizing::new(prompt(&format!("New passphrase for key '{name}': "))?);
+        let second = Zeroizing::new(prompt("Repeat the passphrase: ")?);
+        if *first != *second {
+            return Err(CliError::new("passphrases_differ", "the two passphrases differ")
+                .hint("run the command again"));
+        }
+        Ok(Passphrase::new((*first).clone())?)
+    }
+
+    /// Returns a new password for a SQL role, read from `file` or typed twice.
+    #[cfg(feature = "sql")]
+    pub fn new_password(&self, role: &str, file: Option<&Path>) -> CliResult<Zeroizing<String>> {
+        let password = match file {
+            Some(path) => {
+                let text = std::fs::read_to_string(path).map_err(|e| CliError::file(path, e))?;
+                let text = Zeroizing::new(text);
+                Zeroizing::new(text.trim_end_matches(['\r', '\n']).to_owned())
+            }
+            None => {
+                let typed = |text: &str| {
+                    prompt_secret(text, "pass --password-file FILE").map(Zeroizing::new)
+                };
+                let first = typed(&format!("New password for role '{role}': "))?;
+                if *first != *typed("Repeat the password: ")? {
+                    return Err(CliError::new("passwords_differ", "the two passwords differ")
+                        .hint("run the command again"));
+                }
+                first
+            }
+        };
+        match password.is_empty() {
+            true => Err(CliError::new("empty_password", "a password can't be empty")),
+            false => Ok(password),
+        }
+    }
+
+    fn given_passphrase(&self) -> CliResult<Option<Passphrase>> {
+        if let Some(path) = &self.passphrase_file {
+            let text =
+                std::fs::read_to_string(path).map_err(|error| CliError::file(path, error))?;
+            let text = Zeroizing::new(text);
+            return Ok(Some(Passphrase::new(text.trim_end_matches(['\r', '\n']).to_owned())?));
+        }
+        match std::env::var("KANJO_PASSPHRASE") {
+            Ok(text) if !text.is_empty() => Ok(Some(Passphrase::new(text)?)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the secret key, obtaining the passphrase first if the key file is encrypted.
+    pub fn unlock(&self, key: &KeyFile) -> CliResult<SecretKey> {
+        if !key.is_encrypted() {
+            return Ok(key.unlock(None)?);
+        }
+        let passphrase = self.passphrase_for(key.name())?;
+        Ok(key.unlock(Some(&passphrase))?)
+    }
+
+    /// Loads a key file by name or path.
+    pub fn key(&self, text: &str) -> CliResult<KeyFile> {
+        let as_path = Path::new(text);
+        if text.contains('/') || (text.ends_with(".json") && as_path.is_file()) {
+            return Ok(KeyStore::load_file(as_path)?);
+        }
+        Ok(self.home.keys().load(text)?)
+    }
+
+    /// Resolves a key name, a textual public key, or the path of a public key or key file, to a
+    /// public key.
+    pub fn public_key(&self, text: &str) -> CliResult<PublicKey> {
+        if text.contains(':') {
+            return text.parse().map_err(CliError::usage);
+        }
+        let path = Path::new(text);
+        if path.is_file() {
+            let content = std::fs::read_to_string(path).map_err(|e| CliError::file(path, e))?;
+            if let Ok(public) = Zeroizing::new(content).trim().parse() {
+                return Ok(public);
+            }
+            return Ok(KeyStore::load_file(path)?.public());
+        }
+        Ok(self.home.keys().load(text)?.public())
+    }
+}
+
+/// Quotes a path for a POSIX shell if necessary.
+fn shell_quote(path: &str) -> String {
+    let plain = |c: char| c.is_alphanumeric() || "/._-+:@".contains(c);
+    if path.chars().all(plain) {
+        path.to_owned()
+    } else {
+        format!("'{}'", path.replace('\'', "'\\''"))
+    }
+}
+
+fn prompt(text: &str) -> CliResult<String> {
+    prompt_secret(text, "pass --passphrase-file FILE or set KANJO_PASSPHRASE")
+}
+
+/// Prompts for a secret on the terminal. `hint` is added to the error if that is not possible.
+pub fn prompt_secret(text: &str, hint: &str) -> CliResult<String> {
+    let needed = |why: String| CliError::new("passphrase_needed", why).hint(hint);
+    if !std::io::stdin().is_terminal() {
+        return Err(needed(
+            "a passphrase or password is needed, but there is no terminal to prompt on".to_owned(),
+        ));
+    }
+    rpassword::prompt_password(text)
+        .map_err(|error| needed(format!("cannot read from the terminal: {error}")))
+}
+
+/// Prints one JSON document.
+pub fn print_json(json: &impl Serialize) {
+    match serde_json::to_string_pretty(json) {
+        Ok(json) => text::line(&json),
+        Err(error) => text::note(&format!("error: cannot serialise the result as JSON: {error}")),
+    }
+}
+
+impl Session {
+    /// Looks up a token by symbol or number.
+    pub fn token(&self, text: &str) -> CliResult<TokenView> {
+        let tokens = self.client.tokens()?;
+        let wanted = text.to_ascii_uppercase();
+        let number = text.parse::<u32>().ok().map(TokenId);
+        if let Some(token) =
+            tokens.iter().find(|token| token.symbol == wanted || Some(token.id) == number)
+        {
+            return Ok(token.clone());
+        }
+        let known: Vec<&str> = tokens.iter().take(12).map(|token| token.symbol.as_str()).collect();
+        let text: String = text.chars().take(40).collect();
+        Err(CliError::new(
+            "unknown_token",
+            format!("there is no token '{text}'; this ledger has: {}", known.join(", ")),
+        )
+        .hint("list all tokens with 'kanjo token list'"))
+    }
+
+    /// Returns a wallet's local name, or its id if it has none.
+    pub fn wallet_label(&self, id: kanjo_types::WalletId) -> String {
+        self.book.wallet_name(id).map_or_else(|| id.to_string(), str::to_owned)
+    }
+
+    /// Returns a user's local name, or its id if it has none.
+    pub fn user_label(&self, id: kanjo_types::UserId) -> String {
+        self.book.user_name(id).map_or_else(|| id.to_string(), str::to_owned)
+    }
+}

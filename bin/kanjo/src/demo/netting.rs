@@ -1,0 +1,83 @@
+//! In-process banks for the netting demo and benchmark. Their keys are deterministic and not
+//! secret.
+
+use crate::error::{CliError, CliResult};
+use kanjo_netting::commitment::PairSecret;
+use kanjo_netting::roster::Member;
+use kanjo_netting::round::{Message, Round};
+use kanjo_netting::settlement::Books;
+use kanjo_netting::terminal::Terminal;
+use kanjo_netting::{Obligation, Party, Roster};
+use kanjo_types::signature::{KeyKind, SecretKey};
+use kanjo_types::{Hash, UserId};
+use std::sync::{Arc, Mutex, MutexGuard};
+use zeroize::Zeroizing;
+
+/// The terminals of several banks and their shared books.
+pub struct Banks {
+    terminals: Vec<Mutex<Terminal>>,
+    /// Commitments to each bank's balance.
+    pub books: Arc<Books>,
+}
+
+fn seed(kind: u8, party: Party) -> [u8; 32] {
+    let mut seed = [kind; 32];
+    seed.iter_mut().zip(party.0.to_le_bytes()).for_each(|(to, from)| *to = from);
+    seed
+}
+
+fn key(party: Party) -> CliResult<SecretKey> {
+    let key = SecretKey::from_seed(KeyKind::Ed25519, seed(1, party));
+    key.map_err(|error| CliError::new("key", error))
+}
+
+impl Banks {
+    /// Creates one bank per entry of `funds`, with that amount paid in.
+    pub fn new(funds: &[u64]) -> CliResult<Self> {
+        let parties = || (0..).map(Party).take(funds.len());
+        let member = |party| -> CliResult<Member> {
+            let agreement = PairSecret::public(&seed(2, party));
+            Ok(Member { user: UserId::default(), key: key(party)?.public(), agreement })
+        };
+        let members = parties().map(member).collect::<CliResult<Vec<_>>>()?;
+        let roster = Arc::new(Roster::new(&Hash([0; 32]), members));
+        let mut books = Books::new(roster.clone());
+        let mut terminals = Vec::new();
+        for (party, amount) in parties().zip(funds) {
+            let agreement = Zeroizing::new(seed(2, party));
+            let terminal = Terminal::new(party, roster.clone(), key(party)?, agreement);
+            let mut terminal = terminal.map_err(|error| CliError::new("terminal", error))?;
+            books.pay_in(party, *amount);
+            terminal.paid_in(*amount);
+            terminals.push(Mutex::new(terminal));
+        }
+        Ok(Self { terminals, books: Arc::new(books) })
+    }
+
+    /// Returns the number of banks.
+    pub fn count(&self) -> u16 {
+        u16::try_from(self.terminals.len()).unwrap_or(u16::MAX)
+    }
+
+    /// Locks and returns a bank's terminal.
+    pub fn terminal(&self, party: Party) -> CliResult<MutexGuard<'_, Terminal>> {
+        let terminal = self.terminals.get(usize::from(party.0)).and_then(|one| one.lock().ok());
+        terminal.ok_or_else(|| CliError::new("terminal", format!("there is no {party}")))
+    }
+
+    /// Records obligations from `payer` to `payee`, signed by both.
+    pub fn owe(&self, payer: Party, payee: Party, obligations: Vec<Obligation>) -> CliResult {
+        let fail = |error| CliError::new("obligation", error);
+        let offer = self.terminal(payer)?.owe(payee, obligations).map_err(fail)?;
+        let answer = self.terminal(payee)?.accept_offer(&offer).map_err(fail)?;
+        self.terminal(payer)?.record_acceptance(&answer).map_err(fail)
+    }
+
+    /// Returns the bank's message for the round's current phase, if it has one.
+    pub fn next_message(&self, party: Party, round: &Round) -> CliResult<Option<Message>> {
+        let mut random = [0; 32];
+        getrandom::fill(&mut random).map_err(|error| CliError::new("random", error))?;
+        let answer = self.terminal(party)?.answer(round, &random);
+        answer.map_err(|error| CliError::new("terminal", error))
+    }
+}

@@ -1,0 +1,214 @@
+//! The home directory: key files, and an address book of local user and wallet names for each
+//! ledger.
+//!
+//! ```text
+//! ~/.kanjo/keys/NAME.json            key files
+//! ~/.kanjo/ledgers/<chain 16>.json   { version, chain, users: {name: id}, wallets: {name: id} }
+//! ```
+//! Ids are specific to one chain, so each ledger has its own address book.
+
+use crate::error::{CliError, CliResult};
+use kanjo_client::keys::KeyStore;
+use kanjo_types::{ChainId, UserId, WalletId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The directory that holds keys and address books.
+#[derive(Debug, Clone)]
+pub struct Home {
+    directory: PathBuf,
+}
+
+impl Home {
+    /// Returns the home at `directory`.
+    pub fn new(directory: PathBuf) -> Self {
+        Self { directory }
+    }
+
+    /// Returns the home at `given`, or else at `KANJO_HOME`, or else at `~/.kanjo`.
+    pub fn choose(given: Option<PathBuf>) -> CliResult<Self> {
+        let from_env = || std::env::var_os("KANJO_HOME").filter(|v| !v.is_empty());
+        let default = || std::env::home_dir().map(|home| home.join(".kanjo"));
+        given
+            .or_else(|| from_env().map(PathBuf::from))
+            .or_else(default)
+            .map(Self::new)
+            .ok_or_else(|| CliError::usage("cannot determine the home directory; pass --home DIR"))
+    }
+
+    /// Returns the directory's path.
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Returns the key store.
+    pub fn keys(&self) -> KeyStore {
+        KeyStore::new(self.directory.join("keys"))
+    }
+
+    fn book_path(&self, chain: ChainId) -> PathBuf {
+        let name: String = chain.to_string().chars().take(16).collect();
+        self.directory.join("ledgers").join(format!("{name}.json"))
+    }
+
+    /// Loads a ledger's address book. Returns an empty one if there is no file yet.
+    pub fn book(&self, chain: ChainId) -> CliResult<AddressBook> {
+        let path = self.book_path(chain);
+        let bytes = match fs::read(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                return Ok(AddressBook::new(chain));
+            }
+            other => other.map_err(|error| CliError::file(&path, error))?,
+        };
+        let book: AddressBook = serde_json::from_slice(&bytes).map_err(|error| {
+            CliError::file(&path, format!("not a valid address book: {error}"))
+                .hint("remove it; names can be set again with 'kanjo wallet name' and 'user name'")
+        })?;
+        if book.chain != chain || book.version != BOOK_VERSION {
+            return Err(CliError::file(
+                &path,
+                "the address book is for a different ledger or version",
+            )
+            .hint("remove the file; names can be set again with 'kanjo wallet name'"));
+        }
+        Ok(book)
+    }
+
+    /// Saves an address book atomically, by renaming a temporary file over the old one.
+    pub fn save_book(&self, book: &AddressBook) -> CliResult {
+        let path = self.book_path(book.chain);
+        let fail = |error: std::io::Error| CliError::file(&path, error);
+        let json = serde_json::to_vec_pretty(book).map_err(|error| CliError::file(&path, error))?;
+        if let Some(directory) = path.parent() {
+            fs::create_dir_all(directory).map_err(fail)?;
+        }
+        let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
+        fs::write(&temporary, json).map_err(fail)?;
+        fs::rename(&temporary, &path).map_err(fail)
+    }
+}
+
+const BOOK_VERSION: u8 = 1;
+
+/// Local names for users and wallets of one ledger.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AddressBook {
+    version: u8,
+    chain: ChainId,
+    /// Users by name.
+    pub users: BTreeMap<String, UserId>,
+    /// Wallets by name.
+    pub wallets: BTreeMap<String, WalletId>,
+}
+
+impl AddressBook {
+    /// Returns an empty address book.
+    pub fn new(chain: ChainId) -> Self {
+        let (users, wallets) = (BTreeMap::new(), BTreeMap::new());
+        Self { version: BOOK_VERSION, chain, users, wallets }
+    }
+
+    /// Resolves a local name or textual id to a user id.
+    pub fn user(&self, text: &str) -> CliResult<UserId> {
+        if let Some(id) = self.users.get(text) {
+            return Ok(*id);
+        }
+        if text.contains('1') && text.starts_with("kj") {
+            return text.parse().map_err(|error| CliError::new("bad_id", error));
+        }
+        Err(unknown_name("user", text, self.users.keys()))
+    }
+
+    /// Resolves a local name or textual id to a wallet id.
+    pub fn wallet(&self, text: &str) -> CliResult<WalletId> {
+        if let Some(id) = self.wallets.get(text) {
+            return Ok(*id);
+        }
+        if text.contains('1') && text.starts_with("kj") {
+            return text.parse().map_err(|error| CliError::new("bad_id", error));
+        }
+        Err(unknown_name("wallet", text, self.wallets.keys()))
+    }
+
+    /// Returns a user's local name.
+    pub fn user_name(&self, id: UserId) -> Option<&str> {
+        self.users.iter().find(|(_, known)| **known == id).map(|(name, _)| name.as_str())
+    }
+
+    /// Returns a wallet's local name.
+    pub fn wallet_name(&self, id: WalletId) -> Option<&str> {
+        self.wallets.iter().find(|(_, known)| **known == id).map(|(name, _)| name.as_str())
+    }
+}
+
+fn unknown_name<'a>(kind: &str, text: &str, known: impl Iterator<Item = &'a String>) -> CliError {
+    let text: String = text.chars().take(80).collect();
+    let known: Vec<&str> = known.take(12).map(String::as_str).collect();
+    let known = if known.is_empty() {
+        "no local names are defined for this ledger".to_owned()
+    } else {
+        format!("known names: {}", known.join(", "))
+    };
+    let (prefix, upper) = if kind == "user" { ("kju1", "USER") } else { ("kjw1", "WALLET") };
+    CliError::new(
+        &format!("unknown_{kind}_name"),
+        format!("'{text}' is neither a {kind} id ({prefix}…) nor a {kind} name; {known}"),
+    )
+    .hint(format!("assign a name to an id with: kanjo {kind} name {text} {upper}_ID"))
+}
+
+/// Validates a local name, which must be easy to type and must not look like an id.
+pub fn check_name(name: &str) -> CliResult {
+    let allowed = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.');
+    let count = name.chars().count();
+    let looks_like_id = name.starts_with("kju1") || name.starts_with("kjw1");
+    if (1..=64).contains(&count) && name.chars().all(allowed) && !looks_like_id {
+        return Ok(());
+    }
+    Err(CliError::usage(format!(
+        "invalid name '{}': use 1 to 64 letters, digits, '-', '_' and '.', and do not \
+            start it like an id",
+        name.chars().take(80).collect::<String>()
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_ledger_has_its_own_address_book() {
+        let directory = tempfile::tempdir().expect("temp dir");
+        let home = Home::new(directory.path().join("home"));
+        let (a, b) = (ChainId::default(), ChainId(kanjo_types::Hash([1; 32])));
+        let mut book = home.book(a).expect("empty");
+        book.wallets.insert("alice".to_owned(), WalletId([7; 16]));
+        home.save_book(&book).expect("saved");
+        assert_eq!(home.book(a).expect("read"), book);
+        assert_eq!(home.book(a).expect("read").wallet("alice").expect("known"), WalletId([7; 16]));
+        assert!(home.book(b).expect("empty").wallets.is_empty());
+    }
+
+    #[test]
+    fn unknown_names_list_the_known_ones() {
+        let mut book = AddressBook::new(ChainId::default());
+        book.wallets.insert("alice".to_owned(), WalletId([7; 16]));
+        let fail = book.wallet("alcie").expect_err("unknown");
+        assert!(fail.message.contains("known names: alice"), "{}", fail.message);
+        let mistyped = book.wallet("kjw1qqqq").expect_err("bad id");
+        assert_eq!(mistyped.code, "bad_id");
+        let id = WalletId([9; 16]).to_string();
+        assert_eq!(book.wallet(&id).expect("an id"), WalletId([9; 16]));
+    }
+
+    #[test]
+    fn a_name_never_looks_like_an_id() {
+        assert!(check_name("kjw1abc").is_err());
+        assert!(check_name("a b").is_err());
+        assert!(check_name("").is_err());
+        assert!(check_name("shop-7").is_ok());
+    }
+}

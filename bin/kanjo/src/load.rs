@@ -1,0 +1,308 @@
+//! Load generator for `demo` and `bench`: sends prepared requests over a few connections and
+//! measures their latency.
+//!
+//! Requests are built and signed before timing starts. Each connection has one request in flight,
+//! and the node responds once all of its payments are final and durable. That response time is the
+//! latency of each payment in the request. At a fixed rate, latency is measured from the scheduled
+//! send time, which avoids coordinated omission.
+
+use crate::error::{CliError, CliResult};
+use hdrhistogram::Histogram;
+use kanjo_api::SubmitOutcome;
+use kanjo_client::Client;
+use std::borrow::Cow;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+/// A request body of framed, signed transactions.
+pub struct Request<'a> {
+    /// The encoded frames.
+    pub bytes: Cow<'a, [u8]>,
+    /// Number of transactions.
+    pub transactions: usize,
+    /// Number of payments. Exceeds `transactions` if the transactions are batches.
+    pub payments: u64,
+}
+
+/// A sequence of requests.
+pub trait Source: Sync {
+    /// Returns the request at `position`, or `None` past the end.
+    fn request(&self, position: usize) -> CliResult<Option<Request<'_>>>;
+}
+
+/// A prepared request held in memory.
+pub struct PreparedRequest {
+    /// The encoded frames.
+    pub bytes: Vec<u8>,
+    /// Number of transactions.
+    pub transactions: usize,
+    /// Number of payments.
+    pub payments: u64,
+}
+
+impl Source for [PreparedRequest] {
+    fn request(&self, position: usize) -> CliResult<Option<Request<'_>>> {
+        Ok(self.get(position).map(|ready| Request {
+            bytes: Cow::Borrowed(&ready.bytes),
+            transactions: ready.transactions,
+            payments: ready.payments,
+        }))
+    }
+}
+
+/// The results of a load run.
+pub struct Outcome {
+    /// Time from the first request to the last response.
+    pub elapsed: Duration,
+    /// Number of payments that succeeded and are final.
+    pub payments: u64,
+    /// Number of transactions that were refused or failed.
+    pub failed: u64,
+    /// Description of the first refusal or failure.
+    pub first_failure: Option<String>,
+    /// Microseconds from a request's actual or scheduled send time to its response, with one sample
+    /// per payment.
+    pub latency_us: Histogram<u64>,
+}
+
+impl Outcome {
+    /// Returns the latency at `quantile` (0 to 1), in microseconds.
+    pub fn latency_at(&self, quantile: f64) -> u64 {
+        self.latency_us.value_at_quantile(quantile)
+    }
+}
+
+/// Creates a latency histogram with three significant digits and a range of ten minutes.
+fn histogram() -> CliResult<Histogram<u64>> {
+    Histogram::new_with_bounds(1, 600_000_000, 3).map_err(|error| CliError::new("histogram", error))
+}
+
+struct LoadState<'a, S: Source + ?Sized> {
+    options: &'a LoadOptions<'a>,
+    source: &'a S,
+    start: Instant,
+    next: AtomicUsize,
+    payments: AtomicU64,
+    failed: AtomicU64,
+    first_failure: Mutex<Option<String>>,
+    progress: &'a (dyn Fn(LoadProgress) + Sync),
+}
+
+/// A progress report, made for each response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LoadProgress {
+    /// Payments completed so far, across all requests.
+    pub total: u64,
+    /// Payments in this request.
+    pub payments: u64,
+    /// Microseconds since this request's actual or scheduled send time.
+    pub latency_us: u64,
+}
+
+/// Options of a load run.
+pub struct LoadOptions<'a> {
+    /// Clients to send through, in round-robin order.
+    pub clients: &'a [Client],
+    /// Number of connections, each with one request in flight.
+    pub connections: usize,
+    /// Fixed send rate. With `None`, each connection sends as soon as it has its previous response.
+    pub pace: Option<Pace>,
+}
+
+/// A fixed payment rate. Latency is measured from each request's scheduled time, so a slow response
+/// also counts against the requests queued behind it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Pace {
+    /// Payments per second.
+    pub rate: u64,
+    /// Payments in each request.
+    pub each: u64,
+}
+
+impl Pace {
+    /// Returns the scheduled send time of the request at `position`, relative to the start.
+    fn due(self, position: usize) -> Duration {
+        let before = (position as u64).saturating_mul(self.each);
+        Duration::from_micros(before.saturating_mul(1_000_000) / self.rate.max(1))
+    }
+}
+
+/// Sends all requests from `source`, calling `progress` for each response.
+pub fn run<S: Source + ?Sized>(
+    options: &LoadOptions<'_>,
+    source: &S,
+    progress: &(dyn Fn(LoadProgress) + Sync),
+) -> CliResult<Outcome> {
+    let start = Instant::now();
+    let shared = LoadState {
+        options,
+        source,
+        start,
+        next: AtomicUsize::new(0),
+        payments: AtomicU64::new(0),
+        failed: AtomicU64::new(0),
+        first_failure: Mutex::new(None),
+        progress,
+    };
+    let results: Vec<CliResult<Histogram<u64>>> = std::thread::scope(|scope| {
+        let threads: Vec<_> =
+            (0..options.connections.max(1)).map(|_| scope.spawn(|| work(&shared))).collect();
+        let joined = threads.into_iter().map(|thread| {
+            thread
+                .join()
+                .unwrap_or_else(|_| Err(CliError::new("load", "a sending thread panicked")))
+        });
+        joined.collect()
+    });
+    let elapsed = start.elapsed();
+    let mut latency_us = histogram()?;
+    for result in results {
+        latency_us.add(result?).map_err(|error| CliError::new("histogram", error))?;
+    }
+    let first_failure = shared.first_failure.into_inner().unwrap_or_default();
+    Ok(Outcome {
+        elapsed,
+        payments: shared.payments.into_inner(),
+        failed: shared.failed.into_inner(),
+        first_failure,
+        latency_us,
+    })
+}
+
+fn work<S: Source + ?Sized>(shared: &LoadState<'_, S>) -> CliResult<Histogram<u64>> {
+    let mut latency = histogram()?;
+    loop {
+        let position = shared.next.fetch_add(1, Ordering::Relaxed);
+        let Some(request) = shared.source.request(position)? else { return Ok(latency) };
+        let clients = shared.options.clients;
+        let client = clients
+            .get(position % clients.len().max(1))
+            .ok_or_else(|| CliError::new("load", "no nodes to send payments to"))?;
+        let from = match shared.options.pace {
+            None => Instant::now(),
+            Some(pace) => {
+                let due = shared.start + pace.due(position);
+                std::thread::sleep(due.saturating_duration_since(Instant::now()));
+                due
+            }
+        };
+        let answer = client.submit_frames(&request.bytes)?;
+        let us = u64::try_from(from.elapsed().as_micros()).unwrap_or(u64::MAX).max(1);
+        latency.saturating_record(us);
+        if request.payments > 1 {
+            latency
+                .record_n(us.min(latency.high()), request.payments - 1)
+                .map_err(|error| CliError::new("histogram", error))?;
+        }
+        count(shared, &request, &answer.outcomes)?;
+        let total = shared.payments.load(Ordering::Relaxed);
+        (shared.progress)(LoadProgress { total, payments: request.payments, latency_us: us });
+    }
+}
+
+fn count<S: Source + ?Sized>(
+    shared: &LoadState<'_, S>,
+    request: &Request<'_>,
+    outcomes: &[SubmitOutcome],
+) -> CliResult {
+    if outcomes.len() != request.transactions {
+        return Err(CliError::new(
+            "bad_answer",
+            format!("{} outcomes for {} transactions", outcomes.len(), request.transactions),
+        ));
+    }
+    let failed = outcomes.iter().filter(|outcome| !succeeded(outcome)).count() as u64;
+    let transactions = request.transactions.max(1) as u64;
+    let each = request.payments / transactions;
+    let payments = if failed == 0 { request.payments } else { each * (transactions - failed) };
+    shared.payments.fetch_add(payments, Ordering::Relaxed);
+    if failed > 0 {
+        shared.failed.fetch_add(failed, Ordering::Relaxed);
+        if let (Some(outcome), Ok(mut first)) =
+            (outcomes.iter().find(|outcome| !succeeded(outcome)), shared.first_failure.lock())
+        {
+            first.get_or_insert_with(|| describe(outcome));
+        }
+    }
+    Ok(())
+}
+
+fn succeeded(outcome: &SubmitOutcome) -> bool {
+    matches!(outcome, SubmitOutcome::Recorded { result, .. } if result.is_ok())
+}
+
+fn describe(outcome: &SubmitOutcome) -> String {
+    match outcome {
+        SubmitOutcome::Recorded { id, result, .. } => format!("{result} (transaction {id})"),
+        SubmitOutcome::Refused { refusal, field } => format!("{refusal} (field: {field})"),
+    }
+}
+
+/// Returns the number of threads for CPU-bound work: one per core.
+pub fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
+}
+
+/// Runs `work` for each index in `0..count` on all cores, and returns the results in index order.
+pub fn on_all_cores<T: Send>(
+    count: usize,
+    work: impl Fn(usize) -> CliResult<T> + Sync,
+) -> CliResult<Vec<T>> {
+    on_threads(cores(), count, work)
+}
+
+/// Works like [`on_all_cores`] with the given number of threads. Use more threads than cores for
+/// I/O-bound work.
+pub fn on_threads<T: Send>(
+    threads: usize,
+    count: usize,
+    work: impl Fn(usize) -> CliResult<T> + Sync,
+) -> CliResult<Vec<T>> {
+    let next = AtomicUsize::new(0);
+    let one = || -> CliResult<Vec<(usize, T)>> {
+        let mut results = Vec::new();
+        loop {
+            let position = next.fetch_add(1, Ordering::Relaxed);
+            if position >= count {
+                return Ok(results);
+            }
+            results.push((position, work(position)?));
+        }
+    };
+    let parts: Vec<CliResult<Vec<(usize, T)>>> = std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..threads.max(1)).map(|_| scope.spawn(one)).collect();
+        let joined = threads.into_iter().map(|thread| {
+            thread.join().unwrap_or_else(|_| Err(CliError::new("worker", "a thread panicked")))
+        });
+        joined.collect()
+    });
+    let mut all = Vec::with_capacity(count);
+    for part in parts {
+        all.extend(part?);
+    }
+    all.sort_unstable_by_key(|(position, _)| *position);
+    Ok(all.into_iter().map(|(_, results)| results).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_are_due_at_their_rate() {
+        let at = |rate, each, position| Pace { rate, each }.due(position);
+        assert_eq!(at(1_000, 5, 0), Duration::ZERO);
+        assert_eq!(at(1_000, 5, 200), Duration::from_secs(1));
+        assert_eq!(at(10_000, 50, 3), Duration::from_millis(15));
+    }
+
+    #[test]
+    fn work_on_all_cores_keeps_its_order() {
+        let squares = on_all_cores(1_000, |n| Ok(n * n)).expect("done");
+        assert!(squares.iter().enumerate().all(|(n, square)| n * n == *square));
+        let failed =
+            on_all_cores(10, |n| if n == 7 { Err(CliError::new("seven", "no")) } else { Ok(n) });
+        assert_eq!(failed.map(|_| ()).expect_err("fails").code, "seven");
+    }
+}

@@ -1,0 +1,548 @@
+//! Human-readable descriptions of operations, conditions and actions, shown to signers (clear
+//! signing) and in listings.
+
+use crate::context::Session;
+use crate::error::CliResult;
+use crate::home::AddressBook;
+use crate::output::policy::policy_text;
+use crate::output::text::{duration, group_digits, short, utc};
+use crate::say;
+use kanjo_api::TokenView;
+use kanjo_types::membership::{
+    Attestor, MemberKind, MembershipChange, NodeCertificate, Notice, Register,
+};
+use kanjo_types::money::{
+    AdminAction, Condition, Direction, FreezeTarget, Grant, Leg, OnInsufficientFunds, Recurrence,
+};
+use kanjo_types::relation::RelationChange;
+use kanjo_types::row::RowChange;
+use kanjo_types::{
+    Access, Amount, Operation, RelationId, TokenId, TransactionBody, UserId, WalletId,
+};
+
+/// Maximum number of operations to list. The rest are only counted.
+const OPERATIONS_SHOWN_MAX: usize = 20;
+
+/// Formats ids and amounts using local names and token metadata.
+pub struct Labels<'a> {
+    book: &'a AddressBook,
+    /// Token metadata. Empty when offline: the decimals are then unknown, so amounts are shown in
+    /// smallest units.
+    tokens: Vec<TokenView>,
+}
+
+impl<'a> Labels<'a> {
+    /// Returns labels that use only local names.
+    pub fn offline(book: &'a AddressBook) -> Self {
+        Self { book, tokens: Vec::new() }
+    }
+
+    /// Returns labels that use local names and the tokens fetched from the node.
+    pub fn of(session: &'a Session) -> CliResult<Self> {
+        Ok(Self { book: &session.book, tokens: session.client.tokens()? })
+    }
+
+    /// Formats a user as `name (id)`, or as the id if it has no local name.
+    pub fn user(&self, id: UserId) -> String {
+        self.book.user_name(id).map_or_else(|| id.to_string(), |name| format!("{name} ({id})"))
+    }
+
+    /// Formats a wallet as `name (id)`, or as the id if it has no local name.
+    pub fn wallet(&self, id: WalletId) -> String {
+        self.book.wallet_name(id).map_or_else(|| id.to_string(), |name| format!("{name} ({id})"))
+    }
+
+    /// Returns a user's local name, or else its id.
+    pub fn user_short(&self, id: UserId) -> String {
+        self.book.user_name(id).map_or_else(|| id.to_string(), str::to_owned)
+    }
+
+    /// Returns a wallet's local name, or else its id.
+    pub fn wallet_short(&self, id: WalletId) -> String {
+        self.book.wallet_name(id).map_or_else(|| id.to_string(), str::to_owned)
+    }
+
+    fn token(&self, id: TokenId) -> Option<&TokenView> {
+        self.tokens.iter().find(|token| token.id == id)
+    }
+
+    /// Returns a token's symbol, or its number if the token is unknown.
+    pub fn symbol(&self, id: TokenId) -> String {
+        self.token(id).map_or_else(|| format!("token {id}"), |token| token.symbol.clone())
+    }
+
+    /// Formats an amount in whole tokens with the symbol, or in smallest units if the token is
+    /// unknown.
+    pub fn money(&self, token: TokenId, amount: Amount) -> String {
+        self.token(token).map_or_else(
+            || {
+                let units = if amount.0 == 1 { "smallest unit" } else { "smallest units" };
+                format!("{} {units} of token {token}", group_digits(&amount.to_string()))
+            },
+            |view| format!("{} {}", group_digits(&amount.to_decimal(view.decimals)), view.symbol),
+        )
+    }
+}
+
+/// Prints a transaction's author, expiry and operations.
+pub fn describe(body: &TransactionBody, labels: &Labels<'_>) {
+    say!("  author    {}", labels.user(body.author));
+    say!("  until     {}", utc(body.valid_until_ms));
+    for operation in body.operations.iter().take(OPERATIONS_SHOWN_MAX) {
+        say!("  does      {}", operation_text(operation, labels));
+    }
+    match body.operations.len().saturating_sub(OPERATIONS_SHOWN_MAX) {
+        0 => {}
+        more => say!("            … and {more} more operations"),
+    }
+}
+
+fn keys(access: &Access) -> String {
+    match access {
+        Access::Single(key) => format!("the key {key}"),
+        Access::Shared { threshold, keys } => {
+            let keys: Vec<String> = keys.iter().map(ToString::to_string).collect();
+            format!("{threshold} of {} keys: {}", keys.len(), keys.join(", "))
+        }
+    }
+}
+
+fn reference_suffix(reference: &str) -> String {
+    if reference.is_empty() { String::new() } else { format!(", \"{reference}\"") }
+}
+
+/// Describes one operation in a sentence.
+pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
+    let wallet = |id: &WalletId| labels.wallet(*id);
+    let user = |id: &UserId| labels.user(*id);
+    match operation {
+        Operation::CreateUser { access, number } => {
+            format!("register user number {number} with {}", keys(access))
+        }
+        Operation::CreateWallet { owner, number } => {
+            format!("open wallet number {number} of {}", user(owner))
+        }
+        Operation::CreateToken { symbol, decimals, issuer, policy, grants, .. } => format!(
+            "create token {symbol}, {decimals} decimals, issued by {}; policy: {}{}",
+            user(issuer),
+            policy_text(policy, Some((*decimals, symbol)), labels),
+            grants
+                .iter()
+                .map(|grant| format!("; {}", grant_text(grant, labels)))
+                .collect::<String>()
+        ),
+        Operation::Issue { token, to, amount } => {
+            format!("issue {} to {}", labels.money(*token, *amount), wallet(to))
+        }
+        Operation::Redeem { token, from, amount } => {
+            format!("redeem {} from {}", labels.money(*token, *amount), wallet(from))
+        }
+        Operation::Transfer { token, from, to, amount, reference } => {
+            let money = labels.money(*token, *amount);
+            format!(
+                "pay {money} from {} to {}{}",
+                wallet(from),
+                wallet(to),
+                reference_suffix(reference)
+            )
+        }
+        Operation::RotateKeys { user: id, access } => {
+            format!("replace the keys of {} with {}", user(id), keys(access))
+        }
+        Operation::Parties { users } => {
+            let names: Vec<String> = users.iter().map(|id| labels.user(*id)).collect();
+            format!("together with {}", names.join(", "))
+        }
+        Operation::Require { condition } => {
+            format!("only if {}", condition_text(condition, labels))
+        }
+        _ => payment_operation_text(operation, labels),
+    }
+}
+
+/// Describes operations on pending payments, bundles, schedules and interest, and delegates the
+/// rest.
+fn payment_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
+    let wallet = |id: &WalletId| labels.wallet(*id);
+    match operation {
+        Operation::Reserve { token, from, to, amount, expires_ms, agent, linked, reference } => {
+            let agent = agent.map_or_else(String::new, |id| format!(", agent {}", labels.user(id)));
+            let linked = if *linked { ", linked to the previous one" } else { "" };
+            format!(
+                "reserve {} from {} for {} until {}{agent}{linked}{}",
+                labels.money(*token, *amount),
+                wallet(from),
+                wallet(to),
+                utc(*expires_ms),
+                reference_suffix(reference)
+            )
+        }
+        Operation::Post { pending, amount } => match amount {
+            Some(amount) => format!(
+                "post {} smallest units of pending payment {pending}",
+                group_digits(&amount.to_string())
+            ),
+            None => format!("post pending payment {pending}"),
+        },
+        Operation::Void { pending } => format!("void pending payment {pending}"),
+        Operation::ProposeBundle { parties, conditions, legs, expires_ms } => {
+            let names: Vec<String> = parties.iter().map(|id| labels.user(*id)).collect();
+            let legs: Vec<String> = legs.iter().map(|leg| leg_text(leg, labels)).collect();
+            let only =
+                conditions.iter().map(|one| format!("; only if {}", condition_text(one, labels)));
+            format!(
+                "propose to {} until {}: {}{}",
+                names.join(", "),
+                utc(*expires_ms),
+                legs.join("; "),
+                only.collect::<String>()
+            )
+        }
+        Operation::AgreeBundle { bundle } => format!("agree to bundle {bundle}"),
+        Operation::DeclineBundle { bundle } => format!("decline bundle {bundle}"),
+        Operation::Schedule { token, from, to, amount, first_ms, every, when_short, .. } => {
+            format!(
+                "pay {} from {} to {} {} from {}, {}",
+                labels.money(*token, *amount),
+                wallet(from),
+                wallet(to),
+                every.map_or_else(|| "once".to_owned(), recurrence_text),
+                utc(*first_ms),
+                insufficient_funds_text(*when_short)
+            )
+        }
+        Operation::CancelSchedule { schedule } => format!("cancel scheduled payment {schedule}"),
+        Operation::PayInterest { token, from, to, rate_ppm, days, year } => format!(
+            "pay interest in {} from {} to {} wallets: {rate_ppm} ppm per year for {days} \
+                of {year} days",
+            labels.symbol(*token),
+            wallet(from),
+            to.len()
+        ),
+        _ => admin_operation_text(operation, labels),
+    }
+}
+
+/// Describes administrative, system, cluster and table operations, and delegates the rest.
+fn admin_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
+    match operation {
+        Operation::SetAttribute { user, name, .. } => {
+            format!("commit to attribute {name} of {}", labels.user(*user))
+        }
+        Operation::EraseAttribute { user, name } => {
+            format!("declare attribute {name} of {} erased", labels.user(*user))
+        }
+        Operation::SetGuardians { grant, delay_ms } => {
+            format!(
+                "appoint {}, with a delay of {}",
+                grant_text(grant, labels),
+                duration(*delay_ms)
+            )
+        }
+        Operation::Act { order, .. } => format!(
+            "propose: {} ({}{})",
+            action_text(&order.act, labels),
+            order.reason.code,
+            reference_suffix(&order.reason.reference)
+        ),
+        Operation::ApproveAct { act, .. } => format!("approve action {act}"),
+        Operation::RejectAct { act } => format!("reject action {act}"),
+        Operation::FinishAct { act } => format!("execute action {act}"),
+        Operation::SettleClaim { claim } => format!("settle claim {claim}"),
+        Operation::ExpirePending { pending } => {
+            format!("release expired pending payment {pending}")
+        }
+        Operation::RunSchedule { schedule, .. } => format!("make scheduled payment {schedule}"),
+        Operation::ChangeMembership { change } => format!("cluster: {}", change_text(change)),
+        Operation::TakeNotice { notice, .. } => format!("cluster: {}", notice_text(notice)),
+        Operation::Define { relation, change, .. } => define_text(*relation, change),
+        Operation::Write { relation, changes, .. } => write_text(*relation, changes),
+        _ => netting_operation_text(operation, labels),
+    }
+}
+
+fn netting_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
+    let units = |amount: &Amount| format!("{} smallest units", group_digits(&amount.to_string()));
+    match operation {
+        Operation::CreateNetting { token, members, .. } => {
+            let names: Vec<String> = members.iter().map(|one| labels.user(one.user)).collect();
+            format!("create a netting for {} in {}", names.join(", "), labels.symbol(*token))
+        }
+        Operation::PayIntoNetting { netting, member, from, amount } => {
+            let (amount, from) = (units(amount), labels.wallet(*from));
+            format!("pay {amount} from {from} to member {member} of netting {netting}")
+        }
+        Operation::PayOutOfNetting { netting, member, to, amount, .. } => {
+            let (amount, to) = (units(amount), labels.wallet(*to));
+            format!("pay {amount} of member {member} of netting {netting} to {to}")
+        }
+        Operation::OpenNettingRound { netting, .. } => format!("open a round of netting {netting}"),
+        Operation::PostToNetting { netting, member, round, .. } => {
+            format!("post a message for member {member} in round {round} of netting {netting}")
+        }
+        Operation::SettleNetting { netting, .. } => format!("settle a round of netting {netting}"),
+        Operation::NetPayments { token, schedules } => {
+            format!("net {} queued payments in {}", schedules.len(), labels.symbol(*token))
+        }
+        Operation::LimitNetting { token, from, to, most } => {
+            let from = labels.wallet(*from);
+            let to = to.map_or_else(|| "all others".to_owned(), |to| labels.wallet(to));
+            match most {
+                Some(most) => {
+                    let most = labels.money(*token, *most);
+                    format!(
+                        "limit net payments from {from} to {to} to {most} when payments are netted"
+                    )
+                }
+                None => format!("remove the limit on net payments from {from} to {to}"),
+            }
+        }
+        _ => "an operation that this version of kanjo cannot describe".to_owned(),
+    }
+}
+
+/// Describes a schema change to a user-defined table or view.
+fn define_text(relation: Option<RelationId>, change: &RelationChange) -> String {
+    let relation = relation.map_or(String::new(), |number| format!(" {number}"));
+    let what = match change {
+        RelationChange::Create { schema, name, kind } => {
+            return format!("create {} {schema:?}.{name:?}", kind.label());
+        }
+        RelationChange::AddColumn { column } => format!("add column {:?}", column.name),
+        RelationChange::AddConstraint { constraint } => {
+            format!("add constraint {:?}", constraint.name())
+        }
+        RelationChange::DropConstraint { name } => format!("drop constraint {name:?}"),
+        RelationChange::AddIndex { index } => format!("add index {:?}", index.name),
+        RelationChange::DropIndex { name } => format!("drop index {name:?}"),
+        RelationChange::SetGrants { grants } => format!("set {} grants", grants.len()),
+        RelationChange::Rename { schema, name } => format!("rename to {schema:?}.{name:?}"),
+        RelationChange::SetOwner { owner } => format!("transfer ownership to user {owner}"),
+        RelationChange::Drop => "drop".to_owned(),
+    };
+    format!("table or view{relation}: {what}")
+}
+
+/// Summarises row changes as counts of inserts, updates and deletes.
+fn write_text(relation: RelationId, changes: &[RowChange]) -> String {
+    let count = |is: fn(&RowChange) -> bool| changes.iter().filter(|change| is(change)).count();
+    let inserted = count(|change| matches!(change, RowChange::Insert { .. }));
+    let updated = count(|change| matches!(change, RowChange::Update { .. }));
+    let deleted = count(|change| matches!(change, RowChange::Delete { .. }));
+    format!("table {relation}: insert {inserted}, update {updated}, delete {deleted} rows")
+}
+
+/// Describes a membership change.
+pub fn change_text(change: &MembershipChange) -> String {
+    let why = |reason: &str| match reason {
+        "" => String::new(),
+        reason => format!(", because: {reason}"),
+    };
+    match change {
+        MembershipChange::Admit { certificate } => {
+            let NodeCertificate { name, kind, vote_key, link_key, address, api, attestor } =
+                &**certificate;
+            let kind = match kind {
+                MemberKind::Executor => "executor",
+                MemberKind::Witness => "witness",
+            };
+            let (vote_key, link_key) = (hex::encode(vote_key), hex::encode(link_key));
+            format!(
+                "admit {kind} {name} at {address}, API {api}, vote key {vote_key}, link key \
+                 {link_key}, {}",
+                attestor_text(attestor.as_ref())
+            )
+        }
+        MembershipChange::Remove { member, reason } => {
+            format!("permanently remove member {member}{}", why(reason))
+        }
+        MembershipChange::Readmit { member, reason } => {
+            format!("readmit quarantined member {member}{}", why(reason))
+        }
+        MembershipChange::Allow { measurement } => {
+            format!("allow binary {} ({})", measurement.program, measurement.note)
+        }
+        MembershipChange::Disallow { program } => format!("disallow binary {program}"),
+    }
+}
+
+/// Describes an attestor in full, so that signers see everything they approve.
+fn attestor_text(attestor: Option<&Attestor>) -> String {
+    match attestor {
+        None => "no attestor".to_owned(),
+        Some(Attestor::Software { key }) => format!("software attestor {}", hex::encode(key)),
+        Some(Attestor::Tpm2 { key, registers }) => {
+            let register = |one: &Register| format!("{}={}", one.number, one.value);
+            let registers: Vec<String> = registers.iter().map(register).collect();
+            format!("tpm2 attestor {}, registers {}", hex::encode(key), registers.join(" "))
+        }
+    }
+}
+
+/// Describes a membership notice signed by members.
+fn notice_text(notice: &Notice) -> String {
+    match notice {
+        Notice::Leave { member } => format!("member {member} leaves"),
+        Notice::Return { member } => format!("member {member} votes again"),
+        Notice::Eject { members } => {
+            let members: Vec<String> = members.iter().map(u16::to_string).collect();
+            format!("members {} are ejected: they could not be reached", members.join(", "))
+        }
+        Notice::Doubt { height, vote, .. } => {
+            format!(
+                "member {} is quarantined: it cast a conflicting vote at height {height}",
+                vote.voter
+            )
+        }
+    }
+}
+
+/// Describes a precondition.
+pub fn condition_text(condition: &Condition, labels: &Labels<'_>) -> String {
+    match condition {
+        Condition::BalanceAtLeast { wallet, token, amount } => {
+            format!("{} holds at least {}", labels.wallet(*wallet), labels.money(*token, *amount))
+        }
+        Condition::BalanceAtMost { wallet, token, amount } => {
+            format!("{} holds at most {}", labels.wallet(*wallet), labels.money(*token, *amount))
+        }
+        Condition::StateIs { wallet, token, state } => {
+            let (wallet, symbol) = (labels.wallet(*wallet), labels.symbol(*token));
+            format!("the {symbol} state of {wallet} is {}", short(state))
+        }
+        Condition::Approved { wallet, token } => {
+            format!("{} is approved for {}", labels.wallet(*wallet), labels.symbol(*token))
+        }
+        Condition::NotBefore { time_ms } => format!("it is not before {}", utc(*time_ms)),
+        Condition::NotAfter { time_ms } => format!("it is not after {}", utc(*time_ms)),
+        Condition::RowIs { relation, key, hash } => {
+            format!("row {} of table {relation} is {}", short(&key.0), short(hash))
+        }
+        Condition::RangeIs { relation, from, to, .. } => {
+            let (from, to) = (short(&from.0), short(&to.0));
+            format!("rows {from} to {to} of table {relation} are unchanged since they were read")
+        }
+        Condition::RelationIs { relation, hash } => {
+            format!("table or view {relation} is {}", short(hash))
+        }
+    }
+}
+
+/// Describes one payment of a bundle.
+pub fn leg_text(leg: &Leg, labels: &Labels<'_>) -> String {
+    format!(
+        "{} pays {} to {}{}",
+        labels.wallet_short(leg.from),
+        labels.money(leg.token, leg.amount),
+        labels.wallet_short(leg.to),
+        reference_suffix(&leg.reference)
+    )
+}
+
+/// Describes a schedule's recurrence.
+pub fn recurrence_text(every: Recurrence) -> String {
+    match every {
+        Recurrence::Milliseconds(ms) => format!("every {}", duration(ms)),
+        Recurrence::Months(1) => "every month".to_owned(),
+        Recurrence::Months(months) => format!("every {months} months"),
+    }
+}
+
+/// Describes what happens when a scheduled payment cannot be made.
+pub fn insufficient_funds_text(when_short: OnInsufficientFunds) -> String {
+    match when_short {
+        OnInsufficientFunds::Skip => "skipped when it can't be paid".to_owned(),
+        OnInsufficientFunds::Stop => "stopped when it can't be paid".to_owned(),
+        OnInsufficientFunds::Wait { priority } => {
+            format!("queued for netting when it can't be paid, with priority {priority}")
+        }
+        OnInsufficientFunds::Retry { after_ms, times } => {
+            format!("retried {times} times, {} apart, when it can't be paid", duration(after_ms))
+        }
+    }
+}
+
+/// Describes the direction of the payments that a freeze blocks.
+pub fn direction_text(direction: Direction) -> &'static str {
+    match direction {
+        Direction::Incoming => "incoming",
+        Direction::Outgoing => "outgoing",
+        Direction::Both => "incoming and outgoing",
+    }
+}
+
+/// Describes the target of a freeze.
+pub fn target_text(target: FreezeTarget, labels: &Labels<'_>) -> String {
+    match target {
+        FreezeTarget::Wallet(id) => format!("wallet {}", labels.wallet_short(id)),
+        FreezeTarget::User(id) => format!("all wallets of {}", labels.user_short(id)),
+        FreezeTarget::Token => "the whole token".to_owned(),
+    }
+}
+
+/// Describes a role and its holders.
+pub fn grant_text(grant: &Grant, labels: &Labels<'_>) -> String {
+    let holders = holders_text(&grant.holders, grant.threshold, labels);
+    format!("{} {holders}", grant.role.name())
+}
+
+/// Lists a role's holders, with the approval threshold if there are several.
+pub fn holders_text(holders: &[UserId], threshold: u8, labels: &Labels<'_>) -> String {
+    let names: Vec<String> = holders.iter().map(|id| labels.user_short(*id)).collect();
+    match names.len() {
+        1 => names.concat(),
+        count => format!("{threshold} of {count}: {}", names.join(", ")),
+    }
+}
+
+/// Describes an administrative action.
+pub fn action_text(act: &AdminAction, labels: &Labels<'_>) -> String {
+    match act {
+        AdminAction::Issue { token, to, amount } => {
+            format!("issue {} to {}", labels.money(*token, *amount), labels.wallet_short(*to))
+        }
+        AdminAction::Redeem { token, from, amount } => {
+            format!("redeem {} from {}", labels.money(*token, *amount), labels.wallet_short(*from))
+        }
+        AdminAction::Freeze { token, target, direction, until_ms } => format!(
+            "freeze {} in {}, {} payments{}",
+            target_text(*target, labels),
+            labels.symbol(*token),
+            direction_text(*direction),
+            until_ms.map_or_else(String::new, |until| format!(", until {}", utc(until)))
+        ),
+        AdminAction::Unfreeze { token, target } => {
+            format!("unfreeze {} in {}", target_text(*target, labels), labels.symbol(*token))
+        }
+        AdminAction::SetTerms { token, wallet, approved, class, credit, floor } => format!(
+            "terms of {}: {}class {class}, credit {}, floor {}",
+            labels.wallet_short(*wallet),
+            if *approved { "approved, " } else { "" },
+            labels.money(*token, *credit),
+            labels.money(*token, *floor)
+        ),
+        AdminAction::Reverse { token, originals, trail } => {
+            let ids: Vec<String> = originals.iter().map(short).collect();
+            let followed = match trail.len() {
+                0 => String::new(),
+                count => format!(", followed through {count} payments"),
+            };
+            format!("reverse {} in {}{followed}", ids.join(", "), labels.symbol(*token))
+        }
+        AdminAction::SetPolicy { token, policy } => {
+            let view = labels.token(*token);
+            let scale = view.map(|view| (view.decimals, view.symbol.as_str()));
+            let words = policy_text(policy, scale, labels);
+            format!("set the policy of {}: {words}", labels.symbol(*token))
+        }
+        AdminAction::SetRole { token, grant } => {
+            format!("{}: appoint {}", labels.symbol(*token), grant_text(grant, labels))
+        }
+        AdminAction::Recover { user, access } => {
+            format!("give {} new keys: {}", labels.user_short(*user), keys(access))
+        }
+        AdminAction::Audit { height, header, .. } => {
+            format!("block {height} was audited, header {}", short(header))
+        }
+    }
+}

@@ -1,0 +1,322 @@
+//! Command-line options for a token's policy, and its human-readable description.
+
+use crate::args::parse_amount_or_zero;
+use crate::context::Session;
+use crate::error::{CliError, CliResult};
+use crate::output::describe::Labels;
+use crate::output::text::{duration, group_digits, parse_duration};
+use clap::{Args, ValueEnum};
+use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
+use kanjo_types::{Amount, WalletId};
+use std::time::Duration;
+
+/// Options that set a token's policy.
+#[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = "Policy")]
+pub struct PolicyArgs {
+    /// Maximum supply in circulation, in whole tokens.
+    #[arg(long, value_name = "AMOUNT")]
+    cap: Option<String>,
+    /// Allow the freezer role to freeze wallets, users and the whole token.
+    #[arg(long)]
+    freezable: bool,
+    /// Allow the reverser role to reverse payments up to this old.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    reversible: Option<Duration>,
+    /// What a reversal does if the funds were already spent: refuse, leave a claim, or follow the
+    /// funds. Default: refuse.
+    #[arg(long, value_name = "WHAT", value_enum)]
+    moved_on: Option<ClawbackArg>,
+    /// Flat fee per payment, in whole tokens.
+    #[arg(long, value_name = "AMOUNT")]
+    fee_flat: Option<String>,
+    /// Proportional fee per payment, in basis points (1/10,000).
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(0..=10_000))]
+    fee_bp: Option<u16>,
+    /// Wallet that receives the fees.
+    #[arg(long, value_name = "WALLET")]
+    fee_to: Option<String>,
+    /// Require wallets to be approved before they can receive the token.
+    #[arg(long)]
+    allow_list: bool,
+    /// Allow the approver role to grant overdrafts.
+    #[arg(long)]
+    credit: bool,
+    /// Allow the approver role to set minimum balances.
+    #[arg(long)]
+    floors: bool,
+    /// Limits of a wallet class, such as "balance=5000,payment=100,day=300", or "none". Repeat for
+    /// each class. The first is class 0, in which every wallet starts.
+    #[arg(long = "class", value_name = "LIMITS", value_parser = parse_class)]
+    classes: Vec<ClassLimitsArg>,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum ClawbackArg {
+    Refuse,
+    Claim,
+    Follow,
+}
+
+/// The limits of a wallet class as given on the command line, in whole tokens.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ClassLimitsArg {
+    balance: Option<String>,
+    payment: Option<String>,
+    day: Option<String>,
+}
+
+fn parse_class(text: &str) -> Result<ClassLimitsArg, String> {
+    let invalid = || {
+        format!(
+            "invalid limits '{text}': expected \"balance=5000,payment=100,day=300\" or \"none\""
+        )
+    };
+    let mut class = ClassLimitsArg::default();
+    if text.trim() == "none" {
+        return Ok(class);
+    }
+    for part in text.split(',') {
+        let (name, amount) = part.split_once('=').ok_or_else(invalid)?;
+        let slot = match name.trim() {
+            "balance" => &mut class.balance,
+            "payment" => &mut class.payment,
+            "day" => &mut class.day,
+            _ => return Err(invalid()),
+        };
+        if slot.replace(amount.trim().to_owned()).is_some() {
+            return Err(invalid());
+        }
+    }
+    Ok(class)
+}
+
+impl ClassLimitsArg {
+    fn limits(&self, decimals: u8) -> CliResult<ClassLimits> {
+        let read = |text: &Option<String>| -> CliResult<Option<Amount>> {
+            text.as_ref().map(|text| parse_amount_or_zero(text, decimals)).transpose()
+        };
+        Ok(ClassLimits {
+            max_balance: read(&self.balance)?,
+            max_payment: read(&self.payment)?,
+            max_day: read(&self.day)?,
+        })
+    }
+}
+
+impl PolicyArgs {
+    /// Returns `base` with these options applied.
+    pub fn apply(&self, session: &Session, decimals: u8, base: Policy) -> CliResult<Policy> {
+        let mut policy = base;
+        if let Some(cap) = &self.cap {
+            policy.supply_cap = Some(parse_amount_or_zero(cap, decimals)?);
+        }
+        policy.freezable |= self.freezable;
+        policy.allow_list |= self.allow_list;
+        policy.credit |= self.credit;
+        policy.floors |= self.floors;
+        policy.reversal = self.reversal(policy.reversal)?;
+        policy.fee = self.fee(session, decimals, policy.fee)?;
+        if !self.classes.is_empty() {
+            let limits = self.classes.iter().map(|class| class.limits(decimals));
+            policy.classes = limits.collect::<CliResult<_>>()?;
+        }
+        Ok(policy)
+    }
+
+    fn reversal(&self, base: Option<ReversalRule>) -> CliResult<Option<ReversalRule>> {
+        let window =
+            self.reversible.map(|window| u64::try_from(window.as_millis()).unwrap_or(u64::MAX));
+        let moved_on = self.moved_on.map(|moved_on| match moved_on {
+            ClawbackArg::Refuse => ClawbackPolicy::Refuse,
+            ClawbackArg::Claim => ClawbackPolicy::Claim,
+            ClawbackArg::Follow => ClawbackPolicy::Follow,
+        });
+        let window_ms = match (window, base, moved_on) {
+            (Some(window_ms), ..) => window_ms,
+            (None, Some(base), _) => base.window_ms,
+            (None, None, None) => return Ok(None),
+            (None, None, Some(_)) => {
+                return Err(CliError::usage("--moved-on needs --reversible DURATION"));
+            }
+        };
+        let moved_on =
+            moved_on.or(base.map(|base| base.moved_on)).unwrap_or(ClawbackPolicy::Refuse);
+        Ok(Some(ReversalRule { window_ms, moved_on }))
+    }
+
+    fn fee(&self, session: &Session, decimals: u8, base: Option<Fee>) -> CliResult<Option<Fee>> {
+        if self.fee_flat.is_none() && self.fee_bp.is_none() && self.fee_to.is_none() {
+            return Ok(base);
+        }
+        let receiver = match (&self.fee_to, base) {
+            (Some(wallet), _) => session.book.wallet(wallet)?,
+            (None, Some(base)) => base.receiver,
+            (None, None) => return Err(CliError::usage("a fee needs a receiver: --fee-to WALLET")),
+        };
+        let flat = match &self.fee_flat {
+            Some(flat) => parse_amount_or_zero(flat, decimals)?,
+            None => base.map_or(Amount::ZERO, |base| base.flat),
+        };
+        let basis_points = self.fee_bp.unwrap_or_else(|| base.map_or(0, |base| base.basis_points));
+        Ok(Some(Fee { flat, basis_points, receiver }))
+    }
+}
+
+/// A part of a policy that can be removed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum PolicyPart {
+    /// The supply cap.
+    Cap,
+    /// Freezing.
+    Freezable,
+    /// Reversals.
+    Reversible,
+    /// The fee.
+    Fee,
+    /// The allow-list.
+    AllowList,
+    /// Overdrafts.
+    Credit,
+    /// Minimum balances.
+    Floors,
+    /// Wallet classes and their limits.
+    Classes,
+}
+
+impl PolicyPart {
+    /// Removes this part from `policy`.
+    pub fn drop_from(self, policy: &mut Policy) {
+        match self {
+            Self::Cap => policy.supply_cap = None,
+            Self::Freezable => policy.freezable = false,
+            Self::Reversible => policy.reversal = None,
+            Self::Fee => policy.fee = None,
+            Self::AllowList => policy.allow_list = false,
+            Self::Credit => policy.credit = false,
+            Self::Floors => policy.floors = false,
+            Self::Classes => policy.classes.clear(),
+        }
+    }
+}
+
+/// Describes a policy, one line per part. Returns no lines for a plain policy.
+pub fn policy_lines(
+    policy: &Policy,
+    money: &dyn Fn(Amount) -> String,
+    wallet: &dyn Fn(WalletId) -> String,
+) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(cap) = policy.supply_cap {
+        lines.push(format!("at most {} in circulation", money(cap)));
+    }
+    if policy.freezable {
+        lines.push("wallets, users and the token can be frozen".to_owned());
+    }
+    if let Some(rule) = policy.reversal {
+        let moved_on = match rule.moved_on {
+            ClawbackPolicy::Refuse => "refused if the funds were already spent",
+            ClawbackPolicy::Claim => "leaves a claim if the funds were already spent",
+            ClawbackPolicy::Follow => "follows the funds if they were already spent",
+        };
+        let window = duration(rule.window_ms);
+        lines.push(format!("payments can be reversed for {window}; {moved_on}"));
+    }
+    if let Some(fee) = policy.fee {
+        let receiver = wallet(fee.receiver);
+        let share = basis_points_to_percent(fee.basis_points);
+        let parts = [
+            (fee.flat != Amount::ZERO).then(|| money(fee.flat)),
+            (fee.basis_points > 0).then_some(share),
+        ];
+        let parts: Vec<String> = parts.into_iter().flatten().collect();
+        lines
+            .push(format!("each payment has a fee of {}, paid to {receiver}", parts.join(" and ")));
+    }
+    if policy.allow_list {
+        lines.push("wallets must be approved before they receive".to_owned());
+    }
+    if policy.credit {
+        lines.push("wallets can be given credit".to_owned());
+    }
+    if policy.floors {
+        lines.push("wallets can be given a minimum balance".to_owned());
+    }
+    for (class, limits) in policy.classes.iter().enumerate() {
+        lines.push(format!("class {class}: {}", limits_text(limits, money)));
+    }
+    if policy.notice_ms > 0 {
+        let notice = duration(policy.notice_ms);
+        lines.push(format!("changes unfavourable to holders are announced {notice} in advance"));
+    }
+    lines
+}
+
+/// Formats basis points as a percentage: 25 becomes `0.25%`.
+fn basis_points_to_percent(points: u16) -> String {
+    format!("{}%", Amount(u128::from(points)).to_decimal(2))
+}
+
+fn limits_text(limits: &ClassLimits, money: &dyn Fn(Amount) -> String) -> String {
+    let parts = [
+        limits.max_balance.map(|most| format!("holds at most {}", money(most))),
+        limits.max_payment.map(|most| format!("pays at most {} per payment", money(most))),
+        limits.max_day.map(|most| format!("at most {} per day", money(most))),
+    ];
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    if parts.is_empty() { "no limits".to_owned() } else { parts.join(", ") }
+}
+
+/// Describes a policy on one line, for its signer. `decimals` holds the token's decimals and
+/// symbol, if known.
+pub fn policy_text(policy: &Policy, decimals: Option<(u8, &str)>, labels: &Labels<'_>) -> String {
+    let money = |amount: Amount| match decimals {
+        Some((decimals, symbol)) => {
+            format!("{} {symbol}", group_digits(&amount.to_decimal(decimals)))
+        }
+        None => format!("{} smallest units", group_digits(&amount.to_string())),
+    };
+    let lines = policy_lines(policy, &money, &|id| labels.wallet_short(id));
+    if lines.is_empty() { "plain".to_owned() } else { lines.join("; ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn classes_are_read_in_any_order() {
+        let class = parse_class("day=3, balance=5").expect("fine");
+        let limits = class.limits(2).expect("fine");
+        assert_eq!(limits.max_day, Some(Amount(300)));
+        assert_eq!(limits.max_balance, Some(Amount(500)));
+        assert_eq!(limits.max_payment, None);
+        assert_eq!(parse_class("none"), Ok(ClassLimitsArg::default()));
+        for bad in ["", "balance", "weight=3", "day=1,day=2"] {
+            assert!(parse_class(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn every_policy_part_can_be_removed() {
+        let mut policy = Policy {
+            supply_cap: Some(Amount(5)),
+            freezable: true,
+            reversal: Some(ReversalRule { window_ms: 1, moved_on: ClawbackPolicy::Claim }),
+            fee: Some(Fee { flat: Amount(1), basis_points: 0, receiver: WalletId([1; 16]) }),
+            allow_list: true,
+            credit: true,
+            floors: true,
+            classes: vec![ClassLimits::default()],
+            notice_ms: 0,
+        };
+        PolicyPart::value_variants().iter().for_each(|part| part.drop_from(&mut policy));
+        assert!(policy.is_plain());
+    }
+
+    #[test]
+    fn shares_are_shown_in_percent() {
+        assert_eq!(basis_points_to_percent(25), "0.25%");
+        assert_eq!(basis_points_to_percent(10_000), "100.00%");
+    }
+}

@@ -1,0 +1,81 @@
+//! `kanjo sql --sign-with`: the node plans the statements and the client signs, so the key never
+//! leaves this machine.
+
+use crate::commands::key_and_user;
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::output::text::{bold, dim, note, utc};
+use crate::say;
+use crate::submit::submit;
+use kanjo_api::sql::{SqlPlan, SqlPlanRequest};
+use kanjo_types::{Access, ChainId, UserId};
+use serde_json::json;
+use std::io::{BufRead as _, IsTerminal as _};
+
+/// Has the node plan `statements`, displays the resulting transaction, signs it locally and submits
+/// it. Asks for confirmation unless `confirmed` is set.
+pub fn sign(ctx: &Context, key: &str, statements: &[String], confirmed: bool) -> CliResult {
+    let (key, user) = key_and_user(key).map_err(CliError::usage)?;
+    let file = ctx.key(&key)?;
+    let client = ctx.client()?;
+    let chain = client.status()?.chain;
+    let derived = || UserId::derive(chain, &Access::Single(file.public()), 0);
+    let user = user.unwrap_or_else(derived);
+    let plan = client.plan_sql(&SqlPlanRequest { user, sql: statements.join(";\n") })?;
+    let words = check_plan(&plan, chain, user)?;
+    if !ctx.json {
+        say!("{}", bold("To be signed"));
+        say!("  author  {}", plan.body.author);
+        say!("  until   {}", utc(plan.body.valid_until_ms));
+        for line in &words {
+            say!("  {line}");
+        }
+        say!("  digest  {}", plan.body.id());
+    }
+    if !confirmed {
+        confirm()?;
+    }
+    let key = ctx.unlock(&file)?;
+    let sent = submit(&client, &plan.body.sign(&key))?;
+    let json = json!({ "signed": words, "results": plan.results, "sent": sent });
+    ctx.output(&json, || {
+        plan.results.iter().for_each(|result| say!("{result}"));
+        say!("{}", dim(&sent.summary()));
+    })
+}
+
+/// Validates a plan and describes its transaction. The description is derived locally from the
+/// body; the node's own text is not trusted.
+fn check_plan(plan: &SqlPlan, chain: ChainId, user: UserId) -> CliResult<Vec<String>> {
+    let body = &plan.body;
+    let invalid =
+        |what: &str| CliError::new("wrong_plan", format!("not signed: the node's plan {what}"));
+    if body.author != user || !body.parties().is_empty() {
+        return Err(invalid("is for a different signer"));
+    }
+    if body.chain != chain {
+        return Err(invalid("is for a different ledger"));
+    }
+    if plan.id != body.id() {
+        return Err(invalid("has a digest that does not match its transaction"));
+    }
+    kanjo_sql::summarize(body, &plan.records).map_err(|error| CliError::new("wrong_plan", error))
+}
+
+fn confirm() -> CliResult {
+    if !std::io::stdin().is_terminal() {
+        return Err(CliError::new(
+            "not_agreed",
+            "confirmation is required, but standard input is not a terminal",
+        )
+        .hint("add --yes to sign without confirmation"));
+    }
+    note("Sign this? Type yes:");
+    let mut answer = String::new();
+    let read = std::io::stdin().lock().read_line(&mut answer);
+    read.map_err(|error| CliError::new("not_agreed", error))?;
+    match answer.trim() {
+        "yes" => Ok(()),
+        _ => Err(CliError::new("not_agreed", "not signed; nothing was submitted")),
+    }
+}

@@ -1,0 +1,359 @@
+//! Transaction submission: finds the signers' keys, signs locally, submits and reports the outcome.
+
+use crate::context::{Context, Session};
+use crate::error::{CliError, CliResult, hint_for_code};
+use crate::output::text::parse_duration;
+use clap::Args;
+use kanjo_api::SubmitOutcome;
+use kanjo_client::{Client, Cosigning, Signer, TransactionBuilder};
+use kanjo_types::record::Record;
+use kanjo_types::transaction::SignedTransaction;
+use kanjo_types::{Access, Operation, PublicKey, TransactionId, UserId};
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Options that control how a transaction is signed.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Signing")]
+pub struct SignArgs {
+    /// Signing key, by name or path; repeat for several keys. By default the signers' keys are
+    /// looked up in the home directory.
+    #[arg(long = "key", value_name = "KEY")]
+    pub keys: Vec<String>,
+    /// How long the transaction stays valid, such as 90s or 2m.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "2m")]
+    pub valid_for: Duration,
+    /// Write an unsigned draft to FILE instead of submitting; sign it with 'kanjo tx sign'.
+    #[arg(long, value_name = "FILE")]
+    pub draft: Option<PathBuf>,
+}
+
+/// The operations of a transaction, together with their author.
+pub struct AuthoredOperations {
+    /// The user who signs.
+    pub author: UserId,
+    /// The author's keys and signature threshold.
+    pub access: Access,
+    /// The operations to execute.
+    pub operations: Vec<Operation>,
+}
+
+/// The outcome of [`send`]: a final transaction or a draft file.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+pub enum SendOutcome {
+    /// The transaction succeeded and is final.
+    Recorded {
+        /// Transaction id.
+        id: TransactionId,
+        /// Block height.
+        height: u64,
+        /// Position in the block.
+        position: u32,
+    },
+    /// The transaction was written to a draft file and awaits signatures.
+    Drafted {
+        /// Path of the draft file.
+        draft: PathBuf,
+        /// Transaction id.
+        id: TransactionId,
+    },
+}
+
+impl SendOutcome {
+    /// Returns the transaction id.
+    pub fn id(&self) -> TransactionId {
+        match self {
+            Self::Recorded { id, .. } | Self::Drafted { id, .. } => *id,
+        }
+    }
+
+    /// Returns a one-line, human-readable summary.
+    pub fn summary(&self) -> String {
+        match self {
+            Self::Recorded { id, height, position } => {
+                format!("final in block {height}, position {position}; transaction {id}")
+            }
+            Self::Drafted { draft, .. } => format!(
+                "draft written to {0}; each signer runs: kanjo tx sign {0} --key KEY",
+                draft.display()
+            ),
+        }
+    }
+}
+
+/// Fetches the current keys of `user` from the ledger.
+pub fn access_of(client: &Client, user: UserId) -> CliResult<Access> {
+    let view = client.user(user).map_err(|error| {
+        if error.is_not_found() {
+            CliError::new("unknown_user", format!("there is no user {user} on this ledger"))
+                .hint("register it: kanjo user create NAME --key KEY")
+        } else {
+            error.into()
+        }
+    })?;
+    match view.current.record {
+        Record::User(record) => Ok(record.access),
+        _ => Err(CliError::new("bad_answer", "the node's response is not a user record")),
+    }
+}
+
+/// Signs with the author's keys and submits, or writes a draft if `--draft` was given.
+pub fn send(
+    ctx: &Context,
+    session: &Session,
+    authored: AuthoredOperations,
+    sign: &SignArgs,
+) -> CliResult<SendOutcome> {
+    let AuthoredOperations { author, access, operations } = authored;
+    send_signed(ctx, session, vec![Signer { user: author, access }], operations, sign)
+}
+
+/// Signs and submits like [`send`], but for several signers. The first is the author and the others
+/// co-sign the same transaction as parties.
+pub fn send_cosigned(
+    ctx: &Context,
+    session: &Session,
+    signers: &[UserId],
+    operations: Vec<Operation>,
+    sign: &SignArgs,
+) -> CliResult<SendOutcome> {
+    let (signers, operations) = with_parties(session, signers, operations)?;
+    send_signed(ctx, session, signers, operations, sign)
+}
+
+/// Returns the signers with their keys, in the order that the ledger requires, and the operations,
+/// prefixed with a `Parties` operation if there are several signers.
+pub fn with_parties(
+    session: &Session,
+    signers: &[UserId],
+    mut operations: Vec<Operation>,
+) -> CliResult<(Vec<Signer>, Vec<Operation>)> {
+    let author =
+        *signers.first().ok_or_else(|| CliError::usage("no signer specified; pass --as USER"))?;
+    let parties: BTreeSet<UserId> =
+        signers.iter().copied().filter(|user| *user != author).collect();
+    let all = std::iter::once(author).chain(parties.iter().copied());
+    let signers = all
+        .map(|user| Ok(Signer { user, access: access_of(&session.client, user)? }))
+        .collect::<CliResult<Vec<_>>>()?;
+    if !parties.is_empty() {
+        operations.insert(0, Operation::Parties { users: parties.into_iter().collect() });
+    }
+    Ok((signers, operations))
+}
+
+/// Returns the index that the operation at `position` has in a transaction of `signers`, allowing
+/// for the leading `Parties` operation if there are several signers.
+pub fn operation_number(signers: &[UserId], position: u32) -> u32 {
+    let several = signers.iter().any(|user| Some(user) != signers.first());
+    position + u32::from(several)
+}
+
+/// Builds the unsigned transaction, ready to collect signatures.
+pub fn cosigning(
+    session: &Session,
+    signers: Vec<Signer>,
+    operations: Vec<Operation>,
+    valid_for: Duration,
+) -> CliResult<Cosigning> {
+    let author = signers.first().ok_or_else(|| CliError::usage("no signer specified"))?.user;
+    let draft = TransactionBuilder::new(session.status.chain, author);
+    let body = draft.operations(operations).valid_for(valid_for).body()?;
+    Ok(Cosigning::with_signers(body, signers)?)
+}
+
+fn send_signed(
+    ctx: &Context,
+    session: &Session,
+    signers: Vec<Signer>,
+    operations: Vec<Operation>,
+    sign: &SignArgs,
+) -> CliResult<SendOutcome> {
+    let mut cosigning = cosigning(session, signers, operations, sign.valid_for)?;
+    if let Some(path) = &sign.draft {
+        let id = cosigning.id();
+        write_draft(path, &cosigning, false)?;
+        return Ok(SendOutcome::Drafted { draft: path.clone(), id });
+    }
+    sign_locally(ctx, &mut cosigning, &sign.keys)?;
+    submit(&session.client, &cosigning.finish()?)
+}
+
+/// Chooses a signer: the user named with `--as`, or else the first of `candidates` who owns a key
+/// given with `--key` (without `--key`, a key in the home directory). A draft falls back to the
+/// first candidate.
+pub fn pick_signer(
+    ctx: &Context,
+    session: &Session,
+    candidates: &[UserId],
+    named: Option<&String>,
+    sign: &SignArgs,
+) -> CliResult<UserId> {
+    if let Some(named) = named {
+        return session.book.user(named);
+    }
+    let given =
+        sign.keys.iter().map(|key| Ok(ctx.key(key)?.public())).collect::<CliResult<Vec<_>>>()?;
+    for user in candidates {
+        let access = access_of(&session.client, *user)?;
+        let is_available = |key: &PublicKey| {
+            if given.is_empty() {
+                ctx.home.keys().find(key).is_ok_and(|found| found.is_some())
+            } else {
+                given.contains(key)
+            }
+        };
+        if access.keys().iter().any(is_available) {
+            return Ok(*user);
+        }
+    }
+    if sign.draft.is_some()
+        && let Some(first) = candidates.first()
+    {
+        return Ok(*first);
+    }
+    let who: Vec<String> = candidates.iter().map(|user| session.user_label(*user)).collect();
+    Err(CliError::new(
+        "no_key",
+        format!(
+            "this must be signed by {}, but none of their keys is in {}",
+            who.join(" or "),
+            ctx.home.keys().directory().display()
+        ),
+    )
+    .hint("set the home directory with --home DIR, or write a draft with --draft FILE"))
+}
+
+/// Signs with the given keys, or with those found in the home directory.
+pub fn sign_locally(ctx: &Context, cosigning: &mut Cosigning, keys: &[String]) -> CliResult {
+    if !keys.is_empty() {
+        for name in keys {
+            let file = ctx.key(name)?;
+            if !all_keys(cosigning).contains(&file.public()) {
+                return Err(foreign_key(ctx, name, &all_keys(cosigning)));
+            }
+            cosigning.sign(&ctx.unlock(&file)?)?;
+        }
+    } else {
+        let mut files = Vec::new();
+        for public in cosigning.unsigned_keys() {
+            files.extend(ctx.home.keys().find(&public)?);
+        }
+        files.sort_by_key(kanjo_client::keys::KeyFile::is_encrypted);
+        for file in &files {
+            // Skip keys of signers who have already reached their threshold.
+            if cosigning.unsigned_keys().contains(&file.public()) {
+                cosigning.sign(&ctx.unlock(file)?)?;
+            }
+        }
+    }
+    let (found, needed) = cosigning.progress();
+    if found == 0 && needed == 1 {
+        return Err(no_key(ctx, &all_keys(cosigning)));
+    }
+    if found < needed {
+        return Err(CliError::new(
+            "signatures_missing",
+            format!(
+                "this needs {needed} signatures, but only {found} could be made with local keys"
+            ),
+        )
+        .hint(
+            "collect them: add '--draft FILE' to write a draft, then each signer runs 'kanjo tx \
+             sign FILE --key KEY', and one runs 'kanjo tx submit FILE'",
+        ));
+    }
+    Ok(())
+}
+
+fn all_keys(cosigning: &Cosigning) -> Vec<PublicKey> {
+    let keys = cosigning.signers().iter().flat_map(|signer| signer.access.keys());
+    keys.copied().collect()
+}
+
+fn no_key(ctx: &Context, keys: &[PublicKey]) -> CliError {
+    let wanted: Vec<String> = keys.iter().map(ToString::to_string).collect();
+    CliError::new(
+        "no_key",
+        format!(
+            "the author's key {} is not in {}",
+            wanted.join(" or "),
+            ctx.home.keys().directory().display()
+        ),
+    )
+    .hint("set the home directory with --home DIR, or pass a key file with --key FILE")
+}
+
+fn foreign_key(ctx: &Context, name: &str, keys: &[PublicKey]) -> CliError {
+    let mine = keys.iter().filter_map(|key| ctx.home.keys().find(key).ok().flatten());
+    let mine: Vec<String> = mine.map(|key| key.name().to_owned()).collect();
+    let fail = CliError::new(
+        "foreign_key",
+        format!("the key '{name}' does not belong to any of the signers"),
+    );
+    if mine.is_empty() {
+        fail.hint("list your keys with 'kanjo key list'")
+    } else {
+        fail.hint(format!("sign with --key {}", mine.join(" or --key ")))
+    }
+}
+
+/// Submits a transaction and waits for finality. Both a refusal and a recorded failure are returned
+/// as errors.
+pub fn submit(client: &Client, signed: &SignedTransaction) -> CliResult<SendOutcome> {
+    match client.submit(signed)? {
+        SubmitOutcome::Recorded { id, height, position, result, .. } if result.is_ok() => {
+            Ok(SendOutcome::Recorded { id, height, position })
+        }
+        SubmitOutcome::Recorded { id, height, result, failed_operation, .. } => {
+            let parties = |one: &&Operation| matches!(one, Operation::Parties { .. });
+            let count = signed.body.operations.iter().filter(|one| !parties(one)).count();
+            let at = failed_operation.filter(|_| count > 1);
+            let at = at.map_or_else(String::new, |at| format!(" at operation {}", at + 1));
+            let message = format!(
+                "{} Nothing was changed; recorded as failed{at} in block {height}, transaction \
+                 {id}.",
+                result.sentence()
+            );
+            let fail = CliError::new(result.code(), message);
+            Err(match hint_for_code(result.code()) {
+                Some(next) => fail.hint(next),
+                None => fail,
+            })
+        }
+        SubmitOutcome::Refused { refusal, field } => {
+            let fail = CliError::new(refusal.code(), refusal.sentence());
+            let fail = CliError { field: Some(field).filter(|field| !field.is_empty()), ..fail };
+            Err(match hint_for_code(refusal.code()) {
+                Some(next) => fail.hint(next),
+                None => fail,
+            })
+        }
+    }
+}
+
+/// Writes a draft file, overwriting an existing one only if `replace` is set. Drafts contain no
+/// secrets.
+pub fn write_draft(path: &Path, cosigning: &Cosigning, replace: bool) -> CliResult {
+    let json = serde_json::to_vec_pretty(cosigning).map_err(|error| CliError::file(path, error))?;
+    let mut options = OpenOptions::new();
+    options.write(true);
+    if replace {
+        options.create(true).truncate(true);
+    } else {
+        options.create_new(true);
+    }
+    let mut file = options.open(path).map_err(|error| {
+        let exists = error.kind() == std::io::ErrorKind::AlreadyExists;
+        let fail = CliError::file(path, error);
+        if exists { fail.hint("choose another file: --out FILE") } else { fail }
+    })?;
+    file.write_all(&json)
+        .and_then(|()| file.write_all(b"\n"))
+        .map_err(|error| CliError::file(path, error))
+}

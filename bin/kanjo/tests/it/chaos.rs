@@ -1,0 +1,52 @@
+//! Short fault-injection runs against a multi-process cluster under load. `cargo xtask chaos` is
+//! the long run, and [`kanjo_chaos`] documents the invariants.
+
+use crate::common;
+use kanjo_chaos::{Binaries, Fault, Options, run};
+use std::time::Duration;
+
+fn options(faults: Vec<Fault>) -> Options {
+    Options {
+        binaries: Binaries { kanjo: common::program(), sentinel: common::sentinel() },
+        executors: 3,
+        witnesses: 1,
+        seed: 1,
+        time: Duration::from_secs(300),
+        faults,
+        in_order: true,
+        hold_max: Duration::from_secs(2),
+        payments_per_s: 400,
+        verbose: true,
+        keep_data: false,
+    }
+}
+
+/// A paused leader resumes holding blocks that the cluster did not commit.
+#[test]
+fn a_paused_leader_rolls_back_uncommitted_blocks_in_memory() {
+    let faults = vec![Fault::PauseLeader; 4];
+    let hold_max = Duration::from_secs(8);
+    let report = run(&Options { hold_max, ..options(faults) }).expect("a cluster");
+    assert!(report.findings.is_empty(), "{}", report.findings.join("\n"));
+    assert!(report.taken_back > 0, "{report:?}");
+}
+
+#[test]
+fn acknowledged_payments_survive_kills_partitions_and_full_disks() {
+    let faults = vec![
+        Fault::KillLeader,
+        Fault::KillLeadersSentinel,
+        Fault::MuteLeader,
+        Fault::FullLeader,
+        Fault::KillEverything,
+        Fault::Corrupt,
+        Fault::Leave,
+    ];
+    let report = run(&options(faults.clone())).expect("a cluster");
+    assert!(report.findings.is_empty(), "{}", report.findings.join("\n"));
+    assert!(report.acknowledged > 0, "{report:?}");
+    // If this machine cannot create small disks, that fault is reported as not run. All others must
+    // have run.
+    let has_disks = report.not_run.is_empty();
+    assert_eq!(report.faults.len(), faults.len() - usize::from(!has_disks), "{report:?}");
+}

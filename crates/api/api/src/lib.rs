@@ -1,0 +1,455 @@
+//! Request and response types of the HTTP API under `/v1`, shared by the node and the client.
+//!
+//! The API uses JSON, plus a binary encoding for clients that submit thousands of payments per
+//! request ([`frames`]). This crate contains only data types.
+//!
+//! # Invariants
+//! - Responses reflect only final blocks, that is, blocks that are certified and on disk.
+//! - Every error has a stable `code`, a message and, where one applies, the offending field
+//!   ([`ErrorBody`]).
+#![forbid(unsafe_code)]
+
+pub mod cluster;
+pub mod frames;
+pub mod sql;
+
+use borsh::{BorshDeserialize, BorshSerialize};
+use kanjo_types::block::TokenAmount;
+use kanjo_types::money::{Direction, Role};
+use kanjo_types::outcome::{Refusal, ResultCode};
+use kanjo_types::policy::{Policy, ScheduledPolicy};
+use kanjo_types::record::Record;
+use kanjo_types::record::auxiliary::Freeze;
+use kanjo_types::transaction::SignedTransaction;
+use kanjo_types::{
+    Amount, Certificate, ChainId, Hash, Header, TokenId, TransactionId, UserId, WalletId,
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use utoipa::ToSchema;
+
+/// Media type of the binary encodings: framed transactions in requests, Borsh outcomes in
+/// responses.
+pub const BINARY_MEDIA_TYPE: &str = "application/octet-stream";
+
+/// Request header: the minimum block height that the response must reflect. A lagging node waits
+/// briefly for this height and returns the error `behind` if it does not reach it.
+pub const AT_LEAST_HEADER: &str = "kanjo-at-least";
+/// Request header: marks a request that another node forwarded, so that it is not forwarded again.
+pub const FORWARDED_HEADER: &str = "kanjo-forwarded";
+
+/// Maximum number of transactions in one submit request.
+pub const SUBMIT_TRANSACTIONS_MAX: usize = 65_536;
+/// Maximum size of one submit request, in bytes.
+pub const SUBMIT_BYTES_MAX: usize = 32 << 20;
+/// Maximum number of transaction ids in one outcome query. This many fit in a request line of 8
+/// KiB, which proxies accept.
+pub const OUTCOMES_MAX: usize = 100;
+/// Maximum number of items in one page of a listing.
+pub const PAGE_MAX: usize = 1_000;
+
+/// The body of an error response.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ErrorBody {
+    /// Stable error code, such as `bad_signature`.
+    pub code: String,
+    /// Human-readable description of the error.
+    pub message: String,
+    /// Path of the request field that caused the error, such as `body.operations[0].amount`.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub field: Option<String>,
+}
+
+/// The outcome of one submitted transaction.
+#[derive(
+    Debug, Clone, PartialEq, Eq, Serialize, Deserialize, BorshSerialize, BorshDeserialize, ToSchema,
+)]
+#[serde(tag = "outcome", rename_all = "snake_case")]
+pub enum SubmitOutcome {
+    /// The transaction is in a final block; `result` tells whether it succeeded.
+    Recorded {
+        /// Transaction id: the digest of the signed body.
+        #[schema(value_type = String)]
+        id: TransactionId,
+        /// Height of the block.
+        height: u64,
+        /// Position in the block.
+        position: u32,
+        /// `ok`, or the code of the failure.
+        #[schema(value_type = String)]
+        result: ResultCode,
+        /// Zero-based index of the operation that failed.
+        failed_operation: Option<u32>,
+    },
+    /// The transaction was refused, and nothing was recorded.
+    Refused {
+        /// The reason for the refusal.
+        #[schema(value_type = String)]
+        refusal: Refusal,
+        /// The field that caused the refusal.
+        field: String,
+    },
+}
+
+/// The outcomes of a batch of transactions, in submission order.
+#[derive(
+    Debug, Clone, PartialEq, Eq, Serialize, Deserialize, BorshSerialize, BorshDeserialize, ToSchema,
+)]
+pub struct BatchSubmitResponse {
+    /// One outcome per transaction.
+    pub outcomes: Vec<SubmitOutcome>,
+}
+
+impl BatchSubmitResponse {
+    /// Returns the recorded outcomes, keyed by transaction id.
+    #[must_use]
+    pub fn recorded(self) -> BTreeMap<TransactionId, SubmitOutcome> {
+        let recorded = self.outcomes.into_iter().filter_map(|outcome| match outcome {
+            SubmitOutcome::Recorded { id, .. } => Some((id, outcome)),
+            SubmitOutcome::Refused { .. } => None,
+        });
+        recorded.collect()
+    }
+}
+
+/// Returns the URL path that queries the outcomes of up to [`OUTCOMES_MAX`] transactions. The
+/// response is a [`BatchSubmitResponse`] that lists those found in a final block.
+#[must_use]
+pub fn outcomes_path(ids: &[TransactionId]) -> String {
+    let ids: Vec<String> = ids.iter().map(TransactionId::to_string).collect();
+    format!("/v1/transactions?ids={}", ids.join(","))
+}
+
+/// The status of the node and its ledger.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Status {
+    /// Version of the node software.
+    pub version: String,
+    /// Name of the ledger.
+    pub ledger: String,
+    /// Chain id.
+    #[schema(value_type = String)]
+    pub chain: ChainId,
+    /// Height of the latest final block.
+    pub height: u64,
+    /// Header hash of that block.
+    #[schema(value_type = String)]
+    pub header_hash: Hash,
+    /// Time of that block, in milliseconds since 1970-01-01 UTC.
+    pub time_ms: u64,
+    /// Number of transactions in all final blocks, including failed ones.
+    pub transactions: u64,
+    /// Row counts of all tables, including rows from blocks that are not final yet.
+    pub rows: RowCounts,
+    /// Replay window: how far `valid_until_ms` may lie in the future, in milliseconds.
+    pub replay_window_ms: u64,
+    /// `running`, `storage_full`, or `stopped` after a disk error.
+    pub state: String,
+}
+
+/// The number of rows in each table.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RowCounts {
+    /// Rows in `users`.
+    pub users: u64,
+    /// Rows in `wallets`.
+    pub wallets: u64,
+    /// Rows in `tokens`.
+    pub tokens: u64,
+    /// Rows in `wallet_states` (current versions only).
+    pub wallet_states: u64,
+    /// Rows in each auxiliary table, by table name (`pendings`, `bundles`, …).
+    #[serde(default)]
+    pub standing: BTreeMap<String, u64>,
+}
+
+/// A record version with its hash and its location in the ledger.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RecordView {
+    /// Hash of the record.
+    #[schema(value_type = String)]
+    pub hash: Hash,
+    /// The record.
+    #[schema(value_type = Object)]
+    pub record: Record,
+    /// Height of the block that created this version.
+    pub height: u64,
+    /// Position in the block of the transaction that created this version.
+    pub position: u32,
+    /// Time of the block, in milliseconds since 1970-01-01 UTC.
+    pub time_ms: u64,
+    /// Id of the transaction (the chain id for records of the genesis).
+    #[schema(value_type = String)]
+    pub transaction_id: TransactionId,
+}
+
+/// A wallet's balance in one token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BalanceView {
+    /// Token id.
+    #[schema(value_type = u32)]
+    pub token: TokenId,
+    /// Token symbol.
+    pub symbol: String,
+    /// Decimal places of the token.
+    pub decimals: u8,
+    /// Balance in the token's smallest unit. It can be spent subject to the floor and any freezes.
+    #[schema(value_type = String)]
+    pub balance: Amount,
+    /// Amount reserved for open pending payments; not included in the balance.
+    #[schema(value_type = String)]
+    #[serde(default)]
+    pub reserved: Amount,
+    /// Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
+    #[schema(value_type = String)]
+    #[serde(default)]
+    pub overdraft: Amount,
+    /// Sum of the open claims that the wallet owes.
+    #[schema(value_type = String)]
+    #[serde(default)]
+    pub claims: Amount,
+    /// Maximum that the wallet could pay now, ignoring freezes and limits: the balance above the
+    /// floor plus the remaining credit. Zero while the wallet owes claims.
+    #[schema(value_type = String)]
+    #[serde(default)]
+    pub available: Amount,
+    /// Direction of the payments that active freezes of the wallet, its owner or the token block.
+    #[schema(value_type = Option<String>)]
+    #[serde(default)]
+    pub frozen: Option<Direction>,
+    /// The terms that the approver set for this wallet, if any.
+    #[serde(default)]
+    pub terms: Option<TermsView>,
+    /// Version of the wallet state.
+    pub version: u64,
+    /// Hash of the wallet state.
+    #[schema(value_type = String)]
+    pub state: Hash,
+}
+
+/// The terms that the approver set for a wallet in one token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TermsView {
+    /// Whether the wallet may receive payments if the token has an allow-list.
+    pub approved: bool,
+    /// The wallet's class.
+    pub class: u8,
+    /// Credit limit: the maximum overdraft.
+    #[schema(value_type = String)]
+    pub credit: Amount,
+    /// Minimum balance that must remain in the wallet.
+    #[schema(value_type = String)]
+    pub floor: Amount,
+}
+
+/// A wallet and its balances.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct WalletView {
+    /// Wallet id.
+    #[schema(value_type = String)]
+    pub id: WalletId,
+    /// The user who owns the wallet.
+    #[schema(value_type = String)]
+    pub owner: UserId,
+    /// Hash of the wallet's record.
+    #[schema(value_type = String)]
+    pub record: Hash,
+    /// Balances, in ascending order of token id.
+    pub balances: Vec<BalanceView>,
+    /// The response reflects at least this block height.
+    pub height: u64,
+}
+
+/// A user.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct UserView {
+    /// User id.
+    #[schema(value_type = String)]
+    pub id: UserId,
+    /// The user's current record.
+    pub current: RecordView,
+    /// The user's wallets in ascending order of id; at most [`PAGE_MAX`].
+    #[schema(value_type = Vec<String>)]
+    pub wallets: Vec<WalletId>,
+}
+
+/// A token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TokenView {
+    /// Token id.
+    #[schema(value_type = u32)]
+    pub id: TokenId,
+    /// Short unique name.
+    pub symbol: String,
+    /// Long name.
+    pub name: String,
+    /// Decimal places.
+    pub decimals: u8,
+    /// The user who issues and redeems the token.
+    #[schema(value_type = String)]
+    pub issuer: UserId,
+    /// Total ever issued, in the smallest unit.
+    #[schema(value_type = String)]
+    pub issued: Amount,
+    /// Total ever redeemed, in the smallest unit.
+    #[schema(value_type = String)]
+    pub redeemed: Amount,
+    /// Amount in circulation: issued − redeemed, which equals the sum of all balances and
+    /// reservations minus overdrafts.
+    #[schema(value_type = String)]
+    pub supply: Amount,
+    /// The policy currently in force.
+    #[schema(value_type = Object)]
+    #[serde(default)]
+    pub policy: Policy,
+    /// The policy that the token was created with. No later policy may be stricter for holders.
+    #[schema(value_type = Object)]
+    #[serde(default)]
+    pub charter: Policy,
+    /// A policy that has been announced but is not in force yet.
+    #[schema(value_type = Option<Object>)]
+    #[serde(default)]
+    pub coming: Option<ScheduledPolicy>,
+    /// The holders of each of the token's six roles, in role order.
+    #[serde(default)]
+    pub authorities: Vec<AuthorityView>,
+    /// The active freeze of the whole token, if any.
+    #[schema(value_type = Option<Object>)]
+    #[serde(default)]
+    pub frozen: Option<Freeze>,
+}
+
+/// The holders of one role of a token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AuthorityView {
+    /// The role.
+    #[schema(value_type = String)]
+    pub role: Role,
+    /// Holders in ascending order of id. Defaults to the issuer alone.
+    #[schema(value_type = Vec<String>)]
+    pub holders: Vec<UserId>,
+    /// Number of holders who must approve an action.
+    pub threshold: u8,
+}
+
+/// A page of the rows of a table that relate to a user, wallet or token, newest first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RecordPage {
+    /// The latest version of each row, ordered by when the row became related to the subject,
+    /// newest first.
+    pub records: Vec<RecordView>,
+    /// Pass as `cursor` to get the next page; absent on the last page.
+    #[serde(default)]
+    pub next_cursor: Option<String>,
+}
+
+/// A page of versions of a row, newest first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HistoryPage {
+    /// Versions, newest first.
+    pub versions: Vec<RecordView>,
+    /// Version number of the last item, if earlier versions exist. Pass as `before` to get them.
+    pub next_before: Option<u64>,
+    /// Pass as `cursor` to get the next page; absent once the first version is reached.
+    #[serde(default)]
+    pub next_cursor: Option<String>,
+}
+
+/// A transaction in a final block.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TransactionView {
+    /// Transaction id: the digest of the signed body.
+    #[schema(value_type = String)]
+    pub id: TransactionId,
+    /// Hash of the transaction record.
+    #[schema(value_type = String)]
+    pub hash: Hash,
+    /// Height of the block.
+    pub height: u64,
+    /// Position in the block.
+    pub position: u32,
+    /// Time of the block, in milliseconds since 1970-01-01 UTC.
+    pub time_ms: u64,
+    /// `ok`, or the code of the failure.
+    #[schema(value_type = String)]
+    pub result: ResultCode,
+    /// Zero-based index of the operation that failed.
+    pub failed_operation: Option<u32>,
+    /// The signed transaction.
+    #[schema(value_type = Object)]
+    pub transaction: SignedTransaction,
+    /// The transaction record, which holds its hash links.
+    #[schema(value_type = Object)]
+    pub record: Record,
+    /// The record versions that the transaction created.
+    #[schema(value_type = Vec<Object>)]
+    pub rows: Vec<Record>,
+}
+
+impl TransactionView {
+    /// Returns the outcome that was reported when the transaction was submitted.
+    #[must_use]
+    pub fn outcome(&self) -> SubmitOutcome {
+        SubmitOutcome::Recorded {
+            id: self.id,
+            height: self.height,
+            position: self.position,
+            result: self.result,
+            failed_operation: self.failed_operation,
+        }
+    }
+}
+
+/// One entry of the block list.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BlockSummary {
+    /// Height.
+    pub height: u64,
+    /// Time, milliseconds since 1970-01-01 UTC.
+    pub time_ms: u64,
+    /// Index of the block's proposer in the membership.
+    pub producer: u16,
+    /// Name of the proposer.
+    pub producer_name: String,
+    /// Number of transactions.
+    pub transactions: u32,
+    /// Fees by token.
+    #[schema(value_type = Vec<Object>)]
+    pub fees: Vec<TokenAmount>,
+    /// Hash of the header.
+    #[schema(value_type = String)]
+    pub hash: Hash,
+}
+
+/// A page of blocks, newest first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BlockPage {
+    /// Blocks, newest first.
+    pub blocks: Vec<BlockSummary>,
+    /// Pass as `before` to get the next page; absent once the genesis is reached.
+    pub next_before: Option<u64>,
+}
+
+/// One block.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BlockView {
+    /// Hash of the header.
+    #[schema(value_type = String)]
+    pub hash: Hash,
+    /// The header.
+    #[schema(value_type = Object)]
+    pub header: Header,
+    /// The block's quorum certificate.
+    #[schema(value_type = Object)]
+    pub certificate: Certificate,
+    /// Ids of the block's transactions, in order.
+    #[schema(value_type = Vec<String>)]
+    pub transactions: Vec<TransactionId>,
+}
+
+/// An event in the change stream of a wallet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct WalletEvent {
+    /// New version of one of the wallet's states.
+    pub version: RecordView,
+}

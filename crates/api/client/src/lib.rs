@@ -1,0 +1,62 @@
+//! Rust SDK for the Kanjo ledger: a blocking HTTP client with idempotent retries, a transaction
+//! builder and key files.
+//!
+//! ```no_run
+//! use kanjo_client::{Client, TransactionBuilder, keys::KeyStore};
+//! use kanjo_types::{Amount, Operation, TokenId};
+//!
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let client = Client::new("http://127.0.0.1:8480")?;
+//! let chain = client.status()?.chain;
+//! let key = KeyStore::new("/home/me/.kanjo/keys").load("alice")?.unlock(None)?;
+//! let (author, from, to) = ("kju1…".parse()?, "kjw1…".parse()?, "kjw1…".parse()?);
+//! let payment = TransactionBuilder::new(chain, author)
+//!     .operation(Operation::Transfer {
+//!         token: TokenId(1),
+//!         from,
+//!         to,
+//!         amount: Amount::parse_decimal("12.50", 6)?,
+//!         reference: "invoice 7".to_owned(),
+//!     })
+//!     .sign(&key)?;
+//! let outcome = client.submit(&payment)?; // returns when the payment is final
+//! # let _ = outcome;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Invariants
+//! - Private keys never leave the process: requests carry only signatures, and secrets are zeroized
+//!   on drop.
+//! - The library never exits or aborts its host process; every failed call returns a
+//!   [`ClientError`].
+//! - Submission is idempotent, because the ledger records each transaction id only once. After a
+//!   lost connection the client resends the same bytes a bounded number of times; if the ledger
+//!   then reports `already_used`, the client fetches the recorded outcome.
+//! - All timeouts, retries and response sizes are bounded ([`Limits`]).
+#![forbid(unsafe_code)]
+
+mod attribute;
+mod builder;
+mod client;
+mod cluster;
+mod cosign;
+mod error;
+pub mod keys;
+mod records;
+mod sql;
+mod stream;
+mod submit;
+mod transport;
+
+pub use attribute::AttributeOpening;
+pub use builder::{BuildError, TransactionBuilder, VALID_FOR_DEFAULT, now_ms};
+pub use client::{Client, Page};
+pub use cosign::{CosignError, Cosigning, Signer, SignerProgress};
+pub use error::ClientError;
+pub use records::{ReversalParts, Subject, table_name};
+pub use stream::{BlockStream, WalletStream};
+pub use transport::Limits;
+
+pub use kanjo_api as api;
+pub use kanjo_types as types;

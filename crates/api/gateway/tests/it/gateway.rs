@@ -1,0 +1,329 @@
+//! Tests of a gateway in front of failing nodes: each transaction executes once, and its reported
+//! outcome is correct.
+
+use crate::common::{Cluster, Fault, Http, framed, payment, recorded};
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use kanjo_api::{BatchSubmitResponse, ErrorBody, SubmitOutcome};
+use kanjo_gateway::{Config, GatewayHandle, start};
+use kanjo_types::codec;
+use kanjo_types::outcome::Refusal;
+use kanjo_types::transaction::SignedTransaction;
+use std::time::{Duration, Instant};
+
+const JSON: &str = "application/json";
+const FRAMES: &str = "application/octet-stream";
+
+async fn gateway(cluster: &Cluster, deadline_ms: u64) -> (GatewayHandle, String) {
+    let mut config = Config::new(cluster.urls());
+    config.listen = "127.0.0.1:0".parse().expect("an address");
+    config.deadline = Duration::from_millis(deadline_ms);
+    let running = start(config).await.expect("started");
+    let url = format!("http://{}", running.address());
+    wait_until(&format!("{url}/health/ready"), 200).await;
+    (running, url)
+}
+
+async fn wait_until(url: &str, status: u16) {
+    for _ in 0..200 {
+        if Http::new().get(url.to_owned()).await.0 == status {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    panic!("{url} never returned status {status}");
+}
+
+async fn pay(url: &str, signed: &SignedTransaction) -> Result<SubmitOutcome, (u16, ErrorBody)> {
+    let body = Bytes::from(serde_json::to_vec(signed).expect("json"));
+    let (status, body) =
+        Http::new().call("POST", format!("{url}/v1/transactions"), JSON, body).await;
+    if status == 200 {
+        return Ok(serde_json::from_slice(&body).expect("an outcome"));
+    }
+    Err((status, serde_json::from_slice(&body).expect("a Kanjo error body")))
+}
+
+fn code(answer: Result<SubmitOutcome, (u16, ErrorBody)>) -> (u16, String) {
+    let (status, body) = answer.expect_err("refused");
+    (status, body.code)
+}
+
+/// Asserts that all attempts carried the same bytes and that the ledger recorded the transaction
+/// once.
+fn check_once(cluster: &Cluster, signed: &SignedTransaction, attempts: usize) {
+    let state = cluster.state();
+    assert_eq!(state.bodies.len(), attempts);
+    let sent = serde_json::to_vec(signed).expect("json");
+    assert!(state.bodies.iter().all(|(_, body)| *body == sent));
+    assert_eq!(state.recorded.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn submission_is_forwarded_to_the_leader_unchanged() {
+    let cluster = Cluster::start(3).await;
+    cluster.set_leader(Some(2));
+    let (_gateway, url) = gateway(&cluster, 5_000).await;
+    let signed = payment();
+    assert_eq!(pay(&url, &signed).await, Ok(recorded(&signed, 1)));
+    check_once(&cluster, &signed, 1);
+    assert_eq!(cluster.state().bodies[0].0, 2);
+    // A duplicate sent by the client itself is reported as such.
+    assert_eq!(code(pay(&url, &signed).await), (409, "already_used".to_owned()));
+    // Clients can also look up outcomes through the gateway.
+    let path = kanjo_api::outcomes_path(&[signed.body.id()]);
+    let (status, body) = Http::new().get(format!("{url}{path}")).await;
+    let answer: BatchSubmitResponse = serde_json::from_str(&body).expect("an answer");
+    assert_eq!((status, answer.outcomes), (200, vec![recorded(&signed, 1)]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_crash_after_recording_does_not_duplicate_the_payment() {
+    let cluster = Cluster::start(3).await;
+    let (_gateway, url) = gateway(&cluster, 10_000).await;
+    let signed = payment();
+    cluster.inject(0, Fault::RecordAndHang);
+    let paying = {
+        let (url, signed) = (url.clone(), signed.clone());
+        tokio::spawn(async move { pay(&url, &signed).await })
+    };
+    while cluster.state().bodies.is_empty() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    cluster.kill(0);
+    cluster.state().index_lags = 2;
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    cluster.set_leader(Some(1));
+    assert_eq!(paying.await.expect("joined"), Ok(recorded(&signed, 1)));
+    let state = cluster.state();
+    assert_eq!(state.recorded.len(), 1);
+    assert_eq!(state.bodies.iter().map(|(node, _)| *node).collect::<Vec<_>>(), [0, 1]);
+    assert_eq!(state.bodies[0].1, state.bodies[1].1, "the retry has the same bytes");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hung_leader_is_abandoned_after_failover() {
+    let cluster = Cluster::start(3).await;
+    let (_gateway, url) = gateway(&cluster, 20_000).await;
+    let signed = payment();
+    cluster.inject(0, Fault::RecordAndHang);
+    let paying = {
+        let (url, signed) = (url.clone(), signed.clone());
+        tokio::spawn(async move { pay(&url, &signed).await })
+    };
+    while cluster.state().bodies.is_empty() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    cluster.set_leader(Some(1));
+    assert_eq!(paying.await.expect("joined"), Ok(recorded(&signed, 1)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transient_failures_are_retried() {
+    for fault in [
+        Fault::Drop,
+        Fault::RecordAndDrop,
+        Fault::Respond(503, "no_leader"),
+        Fault::Respond(503, "stopping"),
+        Fault::Respond(503, "outcome_unknown"),
+        Fault::Respond(500, "damaged_data"),
+        Fault::Html(502),
+        Fault::Html(503),
+    ] {
+        let cluster = Cluster::start(2).await;
+        let (_gateway, url) = gateway(&cluster, 5_000).await;
+        cluster.inject(0, fault.clone());
+        let signed = payment();
+        assert_eq!(pay(&url, &signed).await, Ok(recorded(&signed, 1)), "{fault:?}");
+        check_once(&cluster, &signed, 2);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refusals_are_relayed_without_retry() {
+    let cluster = Cluster::start(2).await;
+    let (_gateway, url) = gateway(&cluster, 5_000).await;
+    for (status, refused) in [
+        (400, "malformed"),
+        (403, "bad_signature"),
+        (422, "expired"),
+        (429, "overloaded"),
+        (507, "storage_full"),
+        (415, "unsupported_media_type"),
+    ] {
+        let before = cluster.state().bodies.len();
+        cluster.inject(0, Fault::Respond(status, refused));
+        let (actual_status, error) = pay(&url, &payment()).await.expect_err("refused");
+        assert_eq!((actual_status, error.code.as_str()), (status, refused));
+        assert_eq!(error.field.as_deref(), Some("here"), "the node's error is relayed unchanged");
+        assert_eq!(cluster.state().bodies.len(), before + 1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_doubt_transaction_is_reported_as_unknown_at_the_deadline() {
+    let cluster = Cluster::start(2).await;
+    let (_gateway, url) = gateway(&cluster, 600).await;
+    cluster.inject(0, Fault::Drop);
+    for _ in 0..200 {
+        cluster.inject(0, Fault::Respond(403, "bad_signature"));
+    }
+    assert_eq!(code(pay(&url, &payment()).await), (504, "outcome_unknown".to_owned()));
+    cluster.state().faults.clear();
+    cluster.inject(0, Fault::RecordAndHang);
+    let start = Instant::now();
+    assert_eq!(code(pay(&url, &payment()).await), (504, "outcome_unknown".to_owned()));
+    assert!(start.elapsed() < Duration::from_secs(5));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn submission_without_a_leader_is_refused_with_no_leader() {
+    let cluster = Cluster::start(2).await;
+    let (_gateway, url) = gateway(&cluster, 700).await;
+    cluster.set_leader(None);
+    let answer = pay(&url, &payment()).await;
+    assert_eq!(code(answer), (503, "no_leader".to_owned()));
+    wait_until(&format!("{url}/health/ready"), 503).await;
+    assert!(cluster.state().recorded.is_empty());
+    // The gateway recovers without intervention.
+    cluster.set_leader(Some(1));
+    wait_until(&format!("{url}/health/ready"), 200).await;
+    assert!(pay(&url, &payment()).await.is_ok());
+}
+
+async fn pay_all(url: &str, all: &[SignedTransaction]) -> Vec<SubmitOutcome> {
+    let path = format!("{url}/v1/transactions");
+    let (status, body) = Http::new().call("POST", path, FRAMES, framed(all)).await;
+    assert_eq!(status, 200, "{}", String::from_utf8_lossy(&body));
+    codec::from_bytes::<BatchSubmitResponse>(&body).expect("an answer").outcomes
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retried_batch_returns_the_original_outcomes() {
+    let cluster = Cluster::start(2).await;
+    let (_gateway, url) = gateway(&cluster, 5_000).await;
+    let all: Vec<SignedTransaction> = (0..40).map(|_| payment()).collect();
+    let wanted: Vec<_> = all.iter().zip(1..).map(|(one, height)| recorded(one, height)).collect();
+    cluster.inject(0, Fault::RecordAndDrop);
+    assert_eq!(pay_all(&url, &all).await, wanted);
+    // Duplicates sent by the client itself are reported as such.
+    let used = SubmitOutcome::Refused { refusal: Refusal::AlreadyUsed, field: "id".to_owned() };
+    assert_eq!(pay_all(&url, &all).await, vec![used; 40]);
+    assert_eq!(cluster.state().recorded.len(), 40);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_part_of_a_batch_that_found_no_leader_is_sent_again() {
+    let cluster = Cluster::start(2).await;
+    let (_gateway, url) = gateway(&cluster, 5_000).await;
+    let all: Vec<SignedTransaction> = (0..3).map(|_| payment()).collect();
+    cluster.inject(0, Fault::RecordOne);
+    let outcomes = pay_all(&url, &all).await;
+    let wanted: Vec<_> = all.iter().zip(1..).map(|(one, height)| recorded(one, height)).collect();
+    assert_eq!(outcomes, wanted);
+    let state = cluster.state();
+    assert_eq!(state.bodies[0].1, state.bodies[1].1, "the retry has the same bytes");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queries_are_round_robin_and_skip_dead_nodes() {
+    let cluster = Cluster::start(3).await;
+    let (_gateway, url) = gateway(&cluster, 5_000).await;
+    for _ in 0..6 {
+        let (status, body) = Http::new().get(format!("{url}/v1/wallets/x?token=1")).await;
+        assert_eq!(status, 200);
+        assert!(body.ends_with("/v1/wallets/x?token=1"), "{body}");
+    }
+    let asked = cluster.state().queried.clone();
+    assert!((0..3).all(|node| asked.contains(&node)), "{asked:?}");
+    cluster.kill(1);
+    for _ in 0..9 {
+        assert_eq!(Http::new().get(format!("{url}/v1/tokens")).await.0, 200);
+        assert_eq!(Http::new().get(format!("{url}/v1/behind")).await.0, 200);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn query_after_a_submission_carries_the_minimum_height() {
+    let cluster = Cluster::start(3).await;
+    let (_gateway, url) = gateway(&cluster, 5_000).await;
+    Http::new().get(format!("{url}/v1/tokens")).await;
+    assert!(cluster.state().at_least.is_empty());
+    cluster.state().height = 76;
+    pay(&url, &payment()).await.expect("paid");
+    Http::new().get(format!("{url}/v1/tokens")).await;
+    assert_eq!(cluster.state().at_least, [77]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn streams_are_not_buffered() {
+    let cluster = Cluster::start(1).await;
+    let (_gateway, url) = gateway(&cluster, 5_000).await;
+    let path = format!("{url}/v1/stream/blocks");
+    let answer = Http::new().open("GET", path, "text/plain", Bytes::new()).await;
+    assert_eq!(answer.headers()["content-type"], "text/event-stream");
+    let mut body = answer.into_body();
+    let start = Instant::now();
+    for event in ["data: 1\n\n", "data: 2\n\n"] {
+        let frame = body.frame().await.expect("a frame").expect("fine");
+        assert_eq!(frame.into_data().expect("data"), event);
+    }
+    assert!(start.elapsed() >= Duration::from_millis(200), "the second event arrived later");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oversized_and_unsupported_requests_are_refused_by_the_gateway() {
+    let cluster = Cluster::start(1).await;
+    let mut config = Config::new(cluster.urls());
+    config.listen = "127.0.0.1:0".parse().expect("an address");
+    config.body_budget_kib = 64;
+    let gateway = start(config).await.expect("started");
+    let url = format!("http://{}", gateway.address());
+    wait_until(&format!("{url}/health/ready"), 200).await;
+    let http = Http::new();
+    let send = |method: &'static str, path: &str, size: usize| {
+        let (http, url) = (&http, format!("{url}{path}"));
+        async move {
+            let (status, body) = http.call(method, url, FRAMES, vec![0; size].into()).await;
+            let error: ErrorBody = serde_json::from_slice(&body).expect("a Kanjo error body");
+            (status, error.code)
+        }
+    };
+    let large = send("POST", "/v1/transactions", 100 << 10).await;
+    assert_eq!(large, (429, "overloaded".to_owned()));
+    let other = send("POST", "/v1/cluster/leave", 10).await;
+    assert_eq!(other, (405, "method_not_allowed".to_owned()));
+    let other = send("DELETE", "/v1/transactions", 0).await;
+    assert_eq!(other, (405, "method_not_allowed".to_owned()));
+    assert!(cluster.state().bodies.is_empty());
+    let (_, metrics) = http.get(format!("{url}/metrics")).await;
+    assert!(metrics.contains("kanjo_gateway_overloaded_total 1"), "{metrics}");
+    assert!(metrics.contains("kanjo_gateway_in_flight 0"), "{metrics}");
+    gateway.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connection_over_the_limit_waits() {
+    let cluster = Cluster::start(1).await;
+    let mut config = Config::new(cluster.urls());
+    config.listen = "127.0.0.1:0".parse().expect("an address");
+    config.connections_max = 1;
+    let gateway = start(config).await.expect("started");
+    let url = format!("http://{}/health/live", gateway.address());
+    let held = tokio::net::TcpStream::connect(gateway.address()).await.expect("connected");
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    let http = Http::new();
+    let asked = http.get(url.clone());
+    let waited = tokio::time::timeout(Duration::from_millis(300), asked).await;
+    assert!(waited.is_err(), "only one connection is allowed");
+    drop(held);
+    let answer = tokio::time::timeout(Duration::from_secs(5), Http::new().get(url)).await;
+    assert_eq!(answer.expect("in time").0, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn start_fails_without_valid_node_urls() {
+    for bad in [vec![], vec!["node:1".to_owned()], vec!["http://a/v1".to_owned()]] {
+        assert!(start(Config::new(bad)).await.is_err());
+    }
+}

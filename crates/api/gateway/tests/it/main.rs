@@ -1,0 +1,7 @@
+//! Integration tests of `kanjo-gateway`.
+#![allow(missing_docs, dead_code, reason = "tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
+
+mod common;
+mod gateway;
+mod route;

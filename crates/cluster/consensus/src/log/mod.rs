@@ -1,0 +1,399 @@
+//! Raft log storage on top of the block log: the entry at index i is the block at height i.
+//!
+//! ```text
+//!  append ─▶ sentinel signs (leader) ─▶ cache (readable at once) ─▶ writer ─▶ write + fsync
+//!                                         │                                       │
+//!  replication, apply ◀───────────────────┴── older entries come from disk        ▼
+//!                                                                   flush callback to Raft
+//! ```
+//! # Invariants
+//! - Writes, including election votes, are performed in submission order.
+//! - An entry is evicted from the cache only after it is durable.
+//! - An entry or vote is acknowledged to Raft only after fsync.
+//! - An entry is signed before it becomes readable.
+//! - Entries queued for writing total at most [`UNFLUSHED_BYTES_MAX`]; beyond that, appends block.
+
+mod cache;
+#[cfg(test)]
+mod tests;
+mod voters;
+mod writer;
+
+pub(crate) use voters::VoterHistory;
+pub use writer::WriteMode;
+
+use crate::bytes::Input;
+use crate::entry::{ENTRY_BYTES_MAX, Entry};
+use crate::traits::{ProposalRequest, ProposalSigner};
+use crate::types::{EntryId, LeaderVote, Types};
+use crate::wire::{append_vote, take_vote};
+use cache::Cache;
+use futures_util::{Stream, stream};
+use kanjo_store::disk::Disk;
+use kanjo_store::log::BlockLog;
+use kanjo_store::slots::SlotFile;
+use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
+use openraft::{AsyncRuntime, OptionalSend};
+use parking_lot::Mutex;
+use std::fmt::Debug;
+use std::io;
+use std::ops::{Bound, RangeBounds};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+use writer::{Backend, Group, Writer};
+
+/// Maximum total size of the entries queued for writing.
+pub const UNFLUSHED_BYTES_MAX: usize = 64 << 20;
+/// Maximum total size of the entries read for one replication request.
+const READ_BYTES_MAX: usize = 4 << 20;
+
+const _: () =
+    assert!(ENTRY_BYTES_MAX <= UNFLUSHED_BYTES_MAX, "every entry must fit in the write queue");
+
+/// Raft's persistent storage.
+pub struct LogParts {
+    /// The entries, starting at height 0. Its readers see all durable entries, committed or not.
+    pub log: BlockLog,
+    /// The directory of `leader.slot` (the election vote) and `voters.slot` (recent membership
+    /// changes).
+    pub dir: PathBuf,
+    /// The disk that holds both the log and `dir`.
+    pub disk: Arc<dyn Disk>,
+}
+
+/// State shared by the log and its readers.
+struct Shared {
+    disk: kanjo_store::log::LogReader,
+    state: Mutex<State>,
+    /// Whether appends are blocked by a full disk.
+    is_disk_full: AtomicBool,
+    write_mode: WriteMode,
+}
+
+struct State {
+    cache: Cache,
+    /// The index after the last entry, durable or not.
+    next: u64,
+    last: Option<EntryId>,
+    vote: Option<LeaderVote>,
+    committed: Option<EntryId>,
+    /// The index after the last entry that the node has applied.
+    applied_to: u64,
+}
+
+/// A cheaply cloneable reader of the log, including entries that are not yet durable.
+#[derive(Clone)]
+pub struct LogReader {
+    shared: Arc<Shared>,
+}
+
+impl LogReader {
+    /// Returns the entry at `index`, or `None` beyond the end of the log.
+    ///
+    /// # Errors
+    /// Fails on an I/O error or if the stored entry is malformed.
+    pub fn entry(&self, index: u64) -> io::Result<Option<Entry>> {
+        {
+            let state = self.shared.state.lock();
+            if index >= state.next {
+                return Ok(None);
+            }
+            if let Some(entry) = state.cache.get(index) {
+                return Ok(Some(entry.clone()));
+            }
+        }
+        let Some(bytes) = self.shared.disk.read(index).map_err(io::Error::other)? else {
+            return Ok(None);
+        };
+        Entry::decode(index, bytes.into()).map(Some).map_err(io::Error::other)
+    }
+
+    /// Returns whether appends are blocked by a full disk.
+    #[must_use]
+    pub fn is_disk_full(&self) -> bool {
+        self.shared.is_disk_full.load(Ordering::Acquire)
+    }
+
+    /// Returns the index after the last entry, durable or not.
+    #[must_use]
+    pub fn next_index(&self) -> u64 {
+        self.shared.state.lock().next
+    }
+
+    /// Records that the node has applied all entries up to and including `index`.
+    pub(crate) fn mark_applied(&self, index: u64) {
+        self.shared.state.lock().applied_to = index.saturating_add(1);
+    }
+
+    /// Returns whether so many committed entries are unapplied that further appends would evict
+    /// them from the cache.
+    pub(crate) fn has_apply_backlog(&self) -> bool {
+        let state = self.shared.state.lock();
+        let end = state.committed.map_or(0, |id| id.index.saturating_add(1));
+        state.cache.is_large_backlog(state.applied_to..end)
+    }
+
+    /// Reads entries in `start..end` totalling at most `bytes_max`, but at least one if it exists.
+    fn entries(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
+        let (mut entries, mut bytes) = (Vec::new(), 0usize);
+        for index in start.max(self.shared.disk.first_height())..end {
+            let Some(entry) = self.entry(index)? else { break };
+            let size = entry.stored().len();
+            bytes = bytes.saturating_add(size);
+            if bytes > bytes_max && !entries.is_empty() {
+                break;
+            }
+            entries.push(entry);
+            // Avoid reading another entry if one of the same size would not fit.
+            if bytes.saturating_add(size) > bytes_max {
+                break;
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Returns the index after the last committed entry, if the entry at `start` is committed and
+    /// not cached. Raft never truncates below that index, so the range is safe to read
+    /// concurrently.
+    fn uncached_committed_end(&self, start: u64) -> Option<u64> {
+        let state = self.shared.state.lock();
+        let end = state.committed?.index.saturating_add(1);
+        (start < end && state.cache.get(start).is_none()).then_some(end)
+    }
+}
+
+fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(start) => start.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(end) => end.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    (start, end)
+}
+
+impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
+    async fn try_get_log_entries<RB>(&mut self, range: RB) -> io::Result<Vec<Entry>>
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        let (start, end) = bounds(&range);
+        self.entries(start, end, usize::MAX)
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let (WriteMode::Thread, Some(old)) =
+            (self.shared.write_mode, self.uncached_committed_end(start))
+        else {
+            return self.entries(start, end, READ_BYTES_MAX);
+        };
+        // Catch-up read for a lagging replica. On the Raft thread, this disk I/O would delay new
+        // blocks.
+        let reader = self.clone();
+        spawn_blocking(move || reader.entries(start, end.min(old), READ_BYTES_MAX)).await?
+    }
+
+    // Streams entries one at a time, so that a long catch-up is never held in memory at once.
+    async fn entries_stream<RB>(
+        &mut self,
+        range: RB,
+    ) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        let (start, end) = bounds(&range);
+        let reader = self.clone();
+        stream::iter((start..end).map_while(move |index| reader.entry(index).transpose()))
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<LeaderVote>> {
+        Ok(self.shared.state.lock().vote)
+    }
+}
+
+/// The Raft log store; see the [module](self).
+pub(crate) struct Log<R: AsyncRuntime> {
+    id: u16,
+    reader: LogReader,
+    writer: Writer<R>,
+    write_budget: Arc<Semaphore>,
+    signer: Arc<dyn ProposalSigner>,
+}
+
+impl<R: AsyncRuntime> Log<R> {
+    /// Opens the log and writes the genesis entry if the log is empty.
+    ///
+    /// # Errors
+    /// Fails on an I/O error or if the log starts with a different genesis entry.
+    pub(crate) fn open(
+        id: u16,
+        parts: LogParts,
+        genesis: Option<&Entry>,
+        signer: Arc<dyn ProposalSigner>,
+        write_mode: WriteMode,
+    ) -> io::Result<(Self, VoterHistory)> {
+        let LogParts { log, dir, disk: files } = parts;
+        let disk = log.reader();
+        let open = |name| SlotFile::open(files.clone(), &dir.join(name)).map_err(io::Error::other);
+        let (vote, stored) = open("leader.slot")?;
+        let stored = stored.map(|bytes| {
+            let mut input = Input::new("election vote", bytes.into());
+            take_vote(&mut input).map_err(io::Error::other)
+        });
+        let state = State {
+            cache: Cache::new(log.next_height()),
+            next: log.next_height(),
+            last: None,
+            vote: stored.transpose()?,
+            committed: None,
+            applied_to: 0,
+        };
+        let is_disk_full = AtomicBool::new(false);
+        let shared = Arc::new(Shared { disk, state: Mutex::new(state), is_disk_full, write_mode });
+        let mut backend = Backend { log, vote, shared: shared.clone() };
+        let reader = LogReader { shared };
+        if let Some(genesis) = genesis {
+            ensure_genesis(&mut backend, &reader, genesis)?;
+        }
+        let end = reader.next_index();
+        let last = end.checked_sub(1).map(|index| reader.entry(index)).transpose()?.flatten();
+        reader.shared.state.lock().last = last.map(|entry| entry.id());
+        let writer = Writer::start(backend, write_mode)?;
+        let write_budget = Arc::new(Semaphore::new(UNFLUSHED_BYTES_MAX));
+        let history = VoterHistory::open(open("voters.slot")?)?;
+        Ok((Self { id, reader, writer, write_budget, signer }, history))
+    }
+
+    /// Returns a reader for use on other threads.
+    pub(crate) fn reader(&self) -> LogReader {
+        self.reader.clone()
+    }
+
+    /// Takes the writer thread's handle. The thread exits once the log is closed and its directory
+    /// may be reopened.
+    pub(crate) fn take_writer_thread(&mut self) -> Option<std::thread::JoinHandle<()>> {
+        self.writer.thread()
+    }
+
+    /// Obtains the sentinel's signature for the unsigned entries, which are this leader's new ones.
+    async fn sign(&self, entries: &mut [Entry]) -> io::Result<()> {
+        let unsigned = |entry: &&Entry| entry.signature().is_none();
+        let request = |entry: &Entry| ProposalRequest {
+            term: entry.term(),
+            height: entry.index(),
+            content: entry.digest(),
+        };
+        let requests: Vec<_> = entries.iter().filter(unsigned).map(request).collect();
+        if requests.is_empty() {
+            return Ok(());
+        }
+        let requested = requests.len();
+        let signatures = self.signer.sign(requests).await.map_err(io::Error::other)?;
+        if signatures.len() != requested {
+            let found = signatures.len();
+            return Err(io::Error::other(format!("{found} signatures for {requested} proposals")));
+        }
+        let new = entries.iter_mut().filter(|entry| entry.signature().is_none());
+        new.zip(signatures).for_each(|(entry, signature)| entry.sign(self.id, signature));
+        Ok(())
+    }
+}
+
+/// Writes the genesis entry to an empty log, or checks that the existing one matches.
+fn ensure_genesis(backend: &mut Backend, reader: &LogReader, genesis: &Entry) -> io::Result<()> {
+    if reader.next_index() == 0 {
+        backend.append_genesis(genesis)?;
+        reader.shared.state.lock().next = 1;
+        return Ok(());
+    }
+    match reader.entry(0)? {
+        Some(found) if found == *genesis => Ok(()),
+        _ => Err(io::Error::other("the log does not begin with the entry of this genesis")),
+    }
+}
+
+impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for Log<R> {
+    type LogReader = LogReader;
+
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types<R>>> {
+        let last_log_id = self.reader.shared.state.lock().last;
+        Ok(LogState { last_purged_log_id: None, last_log_id })
+    }
+
+    async fn get_log_reader(&mut self) -> LogReader {
+        self.reader.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &LeaderVote) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        append_vote(vote, &mut bytes);
+        self.writer.vote(bytes).await?;
+        self.reader.shared.state.lock().vote = Some(*vote);
+        Ok(())
+    }
+
+    // In memory only: what is committed is learnt again after a restart.
+    async fn save_committed(&mut self, committed: Option<EntryId>) -> io::Result<()> {
+        self.reader.shared.state.lock().committed = committed;
+        Ok(())
+    }
+
+    async fn read_committed(&mut self) -> io::Result<Option<EntryId>> {
+        Ok(self.reader.shared.state.lock().committed)
+    }
+
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types<R>>) -> io::Result<()>
+    where
+        I: IntoIterator<Item = Entry> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        let mut entries: Vec<Entry> = entries.into_iter().collect();
+        self.sign(&mut entries).await?;
+        let bytes: usize = entries.iter().map(|entry| entry.stored().len()).sum();
+        let permits = u32::try_from(bytes.min(UNFLUSHED_BYTES_MAX)).unwrap_or(u32::MAX);
+        let write_budget = self.write_budget.clone().acquire_many_owned(permits).await;
+        let write_budget = write_budget.map_err(io::Error::other)?;
+        {
+            let mut state = self.reader.shared.state.lock();
+            for entry in &entries {
+                let (expected, found) = (state.next, entry.index());
+                if found != expected {
+                    let text = format!("entry {found} where {expected} comes next");
+                    return Err(io::Error::other(text));
+                }
+                state.cache.push(entry.clone());
+                state.next = found.saturating_add(1);
+                state.last = Some(entry.id());
+            }
+        }
+        self.writer.append(Group { entries, callback, permit: write_budget }).await
+    }
+
+    async fn truncate_after(&mut self, last: Option<EntryId>) -> io::Result<()> {
+        let next = last.map_or(0, |id| id.index.saturating_add(1));
+        let before = match last {
+            Some(id) => self.reader.entry(id.index)?.map(|entry| entry.id()),
+            None => None,
+        };
+        {
+            let mut state = self.reader.shared.state.lock();
+            if next >= state.next {
+                return Ok(());
+            }
+            state.cache.truncate(next);
+            (state.next, state.last) = (next, before);
+        }
+        self.writer.truncate(last.map(|id| id.index)).await
+    }
+
+    async fn purge(&mut self, id: EntryId) -> io::Result<()> {
+        Err(io::Error::other(format!("cannot purge entries up to {id}: the log is never purged")))
+    }
+}

@@ -1,0 +1,319 @@
+//! Raft RPC client and server on top of the bus.
+//!
+//! ```text
+//!  Raft ─▶ Peer ─┬─ topic append: entries ──────────┬─▶ Server: checks proposals ─▶ Raft
+//!                ├─ topic elect: heartbeats, votes ─┤
+//!                └─ topic transfer ─────────────────┘
+//! ```
+//! Each topic is a separate lane, so entries never cause head-of-line blocking for heartbeats.
+
+use crate::entry::Entry;
+use crate::log::LogReader;
+use crate::state_machine::StateMachine;
+use crate::traits::{ProposalCheck, ProposalSigner};
+use crate::types::{LeaderVote, Types};
+use crate::wire::{self, ElectKind};
+use bytes::Bytes;
+use kanjo_transport::bus::{Bus, BusError, Topic};
+use openraft::alias::SnapshotOf;
+use openraft::errors::{
+    NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
+};
+use openraft::network::RPCOption;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::type_config::TypeConfigExt as _;
+use openraft::vote::RaftLeaderId;
+use openraft::{
+    AsyncRuntime, EmptyNode, OptionalSend, RPCTypes, Raft, RaftNetworkFactory, RaftNetworkV2,
+};
+use std::future::Future;
+use std::io;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The append timeout grows by 1 ms for this many bytes, which allows for a slow network and disk
+/// (about 16 MiB/s).
+const BYTES_PER_MS: usize = 16 << 10;
+
+/// Interval at which a throttled follower rechecks its apply backlog.
+const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Creates a [`Peer`] for each target node.
+pub(crate) struct Network<R> {
+    pub(crate) id: u16,
+    pub(crate) bus: Arc<dyn Bus>,
+    /// Timeout for a small append, including the follower's fsync. openraft's default is the
+    /// heartbeat timeout, which is too short for a large block.
+    pub(crate) append_timeout: Duration,
+    pub(crate) runtime: PhantomData<fn() -> R>,
+}
+
+/// The RPC client for one node.
+pub(crate) struct Peer<R> {
+    id: u16,
+    to: u16,
+    bus: Arc<dyn Bus>,
+    append_timeout: Duration,
+    heartbeats: bool,
+    runtime: PhantomData<fn() -> R>,
+}
+
+impl<R> Network<R> {
+    fn peer(&self, target: u64, heartbeats: bool) -> Peer<R> {
+        Peer {
+            id: self.id,
+            // An out-of-range id maps to a number that no member has, so it is unreachable.
+            to: u16::try_from(target).unwrap_or(u16::MAX),
+            bus: self.bus.clone(),
+            append_timeout: self.append_timeout,
+            heartbeats,
+            runtime: PhantomData,
+        }
+    }
+}
+
+impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for Network<R> {
+    type Network = Peer<R>;
+
+    async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> Peer<R> {
+        self.peer(target, false)
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, _node: &EmptyNode) -> Peer<R> {
+        self.peer(target, true)
+    }
+}
+
+impl<R: AsyncRuntime> Peer<R> {
+    async fn call(
+        &self,
+        topic: Topic,
+        action: RPCTypes,
+        body: Bytes,
+        ttl: Duration,
+    ) -> Result<Bytes, RPCError<Types<R>>> {
+        self.bus.call(self.to, topic, body, ttl).await.map_err(|error| match error {
+            BusError::Timeout => {
+                let (id, target) = (u64::from(self.id), u64::from(self.to));
+                RPCError::Timeout(Timeout { action, id, target, timeout: ttl })
+            }
+            // `Unreachable` makes openraft retry with backoff.
+            error => RPCError::Unreachable(Unreachable::new(&error)),
+        })
+    }
+}
+
+fn malformed<R: AsyncRuntime>(error: crate::DecodeError) -> RPCError<Types<R>> {
+    RPCError::Network(NetworkError::new(&error))
+}
+
+impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
+    type SnapshotData = ();
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types<R>>,
+        option: RPCOption,
+    ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
+        let action = RPCTypes::AppendEntries;
+        if self.heartbeats && request.entries.is_empty() {
+            let body = wire::encode_append(Some(ElectKind::Heartbeat), &request, &[]);
+            let answer = self.call(Topic::Elect, action, body, option.soft_ttl()).await?;
+            return wire::decode_append_response(answer).map_err(malformed);
+        }
+        let count = wire::entries_that_fit(&request.entries);
+        let entries = request.entries.get(..count).unwrap_or_default();
+        let body = wire::encode_append(None, &request, entries);
+        let for_size = Duration::from_millis((body.len() / BYTES_PER_MS) as u64);
+        let ttl = self.append_timeout.max(option.soft_ttl()) + for_size;
+        let answer = self.call(Topic::Append, action, body, ttl).await?;
+        let response = wire::decode_append_response(answer).map_err(malformed)?;
+        let last = entries.last().map(Entry::id);
+        match response {
+            AppendEntriesResponse::Success if count < request.entries.len() => {
+                Ok(AppendEntriesResponse::PartialSuccess(last))
+            }
+            AppendEntriesResponse::PartialSuccess(to)
+                if !entries.iter().any(|entry| Some(entry.id()) == to) =>
+            {
+                let why = "the follower acknowledged entries that were not sent".to_owned();
+                Err(malformed(crate::DecodeError { what: "append response", why }))
+            }
+            response => Ok(response),
+        }
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<Types<R>>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
+        let body = wire::encode_vote_request(ElectKind::Vote, &request);
+        let answer = self.call(Topic::Elect, RPCTypes::Vote, body, option.soft_ttl()).await?;
+        wire::decode_vote_response(answer).map_err(malformed)
+    }
+
+    // Must be overridden: the default implementation treats every pre-vote as granted.
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<Types<R>>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
+        let body = wire::encode_vote_request(ElectKind::PreVote, &request);
+        let answer = self.call(Topic::Elect, RPCTypes::Vote, body, option.soft_ttl()).await?;
+        wire::decode_vote_response(answer).map_err(malformed)
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        _vote: LeaderVote,
+        _snapshot: SnapshotOf<Types<R>, ()>,
+        _cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<Types<R>>, StreamingError<Types<R>>> {
+        Err(StreamingError::Unreachable(Unreachable::new(&no_snapshots())))
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<Types<R>>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<Types<R>>, RPCError<Types<R>>> {
+        let body = wire::encode_transfer(&request);
+        let (topic, action) = (Topic::Transfer, RPCTypes::TransferLeader);
+        let answer = self.call(topic, action, body, option.soft_ttl()).await?;
+        wire::decode_transfer_response(answer).map_err(malformed)
+    }
+}
+
+/// Returns the error for snapshot requests. Such a request means that a log is damaged.
+pub(crate) fn no_snapshots() -> io::Error {
+    let text = "Raft snapshots are not supported: logs are never purged, and new nodes copy blocks";
+    io::Error::new(io::ErrorKind::Unsupported, text)
+}
+
+/// The handler for incoming Raft RPCs.
+pub(crate) struct Server<R: AsyncRuntime> {
+    pub(crate) raft: Raft<Types<R>, StateMachine<R>>,
+    pub(crate) check: Arc<dyn ProposalCheck>,
+    pub(crate) signer: Arc<dyn ProposalSigner>,
+    /// The first entry of every log.
+    pub(crate) genesis: Entry,
+    pub(crate) log: LogReader,
+    /// Maximum time for which a catch-up append is delayed; well below the leader's timeout.
+    pub(crate) throttle_max: Duration,
+}
+
+impl<R: AsyncRuntime> Server<R> {
+    /// Handles a request on `append`, `elect`, `transfer` or `snapshot`.
+    pub(crate) async fn handle(
+        &self,
+        from: u16,
+        topic: Topic,
+        body: Bytes,
+    ) -> Result<Bytes, String> {
+        if self.signer.is_blocked() {
+            return Err("Raft is waiting for this node's sentinel".to_owned());
+        }
+        match topic {
+            Topic::Append => self.append(from, body).await,
+            Topic::Elect => {
+                let (kind, body) = ElectKind::take(body).map_err(text)?;
+                match kind {
+                    ElectKind::Heartbeat => self.append(from, body).await,
+                    ElectKind::Vote => {
+                        let request = wire::decode_vote_request(body).map_err(text)?;
+                        check_sender(from, &request.vote)?;
+                        let response = self.raft.vote(request).await.map_err(text)?;
+                        Ok(wire::encode_vote_response(&response))
+                    }
+                    ElectKind::PreVote => {
+                        let request = wire::decode_vote_request(body).map_err(text)?;
+                        check_sender(from, &request.vote)?;
+                        let response = self.raft.pre_vote(request).await.map_err(text)?;
+                        Ok(wire::encode_vote_response(&response))
+                    }
+                }
+            }
+            Topic::Transfer => {
+                let request = wire::decode_transfer(body).map_err(text)?;
+                check_sender(from, request.from_leader())?;
+                let response = self.raft.handle_transfer_leader(request).await.map_err(text)?;
+                Ok(wire::encode_transfer_response(&response))
+            }
+            Topic::Snapshot => Err(no_snapshots().to_string()),
+            other => Err(format!("Raft does not handle requests on topic {other}")),
+        }
+    }
+
+    /// Applies backpressure, so that a lagging replica receives entries about as fast as it applies
+    /// them. Otherwise it would have to read gigabytes back from disk, and would load the leader
+    /// and the disk meanwhile. Only entries that are already committed without this node are
+    /// delayed.
+    async fn throttle_catch_up(&self, request: &AppendEntriesRequest<Types<R>>) {
+        let is_committed = |last: &Entry| request.leader_commit >= Some(last.id());
+        if !request.entries.last().is_some_and(is_committed) {
+            return;
+        }
+        let until = Types::<R>::now() + self.throttle_max;
+        while self.log.has_apply_backlog() && Types::<R>::now() < until {
+            R::sleep(BACKLOG_POLL_INTERVAL).await;
+        }
+    }
+
+    async fn append(&self, from: u16, body: Bytes) -> Result<Bytes, String> {
+        let mut request = wire::decode_append::<R>(body).map_err(text)?;
+        check_sender(from, &request.vote)?;
+        self.throttle_catch_up(&request).await;
+        let term = request.vote.leader_id().term();
+        let checked = request.entries.iter().map(|entry| self.check(from, term, entry));
+        let refused = checked.enumerate().find_map(|(at, check)| Some((at, check.err()?)));
+        // Accept the entries before a rejected one: they may contain the membership that introduces
+        // its proposer.
+        let mut accepted = None;
+        if let Some((at, why)) = refused {
+            request.entries.truncate(at);
+            accepted = Some(request.entries.last().ok_or(why)?.id());
+        }
+        let response = self.raft.append_entries(request).await.map_err(text)?;
+        Ok(wire::encode_append_response(&match (response, accepted) {
+            (AppendEntriesResponse::Success, Some(to)) => {
+                AppendEntriesResponse::PartialSuccess(Some(to))
+            }
+            (response, _) => response,
+        }))
+    }
+
+    fn check(&self, from: u16, term: u64, entry: &Entry) -> Result<(), String> {
+        if entry.index() == 0 {
+            let same = *entry == self.genesis;
+            return same.then_some(()).ok_or_else(|| "the genesis entry differs".to_owned());
+        }
+        let (entry_term, proposer) = (entry.term(), entry.proposer());
+        if entry_term > term || (entry_term == term && proposer != from) {
+            return Err(format!(
+                "member {from} leads term {term}, but the entry is by member {proposer} in \
+                    term {entry_term}"
+            ));
+        }
+        let head = entry.head().ok_or_else(|| "an entry without a signature".to_owned())?;
+        self.check.check(from, &head)
+    }
+}
+
+/// Rejects impersonation: the node named in `vote` must be the authenticated sender.
+fn check_sender(from: u16, vote: &LeaderVote) -> Result<(), String> {
+    let named = *vote.leader_id().node_id();
+    if named == u64::from(from) {
+        return Ok(());
+    }
+    Err(format!("member {from} claims to be node {named}"))
+}
+
+fn text(error: impl std::fmt::Display) -> String {
+    error.to_string()
+}

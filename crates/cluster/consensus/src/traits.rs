@@ -1,0 +1,80 @@
+//! Traits through which the Raft layer calls the node: proposal signing, proposal validation and
+//! delivery of committed entries.
+
+use crate::entry::{Content, EntryHead};
+use kanjo_transport::bus::BoxFuture;
+use kanjo_types::hash::Hash;
+
+/// A request to sign a proposal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProposalRequest {
+    /// The leader's term.
+    pub term: u64,
+    /// Height of the entry.
+    pub height: u64,
+    /// [`Content::digest`](crate::entry::Content::digest).
+    pub content: Hash,
+}
+
+/// A failure to sign proposals.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ProposalSignerError {
+    /// The sentinel has already signed a different proposal for this term and height.
+    #[error("the sentinel refused to sign: {0}")]
+    Refused(String),
+    /// The sentinel is unreachable.
+    #[error("the sentinel is unreachable: {0}")]
+    Unreachable(String),
+}
+
+/// Signs the entries that this node proposes as leader. Backed by the node's sentinel.
+///
+/// An error stops Raft, because a leader that cannot sign must not lead, so implementations should
+/// retry for a long time before giving up. Raft sends no heartbeats while a call is pending, so
+/// another node soon takes over.
+pub trait ProposalSigner: Send + Sync {
+    /// Signs the [`proposal_digest`](kanjo_types::block::proposal_digest) of each request, in
+    /// order.
+    fn sign(
+        &self,
+        requests: Vec<ProposalRequest>,
+    ) -> BoxFuture<'static, Result<Vec<[u8; 64]>, ProposalSignerError>>;
+
+    /// Returns whether signing is blocked on an unreachable sentinel. Raft stalls during that time,
+    /// so incoming RPCs are rejected immediately instead of queueing up.
+    fn is_blocked(&self) -> bool {
+        false
+    }
+}
+
+/// Validates entries received from another node before they are appended.
+pub trait ProposalCheck: Send + Sync {
+    /// Checks one entry. `from` is the sending leader, which may differ from the proposer.
+    ///
+    /// # Errors
+    /// Returns the reason why the entry must not be appended.
+    fn check(&self, from: u16, entry: &EntryHead) -> Result<(), String>;
+}
+
+/// A log entry that Raft has committed and that can no longer change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CommittedEntry {
+    /// The log index, which is also the height.
+    pub index: u64,
+    /// Term of the leader that wrote it.
+    pub term: u64,
+    /// Member number of the proposer.
+    pub proposer: u16,
+    /// Signature of the proposer's sentinel. The height's challenge is derived from it.
+    pub signature: [u8; 64],
+    /// The entry's payload.
+    pub content: Content,
+}
+
+/// A consumer of committed entries.
+pub trait Sink: Send + Sync {
+    /// Handles a committed entry. Called in height order, starting after the `applied` height
+    /// passed to [`RaftNode::start`](crate::raft::RaftNode::start). Raft awaits the future before
+    /// delivering the next entry, which gives a slow consumer backpressure.
+    fn committed(&self, entry: CommittedEntry) -> BoxFuture<'static, ()>;
+}

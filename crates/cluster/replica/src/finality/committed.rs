@@ -1,0 +1,138 @@
+//! Committed Raft entries: assigns each its header in the chain and decides whether it must be
+//! executed.
+
+use super::{Action, Batch, Failure, Finality, PendingHeight};
+use crate::witness;
+use bytes::Bytes;
+use kanjo_consensus::entry::Content;
+use kanjo_consensus::traits::CommittedEntry;
+use kanjo_ledger::block::chain::{Chain, CommittedHeader, ProposedEntry};
+use kanjo_types::block::challenge;
+use kanjo_types::stored::{changes_membership, decode_block, decode_head};
+use kanjo_types::{ChainId, Hash};
+use std::collections::BTreeSet;
+
+impl<B: Batch, P> Finality<B, P> {
+    pub(super) fn on_committed(&mut self, entry: Box<CommittedEntry>, permit: P) {
+        let (height, last) = (entry.index, self.chain.height());
+        if height == 0 && last == 0 {
+            return self.on_genesis_committed(&entry, permit);
+        }
+        if height <= last {
+            // Already processed before Raft restarted.
+            return self.release_permit(Some(permit));
+        }
+        if height != last + 1 {
+            return self.emit(Action::Fail(Failure::OutOfOrder { committed: height, last }));
+        }
+        let empty = self.is_witness.then(|| self.chain.empty(entry.proposer).hash());
+        let assigned = assign_header(&mut self.chain, &self.void, &entry);
+        let is_mine = self.uncommitted.get(&height).is_some_and(|made| *made == assigned.hash);
+        let block = match &entry.content {
+            Content::Block(bytes) if assigned.void.is_none() => Some(bytes.clone()),
+            _ => None,
+        };
+        let (chain, term) = (assigned.header.chain, entry.term);
+        let is_own = entry.proposer == self.me;
+        let is_block = matches!(entry.content, Content::Block(_));
+        let is_blank = matches!(entry.content, Content::Blank);
+        let is_computed = is_mine || self.is_witness;
+        self.emit(Action::HeaderAssigned { entry, hash: assigned.hash, void: assigned.void });
+        let pending =
+            PendingHeight { assigned: assigned.clone(), is_computed, permit: Some(permit), empty };
+        self.pending.insert(height, pending);
+        if is_mine {
+            self.uncommitted.remove(&height);
+            return self.request_votes();
+        }
+        if self.is_witness {
+            self.apply_membership_as_witness(height, chain, block.as_ref());
+            return self.request_votes();
+        }
+        if !self.uncommitted.is_empty() {
+            // The local blocks build on a block that the cluster did not commit.
+            let reason = "another leader's block was committed".to_owned();
+            return self.emit(Action::Rollback { reason, void: None });
+        }
+        if is_blank && is_own {
+            self.own_blank = Some(term);
+        }
+        let leads_after = !is_block && is_own && self.context.leading_term == term;
+        self.emit(Action::Execute { assigned: Box::new(assigned), block, leads_after });
+    }
+
+    /// Handles the entry at height 0, which shows that the initial voters are in place. The genesis
+    /// counts as executed by definition.
+    fn on_genesis_committed(&mut self, entry: &CommittedEntry, permit: P) {
+        if self.next_release > 0 {
+            return self.release_permit(Some(permit));
+        }
+        let (header, hash) = (self.chain.last().clone(), self.chain.last_hash());
+        let challenge = challenge(&Hash::ZERO, &entry.signature);
+        let assigned =
+            CommittedHeader { header, hash, challenge, proposer: entry.proposer, void: None };
+        let empty = self.is_witness.then_some(hash);
+        let pending = PendingHeight { assigned, is_computed: true, permit: Some(permit), empty };
+        self.pending.insert(0, pending);
+        self.request_votes();
+    }
+
+    /// Applies a block's membership change on a witness. A witness executes nothing, so it reads
+    /// the change from the block's rows after checking them against the header, which the executors
+    /// certify.
+    fn apply_membership_as_witness(&mut self, height: u64, chain: ChainId, block: Option<&Bytes>) {
+        let Some(bytes) = block.filter(|bytes| changes_membership(bytes).is_ok_and(|made| made))
+        else {
+            return;
+        };
+        let Ok(block) = decode_block(bytes, chain) else { return };
+        match witness::membership_created_by(&block) {
+            Ok(Some(membership)) => self.set_membership(height, membership),
+            Ok(None) => {}
+            Err(error) => self.emit(Action::MembershipRejected(error)),
+        }
+    }
+
+    /// Discards the uncommitted local blocks if `entry`, the next committed one, supersedes them.
+    ///
+    /// For fault injection only: a real member rolls back instead. The simulator calls this before
+    /// it commits the entry, to test what happens to a member that carries on.
+    pub fn discard_superseded_blocks(&mut self, entry: &CommittedEntry) {
+        let height = entry.index;
+        if self.uncommitted.is_empty() || height != self.chain.height() + 1 {
+            return;
+        }
+        let assigned = assign_header(&mut self.chain.clone(), &self.void, entry);
+        if self.uncommitted.get(&height) != Some(&assigned.hash) {
+            self.uncommitted.clear();
+        }
+    }
+}
+
+/// Appends an entry to the chain and returns the header that its height gets.
+fn assign_header(
+    chain: &mut Chain,
+    void: &BTreeSet<(u64, Hash)>,
+    entry: &CommittedEntry,
+) -> CommittedHeader {
+    let head = match &entry.content {
+        Content::Block(bytes) => decode_head(bytes).ok().map(|(header, _)| header),
+        _ => None,
+    };
+    let is_unreadable = head.is_none() && matches!(entry.content, Content::Block(_));
+    let is_void = |hash: Hash| void.contains(&(entry.index, hash));
+    // Usually no block is void, so avoid the cost of hashing.
+    let is_mismatch =
+        !void.is_empty() && head.as_ref().is_some_and(|header| is_void(header.hash()));
+    let known_void = match (is_unreadable, is_mismatch) {
+        (true, _) => Some("the block cannot be decoded"),
+        (_, true) => Some("local execution gave a different result"),
+        _ => None,
+    };
+    chain.append(ProposedEntry {
+        proposer: entry.proposer,
+        signature: &entry.signature,
+        block: head.as_ref(),
+        known_void,
+    })
+}

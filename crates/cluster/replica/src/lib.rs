@@ -1,0 +1,23 @@
+//! Replica logic: the deterministic rules of a cluster member, without clock, disk or network I/O.
+//!
+//! | module | decides |
+//! |---|---|
+//! | `conduct` | failover, leadership transfer, leaving, rejoining and ejection |
+//! | `production` | whether this replica produces blocks |
+//! | `finality` | how a committed Raft entry becomes a final block |
+//! | `effective_membership` | which members are in the log but not yet in the ledger |
+//! | `witness` | how a replica that executes nothing tracks the membership |
+//!
+//! The node (on threads) and the simulator (on tasks) drive the same rules, so a simulation seed
+//! reproduces what a real node does.
+//!
+//! # Invariants
+//! - The same calls in the same order give the same results; time is an argument.
+//! - Input from other members is verified against the ledger's membership, never trusted.
+#![forbid(unsafe_code)]
+
+pub mod effective_membership;
+pub mod failover;
+pub mod finality;
+pub mod production;
+pub mod witness;

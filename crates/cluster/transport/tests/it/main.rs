@@ -1,0 +1,8 @@
+//! Integration tests of `kanjo-transport`.
+#![allow(missing_docs, dead_code, reason = "tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
+
+mod channel;
+mod common;
+mod hostile;
+mod mesh;

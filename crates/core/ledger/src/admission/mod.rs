@@ -1,0 +1,612 @@
+//! Admission: decoding, stateless validation and batch signature verification, all of which precede
+//! execution.
+
+pub(crate) mod resolved;
+
+use crate::Ledger;
+use crate::admission::resolved::{ResolvedReads, StateSlots};
+use crate::ops::netting;
+use crate::state::table::Slot;
+use bytes::Bytes;
+use kanjo_types::access::KeySignature;
+use kanjo_types::hash::{self, TAG_SIGNERS};
+use kanjo_types::outcome::Refusal;
+use kanjo_types::signature::{self, KeyHint, SignatureCheck};
+use kanjo_types::stored;
+use kanjo_types::transaction::{
+    REVERSAL_BYTES_MAX, RefusalError, SignedTransaction, TRANSACTION_BYTES_MAX,
+};
+use kanjo_types::{Access, ChainId, Hash, Operation, PublicKey, TransactionId, UserId, codec};
+use smallvec::SmallVec;
+use std::ops::Range;
+use std::vec::IntoIter;
+
+/// A well-formed transaction for this ledger whose signatures have not been verified yet.
+#[derive(Debug, Clone)]
+pub struct PreparedTransaction {
+    raw: Bytes,
+    transaction: SignedTransaction,
+    id: TransactionId,
+    witness: Hash,
+    proofs: usize,
+}
+
+impl PreparedTransaction {
+    /// Returns an upper bound on the number of confidential-amount proofs left to verify. Each
+    /// takes about a millisecond.
+    #[must_use]
+    pub fn proofs(&self) -> usize {
+        self.proofs
+    }
+
+    /// Verifies the transaction's proofs now, so that later stages can skip them.
+    ///
+    /// # Errors
+    /// [`Refusal::InvalidNetting`] if a proof is invalid.
+    pub(crate) fn check_proofs(mut self) -> Result<Self, RefusalError> {
+        check_proofs(&self)?;
+        self.proofs = 0;
+        Ok(self)
+    }
+
+    /// Returns the transaction id, which is the digest of the signed body.
+    #[must_use]
+    pub fn id(&self) -> TransactionId {
+        self.id
+    }
+
+    /// Returns the decoded transaction.
+    #[must_use]
+    pub fn transaction(&self) -> &SignedTransaction {
+        &self.transaction
+    }
+
+    /// Returns the canonical encoding.
+    #[must_use]
+    pub fn raw(&self) -> &Bytes {
+        &self.raw
+    }
+
+    /// Returns the digest of the signatures.
+    #[must_use]
+    pub fn witness(&self) -> Hash {
+        self.witness
+    }
+}
+
+/// A transaction whose signatures were verified against a specific version of its signers' keys.
+#[derive(Debug, Clone)]
+pub struct VerifiedTransaction {
+    prepared: PreparedTransaction,
+    signers: Signers,
+    resolved: ResolvedReads,
+    headers: Vec<(u64, Hash)>,
+}
+
+impl VerifiedTransaction {
+    /// Returns the underlying transaction.
+    #[must_use]
+    pub fn prepared(&self) -> &PreparedTransaction {
+        &self.prepared
+    }
+
+    /// Returns the user records whose keys signed, the author's first.
+    pub(crate) fn signers(&self) -> &[SignerRecord] {
+        &self.signers
+    }
+
+    pub(crate) fn state_slots(&self) -> StateSlots {
+        self.resolved.state_slots
+    }
+
+    pub(crate) fn resolved(&self) -> &ResolvedReads {
+        &self.resolved
+    }
+
+    /// Returns the header hashes against which the transaction's reversal proofs are checked.
+    pub(crate) fn headers(&self) -> &[(u64, Hash)] {
+        &self.headers
+    }
+
+    /// Returns the heights, in ascending order, of the earlier blocks that the transaction's
+    /// reversal proofs refer to. Pass their header hashes to [`VerifiedTransaction::set_headers`]
+    /// before execution. The list is almost always empty.
+    #[must_use]
+    pub fn required_header_heights(&self) -> Vec<u64> {
+        let operations = &self.prepared.transaction.body.operations;
+        let evidence = operations.iter().flat_map(|operation| match operation {
+            Operation::Act { evidence, .. } | Operation::ApproveAct { evidence, .. } => {
+                evidence.as_slice()
+            }
+            _ => &[],
+        });
+        let mut heights: Vec<u64> = evidence.map(|evidence| evidence.header.height).collect();
+        heights.sort_unstable();
+        heights.dedup();
+        heights
+    }
+
+    /// Sets the header hashes of earlier blocks, in ascending order of height.
+    ///
+    /// For determinism every node must pass the same list: exactly the required heights that are
+    /// below the block in which the transaction executes.
+    pub fn set_headers(&mut self, headers: Vec<(u64, Hash)>) {
+        self.headers = headers;
+    }
+}
+
+/// Decodes a transaction and runs all checks that need neither ledger state nor signature
+/// verification.
+///
+/// # Errors
+/// [`Refusal::TooLarge`], [`Refusal::Malformed`], [`Refusal::WrongChain`], or an error of
+/// [`kanjo_types::TransactionBody::validate`].
+pub fn prepare(raw: Bytes, chain: ChainId) -> Result<PreparedTransaction, RefusalError> {
+    decode(raw, chain)?.check()
+}
+
+/// A decoded transaction for this ledger that has not passed stateless validation yet.
+pub struct DecodedTransaction {
+    raw: Bytes,
+    transaction: SignedTransaction,
+    id: TransactionId,
+    witness: Hash,
+}
+
+impl DecodedTransaction {
+    /// Returns the number of public keys in the body. Each must be validated before the sender is
+    /// authenticated, and thousands of keys cost as much as thousands of payments.
+    #[must_use]
+    pub fn keys(&self) -> usize {
+        self.transaction.body.key_count()
+    }
+
+    /// Runs stateless validation, the second half of [`prepare`].
+    ///
+    /// # Errors
+    /// An error of [`kanjo_types::TransactionBody::validate`], or an invalid netting operation.
+    pub fn check(self) -> Result<PreparedTransaction, RefusalError> {
+        let Self { raw, transaction, id, witness } = self;
+        let checked = transaction.body.validate();
+        checked.map_err(|refused| {
+            RefusalError::new(refused.refusal, format!("body.{}", refused.field))
+        })?;
+        let proofs = netting::proof_count(&transaction);
+        if proofs > 0 {
+            netting::check_single_proof_operation(&transaction)?;
+        }
+        Ok(PreparedTransaction { raw, transaction, id, witness, proofs })
+    }
+}
+
+/// Decodes and hashes a transaction, the first half of [`prepare`]. The cost depends mainly on its
+/// size.
+///
+/// # Errors
+/// [`Refusal::TooLarge`], [`Refusal::Malformed`] or [`Refusal::WrongChain`].
+pub fn decode(raw: Bytes, chain: ChainId) -> Result<DecodedTransaction, RefusalError> {
+    let mut decoded = decode_unhashed(raw, chain)?;
+    set_digests(std::slice::from_mut(&mut decoded).iter_mut());
+    Ok(decoded)
+}
+
+/// Runs [`decode`] on a batch, computing several digests at a time.
+#[must_use]
+pub fn decode_all(
+    raws: Vec<Bytes>,
+    chain: ChainId,
+) -> Vec<Result<DecodedTransaction, RefusalError>> {
+    let mut decoded: Vec<_> = raws.into_iter().map(|raw| decode_unhashed(raw, chain)).collect();
+    set_digests(decoded.iter_mut().flatten());
+    decoded
+}
+
+fn set_digests<'a>(decoded: impl Iterator<Item = &'a mut DecodedTransaction>) {
+    let mut decoded: Vec<&mut DecodedTransaction> = decoded.collect();
+    let parts = decoded
+        .iter()
+        .map(|decoded| (&decoded.raw[..], stored::body_length(&decoded.raw, &decoded.transaction)));
+    let digests = stored::digest_transactions(parts);
+    for (decoded, (id, witness)) in decoded.iter_mut().zip(digests) {
+        (decoded.id, decoded.witness) = (id, witness);
+    }
+}
+
+/// Decodes a transaction and leaves its digests unset.
+fn decode_unhashed(raw: Bytes, chain: ChainId) -> Result<DecodedTransaction, RefusalError> {
+    let too_large = || RefusalError::new(Refusal::TooLarge, "transaction");
+    if raw.len() > REVERSAL_BYTES_MAX {
+        return Err(too_large());
+    }
+    let decoded = codec::from_bytes::<SignedTransaction>(&raw);
+    let has_evidence = |transaction: &SignedTransaction| transaction.body.evidence_count() > 0;
+    if raw.len() > TRANSACTION_BYTES_MAX && !decoded.as_ref().is_ok_and(has_evidence) {
+        return Err(too_large());
+    }
+    let transaction =
+        decoded.map_err(|error| RefusalError::new(Refusal::Malformed, error.to_string()))?;
+    let body = &transaction.body;
+    if body.version == kanjo_types::transaction::BODY_VERSION && body.chain != chain {
+        return Err(RefusalError::new(Refusal::WrongChain, "body.chain"));
+    }
+    Ok(DecodedTransaction { raw, transaction, id: TransactionId::default(), witness: Hash::ZERO })
+}
+
+/// Runs [`prepare`] on an already decoded value, such as a JSON submission.
+///
+/// # Errors
+/// See [`prepare`].
+pub fn prepare_value(
+    transaction: &SignedTransaction,
+    chain: ChainId,
+) -> Result<PreparedTransaction, RefusalError> {
+    prepare(Bytes::from(codec::to_bytes(transaction)), chain)
+}
+
+/// The version of a signer's user record, and the slot of its row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SignerRecord {
+    /// The hash of the record, or zero for a self-registering user.
+    pub record: Hash,
+    pub slot: Option<Slot>,
+}
+
+/// The signers' records, the author's first. There is almost always just one.
+type Signers = SmallVec<[SignerRecord; 1]>;
+
+/// The keys that must sign a transaction: the author's (for a self-registering user, those in the
+/// transaction) and those of the other parties.
+#[derive(Debug, Clone)]
+pub struct AuthorKeys {
+    /// The keys of each signer, the author's first.
+    pub(crate) access: SmallVec<[Access; 1]>,
+    /// The point-decompression hint of the author's key, if the author has a single key.
+    hint: KeyHint,
+    signers: Signers,
+    pub(crate) resolved: ResolvedReads,
+}
+
+impl AuthorKeys {
+    fn one(access: Access, hint: KeyHint, author: SignerRecord, resolved: ResolvedReads) -> Self {
+        let (access, signers) = (smallvec::smallvec![access], smallvec::smallvec![author]);
+        Self { access, hint, signers, resolved }
+    }
+
+    /// Returns the decompression hint if the transaction needs only one signature, by a single-key
+    /// author.
+    fn hint(&self) -> Option<KeyHint> {
+        matches!(self.access[..], [Access::Single(_)]).then_some(self.hint)
+    }
+
+    pub(crate) fn signers(&self) -> &[SignerRecord] {
+        &self.signers
+    }
+
+    /// Returns the worst-case cost of verifying the required signatures one by one, in units of one
+    /// Ed25519 verification.
+    #[must_use]
+    pub fn cost(&self) -> usize {
+        let weight = |key: &PublicKey| match key {
+            PublicKey::Ed25519(_) => 1,
+            PublicKey::Secp256k1(_) => 3,
+            PublicKey::P256(_) => 7,
+        };
+        let cost = |access: &Access| {
+            let most_expensive = access.keys().iter().map(weight).max().unwrap_or_default();
+            usize::from(access.threshold()) * most_expensive
+        };
+        self.access.iter().map(cost).sum()
+    }
+
+    /// Returns the cost of the signatures if they cannot be batch-verified, in units of one
+    /// unbatched Ed25519 verification. Returns 0 if all keys are Ed25519.
+    #[must_use]
+    pub fn unbatched_cost(&self) -> usize {
+        let is_cheap =
+            |access: &Access| access.keys().iter().all(|key| matches!(key, PublicKey::Ed25519(_)));
+        if self.access.iter().all(is_cheap) { 0 } else { self.cost() }
+    }
+
+    /// Returns the value by which a transaction record commits to these keys: the hash of the
+    /// author's record (zero for a self-registering user), or a digest of all signers' records.
+    #[must_use]
+    pub fn record(&self) -> Hash {
+        signers_record(&self.signers)
+    }
+}
+
+/// Returns the record hash of a single signer, or a digest of the record hashes of several.
+pub(crate) fn signers_record(signers: &[SignerRecord]) -> Hash {
+    match signers {
+        [author] => author.record,
+        several => {
+            let records: Vec<&[u8]> = several.iter().map(|signer| &signer.record.0[..]).collect();
+            hash::digest(TAG_SIGNERS, &records)
+        }
+    }
+}
+
+impl Ledger {
+    /// Returns the keys that must sign `transaction` in the current state, or `None` if a signer is
+    /// unknown.
+    #[must_use]
+    pub fn author_keys(&self, transaction: &SignedTransaction) -> Option<AuthorKeys> {
+        self.author_keys_at(transaction, self.users().find(&transaction.body.author))
+    }
+
+    /// Looks up the slot of each transaction's author. Yields `None` for authors that do not exist
+    /// yet.
+    #[must_use]
+    pub fn find_authors<'a>(
+        &self,
+        transactions: impl Iterator<Item = &'a PreparedTransaction>,
+    ) -> Vec<Option<Slot>> {
+        let author = |prepared: &PreparedTransaction| prepared.transaction.body.author;
+        let authors = self.users().find_all(&transactions.map(author).collect::<Vec<_>>());
+        self.prefetch_users(&authors);
+        authors
+    }
+
+    /// Like [`Ledger::author_keys`], with the author's slot [already looked
+    /// up](Ledger::find_authors).
+    #[must_use]
+    pub fn author_keys_at(
+        &self,
+        transaction: &SignedTransaction,
+        author: Option<Slot>,
+    ) -> Option<AuthorKeys> {
+        let body = &transaction.body;
+        let mut keys = self.keys_of_author(transaction, author)?;
+        for party in body.parties() {
+            let slot = self.users().find(party)?;
+            let row = self.users().at(slot)?;
+            keys.access.push(row.access.clone());
+            keys.signers.push(SignerRecord { record: row.hash, slot: Some(slot) });
+        }
+        Some(keys)
+    }
+
+    /// Looks up the keys that must have signed each transaction, and pre-resolves the reads of its
+    /// execution.
+    pub fn look_up(&self, batch: &mut [(PreparedTransaction, Option<AuthorKeys>)]) {
+        let authors = self.find_authors(batch.iter().map(|(prepared, _)| prepared));
+        for ((prepared, keys), author) in batch.iter_mut().zip(authors) {
+            *keys = self.author_keys_at(prepared.transaction(), author);
+        }
+        self.resolve_reads(batch);
+    }
+
+    /// Returns the author's keys, without those of other parties.
+    fn keys_of_author(
+        &self,
+        transaction: &SignedTransaction,
+        author: Option<Slot>,
+    ) -> Option<AuthorKeys> {
+        let body = &transaction.body;
+        if let Some(slot) = author {
+            let row = self.users().at(slot)?;
+            let author = SignerRecord { record: row.hash, slot: Some(slot) };
+            return Some(AuthorKeys::one(row.access.clone(), row.hint, author, self.empty_reads()));
+        }
+        match body.operations.first() {
+            Some(Operation::CreateUser { access, number })
+                if self.open_registration()
+                    && UserId::derive(self.chain(), access, *number) == body.author =>
+            {
+                let author = SignerRecord { record: Hash::ZERO, slot: None };
+                Some(AuthorKeys::one(
+                    access.clone(),
+                    KeyHint::default(),
+                    author,
+                    self.empty_reads(),
+                ))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Validates the number and order of the signatures and appends the verifications to run to
+/// `checks`. With several signers, key indexes are consecutive: the author's keys first, then each
+/// party's. Each signer must provide exactly as many signatures as its threshold.
+///
+/// # Errors
+/// [`Refusal::SignatureCount`], [`Refusal::SignatureOrder`] or [`Refusal::UnknownKey`].
+fn collect_checks(
+    signers: &[Access],
+    id: TransactionId,
+    signatures: &[KeySignature],
+    checks: &mut Vec<SignatureCheck>,
+) -> Result<(), RefusalError> {
+    let needed: usize = signers.iter().map(|access| usize::from(access.threshold())).sum();
+    if signatures.len() != needed {
+        return Err(RefusalError::new(Refusal::SignatureCount, "signatures"));
+    }
+    if !signatures.is_sorted_by(|a, b| a.key < b.key) {
+        return Err(RefusalError::new(Refusal::SignatureOrder, "signatures"));
+    }
+    let start = checks.len();
+    let mut rest = signatures.iter().enumerate().peekable();
+    let mut offset = 0usize;
+    for access in signers {
+        let keys = access.keys();
+        let mut signed = 0usize;
+        while let Some((_, signature)) =
+            rest.next_if(|(_, signature)| usize::from(signature.key) < offset + keys.len())
+        {
+            if let Some(key) = keys.get(usize::from(signature.key) - offset) {
+                checks.push(SignatureCheck {
+                    key: *key,
+                    digest: id.0,
+                    signature: signature.signature,
+                });
+            }
+            signed += 1;
+        }
+        if signed != usize::from(access.threshold())
+            && rest.peek().is_none_or(|_| signers.len() > 1)
+        {
+            checks.truncate(start);
+            return Err(RefusalError::new(Refusal::SignatureCount, "signatures"));
+        }
+        offset += keys.len();
+    }
+    if let Some((position, _)) = rest.next() {
+        checks.truncate(start);
+        return Err(RefusalError::new(Refusal::UnknownKey, format!("signatures[{position}].key")));
+    }
+    Ok(())
+}
+
+pub(crate) fn unknown_author() -> RefusalError {
+    RefusalError::new(Refusal::UnknownAuthor, "body.author")
+}
+
+fn bad_signature(position: usize) -> RefusalError {
+    RefusalError::new(Refusal::BadSignature, format!("signatures[{position}].signature"))
+}
+
+/// A transaction whose signatures do not match its signers' keys as of the look-up.
+#[derive(Debug)]
+pub struct SignatureMismatch {
+    /// The reason for the refusal.
+    pub refused: RefusalError,
+    /// The transaction, kept so that it can be checked again just before execution.
+    pub prepared: PreparedTransaction,
+}
+
+/// A list of transactions, each with the keys that must have signed it.
+pub type VerificationBatch = Vec<(PreparedTransaction, Option<AuthorKeys>)>;
+
+/// Batch-verifies the signatures of the transactions, then verifies their proofs. The keys come
+/// from [`Ledger::author_keys`], where `None` means an unknown author. Results are in input order.
+#[must_use]
+pub fn verify(
+    items: VerificationBatch,
+) -> Vec<Result<VerifiedTransaction, Box<SignatureMismatch>>> {
+    verify_lists(vec![items]).collect()
+}
+
+/// Like [`verify`], but verifies several lists as one batch. Returns an iterator so that each
+/// transaction, which is large, is moved only once.
+pub fn verify_lists(
+    lists: Vec<VerificationBatch>,
+) -> impl Iterator<Item = Result<VerifiedTransaction, Box<SignatureMismatch>>> {
+    VerificationResults::new(lists, signature::verify_batch_with_hints)
+}
+
+/// Like [`verify`], but trusts that peers have verified these signatures against these keys. Checks
+/// only their number and order.
+pub(crate) fn taken(
+    lists: Vec<VerificationBatch>,
+) -> impl Iterator<Item = Result<VerifiedTransaction, Box<SignatureMismatch>>> {
+    VerificationResults::new(lists, |checks, _| vec![true; checks.len()])
+}
+
+/// Iterator that pairs the transactions, still in their input lists, with their verification
+/// results.
+struct VerificationResults {
+    list: IntoIter<(PreparedTransaction, Option<AuthorKeys>)>,
+    lists: IntoIter<VerificationBatch>,
+    /// For each transaction, the range of its signatures in `valid`.
+    ranges: IntoIter<Result<Range<usize>, RefusalError>>,
+    valid: Vec<bool>,
+}
+
+impl VerificationResults {
+    fn new(
+        lists: Vec<VerificationBatch>,
+        verify_batch: fn(&[SignatureCheck], &[KeyHint]) -> Vec<bool>,
+    ) -> Self {
+        let count = lists.iter().map(Vec::len).sum();
+        let (mut checks, mut hints) = (Vec::with_capacity(count), Vec::with_capacity(count));
+        let list = |(prepared, keys): &(PreparedTransaction, Option<AuthorKeys>)| {
+            let (keys, start) = (keys.as_ref().ok_or_else(unknown_author)?, checks.len());
+            collect_checks(
+                &keys.access,
+                prepared.id,
+                &prepared.transaction.signatures,
+                &mut checks,
+            )?;
+            hints.extend(keys.hint());
+            hints.resize(checks.len(), KeyHint::default());
+            Ok(start..checks.len())
+        };
+        let mut ranges = Vec::with_capacity(count);
+        ranges.extend(lists.iter().flatten().map(list));
+        let valid = verify_batch(&checks, &hints);
+        assert_eq!(valid.len(), checks.len(), "every signature has a result");
+        Self {
+            list: IntoIter::default(),
+            lists: lists.into_iter(),
+            ranges: ranges.into_iter(),
+            valid,
+        }
+    }
+}
+
+impl Iterator for VerificationResults {
+    type Item = Result<VerifiedTransaction, Box<SignatureMismatch>>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        while self.list.as_slice().is_empty() {
+            self.list = self.lists.next()?.into_iter();
+        }
+        let (prepared, _) = self.list.as_slice().first()?;
+        let checked = self.ranges.next()?.and_then(|mut own| {
+            match own.position(|at| self.valid.get(at) != Some(&true)) {
+                Some(position) => Err(bad_signature(position)),
+                None => check_proofs(prepared),
+            }
+        });
+        let (prepared, keys) = self.list.next()?;
+        Some(match checked.and_then(|()| keys.ok_or_else(unknown_author)) {
+            Ok(AuthorKeys { signers, resolved, .. }) => {
+                Ok(VerifiedTransaction { prepared, signers, resolved, headers: Vec::new() })
+            }
+            Err(refused) => Err(Box::new(SignatureMismatch { refused, prepared })),
+        })
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        self.ranges.size_hint()
+    }
+}
+
+/// Verifies the proofs. This runs after signature verification, so that unauthenticated senders
+/// cannot cause this expensive work.
+fn check_proofs(prepared: &PreparedTransaction) -> Result<(), RefusalError> {
+    if prepared.proofs == 0 { Ok(()) } else { netting::check_proofs(&prepared.transaction) }
+}
+
+/// Like [`verify`], for a single transaction.
+///
+/// # Errors
+/// A refusal if the author is unknown, or a signature or proof is invalid.
+pub fn verify_one(
+    prepared: PreparedTransaction,
+    keys: Option<AuthorKeys>,
+) -> Result<VerifiedTransaction, RefusalError> {
+    let keys = keys.ok_or_else(unknown_author)?;
+    verify_again(&prepared, &keys)?;
+    check_proofs(&prepared)?;
+    let AuthorKeys { signers, resolved, .. } = keys;
+    Ok(VerifiedTransaction { prepared, signers, resolved, headers: Vec::new() })
+}
+
+/// Verifies the signatures of one transaction again, for use when a signer's keys changed between
+/// verification and execution.
+///
+/// # Errors
+/// A refusal if the signatures do not match `keys`.
+pub(crate) fn verify_again(
+    prepared: &PreparedTransaction,
+    keys: &AuthorKeys,
+) -> Result<(), RefusalError> {
+    let mut checks = Vec::new();
+    collect_checks(&keys.access, prepared.id, &prepared.transaction.signatures, &mut checks)?;
+    let bad = checks
+        .iter()
+        .position(|check| !signature::verify(&check.key, &check.digest, &check.signature));
+    bad.map_or(Ok(()), |position| Err(bad_signature(position)))
+}

@@ -1,0 +1,125 @@
+//! Pre-resolved reads: look-ups that run on any thread before execution and are carried with the
+//! transaction.
+//!
+//! Users and wallets rarely change, and in a large ledger they are [spilled to disk](crate::state::spill).
+//! The single execution thread therefore reuses the earlier look-ups as long as no user or wallet
+//! has changed since.
+//!
+//! # Invariants
+//! - A ledger gets a new [`Generation`] whenever an existing user or wallet changes or is removed.
+//!   Adding one invalidates nothing.
+//! - This is only a cache and never affects results: reads from another generation are repeated.
+
+use crate::admission::{AuthorKeys, PreparedTransaction, VerifiedTransaction};
+use crate::ledger::Ledger;
+use crate::state::table::Slot;
+use kanjo_types::{Hash, Operation, UserId, WalletId};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Identifies the users and wallets of one ledger for as long as none of them changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Generation(u64);
+
+impl Generation {
+    /// Returns a generation that is unique within the process, because a transaction may be
+    /// executed on a different `Ledger` than the one it was resolved against.
+    pub(crate) fn new() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
+}
+
+/// The slots of a transfer's two wallet states, if they existed at admission. These are only hints:
+/// a slot may hold a different row by the time of execution, so check its key.
+pub(crate) type StateSlots = [Option<Slot>; 2];
+
+/// The parts of a wallet row that a payment needs.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ResolvedWallet {
+    pub slot: Slot,
+    pub owner: UserId,
+    /// The hash of the wallet record.
+    pub hash: Hash,
+}
+
+/// The pre-resolved reads of a transaction, other than its signers.
+#[derive(Debug, Clone)]
+pub(crate) struct ResolvedReads {
+    /// The generation in which the signers and wallets were looked up.
+    generation: Generation,
+    pub state_slots: StateSlots,
+    /// The payer's and the payee's wallet, for a single transfer whose two states both exist.
+    wallets: Option<[ResolvedWallet; 2]>,
+}
+
+impl ResolvedReads {
+    /// Reads a byte from each cache line of this value, to [prefetch](crate::execute::prefetch) it.
+    pub(crate) fn touch(&self) -> u8 {
+        let wallets = self.wallets.iter().flatten();
+        wallets.fold(0, |all, wallet| all ^ wallet.owner.0[0] ^ wallet.hash.0[31])
+    }
+}
+
+impl Ledger {
+    /// Returns empty reads of the current generation, for signers that are being looked up now.
+    pub(crate) fn empty_reads(&self) -> ResolvedReads {
+        ResolvedReads {
+            generation: self.generation,
+            state_slots: StateSlots::default(),
+            wallets: None,
+        }
+    }
+
+    /// Returns `true` if no user or wallet has changed since the reads were resolved.
+    pub(crate) fn is_current(&self, resolved: &ResolvedReads) -> bool {
+        resolved.generation == self.generation
+    }
+
+    /// Reads a wallet whose slot is known.
+    pub(crate) fn wallet_at(&self, wallet: WalletId, slot: Slot) -> Option<ResolvedWallet> {
+        let row = self.wallets.at(slot)?;
+        assert!(row.id == wallet, "the wallet is in the slot where it was found");
+        Some(ResolvedWallet { slot, owner: row.owner, hash: row.hash })
+    }
+
+    /// Pre-resolves the wallet-state slots and the wallets of the single-transfer transactions in
+    /// `batch`.
+    pub fn resolve_reads(&self, batch: &mut [(PreparedTransaction, Option<AuthorKeys>)]) {
+        let mut payments = Vec::with_capacity(batch.len());
+        let mut wanted = Vec::with_capacity(2 * batch.len());
+        for (prepared, keys) in batch {
+            let operations = &prepared.transaction().body.operations[..];
+            if let ([Operation::Transfer { token, from, to, .. }], Some(keys)) = (operations, keys)
+                && self.is_current(&keys.resolved)
+            {
+                payments.push(&mut keys.resolved);
+                wanted.extend([(*from, *token), (*to, *token)]);
+            }
+        }
+        let states = self.states.find_all(&wanted);
+        let wallets: Vec<_> = states.iter().map(|state| self.wallet_of((*state)?)).collect();
+        self.prefetch_resident_wallets(&wallets);
+        let read = |((wallet, _), slot): (_, Option<Slot>)| self.wallet_at(wallet, slot?);
+        let mut wallets = wanted.into_iter().zip(wallets).map(read);
+        for (resolved, state_slots) in payments.into_iter().zip(states.as_chunks().0) {
+            let (payer, payee) = (wallets.next().flatten(), wallets.next().flatten());
+            (resolved.state_slots, resolved.wallets) =
+                (*state_slots, payer.zip(payee).map(Into::into));
+        }
+    }
+
+    /// Seeds the empty write set with the transaction's pre-resolved reads.
+    pub(crate) fn load_resolved_reads(&mut self, transaction: &VerifiedTransaction) {
+        let resolved = transaction.resolved();
+        self.write_set.state_slots = resolved.state_slots;
+        let operations = &transaction.prepared().transaction().body.operations[..];
+        if let [Operation::Transfer { from, to, .. }] = operations
+            && let Some([payer, payee]) = resolved.wallets
+            && from != to
+            && self.is_current(resolved)
+        {
+            self.write_set.resolved_wallets.push(*from, payer);
+            self.write_set.resolved_wallets.push(*to, payee);
+        }
+    }
+}

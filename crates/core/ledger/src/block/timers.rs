@@ -1,0 +1,185 @@
+//! Timers and system transactions: expiry of pending payments and execution of scheduled payments.
+//!
+//! System transactions have the author [`LEDGER`] and no signatures. Those fired by timers come
+//! first in their block (member notices, which are submitted from outside, may appear anywhere; see
+//! [`crate::ops::governance::membership`]). They are a function of the state and the block time alone, so all nodes
+//! produce the same ones and an audit can recompute them.
+
+use crate::execute::TransactionParts;
+use crate::execute::context::ExecutionContext;
+use crate::execute::write_set::WEIGHT_MAX;
+use crate::ledger::{BlockContext, Ledger};
+use bytes::Bytes;
+use kanjo_types::record::auxiliary::{PendingStatus, ScheduleStatus};
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::stored::Entry;
+use kanjo_types::transaction::{BODY_VERSION, LEDGER, RefusalError};
+use kanjo_types::{Hash, Operation, ResultCode, SignedTransaction, TransactionBody, codec};
+
+/// Limit on the timers that fire in one block. The rest fire in later blocks, as they do once the
+/// block's timers have changed 16,384 rows.
+pub const TIMERS_PER_BLOCK_MAX: usize = 1_024;
+
+/// Returns the ledger time, in milliseconds, at which the record's timer fires, or `None` if it has
+/// no timer.
+pub(crate) fn due_ms(record: &Record) -> Option<u64> {
+    match record {
+        // The first payment of a linked chain carries the timer for the whole chain.
+        Record::Pending(pending)
+            if pending.status == PendingStatus::Open && pending.chain == pending.id =>
+        {
+            pending.expires_ms.checked_add(1)
+        }
+        Record::Schedule(schedule) if schedule.status == ScheduleStatus::Active => {
+            Some(schedule.next_ms)
+        }
+        _ => None,
+    }
+}
+
+impl Ledger {
+    /// Returns the time of the earliest timer, in milliseconds.
+    #[must_use]
+    pub fn next_due_ms(&self) -> Option<u64> {
+        self.timers.first().map(|(due_ms, _, _)| *due_ms)
+    }
+
+    /// Runs up to [`TIMERS_PER_BLOCK_MAX`] timers that are due at the time of `block`, as its first
+    /// transactions. Call it once, at the start of the block.
+    ///
+    /// # Errors
+    /// A refusal if an entry cannot be recorded, which does not happen in a consistent ledger.
+    pub fn run_timers(&mut self, block: BlockContext) -> Result<Vec<Entry>, RefusalError> {
+        let due = self.timers.iter().take_while(|(due_ms, _, _)| *due_ms <= block.time_ms);
+        let due: Vec<(Table, RowKey)> =
+            due.take(TIMERS_PER_BLOCK_MAX).map(|(_, table, key)| (*table, *key)).collect();
+        let mut entries = Vec::with_capacity(due.len());
+        let mut weight = 0usize;
+        for (position, (table, key)) in (0u32..).zip(due) {
+            let Some(operation) = self.timer_operation(table, key) else { continue };
+            let entry = self.run_timer(block, position, operation)?;
+            // Linked chains can be long: limit their total to the weight of one transaction.
+            weight = weight.saturating_add(entry.rows.len());
+            entries.push(entry);
+            if weight >= WEIGHT_MAX {
+                break;
+            }
+        }
+        Ok(entries)
+    }
+
+    fn timer_operation(&self, table: Table, key: RowKey) -> Option<Operation> {
+        match &self.auxiliary(table).get(&key)?.record {
+            Record::Pending(pending) => Some(Operation::ExpirePending { pending: pending.id }),
+            Record::Schedule(schedule) => Some(Operation::RunSchedule {
+                schedule: schedule.id,
+                version: schedule.links.version,
+            }),
+            _ => None,
+        }
+    }
+
+    fn run_timer(
+        &mut self,
+        block: BlockContext,
+        position: u32,
+        operation: Operation,
+    ) -> Result<Entry, RefusalError> {
+        let transaction = self.system_transaction(block, 0, operation);
+        let body = &transaction.body;
+        let ctx = ExecutionContext {
+            block,
+            id: body.id(),
+            number: 0,
+            author: LEDGER,
+            parties: &[],
+            headers: &[],
+        };
+        self.write_set.clear();
+        let result = match body.operations.first() {
+            Some(Operation::ExpirePending { pending }) => self.expire_pending(&ctx, *pending),
+            Some(Operation::RunSchedule { schedule, .. }) => self.run_schedule(&ctx, *schedule),
+            _ => Err(ResultCode::NotPermitted),
+        };
+        assert_eq!(result, Ok(()), "a due timer always succeeds");
+        self.record_system_transaction(block, position, &transaction)
+    }
+
+    /// Builds a system transaction.
+    pub(crate) fn system_transaction(
+        &self,
+        block: BlockContext,
+        salt: u64,
+        operation: Operation,
+    ) -> SignedTransaction {
+        let body = TransactionBody {
+            version: BODY_VERSION,
+            chain: self.chain(),
+            author: LEDGER,
+            valid_until_ms: block.time_ms,
+            salt,
+            operations: vec![operation].into(),
+        };
+        SignedTransaction { body, signatures: Default::default() }
+    }
+
+    /// Commits the current write set as a system transaction.
+    pub(crate) fn record_system_transaction(
+        &mut self,
+        block: BlockContext,
+        position: u32,
+        transaction: &SignedTransaction,
+    ) -> Result<Entry, RefusalError> {
+        let raw = Bytes::from(codec::to_bytes(transaction));
+        let parts = TransactionParts {
+            raw: &raw,
+            id: transaction.body.id(),
+            witness: transaction.witness(),
+            author_record: Hash::ZERO,
+            operations: &transaction.body.operations,
+        };
+        Ok(self.conclude(block, position, &parts, None))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{TOKEN, TestLedger};
+    use kanjo_types::Amount;
+    use kanjo_types::money::CHAIN_MAX;
+    use kanjo_types::policy::Policy;
+
+    #[test]
+    fn many_long_chains_expire_in_several_blocks() {
+        const CHAINS: usize = 127;
+        let mut bench = TestLedger::new(&["bank", "ann", "bob"], Policy::default());
+        bench.issue("ann", 20_000);
+        let expires_ms = bench.time_ms + 1_000;
+        for _ in 0..2 {
+            let reserve = |number| Operation::Reserve {
+                token: TOKEN,
+                from: bench.wallet("ann"),
+                to: bench.wallet("bob"),
+                amount: Amount(1),
+                expires_ms,
+                agent: None,
+                linked: number % CHAIN_MAX > 0,
+                reference: String::new(),
+            };
+            let operations = (0..CHAINS * CHAIN_MAX).map(reserve).collect();
+            bench.run_ok(&["ann"], operations);
+        }
+        let time_ms = expires_ms + 1;
+        let mut result = Vec::new();
+        for height in 4..7 {
+            let block = BlockContext { height, time_ms };
+            bench.ledger.begin_block(block);
+            result.push(bench.ledger.run_timers(block).expect("sound").len());
+            bench.ledger.end_block();
+        }
+        // Each chain changes 64 pending payments and one wallet state.
+        assert_eq!(result, [253, 1, 0]);
+        assert_eq!(bench.balance("ann"), 20_000);
+    }
+}

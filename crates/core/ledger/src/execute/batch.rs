@@ -1,0 +1,166 @@
+//! Batch execution: runs conflict-free simple transfers as a batch and hashes their records in SIMD
+//! lanes.
+//!
+//! ```text
+//!  transfer 1 ─▶ executed ─┐                 ┌▶ 3 hashes ─┐           ┌▶ rows installed
+//!  transfer 2 ─▶ executed ─┼▶ records, links ┼▶ 3 hashes  ├─ batched ─┼▶ rows installed
+//!  transfer 3 ─▶ executed ─┘                 └▶ 3 hashes ─┘           └▶ rows installed
+//! ```
+//! Each transfer is executed in order, like any other transaction. Because no two touch the same
+//! wallet state, no record contains the hash of another transfer's record, so they can be hashed in
+//! parallel. Hashing dominates the cost of executing a transfer.
+//!
+//! # Invariants
+//! - The results equal those of calling [`Ledger::execute`] on the same transactions one by one.
+
+use crate::admission::VerifiedTransaction;
+use crate::execute::commit::StateLocation;
+use crate::execute::{Attempt, TransactionParts, result_of};
+use crate::ledger::{BlockContext, Ledger};
+use crate::state::table::{Row as _, Slot};
+use kanjo_types::record::{Record, TransactionRecord};
+use kanjo_types::stored::{Entry, Location};
+use kanjo_types::transaction::RefusalError;
+use kanjo_types::{Few, Hash, Operation, WalletId};
+use smallvec::SmallVec;
+
+/// Maximum batch size. This many hashes fill the widest SIMD registers.
+const BATCH_MAX: usize = 16;
+
+type Payments<'a> = SmallVec<[&'a VerifiedTransaction; BATCH_MAX]>;
+
+/// For each new wallet state, its slots and the location of its transaction.
+type StateLocations = SmallVec<[(StateLocation, Location); 2 * BATCH_MAX]>;
+
+impl Ledger {
+    /// Executes the longest prefix of `transactions`, up to the batch size, that consists of simple
+    /// transfers between distinct wallets.
+    ///
+    /// Returns the result of [`Ledger::execute`] for each. Positions are assigned from `position`
+    /// onwards, skipping refused transactions. Returns an empty list if the first transaction must
+    /// be executed alone.
+    pub fn execute_batch<'a>(
+        &mut self,
+        block: BlockContext,
+        position: u32,
+        transactions: impl Iterator<Item = &'a VerifiedTransaction>,
+    ) -> Vec<Result<Entry, RefusalError>> {
+        let batch = self.conflict_free_transfers(transactions);
+        if batch.len() < 2 {
+            return Vec::new();
+        }
+        let mut entries = Vec::with_capacity(batch.len());
+        let mut locations = SmallVec::new();
+        let mut next = position;
+        for transaction in batch {
+            entries.push(self.attempt(block, transaction).map(|attempt| {
+                let at = Location { height: block.height, position: next };
+                next = next.saturating_add(1);
+                self.unhashed_entry(block, at, transaction, &attempt, &mut locations)
+            }));
+        }
+        self.finish_batch(&mut entries, locations);
+        entries
+    }
+
+    /// Returns the leading simple transfers of `transactions` that have no wallet state in common.
+    fn conflict_free_transfers<'a>(
+        &self,
+        transactions: impl Iterator<Item = &'a VerifiedTransaction>,
+    ) -> Payments<'a> {
+        let mut touched: SmallVec<[Slot; 2 * BATCH_MAX]> = SmallVec::new();
+        // The slots alone reveal conflicts, without reading the rows.
+        let is_conflict_free = |transaction: &&VerifiedTransaction| {
+            let [Some(payer), Some(payee)] = transaction.state_slots() else { return false };
+            let is_conflict_free =
+                payer != payee && !touched.contains(&payer) && !touched.contains(&payee);
+            touched.extend([payer, payee]);
+            is_conflict_free
+        };
+        let mut next: Payments<'a> =
+            transactions.take(BATCH_MAX).take_while(is_conflict_free).collect();
+        // If the first must run alone, skip the prefetch: the others will be offered again.
+        if next.len() < 2 || !next.first().is_some_and(|first| self.is_simple_transfer(first)) {
+            return Payments::new();
+        }
+        self.prefetch_payments(&next);
+        next.truncate(next.iter().take_while(|payment| self.is_simple_transfer(payment)).count());
+        next
+    }
+
+    /// Returns `true` if the transaction is a transfer that can change only its two wallet states:
+    /// both exist and have no extra fields, the token has no rules, and the signers' keys are
+    /// unchanged since verification.
+    fn is_simple_transfer(&self, transaction: &VerifiedTransaction) -> bool {
+        let operations = &transaction.prepared().transaction().body.operations;
+        let [Operation::Transfer { token, from, to, .. }] = operations.as_slice() else {
+            return false;
+        };
+        let [Some(payer), Some(payee)] = transaction.state_slots() else { return false };
+        let is_plain = |slot: Slot, wallet: &WalletId| {
+            let row = self.states.at(slot);
+            row.is_some_and(|row| row.key() == (*wallet, *token) && row.extra.is_none())
+        };
+        let has_rules = || self.tokens.get(token).is_none_or(|row| row.record.rules.is_some());
+        is_plain(payer, from)
+            && is_plain(payee, to)
+            && !has_rules()
+            && self.are_signers_current(transaction)
+    }
+
+    /// Builds the entry of the transfer in the write set, with its hashes left at zero.
+    fn unhashed_entry(
+        &self,
+        block: BlockContext,
+        at: Location,
+        transaction: &VerifiedTransaction,
+        attempt: &Attempt,
+        locations: &mut StateLocations,
+    ) -> Entry {
+        let parts = TransactionParts::from_verified(transaction, attempt.author_record);
+        let (mut spent, mut rows) = (Few::default(), Few::<[_; 2]>::default());
+        if attempt.failure.is_none() {
+            let (spends, named) = self.spent(parts.operations);
+            spent = spends;
+            for ((key, write), named) in self.write_set.states.iter().zip(named) {
+                let wallet = self.write_set.resolved_wallets.get(&key.0).copied();
+                let (row, location) = self.state_row(*key, write, wallet, Hash::ZERO, named);
+                rows.push(row);
+                locations.push((location, at));
+            }
+            let is_plain = rows.len() == 2 && rows.iter().all(|row| row.implied);
+            assert!(is_plain, "a simple transfer changes exactly its two wallet states");
+        }
+        let record = parts.record(block, at.position, spent);
+        let (result, failed_operation) = result_of(attempt.failure);
+        let raw = parts.raw.clone();
+        Entry { raw, record, hash: Hash::ZERO, result, failed_operation, rows }
+    }
+
+    /// Hashes the transaction records, then the wallet states that link to them, and installs those
+    /// states.
+    fn finish_batch(
+        &mut self,
+        entries: &mut [Result<Entry, RefusalError>],
+        locations: StateLocations,
+    ) {
+        let records = entries.iter().flatten().map(|entry| &entry.record);
+        let hashes = TransactionRecord::hashes(records);
+        for (entry, hash) in entries.iter_mut().flatten().zip(hashes) {
+            entry.hash = hash;
+            for row in &mut entry.rows {
+                if let Record::WalletState(state) = &mut row.record {
+                    state.transaction = hash;
+                }
+            }
+        }
+        let rows = entries.iter().flatten().flat_map(|entry| &entry.rows);
+        let hashes = Record::hashes(rows.map(|row| &row.record));
+        assert_eq!(hashes.len(), locations.len(), "every state has a location");
+        let rows = entries.iter_mut().flatten().flat_map(|entry| &mut entry.rows);
+        for ((row, hash), (location, at)) in rows.zip(hashes).zip(locations) {
+            row.hash = hash;
+            self.install_state_row(row, location, at);
+        }
+    }
+}

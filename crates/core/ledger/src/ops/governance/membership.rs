@@ -1,0 +1,493 @@
+//! Cluster membership changes: those that governors order, and those that members request with
+//! signed notices.
+//!
+//! ```text
+//!  governors ──ChangeMembership──┐  admit, remove, readmit, allow, disallow
+//!                                ├──► row of epoch e + 1 ──► in force from the next block
+//!  members ──notices, TakeNotice─┘  leave, return, eject, quarantine
+//! ```
+//! # Invariants
+//! - Every epoch has at least one voter that is an executor.
+//! - A block starts at most one epoch. Only one transaction per block may change the membership,
+//!   with all of its operations forming one change. Later ones fail with `membership_changed`, and
+//!   notices are rejected. Every change is therefore validated against the membership in force at
+//!   its block.
+//! - Epochs are consecutive, and their heights ascend.
+//! - An ejection must lower the quorum, so it happens only where it helps. A majority of the voters
+//!   must sign it, so two halves of a cluster cannot eject each other.
+
+use crate::execute::OperationResult;
+use crate::execute::context::ExecutionContext;
+use crate::ledger::{BlockContext, Ledger};
+use kanjo_types::block::{Certificate, Vote};
+use kanjo_types::membership::{
+    CertificateError, MEASUREMENTS_MAX, MEMBERS_MAX, Member, MemberStatus, Membership,
+    MembershipChange, NodeCertificate, Notice, NoticeSignature, notice_digest,
+};
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::record::auxiliary::Links;
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::signature::verify;
+use kanjo_types::stored::{Entry, decode_signed};
+use kanjo_types::transaction::{LEDGER, RefusalError};
+use kanjo_types::{Hash, Operation, PublicKey};
+use std::sync::Arc;
+
+/// The reason why a notice was rejected. The ledger is unchanged.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NoticeError {
+    /// The membership has already changed in this block.
+    #[error("the membership changed in this block already; the next block may take the notice")]
+    AlreadyChanged,
+    /// No member has this number.
+    #[error("there is no member {0}")]
+    UnknownMember(u16),
+    /// The member's status does not allow this notice.
+    #[error("member {member} is {status:?}; the notice does not fit that")]
+    Status {
+        /// The member that the notice is about.
+        member: u16,
+        /// The member's current status.
+        status: MemberStatus,
+    },
+    /// No member is listed, or the members or signers are duplicated or not in ascending order.
+    #[error("members and signers must be given, distinct and ascending")]
+    Order,
+    /// The notice has the wrong number of signatures.
+    #[error("the notice must be signed by {needed} members, and is by {found}")]
+    Signers {
+        /// The number of signatures required.
+        needed: usize,
+        /// The number of signatures present.
+        found: usize,
+    },
+    /// The signer is not a voter, is itself being ejected, or is not the member that the notice is
+    /// about.
+    #[error("member {0} has no say in this notice")]
+    Signer(u16),
+    /// The signature was made with another key, in another epoch or for another notice.
+    #[error("the signature of member {0} does not verify for this notice in this epoch")]
+    Signature(u16),
+    /// The ejection would not lower the quorum.
+    #[error("the quorum would be {after} after {before}; an ejection must lower it")]
+    Quorum {
+        /// The quorum before the ejection.
+        before: usize,
+        /// The quorum after the ejection.
+        after: usize,
+    },
+    /// No voting executor would remain.
+    #[error("the cluster would be left without a voter that executes")]
+    LastVoter,
+    /// The proof of a wrong vote is from an unknown epoch, or from before the member got its
+    /// current status.
+    #[error("evidence of epoch {found}; of this member, epochs {first} to {last} count")]
+    Epoch {
+        /// The epoch of the proof.
+        found: u64,
+        /// The epoch since which the member has been a voter.
+        first: u64,
+        /// The current epoch.
+        last: u64,
+    },
+    /// The proof of a wrong vote is for a height outside its epoch, or not below this block.
+    #[error("epoch {epoch} does not decide on height {height}, or it is not below this block")]
+    Height {
+        /// The epoch of the proof.
+        epoch: u64,
+        /// The height of the proof.
+        height: u64,
+    },
+    /// The member voted for the certified header.
+    #[error("the vote is for the certified header, so it proves no misbehaviour")]
+    SameHeader,
+    /// The vote or the certificate is invalid.
+    #[error("invalid proof of a wrong vote: {0}")]
+    Evidence(#[from] CertificateError),
+    /// The notice could not be recorded. This does not happen in a consistent ledger.
+    #[error("the notice can't be recorded: {0}")]
+    NotRecorded(#[from] RefusalError),
+}
+
+/// Extracts the notice from the canonical bytes of a system transaction. Returns `None` for any
+/// other transaction. Block validation re-applies the notice with [`Ledger::apply_notice`] and
+/// compares the result.
+#[must_use]
+pub fn notice_of(raw: &[u8]) -> Option<(Notice, Vec<NoticeSignature>)> {
+    // Body layout in bytes: version 1, chain 32, author 16.
+    if raw.get(33..49)? != LEDGER.0 {
+        return None;
+    }
+    let mut operations = decode_signed(raw).ok()?.0.body.operations;
+    match (operations.pop(), operations.is_empty()) {
+        (Some(Operation::TakeNotice { notice, statements }), true) => Some((*notice, statements)),
+        _ => None,
+    }
+}
+
+/// Returns a copy of `membership` as the starting point of the next epoch.
+fn successor(membership: &Membership, block: BlockContext) -> Membership {
+    Membership {
+        epoch: membership.epoch + 1,
+        links: Links::default(),
+        height: block.height,
+        ..membership.clone()
+    }
+}
+
+fn has_executing_voter(membership: &Membership) -> bool {
+    membership.voters().any(|(_, member)| member.executes())
+}
+
+fn set_status(membership: &mut Membership, member: u16, status: MemberStatus, reason: &str) {
+    let since_epoch = membership.epoch;
+    if let Some(member) = membership.members.get_mut(usize::from(member)) {
+        (member.status, member.since_epoch) = (status, since_epoch);
+        reason.clone_into(&mut member.reason);
+    }
+}
+
+// ---- Changes by governors ----
+
+fn status_of(membership: &Membership, member: u16) -> Result<MemberStatus, ResultCode> {
+    membership.member(member).map(|member| member.status).ok_or(ResultCode::UnknownMember)
+}
+
+/// Checks that the member or measurement that the change refers to exists.
+fn check_references(membership: &Membership, change: &MembershipChange) -> OperationResult {
+    match change {
+        MembershipChange::Remove { member, .. } | MembershipChange::Readmit { member, .. } => {
+            status_of(membership, *member).map(|_| ())
+        }
+        MembershipChange::Disallow { program } => {
+            let mut allowed = membership.measurements.iter();
+            let exists = allowed.any(|allowed| allowed.program == *program);
+            if exists { Ok(()) } else { Err(ResultCode::UnknownMeasurement) }
+        }
+        MembershipChange::Admit { .. } | MembershipChange::Allow { .. } => Ok(()),
+    }
+}
+
+fn admit(next: &mut Membership, certificate: &NodeCertificate) -> OperationResult {
+    let is_same = |member: &Member| {
+        let other = &member.certificate;
+        other.name == certificate.name
+            || other.vote_key == certificate.vote_key
+            || other.link_key == certificate.link_key
+    };
+    if next.members.iter().any(is_same) {
+        return Err(ResultCode::MemberExists);
+    }
+    if next.members.len() >= MEMBERS_MAX {
+        return Err(ResultCode::TooManyMembers);
+    }
+    next.members.push(Member {
+        certificate: certificate.clone(),
+        status: MemberStatus::Standby,
+        since_epoch: next.epoch,
+        reason: String::new(),
+    });
+    Ok(())
+}
+
+fn change(next: &mut Membership, change: &MembershipChange) -> OperationResult {
+    match change {
+        MembershipChange::Admit { certificate } => admit(next, certificate),
+        MembershipChange::Remove { member, reason } => match status_of(next, *member)? {
+            MemberStatus::Removed => Err(ResultCode::MemberStanding),
+            _ => {
+                set_status(next, *member, MemberStatus::Removed, reason);
+                Ok(())
+            }
+        },
+        MembershipChange::Readmit { member, reason } => match status_of(next, *member)? {
+            MemberStatus::Doubted => {
+                set_status(next, *member, MemberStatus::Standby, reason);
+                Ok(())
+            }
+            _ => Err(ResultCode::MemberStanding),
+        },
+        MembershipChange::Allow { measurement } => {
+            let mut allowed = next.measurements.iter();
+            if allowed.any(|allowed| allowed.program == measurement.program) {
+                return Err(ResultCode::MeasurementExists);
+            }
+            if next.measurements.len() >= MEASUREMENTS_MAX {
+                return Err(ResultCode::TooManyMeasurements);
+            }
+            next.measurements.push(measurement.clone());
+            Ok(())
+        }
+        MembershipChange::Disallow { program } => {
+            // An empty list allows every binary, so removing the last entry would lift the
+            // restriction.
+            if next.measurements.len() == 1 {
+                return Err(ResultCode::LastMeasurement);
+            }
+            next.measurements.retain(|allowed| allowed.program != *program);
+            Ok(())
+        }
+    }
+}
+
+impl Ledger {
+    /// Returns the latest membership, which is in force for blocks above the one that created it.
+    /// For past heights use [`Ledger::membership_at`].
+    #[must_use]
+    pub fn membership(&self) -> &Arc<Membership> {
+        &self.membership
+    }
+
+    /// Returns the membership of `epoch`, or `None` if that epoch does not exist.
+    #[must_use]
+    pub fn membership_of(&self, epoch: u64) -> Option<&Membership> {
+        if epoch == self.membership.epoch {
+            return Some(&self.membership);
+        }
+        if epoch == 0 {
+            return Some(&self.genesis_membership);
+        }
+        match &self.auxiliary(Table::Memberships).get(&RowKey::epoch(epoch))?.record {
+            Record::Membership(membership) => Some(membership),
+            _ => None,
+        }
+    }
+
+    /// Returns the membership whose voters certify `height`: the latest one created below it.
+    #[must_use]
+    pub fn membership_at(&self, height: u64) -> Arc<Membership> {
+        if self.membership.height < height {
+            return Arc::clone(&self.membership);
+        }
+        let earlier = (1..self.membership.epoch).rev().map(|epoch| self.membership_of(epoch));
+        let found = earlier.flatten().find(|membership| membership.height < height);
+        found.map_or_else(|| Arc::clone(&self.genesis_membership), |found| Arc::new(found.clone()))
+    }
+
+    /// Makes `membership` the latest one if its epoch is newer.
+    pub(crate) fn update_membership(&mut self, membership: &Membership) {
+        if membership.epoch > self.membership.epoch {
+            self.membership = Arc::new(membership.clone());
+        }
+    }
+
+    /// Recomputes the latest membership from the rows.
+    pub(crate) fn rebuild_membership(&mut self) {
+        let table = self.auxiliary(Table::Memberships);
+        let rows = crate::ledger::partitions().flat_map(|partition| table.rows(partition));
+        let memberships = rows.filter_map(|row| match &row.record {
+            Record::Membership(membership) => Some(membership),
+            _ => None,
+        });
+        let newest = memberships.max_by_key(|membership| membership.epoch);
+        self.membership = newest.map_or_else(
+            || Arc::clone(&self.genesis_membership),
+            |newest| Arc::new(newest.as_ref().clone()),
+        );
+    }
+
+    fn check_governors(&self, ctx: &ExecutionContext<'_>) -> OperationResult {
+        match ctx.signers().filter(|user| self.governors.contains(user)).count() {
+            0 => Err(ResultCode::NotPermitted),
+            signing if signing < self.governors_needed => Err(ResultCode::GovernorsNeeded),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the next epoch's membership, including changes by earlier operations of this
+    /// transaction.
+    fn staged_membership(&self, block: BlockContext) -> Membership {
+        let key = (Table::Memberships, RowKey::epoch(self.membership.epoch + 1));
+        match self.write_set.auxiliary.get(&key) {
+            Some(Record::Membership(write)) => write.as_ref().clone(),
+            _ => successor(&self.membership, block),
+        }
+    }
+
+    fn membership_changed(&self, block: BlockContext) -> bool {
+        self.membership.height >= block.height
+    }
+
+    pub(crate) fn change_membership(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        by: &MembershipChange,
+    ) -> OperationResult {
+        let mut next = self.staged_membership(ctx.block);
+        check_references(&next, by)?;
+        self.check_governors(ctx)?;
+        if self.membership_changed(ctx.block) {
+            return Err(ResultCode::MembershipChanged);
+        }
+        change(&mut next, by)?;
+        if !has_executing_voter(&next) {
+            return Err(ResultCode::LastVoter);
+        }
+        self.stage_auxiliary(Record::Membership(Box::new(next)));
+        Ok(())
+    }
+
+    /// Applies a notice as a system transaction at `position` in `block`. The result depends only
+    /// on the state, the block and the notice, so any replica can reproduce and compare it.
+    ///
+    /// # Errors
+    /// [`NoticeError`] names the violated rule. Nothing is changed or recorded.
+    pub fn apply_notice(
+        &mut self,
+        block: BlockContext,
+        position: u32,
+        notice: Notice,
+        statements: Vec<NoticeSignature>,
+    ) -> Result<Entry, NoticeError> {
+        let next = self.validate_notice(block, &notice, &statements)?;
+        // Salting with the epoch keeps the id unique if the same notice recurs in a later epoch.
+        let salt = self.membership.epoch;
+        let operation = Operation::TakeNotice { notice: Box::new(notice), statements };
+        self.write_set.clear();
+        self.stage_auxiliary(Record::Membership(Box::new(next)));
+        let transaction = self.system_transaction(block, salt, operation);
+        Ok(self.record_system_transaction(block, position, &transaction)?)
+    }
+
+    /// Validates a notice and returns the membership that would result, without changing anything.
+    ///
+    /// # Errors
+    /// See [`Ledger::apply_notice`].
+    pub fn validate_notice(
+        &self,
+        block: BlockContext,
+        notice: &Notice,
+        statements: &[NoticeSignature],
+    ) -> Result<Membership, NoticeError> {
+        if self.membership_changed(block) {
+            return Err(NoticeError::AlreadyChanged);
+        }
+        let mut next = successor(&self.membership, block);
+        match notice {
+            Notice::Leave { member } => {
+                self.check_status(*member, &[MemberStatus::Voting])?;
+                self.check_self_signed(*member, notice, statements)?;
+                set_status(&mut next, *member, MemberStatus::Left, "");
+            }
+            Notice::Return { member } => {
+                let allowed = [MemberStatus::Standby, MemberStatus::Left, MemberStatus::Ejected];
+                self.check_status(*member, &allowed)?;
+                self.check_self_signed(*member, notice, statements)?;
+                set_status(&mut next, *member, MemberStatus::Voting, "");
+            }
+            Notice::Eject { members } => {
+                self.check_ejection(members, notice, statements)?;
+                for member in members {
+                    set_status(&mut next, *member, MemberStatus::Ejected, "could not be reached");
+                }
+                let (before, after) = (self.membership.quorum(), next.quorum());
+                if after >= before {
+                    return Err(NoticeError::Quorum { before, after });
+                }
+            }
+            Notice::Doubt { height, voted, vote, certified, certificate } => {
+                if !statements.is_empty() {
+                    let found = statements.len();
+                    return Err(NoticeError::Signers { needed: 0, found });
+                }
+                self.check_status(vote.voter, &[MemberStatus::Voting])?;
+                let headers = (*voted, *certified);
+                self.check_wrong_vote(block, *height, headers, vote, certificate)?;
+                let reason = format!("voted for another header at height {height}");
+                set_status(&mut next, vote.voter, MemberStatus::Doubted, &reason);
+            }
+        }
+        if has_executing_voter(&next) { Ok(next) } else { Err(NoticeError::LastVoter) }
+    }
+
+    fn check_status(&self, member: u16, allowed: &[MemberStatus]) -> Result<(), NoticeError> {
+        let found = self.membership.member(member);
+        let status = found.ok_or(NoticeError::UnknownMember(member))?.status;
+        if allowed.contains(&status) { Ok(()) } else { Err(NoticeError::Status { member, status }) }
+    }
+
+    /// Checks that the notice is signed by `member` and nobody else.
+    fn check_self_signed(
+        &self,
+        member: u16,
+        notice: &Notice,
+        statements: &[NoticeSignature],
+    ) -> Result<(), NoticeError> {
+        match statements {
+            [statement] if statement.member == member => self.check_statement(notice, statement),
+            [statement] => Err(NoticeError::Signer(statement.member)),
+            _ => Err(NoticeError::Signers { needed: 1, found: statements.len() }),
+        }
+    }
+
+    fn check_statement(&self, notice: &Notice, by: &NoticeSignature) -> Result<(), NoticeError> {
+        let member = self.membership.member(by.member);
+        let member = member.ok_or(NoticeError::UnknownMember(by.member))?;
+        let key = PublicKey::Ed25519(member.certificate.vote_key);
+        let digest = notice_digest(self.chain(), self.membership.epoch, notice);
+        let is_valid = verify(&key, &digest, &by.signature);
+        if is_valid { Ok(()) } else { Err(NoticeError::Signature(by.member)) }
+    }
+
+    /// Checks that the ejection is signed by a majority of the voters, none of whom it ejects.
+    fn check_ejection(
+        &self,
+        members: &[u16],
+        notice: &Notice,
+        statements: &[NoticeSignature],
+    ) -> Result<(), NoticeError> {
+        let is_ordered = members.is_sorted_by(|a, b| a < b)
+            && statements.is_sorted_by(|a, b| a.member < b.member);
+        if members.is_empty() || !is_ordered {
+            return Err(NoticeError::Order);
+        }
+        for member in members {
+            self.check_status(*member, &[MemberStatus::Voting])?;
+        }
+        let (needed, found) = (self.membership.quorum(), statements.len());
+        if found < needed {
+            return Err(NoticeError::Signers { needed, found });
+        }
+        for statement in statements {
+            let signer = self.membership.member(statement.member);
+            if !signer.is_some_and(Member::votes) || members.contains(&statement.member) {
+                return Err(NoticeError::Signer(statement.member));
+            }
+            self.check_statement(notice, statement)?;
+        }
+        Ok(())
+    }
+
+    /// Checks the proof of a wrong vote, which is the voter's own signed vote. It may be from any
+    /// epoch since the member became a voter, because other members may have joined or left
+    /// meanwhile. Votes from before its last readmission no longer count.
+    fn check_wrong_vote(
+        &self,
+        block: BlockContext,
+        height: u64,
+        (voted, certified): (Hash, Hash),
+        vote: &Vote,
+        certificate: &Certificate,
+    ) -> Result<(), NoticeError> {
+        let member = self.membership.member(vote.voter);
+        let first = member.ok_or(NoticeError::UnknownMember(vote.voter))?.since_epoch;
+        let (epoch, last) = (certificate.epoch, self.membership.epoch);
+        let outside = NoticeError::Epoch { found: epoch, first, last };
+        if !(first..=last).contains(&epoch) {
+            return Err(outside);
+        }
+        let then = self.membership_of(epoch).ok_or(outside)?;
+        let next = self.membership_of(epoch.saturating_add(1)).map(|next| next.height);
+        let is_below = height < block.height && next.is_none_or(|next| height <= next);
+        // The genesis voters also certify height 0.
+        if !is_below || (epoch > 0 && height <= then.height) {
+            return Err(NoticeError::Height { epoch, height });
+        }
+        if voted == certified {
+            return Err(NoticeError::SameHeader);
+        }
+        then.check(height, &certified, certificate)?;
+        then.check_vote(height, &voted, vote)?;
+        Ok(())
+    }
+}

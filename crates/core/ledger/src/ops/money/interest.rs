@@ -1,0 +1,111 @@
+//! Interest payments on current balances.
+
+use crate::execute::OperationResult;
+use crate::execute::context::ExecutionContext;
+use crate::ledger::Ledger;
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::policy::share_of;
+use kanjo_types::{Amount, Operation, TokenId, UserId, WalletId};
+
+/// An annual rate in parts per million, applied for `days` out of a `year` of days.
+#[derive(Clone, Copy)]
+struct Rate {
+    ppm: u32,
+    days: u16,
+    year: u16,
+}
+
+impl Rate {
+    /// Returns `⌊balance × ppm × days / (1,000,000 × year)⌋`, or `None` if that exceeds 2¹²⁸ − 1.
+    fn interest_on(self, balance: Amount) -> Option<Amount> {
+        let share = u64::from(self.ppm) * u64::from(self.days);
+        share_of(balance, share, 1_000_000 * u64::from(self.year))
+    }
+}
+
+impl Ledger {
+    /// Pays interest to each wallet in order, on its balance at that point. The paying wallet gets
+    /// none, and a wallet that is listed twice is paid twice. Fees and limits do not apply.
+    pub(crate) fn pay_interest(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        operation: &Operation,
+    ) -> OperationResult {
+        let Operation::PayInterest { token, from, to, rate_ppm, days, year } = operation else {
+            return Err(ResultCode::NotPermitted);
+        };
+        let (token, from) = (*token, *from);
+        self.token_record(token).ok_or(ResultCode::UnknownToken)?;
+        let owner = self.owner_of(from).ok_or(ResultCode::UnknownSourceWallet)?;
+        let target = |wallet: &WalletId| Some((*wallet, self.owner_of(*wallet)?));
+        let targets: Option<Vec<(WalletId, UserId)>> = to.iter().map(target).collect();
+        let mut targets = targets.ok_or(ResultCode::UnknownTargetWallet)?;
+        targets.retain(|(wallet, _)| *wallet != from);
+        self.check_issuer(ctx, token)?;
+        if !ctx.signed_by(&owner) {
+            return Err(ResultCode::NotWalletOwner);
+        }
+        self.check_interest(ctx, token, (from, owner), &targets)?;
+        let rate = Rate { ppm: *rate_ppm, days: *days, year: *year };
+        let mut paid = false;
+        for (wallet, _) in targets {
+            let (balance, _) = self.current_state(wallet, token);
+            // On overflow, no wallet could hold enough to pay the interest.
+            let interest = rate.interest_on(balance).ok_or(ResultCode::InsufficientFunds)?;
+            if interest == Amount::ZERO {
+                continue;
+            }
+            self.charge(ctx, from, token, interest)?;
+            self.credit(wallet, token, interest)?;
+            paid = true;
+        }
+        if paid { Ok(()) } else { Err(ResultCode::NothingToPay) }
+    }
+
+    /// Checks that neither the payer nor any receiver is frozen and that the payer owes no claims.
+    fn check_interest(
+        &self,
+        ctx: &ExecutionContext<'_>,
+        token: TokenId,
+        from: (WalletId, UserId),
+        targets: &[(WalletId, UserId)],
+    ) -> OperationResult {
+        let Some(rules) = self.rules(token, ctx.time_ms()) else { return Ok(()) };
+        if rules.freezable {
+            self.check_freezes(token, ctx.time_ms(), Some(from), None)?;
+            for target in targets {
+                self.check_freezes(token, ctx.time_ms(), None, Some(*target))?;
+            }
+        }
+        if self.current_state(from.0, token).1.claims.0 > 0 {
+            return Err(ResultCode::ClaimOpen);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn interest_is_exact_and_rounded_down() {
+        let rate = |ppm, days, year| Rate { ppm, days, year };
+        let cases = [
+            (rate(20_000, 365, 365), 1_000, Some(20)),
+            (rate(20_000, 1, 365), 1_000_000, Some(54)),
+            (rate(20_000, 1, 360), 1_000_000, Some(55)),
+            (rate(20_000, 1, 366), 18_299, Some(0)),
+            (rate(20_000, 1, 366), 18_300, Some(1)),
+            (rate(20_000, 1, 365), 0, Some(0)),
+            (rate(1_000_000, 365, 365), u128::MAX, Some(u128::MAX)),
+            (rate(1_000_000, 366, 365), u128::MAX, None),
+            (rate(u32::MAX, u16::MAX, 360), 360_000_000, Some(281_470_681_677_825)),
+        ];
+        for (rate, balance, interest) in cases {
+            let Rate { ppm, days, year } = rate;
+            let found = rate.interest_on(Amount(balance)).map(|amount| amount.0);
+            assert_eq!(found, interest, "{balance} at {ppm} for {days} of {year} days");
+        }
+    }
+}

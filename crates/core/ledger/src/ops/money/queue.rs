@@ -1,0 +1,383 @@
+//! Gridlock resolution: queued payments that their payers cannot fund individually are netted and
+//! settled simultaneously.
+//!
+//! A transaction lists payments. Every node computes which of them settle from the payers' funds
+//! and netting limits, using the algorithm in `kanjo-netting` (Bech and Soramäki 2001). Payments
+//! are ordered by due date, then by id. If a payer cannot cover all of its payments, its newest one
+//! of the lowest priority is dropped.
+//!
+//! # Invariants
+//! - Each wallet pays or receives the net of the settled payments, so money is conserved.
+//! - No wallet pays more than it could spend in a single payment, or more than remains of its
+//!   netting limits.
+
+use crate::execute::OperationResult;
+use crate::execute::context::ExecutionContext;
+use crate::ledger::Ledger;
+use crate::ops::money::payment::PaymentRules;
+use kanjo_netting::gridlock::{AMOUNT_MAX, Limits, QueuedPayment, resolve};
+use kanjo_types::money::{OnInsufficientFunds, WAITING_MAX};
+use kanjo_types::netting::{NETTED_MAX, NettingLimit};
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::record::auxiliary::{Links, ScheduleAttempt, ScheduleRecord, ScheduleStatus};
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::{Amount, ScheduleId, TokenId, WalletId};
+use std::collections::BTreeMap;
+
+const _: () = assert!(WAITING_MAX.0 <= AMOUNT_MAX);
+// Each payment adds at most 6 to the weight: one read, its schedule, and two limits on each side.
+const _: () = assert!(NETTED_MAX * 6 <= crate::execute::write_set::WEIGHT_MAX);
+
+/// Net flows from one wallet to another, or to all others (`None`).
+type Flows = BTreeMap<(WalletId, Option<WalletId>), i128>;
+
+impl Ledger {
+    pub(crate) fn limit_netting(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        (token, from, to): (TokenId, WalletId, Option<WalletId>),
+        most: Option<Amount>,
+    ) -> OperationResult {
+        self.token_record(token).ok_or(ResultCode::UnknownToken)?;
+        let owner = self.owner_of(from).ok_or(ResultCode::UnknownSourceWallet)?;
+        if to.is_some_and(|to| self.owner_of(to).is_none()) {
+            return Err(ResultCode::UnknownTargetWallet);
+        }
+        if !ctx.signed_by(&owner) {
+            return Err(ResultCode::NotWalletOwner);
+        }
+        let left = most.unwrap_or_default();
+        let limit = NettingLimit { token, from, to, links: Links::default(), most, left };
+        self.stage_auxiliary(Record::NettingLimit(Box::new(limit)));
+        Ok(())
+    }
+
+    /// Returns the netting limit from `from` to `to`, if one is in force.
+    fn netting_limit(
+        &self,
+        token: TokenId,
+        (from, to): (WalletId, Option<WalletId>),
+    ) -> Option<&NettingLimit> {
+        match self.auxiliary_record(Table::NettingLimits, RowKey::netting_limit(token, from, to)) {
+            Some(Record::NettingLimit(limit)) => limit.most.is_some().then_some(&**limit),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn net_payments(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        token: TokenId,
+        schedules: &[ScheduleId],
+    ) -> OperationResult {
+        self.token_record(token).ok_or(ResultCode::UnknownToken)?;
+        self.write_set.weight = self.write_set.weight.saturating_add(schedules.len());
+        let rules = self.rules(token, ctx.time_ms());
+        // Reversals, limits and fees apply to individual payments, which netting merges.
+        let charter = self.token_record(token).and_then(|record| record.rules.as_deref());
+        let is_reversible = charter.is_some_and(|rules| rules.charter.reversal.is_some());
+        if is_reversible || rules.is_some_and(|rules| rules.limited || rules.fee.is_some()) {
+            return Err(ResultCode::PolicyForbids);
+        }
+        let mut waiting = self.waiting(ctx, (token, rules), schedules)?;
+        waiting.sort_unstable_by_key(|one| (one.first_ms, one.id));
+        let queued = |one: &ScheduleRecord| {
+            let (payer, payee, amount) = (one.from, one.to, one.amount.0);
+            let OnInsufficientFunds::Wait { priority } = one.when_short else { return None };
+            Some(QueuedPayment { payer, payee, amount, priority })
+        };
+        let queue: Vec<QueuedPayment<WalletId>> = waiting.iter().filter_map(queued).collect();
+        assert_eq!(
+            queue.len(),
+            waiting.len(),
+            "only payments that are allowed to wait are waiting"
+        );
+        let resolved = resolve(&queue, &self.netting_limits(ctx, token, &queue));
+        if !resolved.settles.contains(&true) {
+            return Err(ResultCode::NothingSettles);
+        }
+        for (wallet, net) in &resolved.nets {
+            self.apply_net(ctx, token, *wallet, *net)?;
+        }
+        let settled = || resolved.settles.iter().copied();
+        let paid = queue.iter().zip(settled()).filter(|(_, settles)| *settles);
+        self.update_netting_limits(token, &flows(paid.map(|(one, _)| one)));
+        for (mut record, _) in waiting.into_iter().zip(settled()).filter(|(_, settles)| *settles) {
+            let (due_ms, at_ms) = (record.first_ms, ctx.time_ms());
+            record.last = Some(ScheduleAttempt { due_ms, at_ms, result: ResultCode::Ok });
+            record.paid = record.paid.saturating_add(1);
+            record.status = ScheduleStatus::Ended;
+            self.stage_schedule(record);
+        }
+        Ok(())
+    }
+
+    /// Returns those of `schedules` that are waiting and are blocked only by a lack of funds.
+    fn waiting(
+        &self,
+        ctx: &ExecutionContext<'_>,
+        (token, rules): (TokenId, Option<PaymentRules>),
+        schedules: &[ScheduleId],
+    ) -> Result<Vec<ScheduleRecord>, ResultCode> {
+        let mut waiting = Vec::new();
+        for id in schedules {
+            let record = match self.auxiliary_record(Table::Schedules, RowKey::item(id.0)) {
+                Some(Record::Schedule(record)) if record.token == token => record,
+                _ => return Err(ResultCode::UnknownSchedule),
+            };
+            if record.status != ScheduleStatus::Waiting {
+                continue;
+            }
+            let ScheduleRecord { from, to, amount, .. } = **record;
+            let payment = self.future_payment(token, from, to, amount)?;
+            if rules.is_none_or(|rules| self.check_can_pay(ctx, rules, &payment).is_ok()) {
+                waiting.push(ScheduleRecord::clone(record));
+            }
+        }
+        Ok(waiting)
+    }
+
+    /// Collects the funds and netting limits of the payers in `queue`.
+    fn netting_limits(
+        &self,
+        ctx: &ExecutionContext<'_>,
+        token: TokenId,
+        queue: &[QueuedPayment<WalletId>],
+    ) -> Limits<WalletId> {
+        let mut limits = Limits::default();
+        for QueuedPayment { payer, payee, .. } in queue {
+            if !limits.funds.contains_key(payer) {
+                limits.funds.insert(*payer, self.spendable(ctx, *payer, token).0);
+                if let Some(limit) = self.netting_limit(token, (*payer, None)) {
+                    limits.to_all.insert(*payer, limit.left.0);
+                }
+            }
+            if let Some(limit) = self.netting_limit(token, (*payer, Some(*payee))) {
+                limits.to_one.entry(*payer).or_default().insert(*payee, limit.left.0);
+            }
+        }
+        limits
+    }
+
+    /// Credits or debits a wallet's net amount.
+    fn apply_net(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        token: TokenId,
+        wallet: WalletId,
+        net: i128,
+    ) -> OperationResult {
+        let amount = Amount(net.unsigned_abs());
+        if net == 0 {
+            return Ok(());
+        }
+        self.wallet_owner(wallet, token).ok_or(ResultCode::UnknownSourceWallet)?;
+        if net > 0 {
+            return self.credit(wallet, token, amount);
+        }
+        match self.rules(token, ctx.time_ms()) {
+            None => self.debit(wallet, token, amount),
+            Some(_) => self.charge(ctx, wallet, token, amount),
+        }
+    }
+
+    /// Subtracts net outflows from the netting limits in force, and adds net inflows back.
+    fn update_netting_limits(&mut self, token: TokenId, flows: &Flows) {
+        for (between, flow) in flows {
+            let Some(limit) = self.netting_limit(token, *between) else { continue };
+            let mut limit = limit.clone();
+            let size = flow.unsigned_abs();
+            let left = limit.left.0;
+            limit.left = Amount(if *flow > 0 {
+                left.saturating_sub(size)
+            } else {
+                left.saturating_add(size)
+            });
+            self.stage_auxiliary(Record::NettingLimit(Box::new(limit)));
+        }
+    }
+}
+
+fn flows<'a>(paid: impl Iterator<Item = &'a QueuedPayment<WalletId>>) -> Flows {
+    let mut flows = Flows::new();
+    for QueuedPayment { payer, payee, amount, .. } in paid {
+        let amount = i128::try_from(*amount).unwrap_or(i128::MAX);
+        for (from, to, amount) in [(*payer, *payee, amount), (*payee, *payer, -amount)] {
+            *flows.entry((from, Some(to))).or_default() += amount;
+            *flows.entry((from, None)).or_default() += amount;
+        }
+    }
+    flows
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{TOKEN, TestLedger};
+    use kanjo_types::Operation;
+    use kanjo_types::money::{AdminAction, Direction, FreezeTarget};
+    use kanjo_types::policy::{ClawbackPolicy, Fee, Policy, ReversalRule};
+
+    const BANKS: [&str; 3] = ["ann", "bob", "cat"];
+
+    fn bench(policy: Policy) -> TestLedger {
+        TestLedger::new(&["bank", "ann", "bob", "cat"], policy)
+    }
+
+    fn order(bench: &TestLedger, from: &str, to: &str, amount: u128, priority: u8) -> Operation {
+        Operation::Schedule {
+            token: TOKEN,
+            from: bench.wallet(from),
+            to: bench.wallet(to),
+            amount: Amount(amount),
+            first_ms: bench.time_ms + 10,
+            every: None,
+            times: None,
+            when_short: OnInsufficientFunds::Wait { priority },
+            reference: String::new(),
+        }
+    }
+
+    fn record(bench: &TestLedger, id: ScheduleId) -> ScheduleRecord {
+        let found = bench.ledger.auxiliary_record(Table::Schedules, RowKey::item(id.0));
+        let Some(Record::Schedule(record)) = found else { panic!("the schedule exists") };
+        ScheduleRecord::clone(record)
+    }
+
+    /// Schedules payments one millisecond apart and advances past their due time, so that unfunded
+    /// ones wait.
+    fn wait(bench: &mut TestLedger, payments: &[(&str, &str, u128, u8)]) -> Vec<ScheduleId> {
+        let mut ids = Vec::new();
+        for (from, to, amount, priority) in payments {
+            let operation = order(bench, from, to, *amount, *priority);
+            let id = bench.run_ok(&[from], vec![operation]);
+            ids.push(ScheduleId::derive(id, 0, 0));
+        }
+        bench.time_ms += 100;
+        bench.run_timers();
+        ids
+    }
+
+    fn net(bench: &mut TestLedger, ids: &[ScheduleId]) -> ResultCode {
+        let mut schedules = ids.to_vec();
+        schedules.sort_unstable();
+        bench.run(&["cat"], vec![Operation::NetPayments { token: TOKEN, schedules }]).result
+    }
+
+    fn balances(bench: &TestLedger) -> [u128; 3] {
+        BANKS.map(|name| bench.balance(name))
+    }
+
+    fn limit(
+        bench: &mut TestLedger,
+        from: &str,
+        to: Option<&str>,
+        most: Option<u128>,
+    ) -> ResultCode {
+        let (token, to) = (TOKEN, to.map(|to| bench.wallet(to)));
+        let (from_wallet, most) = (bench.wallet(from), most.map(Amount));
+        let operation = Operation::LimitNetting { token, from: from_wallet, to, most };
+        bench.run(&[from], vec![operation]).result
+    }
+
+    #[test]
+    fn gridlocked_cycle_settles_without_funds() {
+        let mut bench = bench(Policy::default());
+        let ids =
+            wait(&mut bench, &[("ann", "bob", 9, 0), ("bob", "cat", 9, 0), ("cat", "ann", 9, 0)]);
+        assert!(ids.iter().all(|id| record(&bench, *id).status == ScheduleStatus::Waiting));
+        assert_eq!(net(&mut bench, &ids[..2]), ResultCode::NothingSettles);
+        assert_eq!(net(&mut bench, &ids), ResultCode::Ok);
+        for id in &ids {
+            let ScheduleRecord { status, paid, last, .. } = record(&bench, *id);
+            assert_eq!((status, paid), (ScheduleStatus::Ended, 1));
+            assert_eq!(last.map(|last| last.result), Some(ResultCode::Ok));
+        }
+        assert_eq!(balances(&bench), [0; 3]);
+        assert_eq!(net(&mut bench, &ids), ResultCode::NothingSettles, "not twice");
+    }
+
+    #[test]
+    fn each_pays_its_net_and_the_newest_low_priority_payment_stays_queued() {
+        let mut bench = bench(Policy::default());
+        let owed = [
+            ("ann", "bob", 50, 0),
+            ("ann", "cat", 30, 1),
+            ("ann", "bob", 40, 0),
+            ("bob", "ann", 60, 0),
+        ];
+        let ids = wait(&mut bench, &owed);
+        bench.issue("ann", 25);
+        bench.issue("bob", 10);
+        assert_eq!(net(&mut bench, &ids), ResultCode::Ok);
+        let waits = |id: &ScheduleId| record(&bench, *id).status == ScheduleStatus::Waiting;
+        assert_eq!(ids.iter().map(waits).collect::<Vec<_>>(), [false, false, true, false]);
+        // Ann paid 80 and received 60; Bob paid 60 and received 50.
+        assert_eq!(balances(&bench), [5, 0, 30]);
+    }
+
+    #[test]
+    fn funded_payments_never_wait_and_waiting_ones_can_be_cancelled() {
+        let mut bench = bench(Policy::default());
+        bench.issue("ann", 10);
+        let ids = wait(&mut bench, &[("ann", "bob", 10, 0), ("ann", "bob", 1, 0)]);
+        assert_eq!(record(&bench, ids[0]).status, ScheduleStatus::Ended);
+        assert_eq!(balances(&bench), [0, 10, 0]);
+        bench.run_ok(&["ann"], vec![Operation::CancelSchedule { schedule: ids[1] }]);
+        bench.issue("ann", 10);
+        assert_eq!(net(&mut bench, &ids), ResultCode::NothingSettles);
+        assert_eq!(net(&mut bench, &[ScheduleId([9; 16])]), ResultCode::UnknownSchedule);
+    }
+
+    #[test]
+    fn limits_apply_across_nettings_until_they_are_reset() {
+        let mut bench = bench(Policy::default());
+        let other = bench.wallet("ann");
+        let foreign = Operation::LimitNetting { token: TOKEN, from: other, to: None, most: None };
+        assert_eq!(bench.run(&["bob"], vec![foreign]).result, ResultCode::NotWalletOwner);
+        let ids = wait(
+            &mut bench,
+            &[("ann", "bob", 30, 0), ("ann", "bob", 30, 0), ("bob", "ann", 20, 0)],
+        );
+        bench.issue("ann", 100);
+        assert_eq!(limit(&mut bench, "ann", Some("bob"), Some(30)), ResultCode::Ok);
+        assert_eq!(net(&mut bench, &ids[..2]), ResultCode::Ok);
+        assert_eq!(balances(&bench), [70, 30, 0]);
+        assert_eq!(net(&mut bench, &ids[1..2]), ResultCode::NothingSettles, "the limit is used up");
+        assert_eq!(net(&mut bench, &ids[1..]), ResultCode::Ok);
+        assert_eq!(
+            balances(&bench),
+            [90, 10, 0],
+            "20 came back, so 20 of the limit remain, which is less than 30"
+        );
+        assert_eq!(limit(&mut bench, "ann", Some("bob"), None), ResultCode::Ok);
+        assert_eq!(limit(&mut bench, "ann", None, Some(29)), ResultCode::Ok);
+        assert_eq!(net(&mut bench, &ids[1..2]), ResultCode::NothingSettles);
+        assert_eq!(limit(&mut bench, "ann", None, None), ResultCode::Ok);
+        assert_eq!(net(&mut bench, &ids[1..2]), ResultCode::Ok);
+        assert_eq!(balances(&bench), [60, 40, 0]);
+    }
+
+    #[test]
+    fn frozen_payments_stay_queued_and_tokens_with_fees_or_reversals_are_not_netted() {
+        let mut bench = bench(Policy { freezable: true, ..Policy::default() });
+        let ids = wait(&mut bench, &[("ann", "bob", 5, 0), ("ann", "cat", 5, 0)]);
+        bench.issue("ann", 100);
+        let (target, direction) = (FreezeTarget::Wallet(bench.wallet("bob")), Direction::Both);
+        let freeze = AdminAction::Freeze { token: TOKEN, target, direction, until_ms: None };
+        assert_eq!(bench.order(&["bank"], freeze).result, ResultCode::Ok);
+        assert_eq!(net(&mut bench, &ids), ResultCode::Ok);
+        assert_eq!(balances(&bench), [95, 0, 5]);
+
+        let receiver = bench.wallet("bank");
+        let fee = Some(Fee { flat: Amount(1), basis_points: 0, receiver });
+        let reversal = Some(ReversalRule { window_ms: 1_000, moved_on: ClawbackPolicy::Claim });
+        for policy in
+            [Policy { fee, ..Policy::default() }, Policy { reversal, ..Policy::default() }]
+        {
+            let mut bench = self::bench(policy);
+            let ids = wait(&mut bench, &[("ann", "bob", 5, 0)]);
+            assert_eq!(net(&mut bench, &ids), ResultCode::PolicyForbids);
+        }
+    }
+}

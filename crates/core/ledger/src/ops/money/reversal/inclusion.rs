@@ -1,0 +1,192 @@
+//! Reversal proofs: inclusion proofs of an earlier transaction's effects, verified against the hash
+//! of its block header.
+//!
+//! ```text
+//! header hash (known to the ledger) → header → receipts root → path → receipt
+//! receipt → transaction record (id, height, position)
+//!         → rows root → every record version it produced → the previous wallet states
+//! ```
+//! The ledger state holds no history, so whoever orders a reversal supplies the proof. Nothing in
+//! it is trusted unless it follows from the header hash.
+
+use crate::block::{receipt_hashes, rows_root};
+use crate::execute::delta::AmountDelta;
+use kanjo_proof::merkle;
+use kanjo_types::block::Header;
+use kanjo_types::money::ReversalEvidence;
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::record::auxiliary::ClaimRecord;
+use kanjo_types::record::{Record, WalletStateRecord};
+use kanjo_types::stored::{Entry, Location, Row};
+use kanjo_types::{Amount, Hash, TokenId, TransactionId, WalletId};
+use std::collections::BTreeMap;
+
+/// Builds the reversal proof for the transaction at `position` from its block's header and entries.
+///
+/// `before` returns the previous version of a row, which is stored at [`Row::previous_at`] (height
+/// 0 means the genesis rows). It is called only for rows that satisfy [`needs_before`].
+///
+/// Returns `None` if there is no such transaction, or if `before` returns nothing or the wrong
+/// version.
+#[must_use]
+pub fn build(
+    header: &Header,
+    entries: &[Entry],
+    position: u32,
+    before: impl Fn(&Row) -> Option<Record>,
+) -> Option<ReversalEvidence> {
+    let index = usize::try_from(position).ok()?;
+    let entry = entries.get(index)?;
+    let receipts = receipt_hashes(entries);
+    let mut earlier = Vec::new();
+    for row in entry.rows.iter().filter(|row| needs_before(&row.record)) {
+        let record = before(row).filter(|record| record.hash() == row.record.previous())?;
+        earlier.push(record);
+    }
+    Some(ReversalEvidence {
+        header: header.clone(),
+        record: entry.record.clone(),
+        receipt: entry.receipt(rows_root(&entry.rows)),
+        path: merkle::inclusion(&receipts, index)?,
+        rows: entry.rows.iter().map(|row| row.record.clone()).collect(),
+        before: earlier,
+    })
+}
+
+/// Returns `true` if a proof must also include the previous version of `record`. This applies to
+/// wallet states and claims that have one, because the difference is the transaction's effect.
+#[must_use]
+pub fn needs_before(record: &Record) -> bool {
+    matches!(record, Record::WalletState(_) | Record::Claim(_)) && record.version() > 1
+}
+
+/// A transaction's effect on one wallet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Change {
+    pub wallet: WalletId,
+    /// The hash of the wallet state that the transaction produced.
+    pub state: Hash,
+    /// The change in the wallet's net worth.
+    pub delta: AmountDelta,
+}
+
+/// The proven effects of a transaction in one token.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ProvenEffects {
+    pub id: TransactionId,
+    /// The hash of the transaction record.
+    pub record: Hash,
+    pub at: Location,
+    pub time_ms: u64,
+    pub result: ResultCode,
+    /// The wallets whose net worth changed, in row order.
+    pub changes: Vec<Change>,
+    /// Whether the transaction was itself a reversal in this token. Settling a claim does not count
+    /// as one and is excluded from `changes`, so nobody can make a payment irreversible by settling
+    /// a claim in the same transaction.
+    pub is_reversal: bool,
+}
+
+/// Verifies the proof of transaction `id` against the header hashes of earlier blocks (in ascending
+/// order of height) and returns its effects in `token`. Returns `None` if the proof is invalid.
+pub(crate) fn check(
+    evidence: &ReversalEvidence,
+    id: TransactionId,
+    token: TokenId,
+    headers: &[(u64, Hash)],
+) -> Option<ProvenEffects> {
+    let ReversalEvidence { header, record, receipt, path, rows, .. } = evidence;
+    let found = headers.binary_search_by_key(&header.height, |(height, _)| *height).ok()?;
+    let (_, header_hash) = headers.get(found)?;
+    let hash = record.hash();
+    let hashes: Vec<Hash> = rows.iter().map(Record::hash).collect();
+    let is_consistent = header.hash() == *header_hash
+        && record.height == header.height
+        && record.id == id
+        && receipt.id == id
+        && receipt.transaction == hash
+        && u32::try_from(rows.len()).is_ok_and(|count| count == receipt.rows)
+        && merkle::root(&hashes) == receipt.rows_root;
+    let (index, size) = (u64::from(record.position), u64::from(header.transactions));
+    let (leaf, root) = (receipt.hash(), header.receipts_root);
+    if !is_consistent || merkle::verify_inclusion(leaf, index, size, path, root).is_err() {
+        return None;
+    }
+    Some(ProvenEffects {
+        id,
+        record: hash,
+        at: Location { height: record.height, position: record.position },
+        time_ms: header.time_ms,
+        result: receipt.result,
+        changes: changes(evidence, token, &hashes)?,
+        is_reversal: rows.iter().any(|row| is_reversal_record(row, token)),
+    })
+}
+
+fn is_reversal_record(record: &Record, token: TokenId) -> bool {
+    matches!(record, Record::Reversal(reversal) if reversal.token == token)
+}
+
+/// The net amount that each wallet received through claim settlements.
+type ClaimSettlements = BTreeMap<WalletId, AmountDelta>;
+
+/// Pairs every wallet state and claim with its previous version, rejecting missing or surplus ones,
+/// and returns the changes in `token`, excluding claim settlements.
+fn changes(evidence: &ReversalEvidence, token: TokenId, hashes: &[Hash]) -> Option<Vec<Change>> {
+    let mut earlier = evidence.before.iter();
+    let mut changes = Vec::new();
+    let mut settled = ClaimSettlements::new();
+    for (record, hash) in evidence.rows.iter().zip(hashes) {
+        let before = if needs_before(record) { Some(earlier.next()?) } else { None };
+        if before.is_some_and(|before| before.hash() != record.previous()) {
+            return None;
+        }
+        match record {
+            Record::Claim(after) if after.token == token => {
+                add_settlement(&mut settled, before, after)?
+            }
+            Record::WalletState(after) if after.token == token => {
+                let before = match before {
+                    Some(before) => Some(state(before)?),
+                    None => None,
+                };
+                let delta = AmountDelta::change(before, after)?;
+                changes.push(Change { wallet: after.wallet, state: *hash, delta });
+            }
+            _ => {}
+        }
+    }
+    for change in &mut changes {
+        let settled = settled.get(&change.wallet).copied().unwrap_or_default();
+        change.delta = change.delta.checked_add(settled.negated())?;
+    }
+    changes.retain(|change| !change.delta.is_zero());
+    earlier.next().is_none().then_some(changes)
+}
+
+/// Adds the amount that was paid towards a claim to `settled`. A claim that a reversal has just
+/// created is still unpaid.
+fn add_settlement(
+    settled: &mut ClaimSettlements,
+    before: Option<&Record>,
+    after: &ClaimRecord,
+) -> Option<()> {
+    let before = match before {
+        Some(Record::Claim(before)) => before.paid,
+        Some(_) => return None,
+        None => Amount::ZERO,
+    };
+    let paid = AmountDelta::between(before.0, after.paid.0);
+    for (wallet, change) in [(after.creditor, paid), (after.debtor, paid.negated())] {
+        let sum = settled.entry(wallet).or_default();
+        *sum = sum.checked_add(change)?;
+    }
+    Some(())
+}
+
+fn state(record: &Record) -> Option<&WalletStateRecord> {
+    match record {
+        Record::WalletState(state) => Some(state),
+        _ => None,
+    }
+}

@@ -1,0 +1,340 @@
+//! Reversals: compensating transactions that undo the effects of earlier transactions in one token.
+//!
+//! Nothing is deleted. A reversal is a new transaction that moves the money back and adds a row to
+//! the reversals table for each original.
+//!
+//! The changes in each wallet's net worth are summed over all originals. A wallet returns what it
+//! gained and receives what it lost. Reversing a whole series a → b → c therefore takes from c and
+//! gives to a, without touching b. If a wallet has already spent the money that it must return, the
+//! token's clawback policy decides: fail, create a claim, or follow the money along a trail of
+//! payments.
+
+use crate::execute::OperationResult;
+use crate::execute::context::ExecutionContext;
+use crate::execute::delta::AmountDelta;
+use crate::ledger::Ledger;
+use crate::ops::money::claim::Debt;
+use crate::ops::money::reversal::inclusion::{Change, ProvenEffects};
+use crate::state::table::Row as _;
+use kanjo_types::money::ReversalEvidence;
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::policy::{ClawbackPolicy, ReversalRule};
+use kanjo_types::record::auxiliary::{Links, ReversalKind, ReversalMove, ReversalRecord};
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::{ActId, Amount, Hash, TokenId, TransactionId, WalletId};
+use std::collections::BTreeMap;
+
+/// The amount that each wallet must return (positive) or receives (negative).
+type NetPositions = BTreeMap<WalletId, AmountDelta>;
+
+/// Wallets with the amounts that they still owe or are still owed.
+type WalletAmounts = Vec<(WalletId, u128)>;
+
+impl Ledger {
+    /// Reverses `originals` (newest first). `trail` (oldest first) lists the payments that moved
+    /// their money on.
+    pub(crate) fn reverse(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        act: ActId,
+        token: TokenId,
+        (originals, trail): (&[TransactionId], &[TransactionId]),
+        evidence: &[ReversalEvidence],
+    ) -> OperationResult {
+        let policy = self.policy(token, ctx.time_ms());
+        let rule = policy.and_then(|policy| policy.reversal).ok_or(ResultCode::PolicyForbids)?;
+        let (originals, trail) = verify_proofs(ctx, token, (originals, trail), evidence)?;
+        for original in &originals {
+            self.check_original(ctx, token, rule, original)?;
+        }
+        for followed in &trail {
+            self.check_reversible(token, followed)?;
+        }
+        let mut net = net_of(&originals)?;
+        let followed = self.follow(token, &mut net, &originals, &trail)?;
+        for original in &originals {
+            let moves = original.changes.iter().map(undone).collect();
+            self.stage_reversal(act, token, original, ReversalKind::Reversed, moves);
+        }
+        for (payment, moves) in trail.iter().zip(followed) {
+            self.stage_reversal(act, token, payment, ReversalKind::Followed, moves);
+        }
+        self.claw_back(ctx, act, token, rule.moved_on, &net)
+    }
+
+    fn check_original(
+        &self,
+        ctx: &ExecutionContext<'_>,
+        token: TokenId,
+        rule: ReversalRule,
+        original: &ProvenEffects,
+    ) -> OperationResult {
+        if original.time_ms.saturating_add(rule.window_ms) < ctx.time_ms() {
+            return Err(ResultCode::ReversalTooLate);
+        }
+        self.check_reversible(token, original)?;
+        // The changes sum to zero, unless the transaction issued or redeemed.
+        let sum = original
+            .changes
+            .iter()
+            .try_fold(AmountDelta::default(), |sum, change| sum.checked_add(change.delta));
+        if original.changes.is_empty() || sum.is_none_or(|sum| !sum.is_zero()) {
+            return Err(ResultCode::NotReversible);
+        }
+        Ok(())
+    }
+
+    /// Checks that the transaction succeeded, has not been reversed or followed before, and is not
+    /// itself a reversal.
+    fn check_reversible(&self, token: TokenId, transaction: &ProvenEffects) -> OperationResult {
+        let key = RowKey::reversal(transaction.id, token);
+        if self.auxiliary_record(Table::Reversals, key).is_some() {
+            return Err(ResultCode::AlreadyReversed);
+        }
+        if !transaction.result.is_ok() || transaction.is_reversal {
+            return Err(ResultCode::NotReversible);
+        }
+        Ok(())
+    }
+
+    /// Follows the money along the trail, payment by payment. A wallet that is short because it
+    /// paid the money on passes the obligation to return it to its payees. Returns the amounts that
+    /// each payment passed on.
+    fn follow(
+        &self,
+        token: TokenId,
+        net: &mut NetPositions,
+        originals: &[ProvenEffects],
+        trail: &[ProvenEffects],
+    ) -> Result<Vec<Vec<ReversalMove>>, ResultCode> {
+        let mut earlier = originals.iter().rev().peekable();
+        let mut held = BTreeMap::new();
+        let mut followed = Vec::with_capacity(trail.len());
+        for payment in trail {
+            while let Some(original) = earlier.next_if(|original| original.at < payment.at) {
+                for change in &original.changes {
+                    let sum: &mut u128 = held.entry(change.wallet).or_default();
+                    *sum = sum.saturating_add(change.delta.gain());
+                }
+            }
+            let moves = self.follow_payment(token, net, &mut held, payment)?;
+            // This also rejects a payment that was made before the followed money arrived.
+            if moves.is_empty() {
+                return Err(ResultCode::BadEvidence);
+            }
+            followed.push(moves);
+        }
+        Ok(followed)
+    }
+
+    /// Follows one payment of the trail. `held` is the amount of followed money that each wallet
+    /// had received by then. No payee becomes liable for more than passed through this payment.
+    fn follow_payment(
+        &self,
+        token: TokenId,
+        net: &mut NetPositions,
+        held: &mut BTreeMap<WalletId, u128>,
+        payment: &ProvenEffects,
+    ) -> Result<Vec<ReversalMove>, ResultCode> {
+        let mut moves = Vec::new();
+        let mut receivers: Vec<(&Change, u128)> = payment
+            .changes
+            .iter()
+            .filter(|change| change.delta.gain() > 0)
+            .map(|change| (change, 0))
+            .collect();
+        for payer in payment.changes.iter().filter(|change| change.delta.loss() > 0) {
+            let (balance, _) = self.current_state(payer.wallet, token);
+            let owed = net.get(&payer.wallet).copied().unwrap_or_default().gain();
+            let got = held.get(&payer.wallet).copied().unwrap_or_default();
+            let passable = owed.saturating_sub(balance.0).min(payer.delta.loss()).min(got);
+            let mut left = passable;
+            for (receiver, passed) in &mut receivers {
+                let part = left.min(receiver.delta.gain().saturating_sub(*passed));
+                if part > 0 {
+                    left -= part;
+                    *passed = passed.saturating_add(part);
+                    transfer_obligation(net, held, payer.wallet, receiver.wallet, part)?;
+                }
+            }
+            let given = passable - left;
+            if given > 0 {
+                let (wallet, undone) = (payer.wallet, payer.state);
+                moves.push(ReversalMove {
+                    wallet,
+                    undone,
+                    taken: Amount::ZERO,
+                    given: Amount(given),
+                });
+            }
+        }
+        let passed = receivers.into_iter().filter(|(_, passed)| *passed > 0);
+        moves.extend(passed.map(|(receiver, passed)| ReversalMove {
+            wallet: receiver.wallet,
+            undone: receiver.state,
+            taken: Amount(passed),
+            given: Amount::ZERO,
+        }));
+        Ok(moves)
+    }
+
+    fn stage_reversal(
+        &mut self,
+        act: ActId,
+        token: TokenId,
+        transaction: &ProvenEffects,
+        kind: ReversalKind,
+        moves: Vec<ReversalMove>,
+    ) {
+        let token_record = self.tokens.get(&token).map_or(Hash::ZERO, |row| row.hash());
+        self.stage_auxiliary(Record::Reversal(Box::new(ReversalRecord {
+            original: transaction.id,
+            token,
+            links: Links::default(),
+            kind,
+            original_record: transaction.record,
+            token_record,
+            act,
+            moves,
+        })));
+    }
+
+    /// Claws the money back and returns it, creating claims for any shortfall if the policy allows.
+    /// Freezes, limits and the allow list do not apply.
+    fn claw_back(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        act: ActId,
+        token: TokenId,
+        moved_on: ClawbackPolicy,
+        net: &NetPositions,
+    ) -> OperationResult {
+        let (shortfalls, mut collected) = self.collect(token, moved_on, net)?;
+        let mut missing: WalletAmounts = Vec::new();
+        for (wallet, delta) in net.iter().filter(|(_, delta)| delta.loss() > 0) {
+            let now = collected.min(delta.loss());
+            collected -= now;
+            if now > 0 {
+                self.wallet_owner(*wallet, token).ok_or(ResultCode::UnknownTargetWallet)?;
+                self.credit(*wallet, token, Amount(now))?;
+            }
+            if now < delta.loss() {
+                missing.push((*wallet, delta.loss() - now));
+            }
+        }
+        self.create_claims(ctx, token, act, &match_debts(&shortfalls, &missing))
+    }
+
+    /// Debits what the wallets must return. Returns their shortfalls and the total collected.
+    fn collect(
+        &mut self,
+        token: TokenId,
+        moved_on: ClawbackPolicy,
+        net: &NetPositions,
+    ) -> Result<(WalletAmounts, u128), ResultCode> {
+        let (mut shortfalls, mut collected) = (WalletAmounts::new(), 0u128);
+        for (wallet, delta) in net.iter().filter(|(_, delta)| delta.gain() > 0) {
+            self.wallet_owner(*wallet, token).ok_or(ResultCode::UnknownSourceWallet)?;
+            let write = self.stage_state(*wallet, token);
+            let available = write.balance.0.min(delta.gain());
+            write.balance = Amount(write.balance.0 - available);
+            collected = collected.checked_add(available).ok_or(ResultCode::BalanceOverflow)?;
+            if available < delta.gain() {
+                if moved_on != ClawbackPolicy::Claim {
+                    return Err(ResultCode::FundsMoved);
+                }
+                shortfalls.push((*wallet, delta.gain() - available));
+            }
+        }
+        Ok((shortfalls, collected))
+    }
+}
+
+/// Verifies all reversal proofs and their order: the originals strictly newest first, the trail
+/// strictly oldest first.
+fn verify_proofs(
+    ctx: &ExecutionContext<'_>,
+    token: TokenId,
+    (originals, trail): (&[TransactionId], &[TransactionId]),
+    evidence: &[ReversalEvidence],
+) -> Result<(Vec<ProvenEffects>, Vec<ProvenEffects>), ResultCode> {
+    if originals.len() + trail.len() != evidence.len() {
+        return Err(ResultCode::BadEvidence);
+    }
+    let proven: Option<Vec<ProvenEffects>> = originals
+        .iter()
+        .chain(trail)
+        .zip(evidence)
+        .map(|(id, evidence)| inclusion::check(evidence, *id, token, ctx.headers))
+        .collect();
+    let mut originals_proven = proven.ok_or(ResultCode::BadEvidence)?;
+    let trail_proven = originals_proven.split_off(originals.len());
+    if !originals_proven.is_sorted_by(|newer, older| newer.at > older.at)
+        || !trail_proven.is_sorted_by(|older, newer| older.at < newer.at)
+    {
+        return Err(ResultCode::BadEvidence);
+    }
+    Ok((originals_proven, trail_proven))
+}
+
+fn net_of(originals: &[ProvenEffects]) -> Result<NetPositions, ResultCode> {
+    let mut net = NetPositions::new();
+    for change in originals.iter().flat_map(|original| &original.changes) {
+        let sum = net.entry(change.wallet).or_default();
+        *sum = sum.checked_add(change.delta).ok_or(ResultCode::BalanceOverflow)?;
+    }
+    Ok(net)
+}
+
+/// Transfers the obligation to return `part` from one wallet to another.
+fn transfer_obligation(
+    net: &mut NetPositions,
+    held: &mut BTreeMap<WalletId, u128>,
+    from: WalletId,
+    to: WalletId,
+    part: u128,
+) -> OperationResult {
+    for (wallet, change) in
+        [(from, AmountDelta::between(part, 0)), (to, AmountDelta::between(0, part))]
+    {
+        let sum = net.entry(wallet).or_default();
+        *sum = sum.checked_add(change).ok_or(ResultCode::BalanceOverflow)?;
+        let held = held.entry(wallet).or_default();
+        *held = held.saturating_sub(change.loss()).saturating_add(change.gain());
+    }
+    Ok(())
+}
+
+fn undone(change: &Change) -> ReversalMove {
+    ReversalMove {
+        wallet: change.wallet,
+        undone: change.state,
+        taken: Amount(change.delta.gain()),
+        given: Amount(change.delta.loss()),
+    }
+}
+
+/// Matches debtors to creditors in order, covering each creditor in full before the next.
+fn match_debts(debtors: &[(WalletId, u128)], creditors: &[(WalletId, u128)]) -> Vec<Debt> {
+    let mut owed = Vec::new();
+    let mut creditors = creditors.iter().copied().peekable();
+    for (debtor, mut rest) in debtors.iter().copied() {
+        while rest > 0 {
+            let Some((creditor, missing)) = creditors.peek_mut() else { return owed };
+            let amount = rest.min(*missing);
+            rest -= amount;
+            *missing -= amount;
+            if amount > 0 {
+                owed.push(Debt { debtor, creditor: *creditor, amount });
+            }
+            if *missing == 0 {
+                creditors.next();
+            }
+        }
+    }
+    owed
+}
+
+pub mod inclusion;
+#[cfg(test)]
+mod tests;

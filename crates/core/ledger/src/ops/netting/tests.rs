@@ -1,0 +1,297 @@
+//! Tests of netting rounds with the ledger as the bulletin board.
+
+use super::*;
+use crate::testing::{TOKEN, TestLedger, order};
+use kanjo_netting::Obligation;
+use kanjo_netting::commitment::PairSecret;
+use kanjo_netting::round::{Phase, Round, Timeouts};
+use kanjo_netting::settlement::Books;
+use kanjo_netting::terminal::Terminal;
+use kanjo_types::money::{AdminAction, Direction};
+use kanjo_types::policy::Policy;
+use kanjo_types::signature::{KeyKind, SecretKey};
+use kanjo_types::{KeySignature, TransactionBody, UserId};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+const BANKS: [&str; 3] = ["ann", "bob", "cat"];
+const TIMES: NettingTimes = NettingTimes { gathering_ms: 100, proving_ms: 100, round_ms: 1_000 };
+
+struct Fixture {
+    bench: TestLedger,
+    id: NettingId,
+    banks: Vec<Terminal>,
+}
+
+fn member(user: UserId, number: u8) -> NettingMember {
+    let key = secret(number).public();
+    NettingMember { user, key, agreement: PairSecret::public(&[number + 50; 32]) }
+}
+
+fn secret(number: u8) -> SecretKey {
+    SecretKey::from_seed(KeyKind::Ed25519, [number + 1; 32]).expect("any seed is a key")
+}
+
+fn member_number(name: &str) -> u16 {
+    let index = BANKS.iter().position(|bank| *bank == name).expect("a bank");
+    u16::try_from(index).expect("few")
+}
+
+impl Fixture {
+    /// Creates three banks with 100 each in their wallets and nothing in the netting.
+    fn new() -> Self {
+        let mut bench = TestLedger::new(
+            &["bank", "ann", "bob", "cat"],
+            Policy { freezable: true, ..Policy::default() },
+        );
+        for name in BANKS {
+            bench.issue(name, 100);
+        }
+        let users = BANKS.map(|name| bench.user(name));
+        let members: Vec<NettingMember> =
+            (0..).zip(users).map(|(number, user)| member(user, number)).collect();
+        let context = Hash([9; 32]);
+        let create = Operation::CreateNetting {
+            token: TOKEN,
+            context,
+            members: members.clone(),
+            times: TIMES,
+        };
+        assert_eq!(bench.run(&["ann"], vec![create.clone()]).result, ResultCode::NotIssuer);
+        bench.run_ok(&["bank"], vec![create.clone()]);
+        assert_eq!(bench.run(&["bank"], vec![create]).result, ResultCode::NettingExists);
+        let roster = Arc::new(Roster::new(&context, members));
+        let bank = |number: u8| {
+            let agreement = Zeroizing::new([number + 50; 32]);
+            let party = Party(number.into());
+            Terminal::new(party, roster.clone(), secret(number), agreement).expect("its own keys")
+        };
+        let id = NettingId::derive(roster.id(), TOKEN);
+        Self { bench, id, banks: (0..3).map(bank).collect() }
+    }
+
+    fn bank(&mut self, name: &str) -> &mut Terminal {
+        &mut self.banks[usize::from(member_number(name))]
+    }
+
+    fn owe(&mut self, payer: &str, payee: &str, amount: u64) {
+        let [from, to] = [payer, payee].map(|name| Party(member_number(name)));
+        let offer = self.bank(payer).owe(to, vec![Obligation::new(from, to, amount)]);
+        let offer = offer.expect("allowed");
+        let answer = self.bank(payee).accept_offer(&offer).expect("in order");
+        self.bank(payer).record_acceptance(&answer).expect("signed");
+    }
+
+    fn pay_in(&self, name: &str, amount: u128) -> Operation {
+        let (member, from) = (member_number(name), self.bench.wallet(name));
+        Operation::PayIntoNetting { netting: self.id, member, from, amount: Amount(amount) }
+    }
+
+    fn paid_in(&mut self, name: &str, amount: u64) {
+        let operation = self.pay_in(name, amount.into());
+        self.bench.run_ok(&[name], vec![operation]);
+        self.bank(name).paid_in(amount);
+    }
+
+    fn pay_out(&mut self, name: &str, amount: u64) -> Operation {
+        let payout =
+            self.bank(name).payout(amount, &[7; 32]).expect("the balance covers the amount");
+        let (member, to) = (member_number(name), self.bench.wallet(name));
+        let (amount, proof) = (Amount(amount.into()), codec::to_bytes(&payout));
+        Operation::PayOutOfNetting { netting: self.id, member, to, amount, proof }
+    }
+
+    fn open(&self, name: &str) -> Operation {
+        Operation::OpenNettingRound { netting: self.id, member: member_number(name) }
+    }
+
+    fn netting(&self) -> NettingRecord {
+        self.bench.ledger.netting(self.id).expect("the netting exists").clone()
+    }
+
+    /// Returns the public state of the netting, as every member reads it from the ledger.
+    fn books(&self) -> Arc<Books> {
+        let roster = Arc::new(self.banks[0].roster().clone());
+        let (mut balances, mut settled) = (BTreeMap::new(), BTreeMap::new());
+        for number in 0..3 {
+            let account = self.bench.ledger.netting_account(self.id, number).expect("a member");
+            balances.insert(Party(number), account.balance);
+            for SettledObligations { to, count, total } in account.owes.iter().copied() {
+                settled.insert((Party(number), Party(to)), SettledPrefix { count, total });
+            }
+        }
+        Arc::new(Books::from_parts(roster, balances, settled))
+    }
+
+    /// Opens a round and lets all banks post until the settlement is fully proven.
+    fn prove(&mut self) -> Settlement {
+        let open = self.open("ann");
+        self.bench.run_ok(&["ann"], vec![open]);
+        let netting = self.netting();
+        let times = Timeouts { gathering_ms: TIMES.gathering_ms, proving_ms: TIMES.proving_ms };
+        let mut round = Round::open(self.books(), netting.round, times, netting.opened_ms);
+        while round.phase() <= Phase::Proving {
+            for name in BANKS {
+                let answer = self
+                    .bank(name)
+                    .answer(&round, &[3; 32])
+                    .expect("the bank has all the data it needs");
+                let Some(message) = answer else { continue };
+                let post = Operation::PostToNetting {
+                    netting: self.id,
+                    member: member_number(name),
+                    round: netting.round,
+                    message: codec::to_bytes(&message),
+                };
+                self.bench.run_ok(&[name], vec![post]);
+                let taken = round.apply(Party(member_number(name)), message, self.bench.time_ms);
+                taken.expect("an honest answer");
+            }
+        }
+        round.settlement().expect("all proofs are posted")
+    }
+
+    fn settle(&self, name: &str, settlement: &Settlement) -> Operation {
+        let (netting, member) = (self.id, member_number(name));
+        Operation::SettleNetting { netting, member, settlement: codec::to_bytes(settlement) }
+    }
+
+    fn result(&mut self, name: &str, operation: Operation) -> ResultCode {
+        self.bench.run(&[name], vec![operation]).result
+    }
+}
+
+#[test]
+fn round_settles_atomically_and_pays_out_the_right_amounts() {
+    let mut fixture = Fixture::new();
+    ["ann", "bob"].iter().for_each(|name| fixture.paid_in(name, 60));
+    assert_eq!((fixture.bench.balance("ann"), fixture.netting().held.0), (40, 120));
+    fixture.owe("ann", "bob", 50);
+    fixture.owe("bob", "cat", 70);
+    fixture.owe("cat", "ann", 30);
+    let settlement = fixture.prove();
+    let operation = fixture.settle("bob", &settlement);
+    assert_eq!(fixture.result("bob", operation.clone()), ResultCode::Ok);
+    assert_eq!(fixture.result("bob", operation), ResultCode::OtherBalance, "not twice");
+    fixture.banks.iter_mut().for_each(|bank| bank.settle(&settlement).expect("known"));
+    let balances: Vec<i128> = fixture.banks.iter().map(Terminal::balance).collect();
+    assert_eq!(balances, [40, 40, 40]);
+    let netting = fixture.netting();
+    assert_eq!((netting.held.0, netting.settled, netting.settlement), (120, 1, settlement.root()));
+    for name in BANKS {
+        let operation = fixture.pay_out(name, 40);
+        assert_eq!(fixture.result(name, operation), ResultCode::Ok, "{name}");
+    }
+    assert_eq!(BANKS.map(|name| fixture.bench.balance(name)), [80, 80, 140]);
+    assert_eq!(fixture.netting().held, Amount::ZERO);
+}
+
+#[test]
+fn late_stale_or_unsigned_settlements_fail() {
+    let mut fixture = Fixture::new();
+    fixture.paid_in("ann", 60);
+    fixture.owe("ann", "bob", 50);
+    let settlement = fixture.prove();
+    let mut unsigned = settlement.clone();
+    unsigned.parties[0].signature = settlement.parties[1].signature;
+    let operation = fixture.settle("ann", &unsigned);
+    assert_eq!(fixture.result("ann", operation), ResultCode::NoConsent);
+
+    // A frozen token cannot be settled.
+    let freeze = AdminAction::Freeze {
+        token: TOKEN,
+        target: FreezeTarget::Token,
+        direction: Direction::Both,
+        until_ms: Some(fixture.bench.time_ms + 5),
+    };
+    fixture
+        .bench
+        .run_ok(&["bank"], vec![Operation::Act { order: order(freeze, 0), evidence: vec![] }]);
+    let operation = fixture.settle("ann", &settlement);
+    assert_eq!(fixture.result("ann", operation.clone()), ResultCode::TokenFrozen);
+    fixture.bench.time_ms += 5;
+
+    // Paying in changes the balance that the proof was made for.
+    fixture.paid_in("ann", 1);
+    assert_eq!(fixture.result("ann", operation), ResultCode::OtherBalance);
+
+    let open = fixture.open("bob");
+    assert_eq!(fixture.result("bob", open.clone()), ResultCode::RoundOpen);
+    fixture.bench.time_ms = fixture.netting().until_ms();
+    let settlement = fixture.prove();
+    fixture.bench.time_ms = fixture.netting().until_ms();
+    let operation = fixture.settle("ann", &settlement);
+    assert_eq!(fixture.result("ann", operation), ResultCode::NoSuchRound);
+    assert_eq!(fixture.netting().settled, 0);
+}
+
+#[test]
+fn only_members_can_post_and_only_up_to_the_limit() {
+    let mut fixture = Fixture::new();
+    let open = fixture.open("ann");
+    assert_eq!(fixture.result("bob", open.clone()), ResultCode::NotMember);
+    let pay_in = fixture.pay_in("ann", 1);
+    assert_eq!(fixture.result("bob", pay_in), ResultCode::NotMember);
+    let too_much = fixture.pay_in("ann", 101);
+    assert_eq!(fixture.result("ann", too_much), ResultCode::InsufficientFunds);
+    let post = |member, round| Operation::PostToNetting {
+        netting: NettingId::derive(fixture.banks[0].roster().id(), TOKEN),
+        member,
+        round,
+        message: vec![1],
+    };
+    let (early, other, late, good) = (post(0, 0), post(3, 1), post(0, 2), post(0, 1));
+    assert_eq!(fixture.result("ann", early), ResultCode::NoSuchRound);
+    assert_eq!(fixture.result("ann", open), ResultCode::Ok);
+    assert_eq!(fixture.result("ann", other), ResultCode::UnknownNetting);
+    assert_eq!(fixture.result("ann", late), ResultCode::NoSuchRound);
+    for _ in 0..MESSAGES_MAX {
+        assert_eq!(fixture.result("ann", good.clone()), ResultCode::Ok);
+    }
+    assert_eq!(fixture.result("ann", good), ResultCode::TooManyMessages);
+}
+
+/// These checks are stateless and run at admission, on any thread.
+#[test]
+fn invalid_proofs_are_refused_at_admission() {
+    let mut fixture = Fixture::new();
+    fixture.paid_in("ann", 60);
+    fixture.owe("ann", "bob", 50);
+    let settlement = fixture.prove();
+    let refused = |operation: Operation| {
+        let body = TransactionBody {
+            version: 1,
+            chain: fixture.bench.ledger.chain(),
+            author: fixture.bench.user("ann"),
+            valid_until_ms: 0,
+            salt: 0,
+            operations: vec![operation].into(),
+        };
+        let signatures = vec![KeySignature { key: 0, signature: [0; 64] }];
+        check_proofs(&SignedTransaction { body, signatures: signatures.into() })
+            .err()
+            .map(|refused| refused.refusal)
+    };
+    let invalid = Some(Refusal::InvalidNetting);
+    assert_eq!(refused(fixture.settle("ann", &settlement)), None);
+    let mut richer = settlement.clone();
+    richer.parties[1].after = richer.parties[0].before;
+    assert_eq!(refused(fixture.settle("ann", &richer)), invalid);
+    let mut unproven = settlement.clone();
+    unproven.parties[0].proof = settlement.parties[1].proof.clone();
+    assert_eq!(refused(fixture.settle("ann", &unproven)), invalid);
+    let (netting, member) = (fixture.id, 0);
+    let nonsense = Operation::SettleNetting { netting, member, settlement: vec![1, 2, 3] };
+    assert_eq!(refused(nonsense), invalid);
+    let payout = fixture.banks[0].payout(60, &[7; 32]).expect("the balance covers the amount");
+    let pay_out = |amount| Operation::PayOutOfNetting {
+        netting,
+        member,
+        to: fixture.bench.wallet("ann"),
+        amount: Amount(amount),
+        proof: codec::to_bytes(&payout),
+    };
+    assert_eq!(refused(pay_out(60)), None);
+    assert_eq!([61, 1 << 70].map(|amount| refused(pay_out(amount))), [invalid; 2]);
+}

@@ -1,0 +1,463 @@
+//! Test harness: a chain of blocks that checks the ledger's invariants after every block.
+#![allow(
+    dead_code,
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing
+)]
+
+pub mod checkpoints;
+pub mod cluster;
+pub mod rules;
+
+use kanjo_ledger::block::{build_trees, genesis_block, roots};
+use kanjo_ledger::ops::money::reversal::inclusion;
+use kanjo_ledger::{
+    BlockContext, Ledger, NoticeError, PartitionSnapshot, PreparedTransaction, VerifiedTransaction,
+    prepare, verify,
+};
+use kanjo_proof::state::StateTree;
+use kanjo_types::block::{Certificate, HEADER_VERSION, Header, SupplyChange};
+use kanjo_types::genesis::{Cluster, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter};
+use kanjo_types::hash::{TAG_SIGNERS, digest};
+use kanjo_types::membership::{Notice, NoticeSignature};
+use kanjo_types::money::ReversalEvidence;
+use kanjo_types::record::{PARTITIONS, RowKey};
+use kanjo_types::signature::{KeyKind, SecretKey};
+use kanjo_types::stored::{
+    Block, Entry, ImpliedKeys, Location, Row, decode_block, encode_block, paying_states,
+};
+use kanjo_types::transaction::{LEDGER, RefusalError};
+use kanjo_types::{
+    Access, Amount, ChainId, Genesis, Hash, KeySignature, Operation, Policy, Record, ResultCode,
+    SignedTransaction, Table, TransactionBody, TransactionId, UserId, codec,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The time of every test genesis.
+pub const START_MS: u64 = 1_700_000_000_000;
+
+/// The secret keys of one user, in the order of its `Access`.
+#[derive(Clone)]
+pub struct KeySet {
+    pub access: Access,
+    seeds: Vec<(KeyKind, [u8; 32])>,
+}
+
+impl KeySet {
+    /// Derives one key per entry of `kinds` from `name`, of which `threshold` must sign.
+    pub fn new(name: &str, threshold: u8, kinds: &[KeyKind]) -> Self {
+        let seed = |number: usize| {
+            let mut seed = [7u8; 32];
+            seed.iter_mut().zip(name.bytes()).for_each(|(to, from)| *to = from);
+            seed[31] = u8::try_from(number).unwrap();
+            seed
+        };
+        let mut seeds: Vec<(KeyKind, [u8; 32])> =
+            kinds.iter().enumerate().map(|(number, kind)| (*kind, seed(number))).collect();
+        let public = |(kind, seed): &(KeyKind, [u8; 32])| {
+            SecretKey::from_seed(*kind, *seed).unwrap().public()
+        };
+        seeds.sort_by_key(public);
+        let access = Access::new(threshold, seeds.iter().map(public).collect()).unwrap();
+        Self { access, seeds }
+    }
+
+    /// Creates a set with a single Ed25519 key.
+    pub fn single(name: &str) -> Self {
+        Self::new(name, 1, &[KeyKind::Ed25519])
+    }
+
+    /// Signs with the first `threshold` keys.
+    pub fn sign(&self, body: TransactionBody) -> SignedTransaction {
+        let positions: Vec<u8> = (0..self.access.threshold()).collect();
+        self.sign_at(body, &positions)
+    }
+
+    /// Signs with the keys at `positions`. A position that has no key is signed with the first key.
+    pub fn sign_at(&self, body: TransactionBody, positions: &[u8]) -> SignedTransaction {
+        let digest = body.id().0;
+        let signature = |position: &u8| {
+            let (kind, seed) = *self.seeds.get(usize::from(*position)).unwrap_or(&self.seeds[0]);
+            let signature = SecretKey::from_seed(kind, seed).unwrap().sign(&digest);
+            KeySignature { key: *position, signature }
+        };
+        let signatures = positions.iter().map(signature).collect();
+        SignedTransaction { body, signatures }
+    }
+}
+
+/// Returns a genesis without users, tokens or wallets.
+pub fn empty_genesis() -> Genesis {
+    let rules = Rules {
+        replay_window_ms: 60_000,
+        open_registration: false,
+        open_tokens: false,
+        operators: Vec::new(),
+    };
+    Genesis {
+        version: 1,
+        name: "test".to_owned(),
+        time_ms: START_MS,
+        rules,
+        voters: vec![Voter::standalone("v", [1; 32])],
+        cluster: Cluster::default(),
+        users: Vec::new(),
+        tokens: Vec::new(),
+        wallets: Vec::new(),
+    }
+}
+
+pub fn genesis_user(name: &str, keys: &KeySet) -> GenesisUser {
+    GenesisUser { name: name.to_owned(), access: keys.access.clone() }
+}
+
+pub fn genesis_token(symbol: &str, issuer: &str) -> GenesisToken {
+    GenesisToken {
+        symbol: symbol.to_owned(),
+        name: format!("{symbol} of {issuer}"),
+        decimals: 0,
+        issuer: issuer.to_owned(),
+        policy: Policy::default(),
+    }
+}
+
+pub fn genesis_wallet(owner: &str, number: u64, balances: &[(&str, u128)]) -> GenesisWallet {
+    let balances =
+        balances.iter().map(|(symbol, amount)| ((*symbol).to_owned(), Amount(*amount))).collect();
+    GenesisWallet { owner: owner.to_owned(), number, balances }
+}
+
+/// The harness's own record of a row's latest version.
+#[derive(Clone, Copy)]
+struct LatestVersion {
+    version: u64,
+    hash: Hash,
+    transaction: Hash,
+    at: Location,
+}
+
+pub fn snapshots(ledger: &Ledger) -> Vec<PartitionSnapshot> {
+    (0..64).map(|partition| ledger.snapshot(partition)).collect()
+}
+
+/// The ledger under test, a second ledger that only redoes its blocks, and the history so far.
+pub struct Chain {
+    pub genesis: Genesis,
+    pub ledger: Ledger,
+    pub tree: StateTree,
+    pub redone: Ledger,
+    pub blocks: Vec<Block>,
+    /// The number of timer transactions in the last block.
+    pub due: usize,
+    /// The interval, in blocks, of the expensive comparison of the trees and the redone ledger.
+    pub compared_every: u64,
+    /// Overdrafts by wallet-state key.
+    overdrafts: BTreeMap<RowKey, u128>,
+    credits: BTreeMap<RowKey, u128>,
+    latest: BTreeMap<(Table, RowKey), LatestVersion>,
+    recorded_ids: BTreeSet<Hash>,
+}
+
+impl Chain {
+    pub fn new(genesis: Genesis) -> Self {
+        genesis.check().expect("a good genesis");
+        let (block, ledger, tree) = genesis_block(&genesis);
+        let decoded = decode_block(&encode_block(&block), genesis.chain_id()).expect("decodes");
+        assert_eq!(decoded, block, "the genesis block survives its encoding");
+        let mut redone = Ledger::new(&genesis);
+        redone.redo(&decoded, |_| true);
+        let mut chain = Self {
+            genesis,
+            ledger,
+            tree,
+            redone,
+            blocks: Vec::new(),
+            due: 0,
+            compared_every: 1,
+            overdrafts: BTreeMap::new(),
+            credits: BTreeMap::new(),
+            latest: BTreeMap::new(),
+            recorded_ids: BTreeSet::new(),
+        };
+        let link = chain.chain().0;
+        chain.check_rows(&block.genesis_rows, link, Location::default());
+        chain.blocks.push(block);
+        chain.check_state();
+        chain
+    }
+
+    pub fn chain(&self) -> ChainId {
+        self.ledger.chain()
+    }
+
+    pub fn height(&self) -> u64 {
+        self.blocks.last().unwrap().header.height
+    }
+
+    /// Admits a transaction as a node does: validation, then signatures against the current keys.
+    pub fn admit(
+        &self,
+        transaction: &SignedTransaction,
+    ) -> Result<VerifiedTransaction, RefusalError> {
+        self.admit_raw(codec::to_bytes(transaction))
+    }
+
+    pub fn admit_raw(&self, raw: Vec<u8>) -> Result<VerifiedTransaction, RefusalError> {
+        let prepared: PreparedTransaction = prepare(raw.into(), self.chain())?;
+        let mut batch = vec![(prepared, None)];
+        self.ledger.look_up(&mut batch);
+        verify(batch).pop().unwrap().map_err(|mismatch| mismatch.refused)
+    }
+
+    /// Executes one block, batching transfers where possible.
+    pub fn block(
+        &mut self,
+        time_ms: u64,
+        transactions: &[VerifiedTransaction],
+    ) -> Vec<Result<Entry, RefusalError>> {
+        let context = BlockContext { height: self.height() + 1, time_ms };
+        self.ledger.begin_block(context);
+        let mut outcomes = Vec::new();
+        let mut entries = self.ledger.run_timers(context).expect("due timers can be recorded");
+        self.due = entries.len();
+        while let Some(transaction) = transactions.get(outcomes.len()) {
+            let position = u32::try_from(entries.len()).unwrap();
+            let next = transactions[outcomes.len()..].iter();
+            let mut executed = self.ledger.execute_batch(context, position, next);
+            if executed.is_empty() {
+                let transaction = self.with_headers(transaction.clone());
+                executed.push(self.ledger.execute(context, position, &transaction));
+            }
+            entries.extend(executed.iter().flatten().cloned());
+            outcomes.extend(executed);
+        }
+        self.finish(context, entries);
+        outcomes
+    }
+
+    /// Executes a block of member notices. Rejected notices leave no trace.
+    pub fn apply_notices(
+        &mut self,
+        time_ms: u64,
+        notices: &[(Notice, Vec<NoticeSignature>)],
+    ) -> Vec<Result<Entry, NoticeError>> {
+        let context = BlockContext { height: self.height() + 1, time_ms };
+        self.ledger.begin_block(context);
+        let mut entries = self.ledger.run_timers(context).expect("due timers can be recorded");
+        let mut outcomes = Vec::new();
+        for (notice, statements) in notices {
+            let position = u32::try_from(entries.len()).unwrap();
+            let before = Arc::clone(self.ledger.membership());
+            let (notice, statements) = (notice.clone(), statements.clone());
+            let outcome = self.ledger.apply_notice(context, position, notice, statements);
+            match &outcome {
+                Ok(entry) => entries.push(entry.clone()),
+                Err(_) => assert_eq!(*self.ledger.membership(), before, "nothing changes"),
+            }
+            outcomes.push(outcome);
+        }
+        self.finish(context, entries);
+        outcomes
+    }
+
+    /// Ends a block and checks all invariants.
+    fn finish(&mut self, context: BlockContext, entries: Vec<Entry>) {
+        let time_ms = context.time_ms;
+        let roots = roots(&entries);
+        let effects = self.ledger.end_block();
+        self.tree.update(&effects.leaves);
+        let header = Header {
+            version: HEADER_VERSION,
+            chain: self.chain(),
+            height: context.height,
+            parents: vec![self.blocks.last().unwrap().header.hash()],
+            time_ms,
+            producer: 0,
+            transactions: u32::try_from(entries.len()).unwrap(),
+            transactions_root: roots.transactions,
+            receipts_root: roots.receipts,
+            state_root: self.tree.root(),
+            history_root: Hash::ZERO,
+            fees: effects.fees,
+            supply: effects.supply,
+        };
+        let certificate = Certificate { epoch: 0, votes: Vec::new() };
+        let block = Block { header, certificate, entries, genesis_rows: Vec::new() };
+        let changed = self.check_block(&block);
+        // Redo must report exactly the trees that changed.
+        let keys = effects.leaves.iter().map(|leaf| (leaf.table, leaf.partition));
+        let expected: BTreeSet<_> =
+            keys.filter(|(table, _)| *table != Table::WalletStates).collect();
+        assert_eq!(changed, expected);
+        self.blocks.push(block);
+        self.check_state();
+    }
+
+    /// Supplies the header hashes that the transaction's reversal proofs refer to, as a node does.
+    pub fn with_headers(&self, mut transaction: VerifiedTransaction) -> VerifiedTransaction {
+        let hash = |height: u64| {
+            let block = self.blocks.get(usize::try_from(height).ok()?)?;
+            Some((height, block.header.hash()))
+        };
+        let headers = transaction.required_header_heights().into_iter().filter_map(hash).collect();
+        transaction.set_headers(headers);
+        transaction
+    }
+
+    /// Checks a block, redoes it, and returns the tables and partitions that the redo changed.
+    fn check_block(&mut self, block: &Block) -> BTreeSet<(Table, u16)> {
+        for (position, entry) in (0u32..).zip(&block.entries) {
+            self.check_entry(entry, Location { height: block.header.height, position });
+        }
+        let tokens: Vec<SupplyChange> = block.header.supply.clone();
+        assert!(tokens.is_sorted_by(|a, b| a.token < b.token), "supplies by ascending token");
+        let decoded = decode_block(&encode_block(block), self.chain()).expect("decodes");
+        assert_eq!(&decoded, block, "a block survives its encoding");
+        self.redone.redo(&decoded, |_| true).into_iter().collect()
+    }
+
+    fn check_entry(&mut self, entry: &Entry, at: Location) {
+        let transaction: SignedTransaction = codec::from_bytes(&entry.raw).unwrap();
+        assert!(self.recorded_ids.insert(entry.record.id.0), "no id is recorded twice");
+        assert_eq!(entry.record.id, transaction.body.id());
+        assert_eq!(entry.record.witness, transaction.witness());
+        assert_eq!((entry.record.height, entry.record.position), (at.height, at.position));
+        assert_eq!(entry.hash, Record::Transaction(entry.record.clone().into()).hash());
+        let author_record = self.signers_record(&transaction.body);
+        assert_eq!(
+            entry.record.author_record, author_record,
+            "links to the signers' previous records"
+        );
+        if entry.result != ResultCode::Ok {
+            assert!(
+                entry.rows.is_empty() && entry.record.spent.is_empty(),
+                "a failed transaction changes nothing"
+            );
+            let failed = entry.failed_operation.expect("the failed operation") as usize;
+            assert!(failed < transaction.body.operations.len());
+            return;
+        }
+        assert_eq!(entry.failed_operation, None);
+        let spent: Vec<(Hash, Hash)> = spent_keys(&transaction.body.operations, &entry.rows)
+            .iter()
+            .filter_map(|key| self.latest.get(&(Table::WalletStates, *key)))
+            .map(|latest| (latest.hash, latest.transaction))
+            .collect();
+        let claimed: Vec<(Hash, Hash)> =
+            entry.record.spent.iter().map(|spent| (spent.state, spent.transaction)).collect();
+        assert_eq!(claimed, spent, "links to the spent states and their transactions");
+        self.check_overdrafts(&entry.rows);
+        self.record_overdrafts(&entry.rows);
+        self.check_rows(&entry.rows, entry.hash, at);
+    }
+
+    /// Returns the record hash of a single signer, or the digest for several. It is zero for system
+    /// transactions and for a user that does not exist yet.
+    fn signers_record(&self, body: &TransactionBody) -> Hash {
+        let record = |user: &UserId| {
+            let latest = self.latest.get(&(Table::Users, RowKey::user(*user)));
+            latest.map_or(Hash::ZERO, |latest| latest.hash)
+        };
+        if body.author == LEDGER || body.parties().is_empty() {
+            return record(&body.author);
+        }
+        let signers = std::iter::once(&body.author).chain(body.parties());
+        let records: Vec<Hash> = signers.map(record).collect();
+        let records: Vec<&[u8]> = records.iter().map(|hash| &hash.0[..]).collect();
+        digest(TAG_SIGNERS, &records)
+    }
+
+    fn check_rows(&mut self, rows: &[Row], transaction: Hash, at: Location) {
+        let mut seen = BTreeSet::new();
+        for row in rows {
+            let row_key = row.record.table_and_key().expect("a row");
+            assert!(seen.insert(row_key), "one new version of a row in a transaction");
+            assert_eq!(row.hash, row.record.hash());
+            assert_eq!(row.record.transaction(), transaction);
+            let before = self.latest.get(&row_key);
+            assert_eq!(row.record.version(), before.map_or(0, |latest| latest.version) + 1);
+            assert_eq!(row.record.previous(), before.map_or(Hash::ZERO, |latest| latest.hash));
+            assert_eq!(row.previous_at, before.map_or_else(Location::default, |latest| latest.at));
+            let latest =
+                LatestVersion { version: row.record.version(), hash: row.hash, transaction, at };
+            self.latest.insert(row_key, latest);
+        }
+    }
+
+    /// Checks the supply and the money invariants, and at some heights the trees and the redone
+    /// ledger.
+    fn check_state(&self) {
+        self.ledger.audit_supply().expect("balances add up");
+        rules::check(&self.ledger);
+        if self.height().is_multiple_of(self.compared_every) {
+            self.compare();
+        }
+    }
+
+    /// Compares the incrementally updated trees with trees built in bulk, and the ledger with the
+    /// redone one.
+    pub fn compare(&self) {
+        self.redone.audit_supply().expect("balances add up after redo");
+        assert_eq!(self.tree.root(), build_trees(&self.ledger).root(), "trees");
+        assert_eq!(self.tree.root(), self.blocks.last().unwrap().header.state_root);
+        assert!(snapshots(&self.ledger) == snapshots(&self.redone), "redo gives the same rows");
+        assert_eq!(self.ledger.next_due_ms(), self.redone.next_due_ms(), "agenda");
+        assert_eq!(self.ledger.membership(), self.redone.membership(), "membership");
+        assert_eq!(PARTITIONS, 64);
+    }
+}
+
+/// Returns the states that a transaction spends: those its operations pay from, then those that the
+/// log stores with an explicit key.
+fn spent_keys(operations: &[Operation], rows: &[Row]) -> Vec<RowKey> {
+    let mut named = ImpliedKeys::new(operations);
+    let mut keys: Vec<RowKey> =
+        paying_states(operations).iter().map(|key| RowKey::wallet_state(key.0, key.1)).collect();
+    for row in rows {
+        let Record::WalletState(state) = &row.record else { continue };
+        let is_next = named.is_next((state.wallet, state.token));
+        assert_eq!(row.implied, is_next, "whether the operations name the state");
+        let key = RowKey::wallet_state(state.wallet, state.token);
+        let is_short = is_next && state.extra.is_none();
+        if !is_short && !keys.contains(&key) {
+            keys.push(key);
+        }
+    }
+    keys
+}
+
+pub fn body(
+    chain: ChainId,
+    author: kanjo_types::UserId,
+    valid_until_ms: u64,
+    salt: u64,
+    operations: Vec<Operation>,
+) -> TransactionBody {
+    TransactionBody {
+        version: 1,
+        chain,
+        author,
+        valid_until_ms,
+        salt,
+        operations: operations.into(),
+    }
+}
+
+/// Builds the reversal proof of a recorded transaction from the chain's blocks.
+pub fn evidence_of(chain: &Chain, id: TransactionId) -> Option<ReversalEvidence> {
+    let find = |block: &Block| block.entries.iter().position(|entry| entry.record.id == id);
+    let (block, position) =
+        chain.blocks.iter().find_map(|block| find(block).map(|position| (block, position)))?;
+    inclusion::build(&block.header, &block.entries, u32::try_from(position).ok()?, |row| {
+        let before = &chain.blocks[usize::try_from(row.previous_at.height).ok()?];
+        let rows: &[Row] = match before.header.height {
+            0 => &before.genesis_rows,
+            _ => &before.entries[usize::try_from(row.previous_at.position).ok()?].rows,
+        };
+        let same = |other: &&Row| other.record.table_and_key() == row.record.table_and_key();
+        rows.iter().find(same).map(|row| row.record.clone())
+    })
+}

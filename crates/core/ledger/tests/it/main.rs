@@ -1,0 +1,17 @@
+//! Integration tests of the ledger's rules: scenario tables, property tests and a reference model.
+//!
+//! They form one binary, because separate ones would each compile the shared code again.
+#![allow(missing_docs, dead_code, reason = "tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
+
+mod batch;
+pub mod common;
+mod language;
+mod membership;
+mod model;
+mod properties;
+mod random;
+mod rules;
+mod scenarios;
+mod tables;
+mod taken;

@@ -1,0 +1,46 @@
+//! Decentralised multilateral netting: reduces the obligations between banks to one net amount per
+//! bank, without any party seeing all obligations.
+//!
+//! - [`obligation`]: payment obligations and net positions (receivables minus payables).
+//! - [`ring`]: netting by passing a running total around a ring, plain or masked, as in patent JP
+//!   6971127. The order is configured, or drawn by commit-reveal ([`coin`]). [`circuit`] runs a
+//!   ring between terminals.
+//! - [`chain`], [`terminal`], [`round`]: the default, confidential protocol. Each pair of banks
+//!   signs its obligations and a commitment to their total. A round sums the commitments, and each
+//!   bank proves that it can pay. The result is a publicly verifiable [`settlement`].
+//! - [`gridlock`]: selects the payments to defer when not all can be paid (Bech and Soramäki 2001).
+//! - [`hidden`]: Pedersen commitments and range proofs.
+//!
+//! # Data flow
+//! ```text
+//!  bank A ◄── offer, acceptance ──► bank B      obligations: signed by both, private to the pair
+//!    │                                │
+//!    └── tallies, proofs ──► board ◄──┘         bulletin board: totally ordered, timestamped
+//!                              │
+//!                           round ──► settlement ──► new confidential balances
+//! ```
+//!
+//! # Invariants
+//! - No I/O: time and randomness are arguments, so the same input gives the same output at every
+//!   bank and in the simulator.
+//! - A round preserves the sum of all balances: every amount is credited once and debited once.
+//! - A round settles atomically, for all of its participants or for none.
+//! - An honest participant is never blamed for a protocol violation.
+//!
+//! `docs/netting.md` describes what each protocol reveals, and to whom.
+#![forbid(unsafe_code)]
+
+pub mod bilateral;
+pub mod commitment;
+pub mod gridlock;
+pub mod message;
+pub mod obligation;
+pub mod ring;
+pub mod roster;
+pub mod round;
+pub mod settlement;
+pub mod shuffle;
+pub mod terminal;
+
+pub use obligation::{Obligation, Party};
+pub use roster::Roster;

@@ -1,0 +1,446 @@
+//! Proof verification. Each proof verifies the header's certificate first, then the Merkle paths to
+//! that header.
+
+use crate::error::ProofError;
+use crate::light_client::{LightClient, VerifiedHeader};
+use crate::merkle::{self, MerkleError};
+use crate::path::StatePath;
+use crate::proof::{
+    AbsenceProof, BlockProof, ExtendsProof, LaterHeader, MembershipProof, Proof, ProofBundle,
+    ProvenLeaf, ProvenReceipt, ProvenRow, ProvenTransaction, RangeProof, ReversalProof, StateProof,
+    TransactionProof, VersionProof, WalletProof,
+};
+use crate::state::Leaf;
+use crate::statement::{Fact, Statement};
+use kanjo_types::money::AdminAction;
+use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus, ReversalKind, ReversalRecord};
+use kanjo_types::record::{RowKey, WalletRecord};
+use kanjo_types::{Genesis, Hash, Header, Record, Table, TokenId, codec};
+
+/// Decodes a Borsh-encoded [`ProofBundle`] and verifies it. Never panics on any input; this is the
+/// entry point for fuzzing.
+///
+/// # Errors
+/// Returns [`ProofError::Decode`] if the bytes are not a proof, otherwise the errors of
+/// [`Proof::check`].
+pub fn check_bytes(bytes: &[u8], genesis: &Genesis) -> Result<Statement, ProofError> {
+    codec::from_bytes::<ProofBundle>(bytes)?.check(genesis)
+}
+
+impl ProofBundle {
+    /// Verifies the memberships in order, then the proof.
+    ///
+    /// # Errors
+    /// Returns the first verification failure.
+    pub fn check(&self, genesis: &Genesis) -> Result<Statement, ProofError> {
+        self.check_with(&mut LightClient::new(genesis)?)
+    }
+
+    /// Verifies like [`ProofBundle::check`] with an existing light client, which also advances
+    /// through the bundle's memberships.
+    ///
+    /// # Errors
+    /// Returns the first verification failure.
+    pub fn check_with(&self, light_client: &mut LightClient) -> Result<Statement, ProofError> {
+        self.memberships.iter().try_for_each(|membership| light_client.advance(membership))?;
+        self.proof.check_with(light_client)
+    }
+}
+
+impl Proof {
+    /// Verifies the proof against a genesis and returns the proven statement.
+    ///
+    /// # Errors
+    /// Returns the first verification failure.
+    pub fn check(&self, genesis: &Genesis) -> Result<Statement, ProofError> {
+        self.check_with(&LightClient::new(genesis)?)
+    }
+
+    /// Verifies the proof with an existing light client, which avoids validating the genesis again
+    /// for every proof.
+    ///
+    /// # Errors
+    /// Returns the first verification failure.
+    pub fn check_with(&self, light_client: &LightClient) -> Result<Statement, ProofError> {
+        let (at, fact) = match self {
+            Self::State(proof) => proof.check(light_client)?,
+            Self::Absence(proof) => proof.check(light_client)?,
+            Self::Range(proof) => proof.check(light_client)?,
+            Self::Wallet(proof) => proof.check(light_client)?,
+            Self::Version(proof) => proof.check(light_client)?,
+            Self::Transaction(proof) => proof.check(light_client)?,
+            Self::Block(proof) => proof.check(light_client)?,
+            Self::Extends(proof) => proof.check(light_client)?,
+            Self::Reversal(proof) => proof.check(light_client)?,
+            Self::Ranges(proof) => proof.check(light_client)?,
+        };
+        Ok(Statement { chain: light_client.chain(), at, fact })
+    }
+}
+
+type CheckResult = Result<(VerifiedHeader, Fact), ProofError>;
+
+/// Verifies that `path` leads from `leaf` to the state root of `header`, in the table and partition
+/// of `key`.
+fn check_leaf(
+    header: &Header,
+    (table, key): (Table, RowKey),
+    leaf: &Leaf,
+    path: &StatePath,
+) -> Result<(), ProofError> {
+    if (path.table, path.partition) != (table, key.partition()) {
+        return Err(ProofError::WrongPartition {
+            expected: table,
+            expected_partition: key.partition(),
+            found: path.table,
+            found_partition: path.partition,
+        });
+    }
+    let computed =
+        path.root(leaf).map_err(|error| ProofError::StatePath { key: leaf.key, error })?;
+    if computed != header.state_root {
+        let expected = header.state_root;
+        return Err(ProofError::StateRootMismatch { key: leaf.key, expected, computed });
+    }
+    Ok(())
+}
+
+fn kind(record: &Record) -> &'static str {
+    match record {
+        Record::User(_) => "users",
+        Record::Wallet(_) => "wallets",
+        Record::Token(_) => "tokens",
+        Record::WalletState(_) => "wallet states",
+        Record::Transaction(_) => "transactions",
+        Record::Pending(_) => "pending payments",
+        Record::Bundle(_) => "bundles",
+        Record::Schedule(_) => "scheduled payments",
+        Record::Authority(_) => "authorities",
+        Record::Act(_) => "administrative actions",
+        Record::Terms(_) => "terms",
+        Record::Freeze(_) => "freezes",
+        Record::Reversal(_) => "reversals",
+        Record::Claim(_) => "claims",
+        Record::Attribute(_) => "attributes",
+        Record::Membership(_) => "memberships",
+        Record::Relation(_) => "tables and views",
+        Record::Row(_) => "table rows",
+        Record::Netting(_) => "nettings",
+        Record::NettingAccount(_) => "netting accounts",
+        Record::NettingLimit(_) => "netting limits",
+    }
+}
+
+impl ProvenRow {
+    /// Verifies the row against the header and returns its table and key.
+    fn check(&self, header: &Header) -> Result<(Table, RowKey), ProofError> {
+        let wrong = ProofError::WrongRecord { expected: "a table row", found: kind(&self.record) };
+        let (table, key) = self.record.table_and_key().ok_or(wrong)?;
+        let leaf = Leaf { key, next: self.next, row: self.record.hash() };
+        check_leaf(header, (table, key), &leaf, &self.path)?;
+        Ok((table, key))
+    }
+}
+
+impl StateProof {
+    fn check(&self, light_client: &LightClient) -> CheckResult {
+        let at = light_client.check(&self.at)?;
+        self.row.check(&self.at.header)?;
+        Ok((at, Fact::State { record: self.row.record.clone() }))
+    }
+}
+
+impl AbsenceProof {
+    fn check(&self, light_client: &LightClient) -> CheckResult {
+        let at = light_client.check(&self.at)?;
+        let Leaf { key: low, next, .. } = self.low.leaf;
+        if !(low < self.key && self.key < next) {
+            return Err(ProofError::NotBetween { key: self.key, low, next });
+        }
+        check_leaf(&self.at.header, (self.table, self.key), &self.low.leaf, &self.low.path)?;
+        Ok((at, Fact::Absence { table: self.table, key: self.key }))
+    }
+}
+
+/// Verifies that `rows` are exactly the rows of `table` with `from ≤ key ≤ to`.
+pub(crate) fn check_range(
+    header: &Header,
+    table: Table,
+    (from, to): (RowKey, RowKey),
+    low: &ProvenLeaf,
+    rows: &[ProvenRow],
+) -> Result<(), ProofError> {
+    if from <= RowKey::MIN || from > to || from.partition() != to.partition() {
+        return Err(ProofError::InvalidRange { from, to });
+    }
+    if low.leaf.key >= from {
+        return Err(ProofError::LowNotBelow { low: low.leaf.key, from });
+    }
+    check_leaf(header, (table, from), &low.leaf, &low.path)?;
+    let mut next = low.leaf.next;
+    for row in rows {
+        let (found_table, key) = row.check(header)?;
+        if found_table != table {
+            let found = kind(&row.record);
+            return Err(ProofError::WrongRecord { expected: "a row of the range's table", found });
+        }
+        if key != next {
+            return Err(ProofError::BrokenList { expected: next, found: key });
+        }
+        if key < from || key > to {
+            return Err(ProofError::OutsideRange { key, from, to });
+        }
+        next = row.next;
+    }
+    if next <= to { Err(ProofError::TruncatedRange { next, to }) } else { Ok(()) }
+}
+
+impl RangeProof {
+    fn check(&self, light_client: &LightClient) -> CheckResult {
+        let at = light_client.check(&self.at)?;
+        let (table, from, to) = (self.table, self.from, self.to);
+        check_range(&self.at.header, table, (from, to), &self.low, &self.rows)?;
+        let records = self.rows.iter().map(|row| row.record.clone()).collect();
+        Ok((at, Fact::Range { rows: table, from, to, records }))
+    }
+}
+
+impl WalletProof {
+    fn check(&self, light_client: &LightClient) -> CheckResult {
+        let at = light_client.check(&self.at)?;
+        let Record::Wallet(wallet) = &self.wallet.record else {
+            let found = kind(&self.wallet.record);
+            return Err(ProofError::WrongRecord { expected: "a wallet", found });
+        };
+        self.wallet.check(&self.at.header)?;
+        let range = wallet_range(wallet);
+        check_range(&self.at.header, Table::WalletStates, range, &self.low, &self.states)?;
+        let states = self.states.iter().filter_map(|row| match &row.record {
+            Record::WalletState(state) => Some(state.clone()),
+            _ => None,
+        });
+        Ok((at, Fact::Wallet { wallet: wallet.clone(), states: states.collect() }))
+    }
+}
+
+/// Returns the key range that covers all possible states of a wallet.
+fn wallet_range(wallet: &WalletRecord) -> (RowKey, RowKey) {
+    let key = |token| RowKey::wallet_state(wallet.id, TokenId(token));
+    (key(0), key(u32::MAX))
+}
+
+fn tree_error(tree: &'static str) -> impl Fn(MerkleError) -> ProofError {
+    move |error| ProofError::Tree { tree, error }
+}
+
+fn ensure_equal(what: &'static str, expected: u64, found: u64) -> Result<(), ProofError> {
+    if expected == found {
+        Ok(())
+    } else {
+        Err(ProofError::ValueMismatch { what, expected, found })
+    }
+}
+
+impl ProvenReceipt {
+    fn check(&self, header: &Header) -> Result<(), ProofError> {
+        // The genesis has no transactions, but one receipt that covers its rows.
+        let size = if header.height == 0 { 1 } else { u64::from(header.transactions) };
+        let (leaf, position) = (self.receipt.hash(), u64::from(self.position));
+        merkle::verify_inclusion(leaf, position, size, &self.path, header.receipts_root)
+            .map_err(tree_error("receipts"))
+    }
+
+    /// Verifies the receipt against the header, and that `record` is among the receipt's rows at
+    /// the index and path in `inclusion`.
+    fn check_row(
+        &self,
+        header: &Header,
+        record: &Record,
+        inclusion: (u32, &[Hash]),
+    ) -> Result<(), ProofError> {
+        self.check(header)?;
+        let (receipt, found) = (&self.receipt, record.transaction());
+        if receipt.transaction != found {
+            return Err(ProofError::ReceiptMismatch {
+                receipt: receipt.transaction,
+                record: found,
+            });
+        }
+        let (index, path) = inclusion;
+        let (index, size) = (u64::from(index), u64::from(receipt.rows));
+        merkle::verify_inclusion(record.hash(), index, size, path, receipt.rows_root)
+            .map_err(tree_error("rows"))
+    }
+}
+
+impl MembershipProof {
+    /// Verifies the path from the row to the header. [`LightClient::advance`] verifies the
+    /// certificate.
+    pub(crate) fn check_row(&self) -> Result<(), ProofError> {
+        let record = Record::Membership(Box::new(self.membership.clone()));
+        self.receipt.check_row(&self.at.header, &record, (self.index, &self.path))
+    }
+}
+
+impl ProvenTransaction {
+    /// Verifies the transaction against the header and an already verified receipt. Returns the
+    /// hash of the transaction record.
+    fn check(&self, header: &Header, receipt: &ProvenReceipt) -> Result<Hash, ProofError> {
+        let (record, id) = (&self.record, self.signed.body.id());
+        let found_chain = self.signed.body.chain;
+        if found_chain != header.chain {
+            return Err(ProofError::WrongChain { expected: header.chain, found: found_chain });
+        }
+        for (part, found) in [("record", record.id), ("receipt", receipt.receipt.id)] {
+            if found != id {
+                return Err(ProofError::WrongTransaction { part, expected: id, found });
+            }
+        }
+        let witness = self.signed.witness();
+        if record.witness != witness {
+            return Err(ProofError::WrongWitness { expected: record.witness, found: witness });
+        }
+        ensure_equal("the height", header.height, record.height)?;
+        ensure_equal("the time", header.time_ms, record.time_ms)?;
+        ensure_equal("the position", u64::from(record.position), u64::from(receipt.position))?;
+        let hash = record.hash();
+        if receipt.receipt.transaction != hash {
+            let receipt = receipt.receipt.transaction;
+            return Err(ProofError::ReceiptMismatch { receipt, record: hash });
+        }
+        let (position, size) = (u64::from(record.position), u64::from(header.transactions));
+        merkle::verify_inclusion(hash, position, size, &self.path, header.transactions_root)
+            .map_err(tree_error("transactions"))?;
+        Ok(hash)
+    }
+}
+
+impl VersionProof {
+    fn check(&self, light_client: &LightClient) -> CheckResult {
+        let at = light_client.check(&self.at)?;
+        if self.record.table_and_key().is_none() {
+            let found = kind(&self.record);
+            return Err(ProofError::WrongRecord { expected: "a table row", found });
+        }
+        self.receipt.check_row(&self.at.header, &self.record, (self.index, &self.path))?;
+        if let Some(transaction) = &self.transaction {
+            transaction.check(&self.at.header, &self.receipt)?;
+        }
+        let signed = self.transaction.as_ref().map(|transaction| transaction.signed.clone());
+        let (record, receipt) = (self.record.clone(), self.receipt.receipt.clone());
+        Ok((at, Fact::Version { record, receipt, transaction: signed }))
+    }
+}
+
+impl TransactionProof {
+    fn check(&self, light_client: &LightClient) -> CheckResult {
+        let at = light_client.check(&self.at)?;
+        self.receipt.check(&self.at.header)?;
+        let hash = self.transaction.check(&self.at.header, &self.receipt)?;
+        Ok((
+            at,
+            Fact::Transaction {
+                transaction: self.transaction.signed.clone(),
+                hash,
+                record: self.transaction.record.clone(),
+                receipt: self.receipt.receipt.clone(),
+            },
+        ))
+    }
+}
+
+impl LaterHeader {
+    /// Verifies that the history tree of the later header contains `earlier`.
+    fn check(
+        &self,
+        light_client: &LightClient,
+        earlier: &VerifiedHeader,
+    ) -> Result<VerifiedHeader, ProofError> {
+        let later = light_client.check(&self.at)?;
+        if later.height <= earlier.height {
+            return Err(ProofError::NotLater { earlier: earlier.height, later: later.height });
+        }
+        let (leaf, root) = (earlier.header, self.at.header.history_root);
+        merkle::verify_inclusion(leaf, earlier.height, later.height, &self.path, root)
+            .map_err(tree_error("history"))?;
+        Ok(later)
+    }
+}
+
+impl BlockProof {
+    fn check(&self, light_client: &LightClient) -> CheckResult {
+        let at = light_client.check(&self.at)?;
+        let within =
+            self.within.as_ref().map(|later| later.check(light_client, &at)).transpose()?;
+        Ok((at, Fact::Block { block: self.at.header.clone(), within }))
+    }
+}
+
+impl ExtendsProof {
+    fn check(&self, light_client: &LightClient) -> CheckResult {
+        let earlier = light_client.check(&self.earlier)?;
+        let later = self.later.check(light_client, &earlier)?;
+        merkle::verify_consistency(
+            earlier.height,
+            later.height,
+            self.earlier.header.history_root,
+            self.later.at.header.history_root,
+            &self.consistency,
+        )
+        .map_err(tree_error("history"))?;
+        Ok((later, Fact::Extends { earlier }))
+    }
+}
+
+/// Verifies that the action was executed and that it orders this reversal.
+fn check_reversal_action(reversal: &ReversalRecord, act: &ActionRecord) -> Result<(), ProofError> {
+    let original = reversal.original;
+    if act.id != reversal.act {
+        return Err(ProofError::ActionMismatch { expected: reversal.act, found: act.id });
+    }
+    if act.status != ActionStatus::Done {
+        return Err(ProofError::ActionNotExecuted(act.id));
+    }
+    let ordered = match (&act.act, reversal.kind) {
+        (AdminAction::Reverse { token, originals, .. }, ReversalKind::Reversed) => {
+            *token == reversal.token && originals.contains(&original)
+        }
+        (AdminAction::Reverse { token, trail, .. }, ReversalKind::Followed) => {
+            *token == reversal.token && trail.contains(&original)
+        }
+        _ => false,
+    };
+    if ordered { Ok(()) } else { Err(ProofError::NotOrdered { act: act.id, original }) }
+}
+
+impl ReversalProof {
+    fn check(&self, light_client: &LightClient) -> CheckResult {
+        let (made_at, original) = self.original.check(light_client)?;
+        let (at, _) = self.reversal.check(light_client)?;
+        let (act_at, _) = self.act.check(light_client)?;
+        if at.header != act_at.header {
+            return Err(ProofError::HeaderMismatch { reversal: at.header, act: act_at.header });
+        }
+        let wrong = |expected, found| ProofError::WrongRecord { expected, found: kind(found) };
+        let Record::Reversal(reversal) = &self.reversal.row.record else {
+            return Err(wrong("a reversal", &self.reversal.row.record));
+        };
+        let Record::Act(act) = &self.act.row.record else {
+            return Err(wrong("an administrative action", &self.act.row.record));
+        };
+        let Fact::Transaction { transaction, hash, receipt, .. } = original else {
+            return Err(ProofError::NotOrdered { act: act.id, original: reversal.original });
+        };
+        if reversal.original != receipt.id {
+            let (expected, found) = (receipt.id, reversal.original);
+            return Err(ProofError::WrongTransaction { part: "reversal", expected, found });
+        }
+        if reversal.original_record != hash {
+            let found = reversal.original_record;
+            return Err(ProofError::OriginalMismatch { expected: hash, found });
+        }
+        check_reversal_action(reversal, act)?;
+        let (reversal, act) = (reversal.as_ref().clone(), act.as_ref().clone());
+        Ok((at, Fact::Reversal { made_at, transaction, receipt, reversal, act }))
+    }
+}

@@ -1,0 +1,62 @@
+//! Merkle trees, the state commitment, and proofs that anyone can verify with only a genesis file.
+//!
+//! - [`merkle`]: RFC 6962 trees (SHA-256) over transactions, receipts, record versions and headers.
+//! - [`state`]: the indexed Merkle trees (BLAKE3) that commit to every row of the ledger. [`path`]
+//!   is the Merkle path from one row to the state root of a header.
+//! - [`trust`]: the light client, which starts from a genesis and verifies signed headers.
+//! - [`proof`] and [`ranges`]: the proofs that a node produces and a verifier checks. [`statement`]
+//!   describes the proven fact, [`file`](mod@file) is the JSON format, and [`error`] lists the
+//!   verification errors.
+//! - [`chunked`]: the chunked vector that stores the trees and the ledger's tables.
+//!
+//! # Crate dependencies
+//! ```text
+//! kanjo-types ◄── kanjo-proof ◄── kanjo-ledger ◄── kanjo-node ──► kanjo-store
+//!      ▲                                               │  ▲
+//!      └──────────── kanjo-api ◄───────────────────────┘  │
+//!                        ▲                                │
+//!                   kanjo-client ◄──────── kanjo ─────────┘
+//! ```
+//! Arrows point to dependencies. `kanjo-store` depends on no other Kanjo crate; the node connects
+//! it to the ledger. The ledger maintains a [`StateTree`] and puts its root into headers, the node
+//! builds [`Proof`]s, and clients and auditors verify them, including in a browser.
+//!
+//! # Invariants
+//! - The crate is pure: no I/O, clock or randomness, so results are the same on every platform.
+//! - [`Proof::check`] never panics on any input and runs in time linear in the size of the proof.
+//! - A verified proof is as trustworthy as a majority of the genesis voters and of the voters of
+//!   each later epoch that it depends on. Nothing else is trusted, neither the node that served it
+//!   nor the file that contains it.
+//!
+//! `spec/format-proofs.md` specifies the trees and proofs byte by byte.
+#![forbid(unsafe_code)]
+
+mod check;
+pub mod chunked;
+mod display;
+pub mod error;
+pub mod file;
+mod lanes;
+pub mod light_client;
+pub mod merkle;
+mod parallel;
+pub mod path;
+pub mod proof;
+pub mod ranges;
+pub mod state;
+pub mod statement;
+mod table_display;
+mod tree;
+mod utc;
+
+pub use check::check_bytes;
+pub use error::ProofError;
+pub use file::ProofFile;
+pub use light_client::{LightClient, SignedHeader};
+pub use merkle::{AppendTree, MerkleError};
+pub use path::{StatePath, StatePathError};
+pub use proof::{MembershipProof, Proof, ProofBundle};
+pub use ranges::{PrimaryKeyFilter, RangesProof, VerifiedRange};
+pub use state::{BuiltTree, Leaf, LeafUpdate, StateTree};
+pub use statement::{Fact, Statement};
+pub use tree::BaseLevel;

@@ -1,0 +1,233 @@
+//! The statement that a verified proof establishes, as structured data and as human-readable text.
+
+use crate::display::{ReasonLine, RecordLine, RowKeyLine, reversal_name, write_extra};
+use crate::light_client::VerifiedHeader;
+use crate::ranges::VerifiedRange;
+use crate::table_display::RangesDisplay;
+use crate::utc::Utc;
+use kanjo_types::membership::CertificateSigners;
+use kanjo_types::record::auxiliary::{ActionRecord, ReversalMove, ReversalRecord};
+use kanjo_types::record::{RowKey, TransactionRecord, WalletRecord, WalletStateRecord};
+use kanjo_types::{ChainId, Hash, Header, Receipt, Record, SignedTransaction, Table, TokenId};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// Maximum number of rows listed in the human-readable form. Further rows are only counted.
+const ROWS_SHOWN_MAX: usize = 20;
+
+/// The result of verifying a proof.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Statement {
+    /// Chain id of the ledger.
+    pub chain: ChainId,
+    /// The final header at which the fact holds; the later one if the proof has two.
+    pub at: VerifiedHeader,
+    /// The proven fact.
+    pub fact: Fact,
+}
+
+/// A fact that holds at the header of a [`Statement`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Fact {
+    /// The record is the current version of its row.
+    State {
+        /// The record.
+        record: Record,
+    },
+    /// No row of the table has the key.
+    Absence {
+        /// The table.
+        table: Table,
+        /// The key.
+        key: RowKey,
+    },
+    /// These are exactly the rows of the table with `from ≤ key ≤ to`.
+    Range {
+        /// The table.
+        #[serde(rename = "table")]
+        rows: Table,
+        /// First key.
+        from: RowKey,
+        /// Last key.
+        to: RowKey,
+        /// The rows in ascending key order.
+        records: Vec<Record>,
+    },
+    /// The wallet exists and has exactly these balances.
+    Wallet {
+        /// The wallet.
+        wallet: WalletRecord,
+        /// The wallet's state in every token that it has ever held, in ascending order of token id.
+        states: Vec<WalletStateRecord>,
+    },
+    /// The record was created in this block.
+    Version {
+        /// The record.
+        record: Record,
+        /// Receipt of the transaction that created the record.
+        receipt: Receipt,
+        /// That transaction, if the proof includes it.
+        transaction: Option<SignedTransaction>,
+    },
+    /// The transaction is in this block, with this result.
+    Transaction {
+        /// The transaction.
+        transaction: SignedTransaction,
+        /// Hash of its record.
+        hash: Hash,
+        /// Its record.
+        record: TransactionRecord,
+        /// Its receipt.
+        receipt: Receipt,
+    },
+    /// The block is final.
+    Block {
+        /// Its header.
+        block: Header,
+        /// A later final header whose history contains the block.
+        within: Option<VerifiedHeader>,
+    },
+    /// The ledger at this header is an append-only extension of the ledger at the earlier one.
+    Extends {
+        /// The earlier header.
+        earlier: VerifiedHeader,
+    },
+    /// Each of these ranges is complete.
+    Ranges {
+        /// The ranges.
+        lists: Vec<VerifiedRange>,
+    },
+    /// The transaction is in the ledger and was reversed, or was followed by a reversal's clawback.
+    Reversal {
+        /// The final header of the block that contains the transaction.
+        made_at: VerifiedHeader,
+        /// The transaction.
+        transaction: SignedTransaction,
+        /// Its receipt.
+        receipt: Receipt,
+        /// The reversal record.
+        reversal: ReversalRecord,
+        /// The action that ordered the reversal.
+        act: ActionRecord,
+    },
+}
+
+impl fmt::Display for Statement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}", self.fact)?;
+        writeln!(f, "  at      {}", self.at)?;
+        writeln!(f, "  header  {}", self.at.header)?;
+        writeln!(f, "  signed  {}", SignersLine(&self.at))?;
+        write!(f, "  ledger  {}", self.chain)
+    }
+}
+
+impl fmt::Display for VerifiedHeader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "height {}, {}", self.height, Utc(self.time_ms))
+    }
+}
+
+impl fmt::Display for Fact {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::State { record } => write!(f, "{} is current", RecordLine(record)),
+            Self::Absence { table, key } => {
+                write!(f, "there is no {}", RowKeyLine(*table, *key))
+            }
+            Self::Range { rows, from, to, records } => {
+                write!(f, "{} rows of {rows:?} from {} to {}", records.len(), from.0, to.0)?;
+                write_lines(f, records.iter())
+            }
+            Self::Ranges { lists } => write!(f, "{}", RangesDisplay(lists)),
+            Self::Wallet { wallet, states } => {
+                write!(f, "wallet {} of user {} holds", wallet.id, wallet.owner)?;
+                if states.is_empty() {
+                    write!(f, " nothing")?;
+                }
+                for state in states.iter().take(ROWS_SHOWN_MAX) {
+                    write!(f, "\n  {} of token {}", state.balance, state.token)?;
+                    write_extra(f, &state.extra())?;
+                }
+                write_rest(f, states.len())
+            }
+            Self::Version { record, receipt, .. } => {
+                write!(f, "{} was created by transaction {}", RecordLine(record), receipt.id)
+            }
+            Self::Transaction { transaction, record, receipt, .. } => {
+                let operations = transaction.body.operations.len();
+                write!(f, "transaction {} of user {}", receipt.id, transaction.body.author)?;
+                write!(f, "\n  {operations} operations, position {}", record.position)?;
+                write!(f, "\n  result  {}", receipt.result)
+            }
+            Self::Block { block, within } => {
+                write!(f, "block {} with {} transactions", block.height, block.transactions)?;
+                match within {
+                    Some(later) => write!(f, " is in the history of {later}"),
+                    None => write!(f, " is final"),
+                }
+            }
+            Self::Extends { earlier } => {
+                write!(f, "the ledger extends the one at {earlier}, header {}", earlier.header)
+            }
+            Self::Reversal { made_at, transaction, reversal, act, .. } => {
+                let (original, author) = (reversal.original, transaction.body.author);
+                let kind = reversal_name(reversal.kind);
+                write!(f, "transaction {original} of user {author}")?;
+                write!(f, "\n  block   {made_at}")?;
+                write!(f, "\n  {kind} in token {} by action {}", reversal.token, act.id)?;
+                write!(f, "\n  reason  {}", ReasonLine(&act.reason))?;
+                for moved in reversal.moves.iter().take(ROWS_SHOWN_MAX) {
+                    write_move(f, reversal.token, moved)?;
+                }
+                write_rest(f, reversal.moves.len())
+            }
+        }
+    }
+}
+
+fn write_move(f: &mut fmt::Formatter<'_>, token: TokenId, moved: &ReversalMove) -> fmt::Result {
+    let ReversalMove { wallet, taken, given, .. } = moved;
+    if taken.0 > 0 {
+        write!(f, "\n  {taken} of token {token} taken from wallet {wallet}")?;
+    }
+    if given.0 > 0 {
+        write!(f, "\n  {given} of token {token} given to wallet {wallet}")?;
+    }
+    Ok(())
+}
+
+fn write_lines<'a>(
+    f: &mut fmt::Formatter<'_>,
+    records: impl ExactSizeIterator<Item = &'a Record>,
+) -> fmt::Result {
+    let count = records.len();
+    for record in records.take(ROWS_SHOWN_MAX) {
+        write!(f, "\n  {}", RecordLine(record))?;
+    }
+    write_rest(f, count)
+}
+
+fn write_rest(f: &mut fmt::Formatter<'_>, count: usize) -> fmt::Result {
+    match count.saturating_sub(ROWS_SHOWN_MAX) {
+        0 => Ok(()),
+        rest => write!(f, "\n  … and {rest} more"),
+    }
+}
+
+/// Displays the voters who signed a header.
+struct SignersLine<'a>(&'a VerifiedHeader);
+
+impl fmt::Display for SignersLine<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let CertificateSigners { signed_by, executors, voters } = &self.0.vouched;
+        let (votes, shown) = (signed_by.len(), signed_by.get(..ROWS_SHOWN_MAX));
+        write!(f, "by {}", shown.unwrap_or(signed_by).join(", "))?;
+        if let rest @ 1.. = votes.saturating_sub(ROWS_SHOWN_MAX) {
+            write!(f, " and {rest} more")?;
+        }
+        let word = if *voters == 1 { "voter" } else { "voters" };
+        write!(f, " ({votes} of {voters} {word}; {executors} of them executed it)")
+    }
+}

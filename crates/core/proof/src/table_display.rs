@@ -1,0 +1,214 @@
+//! Human-readable display of verified rows of user-defined tables. Column names come from the table
+//! definition in the same proof.
+
+use crate::display::RecordLine;
+use crate::ranges::{PrimaryKeyFilter, VerifiedRange};
+use crate::utc::{Date, Utc};
+use kanjo_types::record::Record;
+use kanjo_types::relation::{ColumnType, Definition, RelationRecord};
+use kanjo_types::row::{RowRecord, Value, ordered_key, relation_bounds, relation_of_key};
+use kanjo_types::{RelationId, Table};
+use std::fmt::{self, Display, Formatter};
+
+/// Longer text values are truncated. The JSON form contains them in full.
+const TEXT_SHOWN_MAX: usize = 100;
+/// Maximum number of rows listed. Further rows are only counted.
+const ROWS_SHOWN_MAX: usize = 20;
+
+/// Displays the ranges verified at one header.
+pub(crate) struct RangesDisplay<'a>(pub &'a [VerifiedRange]);
+
+impl Display for RangesDisplay<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        // Definitions only supply column names, so they are shown only if the proof has no table
+        // rows.
+        let has_rows = self.0.iter().any(|list| list.table == Table::Rows);
+        let shown = self.0.iter().filter(|list| !has_rows || list.table != Table::Relations);
+        for (number, list) in shown.enumerate() {
+            if number > 0 {
+                writeln!(f)?;
+            }
+            match self.definition(relation_of_key(list.from)) {
+                Some((relation, table)) if list.table == Table::Rows => {
+                    write_rows(f, list, relation, table)?;
+                }
+                _ => {
+                    let (count, table) = (list.records.len(), list.table);
+                    write!(f, "{count} rows of {table:?} from {} to {}", list.from.0, list.to.0)?;
+                    write_all(f, list.records.iter().map(RecordLine))?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl RangesDisplay<'_> {
+    fn definition(&self, number: RelationId) -> Option<(&RelationRecord, &Definition)> {
+        let mut relations = self.0.iter().flat_map(|list| &list.records);
+        relations.find_map(|record| match record {
+            Record::Relation(relation) if relation.number == number => {
+                Some((relation.as_ref(), relation.table()?))
+            }
+            _ => None,
+        })
+    }
+}
+
+fn write_all<T: Display>(
+    f: &mut Formatter<'_>,
+    lines: impl ExactSizeIterator<Item = T>,
+) -> fmt::Result {
+    let count = lines.len();
+    for line in lines.take(ROWS_SHOWN_MAX) {
+        write!(f, "\n  {line}")?;
+    }
+    match count.saturating_sub(ROWS_SHOWN_MAX) {
+        0 => Ok(()),
+        rest => write!(f, "\n  … and {rest} more"),
+    }
+}
+
+fn write_rows(
+    f: &mut Formatter<'_>,
+    list: &VerifiedRange,
+    relation: &RelationRecord,
+    table: &Definition,
+) -> fmt::Result {
+    let name = match relation.schema.as_str() {
+        "public" => relation.name.clone(),
+        schema => format!("{schema}.{}", relation.name),
+    };
+    let rows = list.records.iter().filter_map(|record| match record {
+        Record::Row(row) => Some((row.as_ref(), row.values.as_ref()?)),
+        _ => None,
+    });
+    // Near its ends, the key range can include rows that merely share a key prefix.
+    let rows = rows.filter(|(_, values)| matches_filter(list.asked.as_ref(), table, values));
+    let rows: Vec<RowLine<'_>> = rows.map(|(row, values)| RowLine { row, values, table }).collect();
+    match (&list.asked, rows.as_slice()) {
+        (Some(PrimaryKeyFilter::Key(key)), []) => {
+            write!(f, "there is no row of table {name} with {}", KeyLine(key, table))
+        }
+        (Some(PrimaryKeyFilter::Key(_)), [row]) => {
+            write!(f, "row of table {name}: {row} is current")
+        }
+        (Some(PrimaryKeyFilter::Between(from, to)), _) => {
+            let (count, from, to) = (rows.len(), KeyLine(from, table), KeyLine(to, table));
+            write!(f, "{count} rows of table {name} from {from} to {to}, none left out")?;
+            write_all(f, rows.iter())
+        }
+        _ if (list.from, list.to) == relation_bounds(relation.number) => {
+            write!(f, "all {} rows of table {name}", rows.len())?;
+            write_all(f, rows.iter())
+        }
+        _ => {
+            let (count, from, to) = (rows.len(), list.from.0, list.to.0);
+            write!(f, "{count} rows of table {name} with keys from {from} to {to}")?;
+            write_all(f, rows.iter())
+        }
+    }
+}
+
+/// Returns whether the row matches the primary key filter.
+fn matches_filter(filter: Option<&PrimaryKeyFilter>, table: &Definition, values: &[Value]) -> bool {
+    let Some(PrimaryKeyFilter::Between(from, to)) = filter else { return true };
+    let key = table.primary.iter().map(|at| table.value(values, *at));
+    let keys = (ordered_key(key), ordered_key(from), ordered_key(to));
+    let (Some(key), Some(from), Some(to)) = keys else { return true };
+    key >= from && (key <= to || key.starts_with(&to))
+}
+
+/// Displays a row with its column names.
+struct RowLine<'a> {
+    row: &'a RowRecord,
+    values: &'a [Value],
+    table: &'a Definition,
+}
+
+impl Display for RowLine<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        for (at, column) in (0u16..).zip(&self.table.columns) {
+            let comma = if at == 0 { "" } else { ", " };
+            let value = ValueDisplay(self.table.value(self.values, at), column.kind);
+            write!(f, "{comma}{} = {value}", column.name)?;
+        }
+        write!(f, " (version {})", self.row.links.version)
+    }
+}
+
+/// Displays the leading values of a primary key.
+struct KeyLine<'a>(&'a [Value], &'a Definition);
+
+impl Display for KeyLine<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let columns = self.1.primary.iter().filter_map(|at| self.1.columns.get(usize::from(*at)));
+        for (number, (value, column)) in self.0.iter().zip(columns).enumerate() {
+            let comma = if number == 0 { "" } else { ", " };
+            write!(f, "{comma}{} = {}", column.name, ValueDisplay(value, column.kind))?;
+        }
+        Ok(())
+    }
+}
+
+/// Displays a column value.
+struct ValueDisplay<'a>(&'a Value, ColumnType);
+
+impl Display for ValueDisplay<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Value::Null => write!(f, "null"),
+            Value::Boolean(value) => write!(f, "{value}"),
+            Value::Integer(value) => write!(f, "{value}"),
+            Value::Numeric(digits) => match self.1 {
+                ColumnType::Numeric { scale, .. } => write_numeric(f, *digits, scale),
+                _ => write!(f, "{digits}"),
+            },
+            Value::Text(text) | Value::Json(text) => write_text(f, text),
+            Value::Bytes(bytes) => {
+                let shown = bytes.get(..TEXT_SHOWN_MAX / 2).unwrap_or(bytes);
+                write!(f, "\\x")?;
+                shown.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
+                write!(f, "{}", if shown.len() < bytes.len() { "…" } else { "" })
+            }
+            Value::Uuid(bytes) => {
+                for (at, byte) in bytes.iter().enumerate() {
+                    let dash = if matches!(at, 4 | 6 | 8 | 10) { "-" } else { "" };
+                    write!(f, "{dash}{byte:02x}")?;
+                }
+                Ok(())
+            }
+            Value::Date(days) => write!(f, "{}", Date(i64::from(*days))),
+            Value::Timestamp(time_us) => match u64::try_from(*time_us) {
+                Ok(time_us) => write!(f, "{}", Utc(time_us / 1_000)),
+                Err(_) => write!(f, "{}", Date(time_us.div_euclid(86_400_000_000))),
+            },
+        }
+    }
+}
+
+fn write_numeric(f: &mut Formatter<'_>, digits: i128, scale: u8) -> fmt::Result {
+    let factor = 10u128.checked_pow(u32::from(scale)).unwrap_or(u128::MAX);
+    let (sign, digits) = (if digits < 0 { "-" } else { "" }, digits.unsigned_abs());
+    match scale {
+        0 => write!(f, "{sign}{digits}"),
+        _ => {
+            let width = usize::from(scale);
+            write!(f, "{sign}{}.{:0width$}", digits / factor, digits % factor)
+        }
+    }
+}
+
+/// Writes quoted text with control characters escaped, so that a value cannot spoof other output.
+fn write_text(f: &mut Formatter<'_>, text: &str) -> fmt::Result {
+    write!(f, "'")?;
+    let mut chars = text.chars();
+    for ch in chars.by_ref().take(TEXT_SHOWN_MAX) {
+        match ch {
+            '\'' => write!(f, "''")?,
+            ch if ch.is_control() => write!(f, "{}", ch.escape_default())?,
+            ch => write!(f, "{ch}")?,
+        }
+    }
+    write!(f, "{}'", if chars.next().is_some() { "…" } else { "" })
+}

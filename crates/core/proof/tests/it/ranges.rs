@@ -1,0 +1,146 @@
+//! Tests of range proofs over user-defined tables and their display with column names.
+#![allow(missing_docs, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
+
+use crate::common;
+
+use common::*;
+use kanjo_proof::ranges::{ProvenRange, RangesProof};
+use kanjo_proof::{Fact, PrimaryKeyFilter, Proof, ProofError};
+use kanjo_types::record::RowKey;
+use kanjo_types::record::auxiliary::Links;
+use kanjo_types::relation::{Column, ColumnType, Definition, Identity, RelationKind};
+use kanjo_types::relation::{RelationRecord, TableGrant};
+use kanjo_types::row::{RowRecord, Value, key_bounds, relation_bounds, row_key};
+use kanjo_types::{Hash, Record, RelationId, Table, UserId};
+
+const SHOP: RelationId = RelationId(3);
+
+fn links() -> Links {
+    Links { version: 1, previous: Hash::ZERO, transaction: Hash::ZERO }
+}
+
+fn column(name: &str, kind: ColumnType) -> Column {
+    let (default, identity, added) = (None, Identity::None, None);
+    Column { name: name.to_owned(), kind, not_null: false, default, identity, added }
+}
+
+fn shop() -> Record {
+    let price = ColumnType::Numeric { precision: 9, scale: 2 };
+    let columns = vec![
+        column("id", ColumnType::Integer),
+        column("name", ColumnType::Text(None)),
+        column("price", price),
+    ];
+    let definition = Definition { columns, primary: vec![0], constraints: vec![] };
+    Record::Relation(Box::new(RelationRecord {
+        number: SHOP,
+        links: links(),
+        schema: "public".to_owned(),
+        name: "shop".to_owned(),
+        owner: UserId([1; 16]),
+        kind: RelationKind::Table(definition),
+        grants: Vec::<TableGrant>::new(),
+        indexes: vec![],
+        dropped: false,
+    }))
+}
+
+fn item(id: i64, values: Option<(&str, i128)>) -> Record {
+    let key = row_key(SHOP, &[Value::Integer(id)]).expect("a key");
+    let values = values.map(|(name, price)| {
+        vec![Value::Integer(id), Value::Text(name.to_owned()), Value::Numeric(price)]
+    });
+    let references = vec![Hash::ZERO];
+    let row = RowRecord { relation: SHOP, key, links: links(), values, references };
+    Record::Row(Box::new(row))
+}
+
+fn ledger() -> Ledger {
+    let items =
+        [item(1, Some(("pen", 150))), item(2, None), item(3, Some(("ink\n", -5))), item(9, None)];
+    Ledger::new(1, [vec![shop()], items.to_vec()].concat())
+}
+
+fn proof(
+    ledger: &Ledger,
+    from: RowKey,
+    to: RowKey,
+    filter: Option<PrimaryKeyFilter>,
+) -> RangesProof {
+    let definition = RowKey::relation(SHOP);
+    let range = |table, from, to, filter| {
+        let Proof::Range(range) = ledger.range(table, from, to) else { panic!("a range") };
+        ProvenRange { table, from, to, asked: filter, low: range.low, rows: range.rows }
+    };
+    let definition = range(Table::Relations, definition, definition, None);
+    RangesProof { at: ledger.at(), ranges: vec![definition, range(Table::Rows, from, to, filter)] }
+}
+
+fn describe(ledger: &Ledger, from: RowKey, to: RowKey, filter: Option<PrimaryKeyFilter>) -> String {
+    let proof = Proof::Ranges(proof(ledger, from, to, filter));
+    proof.check(&ledger.genesis).expect("checks").fact.to_string()
+}
+
+fn point_query(id: i64) -> (RowKey, Option<PrimaryKeyFilter>) {
+    let key = vec![Value::Integer(id)];
+    (row_key(SHOP, &key).expect("a key"), Some(PrimaryKeyFilter::Key(key)))
+}
+
+#[test]
+fn rows_are_displayed_with_column_names() {
+    let ledger = ledger();
+    let (key, filter) = point_query(1);
+    let pen = "id = 1, name = 'pen', price = 1.50 (version 1)";
+    assert_eq!(describe(&ledger, key, key, filter), format!("row of table shop: {pen} is current"));
+    for id in [2, 5] {
+        let (key, filter) = point_query(id);
+        let text = describe(&ledger, key, key, filter);
+        assert_eq!(text, format!("there is no row of table shop with id = {id}"));
+    }
+    let ink = "id = 3, name = 'ink\\n', price = -0.05 (version 1)";
+    let (from, to) = (vec![Value::Integer(0)], vec![Value::Integer(3)]);
+    let (low, high) = key_bounds(SHOP, &from, &to).expect("bounds");
+    let text = describe(&ledger, low, high, Some(PrimaryKeyFilter::Between(from, to)));
+    let head = "2 rows of table shop from id = 0 to id = 3, none left out";
+    assert_eq!(text, format!("{head}\n  {pen}\n  {ink}"));
+    let (low, high) = relation_bounds(SHOP);
+    assert_eq!(
+        describe(&ledger, low, high, None),
+        format!("all 2 rows of table shop\n  {pen}\n  {ink}")
+    );
+}
+
+#[test]
+fn omitted_changed_or_mislabelled_rows_are_rejected() {
+    let ledger = ledger();
+    let (low, high) = relation_bounds(SHOP);
+    let checked = |change: &dyn Fn(&mut RangesProof)| {
+        let mut proof = proof(&ledger, low, high, None);
+        change(&mut proof);
+        Proof::Ranges(proof).check(&ledger.genesis)
+    };
+    let Fact::Ranges { lists } = checked(&|_| {}).expect("checks").fact else { panic!("lists") };
+    assert_eq!((lists.len(), lists[1].records.len()), (2, 4));
+    for left_out in 0..4 {
+        let error = checked(&|proof| {
+            proof.ranges[1].rows.remove(left_out);
+        });
+        assert!(error.is_err(), "{left_out}");
+    }
+    let changed = checked(&|proof| {
+        if let Record::Row(row) = &mut proof.ranges[1].rows[0].record {
+            row.values.as_mut().expect("values")[2] = Value::Numeric(1);
+        }
+    });
+    assert!(matches!(changed, Err(ProofError::StateRootMismatch { .. })));
+    let renamed = checked(&|proof| {
+        if let Record::Relation(relation) = &mut proof.ranges[0].rows[0].record {
+            relation.name = "other".to_owned();
+        }
+    });
+    assert!(matches!(renamed, Err(ProofError::StateRootMismatch { .. })));
+    // The absence proof for one row is not accepted for another.
+    let (key, _) = point_query(5);
+    let other = Proof::Ranges(proof(&ledger, key, key, point_query(1).1)).check(&ledger.genesis);
+    assert_eq!(other, Err(ProofError::KeyMismatch { from: key, to: key }));
+}

@@ -1,0 +1,67 @@
+//! Core data types of a Kanjo ledger: ids, amounts, keys, transactions, records, blocks and the
+//! genesis.
+//!
+//! The types are plain data with one canonical binary encoding (Borsh), domain-separated hashes
+//! (SHA-256 with a [`hash::Tag`]) and one human-readable form (JSON through serde). The crate does
+//! no I/O and uses no clock or randomness.
+//!
+//! # Crate dependencies
+//! ```text
+//! kanjo-types ◄── kanjo-proof ◄── kanjo-ledger ◄── kanjo-node ──► kanjo-store
+//!      ▲                                               │  ▲
+//!      └──────────── kanjo-api ◄───────────────────────┘  │
+//!                        ▲                                │
+//!                   kanjo-client ◄──────── kanjo ─────────┘
+//! ```
+//! Arrows point to dependencies. `kanjo-store` depends on no other Kanjo crate; the node connects
+//! it to the ledger.
+//!
+//! # Invariants
+//! - The encoding is canonical: values are equal exactly when their bytes are.
+//!   [`codec::from_bytes`] rejects trailing bytes, and [`transaction::TransactionBody::validate`]
+//!   bounds every variable-size field.
+//! - Every signed message is a 32-byte digest with a domain tag, so a signature for one purpose
+//!   cannot be reused for another.
+//! - Ed25519 verification follows ZIP 215, for single signatures and batches alike ([`signature`]).
+#![forbid(unsafe_code)]
+
+pub mod access;
+pub mod amount;
+pub mod block;
+pub mod codec;
+pub mod erased_serde;
+pub mod expression;
+mod few;
+pub mod genesis;
+pub mod hash;
+pub mod id;
+pub mod json;
+pub mod membership;
+pub mod money;
+pub mod netting;
+pub mod outcome;
+pub mod policy;
+pub mod record;
+pub mod relation;
+pub mod row;
+pub mod signature;
+pub mod sqlstate;
+pub mod stored;
+pub mod transaction;
+mod validate;
+
+pub use access::{Access, KeySignature, PublicKey};
+pub use amount::Amount;
+pub use block::{Certificate, Header, Receipt, SupplyChange, Vote};
+pub use few::Few;
+pub use genesis::Genesis;
+pub use hash::Hash;
+pub use id::{
+    ActId, BundleId, ChainId, ClaimId, NettingId, PendingId, RelationId, ScheduleId, TokenId,
+    TransactionId, UserId, WalletId,
+};
+pub use membership::Membership;
+pub use outcome::{Refusal, ResultCode};
+pub use policy::Policy;
+pub use record::{Record, Table};
+pub use transaction::{Operation, SignedTransaction, TransactionBody};

@@ -1,0 +1,568 @@
+//! Cluster membership: the members, their keys and their status in each epoch.
+//!
+//! Each epoch has one self-contained [`Membership`] row in the ledger, which is enough to verify
+//! every certificate of that epoch. Epoch 0 is defined by the genesis and has no row. The row of
+//! epoch e + 1 is created in a block that the voters of epoch e certify, and it applies to the
+//! blocks above that one.
+//!
+//! # Invariants
+//! - A member's number (its index in [`Membership::members`]) never changes. Votes and headers
+//!   refer to members by number.
+//! - At least one voter is an executor.
+//! - A certificate needs a majority of the voters, including at least one executor.
+
+use crate::PublicKey;
+use crate::block::{Certificate, Vote, vote_digest};
+use crate::codec;
+use crate::genesis::Genesis;
+use crate::hash::{self, Hash, TAG_MEMBER, TAG_NOTICE};
+use crate::id::ChainId;
+use crate::outcome::Refusal;
+use crate::record::auxiliary::Links;
+use crate::signature::verify;
+use borsh::{BorshDeserialize, BorshSerialize};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// Maximum number of members of a cluster, including former members.
+pub const MEMBERS_MAX: usize = 1_024;
+/// Maximum number of measurements allowed at the same time.
+pub const MEASUREMENTS_MAX: usize = 16;
+/// Maximum length of a name, address or reason, in bytes.
+pub const MEMBER_TEXT_MAX: usize = 128;
+
+/// The kind of a member.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    BorshSerialize,
+    BorshDeserialize,
+    Serialize,
+    Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum MemberKind {
+    /// Replicates the log, executes blocks and certifies their results.
+    #[default]
+    Executor,
+    /// Replicates the log but holds no ledger state. Its vote attests that a block is the one
+    /// committed at its height, not that the results are correct.
+    Witness,
+}
+
+/// The status of a member.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum MemberStatus {
+    /// The member's votes count.
+    Voting,
+    /// Admitted but not voting yet. The member replicates the log until it requests its vote.
+    Standby,
+    /// Shut down gracefully. The member rejoins automatically.
+    Left,
+    /// Unreachable for a majority of the voters. The member rejoins automatically.
+    Ejected,
+    /// Quarantined after voting for a wrong result or failing an integrity check. Only governors
+    /// can readmit the member.
+    Doubted,
+    /// Permanently removed by the governors.
+    Removed,
+}
+
+/// Number of platform configuration registers (PCRs) in a TPM.
+pub const REGISTERS_MAX: usize = 24;
+
+/// The public identity of a sentinel's attestor, pinned when the node was admitted. Attestation
+/// reports are verified against it.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+pub enum Attestor {
+    /// A key stored in a file, which gives no protection against the machine's owner.
+    Software {
+        /// Ed25519 attestation key.
+        #[serde(with = "hex::serde")]
+        key: [u8; 32],
+    },
+    /// A TPM 2.0.
+    Tpm2 {
+        /// P-256 attestation key: x, then y.
+        #[serde(with = "hex::serde")]
+        key: [u8; 64],
+        /// The expected PCR values, in ascending order of register number.
+        registers: Vec<Register>,
+    },
+}
+
+/// A register of a TPM (PCR) and its value.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Register {
+    /// Register number: 0 … 23.
+    pub number: u8,
+    /// Value in the SHA-256 bank.
+    pub value: Hash,
+}
+
+impl Attestor {
+    /// Returns the name used in command-line options and attestation reports.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Software { .. } => "software",
+            Self::Tpm2 { .. } => "tpm2",
+        }
+    }
+
+    fn is_valid(&self) -> bool {
+        match self {
+            Self::Software { key } => crate::signature::is_key(&PublicKey::Ed25519(*key)),
+            Self::Tpm2 { key, registers } => {
+                let is_known = |one: &Register| usize::from(one.number) < REGISTERS_MAX;
+                !registers.is_empty()
+                    && registers.iter().all(is_known)
+                    && registers.is_sorted_by(|a, b| a.number < b.number)
+                    && crate::signature::is_p256_point(key)
+            }
+        }
+    }
+}
+
+/// The identity of a node in the cluster: its name, keys and addresses.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NodeCertificate {
+    /// Unique human-readable name.
+    pub name: String,
+    /// Executor or witness.
+    #[serde(default)]
+    pub kind: MemberKind,
+    /// Ed25519 key of the node's sentinel.
+    #[serde(with = "hex::serde")]
+    pub vote_key: [u8; 32],
+    /// X25519 key for connections to other nodes.
+    #[serde(with = "hex::serde")]
+    pub link_key: [u8; 32],
+    /// `host:port` for connections from other nodes.
+    pub address: String,
+    /// URL of the node's HTTP API.
+    pub api: String,
+    /// The attestor of the node's sentinel. Without it, attestation reports cannot be attributed to
+    /// the node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attestor: Option<Attestor>,
+}
+
+impl NodeCertificate {
+    /// Validates the text fields and keys. Weak keys, which anyone could use, are rejected.
+    ///
+    /// # Errors
+    /// Returns the refusal and the offending field.
+    pub fn check(&self) -> Result<(), (Refusal, &'static str)> {
+        let texts = [(&self.name, "name"), (&self.address, "address"), (&self.api, "api")];
+        for (text, field) in texts {
+            check_text(text, field)?;
+            if text.is_empty() {
+                return Err((Refusal::InvalidMember, field));
+            }
+        }
+        if !crate::signature::is_key(&PublicKey::Ed25519(self.vote_key)) {
+            return Err((Refusal::InvalidMember, "vote_key"));
+        }
+        if !crate::signature::is_agreement_key(&self.link_key) {
+            return Err((Refusal::InvalidMember, "link_key"));
+        }
+        if self.attestor.as_ref().is_some_and(|attestor| !attestor.is_valid()) {
+            return Err((Refusal::InvalidMember, "attestor"));
+        }
+        Ok(())
+    }
+
+    /// Returns the hash that responses to integrity challenges cover.
+    #[must_use]
+    pub fn hash(&self, chain: ChainId) -> Hash {
+        hash::digest(TAG_MEMBER, &[&chain.0.0, &codec::to_bytes(self)])
+    }
+}
+
+/// A member and its status.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct Member {
+    /// Keys and addresses.
+    pub certificate: NodeCertificate,
+    /// The member's status.
+    pub status: MemberStatus,
+    /// The epoch since which the member has had this status.
+    pub since_epoch: u64,
+    /// The reason for the status; may be empty.
+    pub reason: String,
+}
+
+impl Member {
+    /// Returns whether the member's votes count.
+    #[must_use]
+    pub fn votes(&self) -> bool {
+        self.status == MemberStatus::Voting
+    }
+
+    /// Returns whether the member is an executor.
+    #[must_use]
+    pub fn executes(&self) -> bool {
+        self.certificate.kind == MemberKind::Executor
+    }
+}
+
+/// A binary that nodes may run.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Measurement {
+    /// SHA-256 of the executable file.
+    pub program: Hash,
+    /// Free-form description, such as the version and who built it.
+    pub note: String,
+}
+
+impl Measurement {
+    /// Validates the note.
+    ///
+    /// # Errors
+    /// Returns the refusal and the offending field.
+    pub fn check(&self) -> Result<(), (Refusal, &'static str)> {
+        check_text(&self.note, "note")
+    }
+}
+
+/// The membership of one epoch.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct Membership {
+    /// The epoch; 0 is the genesis membership.
+    pub epoch: u64,
+    /// Hash links. Each epoch has its own row, so this is version 1 with no previous version.
+    pub links: Links,
+    /// Height of the block that created this membership. It applies to the blocks above.
+    pub height: u64,
+    /// All current and former members, indexed by member number.
+    pub members: Vec<Member>,
+    /// The binaries that nodes may run. If empty, binaries are not checked.
+    pub measurements: Vec<Measurement>,
+}
+
+crate::compiled_once!(Membership);
+
+/// The signers of a verified certificate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CertificateSigners {
+    /// Names of the voters whose votes were verified, in ascending order of member number.
+    pub signed_by: Vec<String>,
+    /// Number of signers that executed the block.
+    pub executors: usize,
+    /// Number of voters in the epoch.
+    pub voters: usize,
+}
+
+/// An error in verifying a certificate.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CertificateError {
+    /// The certificate is from a different epoch.
+    #[error("the certificate is from epoch {found}, but the membership is from epoch {known}")]
+    Epoch {
+        /// Epoch of the certificate.
+        found: u64,
+        /// Epoch of the membership that it was verified against.
+        known: u64,
+    },
+    /// The votes are not a majority.
+    #[error("{found} votes; the quorum is {needed}")]
+    NotEnoughVotes {
+        /// Required number of votes.
+        needed: usize,
+        /// Actual number of votes.
+        found: usize,
+    },
+    /// A vote is out of order or duplicated.
+    #[error("the vote of voter {0} is out of order or duplicated")]
+    VoteOrder(u16),
+    /// A vote is from a member that is not a voter in this epoch.
+    #[error("voter {voter} is not one of the {voters} voters of this epoch")]
+    UnknownVoter {
+        /// Member number in the vote.
+        voter: u16,
+        /// Number of voters in the epoch.
+        voters: usize,
+    },
+    /// Only witnesses signed.
+    #[error("only witnesses signed; at least one signer must be an executor")]
+    NoExecutor,
+    /// A vote's signature is invalid.
+    #[error("the signature of voter {0} is wrong")]
+    BadVote(u16),
+}
+
+/// Returns the smallest strict majority of `voters`.
+const fn quorum_of(voters: usize) -> usize {
+    voters / 2 + 1
+}
+
+impl Membership {
+    /// Returns the membership of epoch 0, which the genesis defines.
+    #[must_use]
+    pub fn from_genesis(genesis: &Genesis) -> Self {
+        let members = genesis.voters.iter().map(|voter| Member {
+            certificate: voter.certificate(),
+            status: MemberStatus::Voting,
+            since_epoch: 0,
+            reason: String::new(),
+        });
+        Self {
+            epoch: 0,
+            links: Links::default(),
+            height: 0,
+            members: members.collect(),
+            measurements: genesis.cluster.measurements.clone(),
+        }
+    }
+
+    /// Returns the member with this number.
+    #[must_use]
+    pub fn member(&self, number: u16) -> Option<&Member> {
+        self.members.get(usize::from(number))
+    }
+
+    /// Returns the number of the member with this name.
+    #[must_use]
+    pub fn number_of(&self, name: &str) -> Option<u16> {
+        let index = self.members.iter().position(|member| member.certificate.name == name)?;
+        u16::try_from(index).ok()
+    }
+
+    /// Iterates over all members with their numbers.
+    pub fn numbered(&self) -> impl Iterator<Item = (u16, &Member)> {
+        (0u16..).zip(&self.members)
+    }
+
+    /// Iterates over the voting members with their numbers.
+    pub fn voters(&self) -> impl Iterator<Item = (u16, &Member)> {
+        self.numbered().filter(|(_, member)| member.votes())
+    }
+
+    /// Returns whether the other voters that are `reachable` could finalize blocks if `member`
+    /// left.
+    #[must_use]
+    pub fn has_quorum_without(&self, member: u16, reachable: &BTreeSet<u16>) -> bool {
+        let others = || self.voters().filter(|(number, _)| *number != member);
+        let present = || others().filter(|(number, _)| reachable.contains(number));
+        present().count() >= quorum_of(others().count())
+            && present().any(|(_, member)| member.executes())
+    }
+
+    /// Returns the number of votes that a certificate needs: a strict majority of the voters.
+    #[must_use]
+    pub fn quorum(&self) -> usize {
+        quorum_of(self.voters().count())
+    }
+
+    /// Returns the voters in `down` if ejecting them lowers the quorum (4 → 3 voters or 5 → 3, but
+    /// not 3 → 2). Returns none if it does not, or if the remaining voters lack a quorum or an
+    /// executor.
+    #[must_use]
+    pub fn ejectable(&self, down: &BTreeSet<u16>) -> Vec<u16> {
+        let (ejected, remaining): (Vec<_>, Vec<_>) =
+            self.voters().partition(|(number, _)| down.contains(number));
+        let lowers = quorum_of(remaining.len()) < self.quorum();
+        let has_executor = remaining.iter().any(|(_, member)| member.executes());
+        if !lowers || !has_executor || remaining.len() < self.quorum() {
+            return Vec::new();
+        }
+        ejected.into_iter().map(|(number, _)| number).collect()
+    }
+
+    /// Returns whether nodes may run the binary with this hash.
+    #[must_use]
+    pub fn allows(&self, program: &Hash) -> bool {
+        self.measurements.is_empty()
+            || self.measurements.iter().any(|measurement| measurement.program == *program)
+    }
+
+    /// Verifies that a vote for a header comes from a voter and is correctly signed.
+    ///
+    /// # Errors
+    /// Returns [`CertificateError::UnknownVoter`] or [`CertificateError::BadVote`].
+    pub fn check_vote(
+        &self,
+        height: u64,
+        header: &Hash,
+        vote: &Vote,
+    ) -> Result<&Member, CertificateError> {
+        let unknown =
+            || CertificateError::UnknownVoter { voter: vote.voter, voters: self.voters().count() };
+        let member = self.member(vote.voter).filter(|member| member.votes()).ok_or_else(unknown)?;
+        let digest = vote_digest(self.epoch, height, header, &vote.answer);
+        let key = PublicKey::Ed25519(member.certificate.vote_key);
+        if !verify(&key, &digest, &vote.signature) {
+            return Err(CertificateError::BadVote(vote.voter));
+        }
+        Ok(member)
+    }
+
+    /// Verifies a certificate for a header.
+    ///
+    /// # Errors
+    /// Returns the first failure, in this order: epoch, number of votes, their order, voter and
+    /// signature of each vote, presence of an executor.
+    pub fn check(
+        &self,
+        height: u64,
+        header: &Hash,
+        certificate: &Certificate,
+    ) -> Result<CertificateSigners, CertificateError> {
+        if certificate.epoch != self.epoch {
+            let (found, known) = (certificate.epoch, self.epoch);
+            return Err(CertificateError::Epoch { found, known });
+        }
+        let (needed, found) = (self.quorum(), certificate.votes.len());
+        if found < needed {
+            return Err(CertificateError::NotEnoughVotes { needed, found });
+        }
+        let mut last = None;
+        for vote in &certificate.votes {
+            if last.is_some_and(|last| last >= vote.voter) {
+                return Err(CertificateError::VoteOrder(vote.voter));
+            }
+            last = Some(vote.voter);
+        }
+        let (mut signed_by, mut executors) = (Vec::with_capacity(found), 0usize);
+        for vote in &certificate.votes {
+            let member = self.check_vote(height, header, vote)?;
+            signed_by.push(member.certificate.name.clone());
+            executors += usize::from(member.executes());
+        }
+        if executors == 0 {
+            return Err(CertificateError::NoExecutor);
+        }
+        Ok(CertificateSigners { signed_by, executors, voters: self.voters().count() })
+    }
+}
+
+/// A membership change that the governors order.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case", deny_unknown_fields)]
+pub enum MembershipChange {
+    /// Admits a node, which stays on standby until it requests its vote.
+    Admit {
+        /// Keys and addresses.
+        certificate: Box<NodeCertificate>,
+    },
+    /// Removes a member permanently.
+    Remove {
+        /// Member number.
+        member: u16,
+        /// The reason for the removal.
+        reason: String,
+    },
+    /// Returns a quarantined member to standby.
+    Readmit {
+        /// Member number.
+        member: u16,
+        /// The cause that was found and fixed.
+        reason: String,
+    },
+    /// Adds a binary to the allow-list.
+    Allow {
+        /// The binary.
+        measurement: Measurement,
+    },
+    /// Removes a binary from the allow-list.
+    Disallow {
+        /// SHA-256 of the executable file.
+        program: Hash,
+    },
+}
+
+impl MembershipChange {
+    /// Validates the text fields and keys.
+    ///
+    /// # Errors
+    /// Returns the refusal and the offending field.
+    pub fn check(&self) -> Result<(), (Refusal, &'static str)> {
+        match self {
+            Self::Admit { certificate } => certificate.check(),
+            Self::Remove { reason, .. } | Self::Readmit { reason, .. } => {
+                check_text(reason, "reason")
+            }
+            Self::Allow { measurement } => measurement.check(),
+            Self::Disallow { .. } => Ok(()),
+        }
+    }
+}
+
+fn check_text(text: &str, field: &'static str) -> Result<(), (Refusal, &'static str)> {
+    if text.len() > MEMBER_TEXT_MAX || text.chars().any(char::is_control) {
+        return Err((Refusal::InvalidMember, field));
+    }
+    Ok(())
+}
+
+/// A status change that members request for themselves or for others. The ledger verifies their
+/// signatures.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case", deny_unknown_fields)]
+pub enum Notice {
+    /// A voter shuts down gracefully. Signed by that voter.
+    Leave {
+        /// Member number.
+        member: u16,
+    },
+    /// A member that is on standby, left or was ejected has caught up and votes again. Signed by
+    /// that member.
+    Return {
+        /// Member number.
+        member: u16,
+    },
+    /// Ejects voters that were unreachable for the configured time. Signed by a majority of the
+    /// voters, which must not include the ejected ones.
+    Eject {
+        /// Member numbers, in ascending order.
+        members: Vec<u16>,
+    },
+    /// Quarantines a voter that signed a header other than the certified one at a height of this
+    /// epoch. Its own vote is the proof, so no other signature is needed.
+    Doubt {
+        /// The height.
+        height: u64,
+        /// Hash of the header that the voter signed.
+        voted: Hash,
+        /// The conflicting vote.
+        vote: Vote,
+        /// Hash of the certified header.
+        certified: Hash,
+        /// The certificate of that header.
+        certificate: Certificate,
+    },
+}
+
+/// A member's signature on a notice.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(deny_unknown_fields)]
+pub struct NoticeSignature {
+    /// Member number of the signer.
+    pub member: u16,
+    /// Ed25519 signature of the member's sentinel over [`notice_digest`].
+    #[serde(with = "hex::serde")]
+    pub signature: [u8; 64],
+}
+
+/// Returns the digest that a member signs for a notice. Including the epoch prevents replay,
+/// because every accepted notice starts a new epoch.
+#[must_use]
+pub fn notice_digest(chain: ChainId, epoch: u64, notice: &Notice) -> Hash {
+    let parts: [&[u8]; 3] = [&chain.0.0, &epoch.to_le_bytes(), &codec::to_bytes(notice)];
+    hash::digest(TAG_NOTICE, &parts)
+}

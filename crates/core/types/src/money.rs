@@ -1,0 +1,645 @@
+//! Payloads of the money and governance operations: conditions, legs, schedules, administrative
+//! actions and reversal proofs.
+
+use crate::access::Access;
+use crate::amount::Amount;
+use crate::block::{Header, Receipt};
+use crate::hash::{self, Hash, TAG_ATTRIBUTE};
+use crate::id::{RelationId, TokenId, TransactionId, UserId, WalletId};
+use crate::outcome::Refusal;
+use crate::policy::{CLASSES_MAX, Policy};
+use crate::record::{Record, RowKey, TransactionRecord};
+use crate::transaction::REFERENCE_BYTES_MAX;
+use crate::validate::{FieldResult, ValidationError, ValidationResult};
+use borsh::{BorshDeserialize, BorshSerialize};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// Maximum number of parties in addition to the author.
+pub const PARTIES_MAX: usize = 15;
+/// Maximum number of legs, and of conditions, in an on-ledger bundle.
+pub const LEGS_MAX: usize = 64;
+/// Maximum number of pending payments in a chain.
+pub const CHAIN_MAX: usize = 64;
+/// Maximum number of holders of a role or guardians of a user.
+pub const HOLDERS_MAX: usize = 16;
+/// Maximum number of roles granted when a token is created.
+pub const GRANTS_MAX: usize = 6;
+/// Maximum number of transactions in a reversal, including those in its trail.
+pub const ORIGINALS_MAX: usize = 256;
+/// Maximum number of wallets that one operation pays interest to.
+pub const INTEREST_WALLETS_MAX: usize = 1_000;
+/// Minimum interval between two due dates or two retries of a scheduled payment. The ledger runs
+/// these on its own, so their rate must be limited.
+pub const INTERVAL_MIN_MS: u64 = 60_000;
+/// Maximum length of a reason code, in characters.
+pub const REASON_CODE_MAX: usize = 16;
+/// Maximum length of an attribute name, in bytes.
+pub const ATTRIBUTE_NAME_MAX: usize = 32;
+
+/// A precondition, evaluated at its position in the transaction. If it does not hold, the whole
+/// transaction fails.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(tag = "if", rename_all = "snake_case", deny_unknown_fields)]
+pub enum Condition {
+    /// The wallet's balance is at least `amount`. Reserved funds do not count, and an overdrawn
+    /// wallet has a balance of zero.
+    BalanceAtLeast {
+        /// The wallet.
+        wallet: WalletId,
+        /// The token.
+        token: TokenId,
+        /// The minimum balance.
+        amount: Amount,
+    },
+    /// The wallet's balance, excluding reserved funds, is at most `amount`.
+    BalanceAtMost {
+        /// The wallet.
+        wallet: WalletId,
+        /// The token.
+        token: TokenId,
+        /// The maximum balance.
+        amount: Amount,
+    },
+    /// Before this transaction, the wallet's latest state had this hash (zero if it had no state).
+    StateIs {
+        /// The wallet.
+        wallet: WalletId,
+        /// The token.
+        token: TokenId,
+        /// Hash of the wallet state.
+        state: Hash,
+    },
+    /// The wallet is approved for the token.
+    Approved {
+        /// The wallet.
+        wallet: WalletId,
+        /// The token.
+        token: TokenId,
+    },
+    /// The block's time is at or after `time_ms`.
+    NotBefore {
+        /// Ledger time, milliseconds since 1970-01-01 UTC.
+        time_ms: u64,
+    },
+    /// The block's time is at or before `time_ms`.
+    NotAfter {
+        /// Ledger time, milliseconds since 1970-01-01 UTC.
+        time_ms: u64,
+    },
+    /// Before this transaction, the row's record had this hash (zero if it was absent or deleted).
+    RowIs {
+        /// The table.
+        relation: RelationId,
+        /// Key of the row.
+        key: RowKey,
+        /// Hash of the row's record.
+        hash: Hash,
+    },
+    /// Before this transaction, the live rows of a table between two keys had this digest.
+    RangeIs {
+        /// The table.
+        relation: RelationId,
+        /// First key.
+        from: RowKey,
+        /// Last key.
+        to: RowKey,
+        /// [`crate::row::range_digest`] of the rows.
+        digest: Hash,
+    },
+    /// Before this transaction, the relation's record had this hash (zero if it was absent or
+    /// dropped).
+    RelationIs {
+        /// The table or view.
+        relation: RelationId,
+        /// Hash of the relation's record.
+        hash: Hash,
+    },
+}
+
+/// A payment inside a bundle.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Leg {
+    /// The token.
+    pub token: TokenId,
+    /// Paying wallet; its owner must be a party.
+    pub from: WalletId,
+    /// Receiving wallet.
+    pub to: WalletId,
+    /// The amount.
+    pub amount: Amount,
+    /// Payment reference of at most 64 bytes. It is public and permanent.
+    #[serde(default)]
+    pub reference: String,
+}
+
+/// Maximum amount of a payment queued for netting, chosen so that sums of many fit in 127 bits.
+pub const WAITING_MAX: Amount = Amount(1 << 106);
+
+/// The period of a recurring payment.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Recurrence {
+    /// A fixed interval in milliseconds.
+    Milliseconds(u64),
+    /// An interval in calendar months (UTC), on the day of the month of the first date, or on the
+    /// last day of a shorter month.
+    Months(u16),
+}
+
+/// The behaviour of a scheduled payment that cannot be paid when it is due.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum OnInsufficientFunds {
+    /// Skips this due date.
+    Skip,
+    /// Ends the schedule.
+    Stop,
+    /// Retries after `after_ms`, at most `times` times per due date, then skips that date.
+    Retry {
+        /// Delay before the next attempt, in milliseconds.
+        after_ms: u64,
+        /// Maximum number of retries.
+        times: u8,
+    },
+    /// Queues the payment for netting ([`Operation::NetPayments`](crate::Operation::NetPayments)).
+    /// Allowed only for one-off payments of at most [`WAITING_MAX`].
+    Wait {
+        /// If not all queued payments can settle, those with a higher priority are dropped last.
+        priority: u8,
+    },
+}
+
+/// A set of permissions over a token or over another user.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    BorshSerialize,
+    BorshDeserialize,
+    Serialize,
+    Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    /// Issues and redeems the token, and pays interest.
+    Issuer,
+    /// Freezes and unfreezes.
+    Freezer,
+    /// Reverses payments.
+    Reverser,
+    /// Approves wallets and sets their class, credit limit and floor.
+    Approver,
+    /// Records audit results.
+    Auditor,
+    /// Changes the policy and the holders of roles.
+    Governor,
+    /// Replaces the lost keys of a user.
+    Guardian,
+}
+
+impl Role {
+    /// The roles of a token, in order.
+    pub const TOKEN_ROLES: [Self; 6] = [
+        Self::Issuer,
+        Self::Freezer,
+        Self::Reverser,
+        Self::Approver,
+        Self::Auditor,
+        Self::Governor,
+    ];
+
+    /// Returns the role's name as it appears in JSON.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Issuer => "issuer",
+            Self::Freezer => "freezer",
+            Self::Reverser => "reverser",
+            Self::Approver => "approver",
+            Self::Auditor => "auditor",
+            Self::Governor => "governor",
+            Self::Guardian => "guardian",
+        }
+    }
+}
+
+/// The object that a role applies to.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    BorshSerialize,
+    BorshDeserialize,
+    Serialize,
+    Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Scope {
+    /// A token.
+    Token(TokenId),
+    /// A user, for the guardian role.
+    User(UserId),
+}
+
+/// The holders of a role and its approval threshold.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Grant {
+    /// The role.
+    pub role: Role,
+    /// 1 … [`HOLDERS_MAX`] users, in ascending order.
+    pub holders: Vec<UserId>,
+    /// Number of holders who must approve an action: from 1 to the number of holders. Two or more
+    /// gives maker-checker approval.
+    pub threshold: u8,
+}
+
+/// The target of a freeze.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    BorshSerialize,
+    BorshDeserialize,
+    Serialize,
+    Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum FreezeTarget {
+    /// One wallet.
+    Wallet(WalletId),
+    /// All wallets of a user.
+    User(UserId),
+    /// All wallets in the token.
+    Token,
+}
+
+/// The direction of the payments that a freeze blocks.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Direction {
+    /// Payments to the wallet.
+    Incoming,
+    /// Payments from the wallet.
+    Outgoing,
+    /// Payments in both directions.
+    Both,
+}
+
+impl Direction {
+    /// Returns whether payments to the wallet are blocked.
+    #[must_use]
+    pub fn stops_incoming(self) -> bool {
+        matches!(self, Self::Incoming | Self::Both)
+    }
+
+    /// Returns whether payments from the wallet are blocked.
+    #[must_use]
+    pub fn stops_outgoing(self) -> bool {
+        matches!(self, Self::Outgoing | Self::Both)
+    }
+}
+
+/// The justification of an administrative action.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Reason {
+    /// 1 to 16 characters of `A`-`Z`, `0`-`9`, `_`, such as `COURT_ORDER`.
+    pub code: String,
+    /// A case number or similar, of at most 64 bytes. It is public and permanent, so it must not
+    /// contain personal data.
+    #[serde(default)]
+    pub reference: String,
+}
+
+/// An administrative action, which requires a role.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(remote = "Self", tag = "act", rename_all = "snake_case", deny_unknown_fields)]
+pub enum AdminAction {
+    /// Mints new money. Requires the issuer role.
+    Issue {
+        /// The token.
+        token: TokenId,
+        /// The receiving wallet.
+        to: WalletId,
+        /// The amount.
+        amount: Amount,
+    },
+    /// Burns money from a wallet owned by one of the approving holders. Requires the issuer role.
+    Redeem {
+        /// The token.
+        token: TokenId,
+        /// The paying wallet.
+        from: WalletId,
+        /// The amount.
+        amount: Amount,
+    },
+    /// Freezes a wallet, a user or the token. Requires the freezer role.
+    Freeze {
+        /// The token.
+        token: TokenId,
+        /// The target to freeze.
+        target: FreezeTarget,
+        /// The payments to block.
+        direction: Direction,
+        /// Last ledger time at which the freeze applies; indefinite if absent.
+        #[serde(default)]
+        until_ms: Option<u64>,
+    },
+    /// Lifts a freeze. Requires the freezer role.
+    Unfreeze {
+        /// The token.
+        token: TokenId,
+        /// The target to unfreeze.
+        target: FreezeTarget,
+    },
+    /// Sets the terms of one wallet. Requires the approver role.
+    SetTerms {
+        /// The token.
+        token: TokenId,
+        /// The wallet.
+        wallet: WalletId,
+        /// Whether the wallet may receive payments if the token has an allow-list.
+        approved: bool,
+        /// The wallet's class, below [`CLASSES_MAX`].
+        #[serde(default)]
+        class: u8,
+        /// Credit limit: the maximum overdraft.
+        #[serde(default)]
+        credit: Amount,
+        /// Minimum balance that must remain in the wallet.
+        #[serde(default)]
+        floor: Amount,
+    },
+    /// Undoes the effect of transactions in one token. The operation must carry their inclusion
+    /// proofs. Requires the reverser role.
+    Reverse {
+        /// The token.
+        token: TokenId,
+        /// The transactions to undo, newest first.
+        originals: Vec<TransactionId>,
+        /// The onward payments to claw back, oldest first, if the policy follows spent funds.
+        #[serde(default)]
+        trail: Vec<TransactionId>,
+    },
+    /// Changes the policy within the limits of the charter. Requires the governor role.
+    SetPolicy {
+        /// The token.
+        token: TokenId,
+        /// The complete new policy.
+        policy: Box<Policy>,
+    },
+    /// Reassigns a role. Requires the governor role.
+    SetRole {
+        /// The token.
+        token: TokenId,
+        /// The role with its new holders and threshold.
+        grant: Grant,
+    },
+    /// Replaces a user's keys after a delay in which the user can veto. Requires that user's
+    /// guardians.
+    Recover {
+        /// The user.
+        user: UserId,
+        /// The new keys.
+        access: Box<Access>,
+    },
+    /// Records that a block was audited. Requires the auditor role.
+    Audit {
+        /// The token whose auditor signs.
+        token: TokenId,
+        /// Height of the block.
+        height: u64,
+        /// The header hash that the auditor found.
+        header: Hash,
+    },
+}
+
+crate::compiled_once!(AdminAction);
+
+/// A request to perform an administrative action.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ActionRequest {
+    /// The action.
+    pub act: AdminAction,
+    /// The justification.
+    pub reason: Reason,
+    /// Deadline for further approvals, if the role requires them.
+    pub expires_ms: u64,
+}
+
+impl AdminAction {
+    /// Returns the role that the action requires.
+    #[must_use]
+    pub fn role(&self) -> Role {
+        match self {
+            Self::Issue { .. } | Self::Redeem { .. } => Role::Issuer,
+            Self::Freeze { .. } | Self::Unfreeze { .. } => Role::Freezer,
+            Self::SetTerms { .. } => Role::Approver,
+            Self::Reverse { .. } => Role::Reverser,
+            Self::SetPolicy { .. } | Self::SetRole { .. } => Role::Governor,
+            Self::Recover { .. } => Role::Guardian,
+            Self::Audit { .. } => Role::Auditor,
+        }
+    }
+
+    /// Returns the token or user that the action applies to.
+    #[must_use]
+    pub fn scope(&self) -> Scope {
+        match self {
+            Self::Issue { token, .. }
+            | Self::Redeem { token, .. }
+            | Self::Freeze { token, .. }
+            | Self::Unfreeze { token, .. }
+            | Self::SetTerms { token, .. }
+            | Self::Reverse { token, .. }
+            | Self::SetPolicy { token, .. }
+            | Self::SetRole { token, .. }
+            | Self::Audit { token, .. } => Scope::Token(*token),
+            Self::Recover { user, .. } => Scope::User(*user),
+        }
+    }
+
+    fn validate(&self) -> ValidationResult {
+        match self {
+            Self::Issue { amount, .. } | Self::Redeem { amount, .. } => Ok(check_positive(amount)?),
+            Self::SetTerms { class, credit, floor, .. } => {
+                if usize::from(*class) >= CLASSES_MAX {
+                    return Err(ValidationError::new(Refusal::InvalidTerms, "class"));
+                }
+                if credit.0 > 0 && floor.0 > 0 {
+                    return Err(ValidationError::new(Refusal::InvalidTerms, "floor"));
+                }
+                Ok(())
+            }
+            Self::Reverse { originals, trail, .. } => Ok(check_originals(originals, trail)?),
+            Self::SetPolicy { policy, .. } => check_policy(policy),
+            Self::SetRole { grant, .. } => grant
+                .check_token_role()
+                .map_err(|error| ValidationError::from(error).within("grant")),
+            Self::Recover { access, .. } => {
+                Ok(access.check().map_err(|_| (Refusal::InvalidKeys, "access"))?)
+            }
+            Self::Freeze { .. } | Self::Unfreeze { .. } | Self::Audit { .. } => Ok(()),
+        }
+    }
+}
+
+fn check_originals(originals: &[TransactionId], trail: &[TransactionId]) -> FieldResult {
+    let distinct: BTreeSet<&TransactionId> = originals.iter().chain(trail).collect();
+    if originals.is_empty()
+        || originals.len() + trail.len() > ORIGINALS_MAX
+        || distinct.len() < originals.len() + trail.len()
+    {
+        return Err((Refusal::InvalidReversal, "originals"));
+    }
+    Ok(())
+}
+
+pub(crate) fn check_positive(amount: &Amount) -> FieldResult {
+    if amount.0 == 0 { Err((Refusal::ZeroAmount, "amount")) } else { Ok(()) }
+}
+
+pub(crate) fn check_reference(reference: &str) -> FieldResult {
+    if reference.len() > REFERENCE_BYTES_MAX || reference.chars().any(char::is_control) {
+        return Err((Refusal::InvalidReference, "reference"));
+    }
+    Ok(())
+}
+
+fn check_users(users: &[UserId], max: usize) -> bool {
+    (1..=max).contains(&users.len()) && users.is_sorted_by(|a, b| a < b)
+}
+
+/// Validates the parties of a bundle: 1 … [`PARTIES_MAX`], distinct and in ascending order.
+pub(crate) fn check_parties(parties: &[UserId], field: &'static str) -> FieldResult {
+    if check_users(parties, PARTIES_MAX) { Ok(()) } else { Err((Refusal::InvalidParties, field)) }
+}
+
+pub(crate) fn check_policy(policy: &Policy) -> ValidationResult {
+    policy
+        .check()
+        .map_err(|field| ValidationError::new(Refusal::InvalidPolicy, field).within("policy"))
+}
+
+impl Grant {
+    /// Validates the holders and the threshold.
+    ///
+    /// # Errors
+    /// Returns the refusal and the offending field.
+    pub fn check(&self) -> Result<(), (Refusal, &'static str)> {
+        if !check_users(&self.holders, HOLDERS_MAX) {
+            return Err((Refusal::InvalidRole, "holders"));
+        }
+        if self.threshold == 0 || usize::from(self.threshold) > self.holders.len() {
+            return Err((Refusal::InvalidRole, "threshold"));
+        }
+        Ok(())
+    }
+
+    /// Validates like [`Grant::check`] and also rejects the guardian role, which tokens do not
+    /// have.
+    pub(crate) fn check_token_role(&self) -> FieldResult {
+        if self.role == Role::Guardian {
+            return Err((Refusal::InvalidRole, "role"));
+        }
+        self.check()
+    }
+}
+
+impl ActionRequest {
+    pub(crate) fn check(&self) -> ValidationResult {
+        let code = self.reason.code.as_bytes();
+        let is_valid = (1..=REASON_CODE_MAX).contains(&code.len())
+            && code.iter().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || *c == b'_');
+        if !is_valid {
+            return Err(ValidationError::new(Refusal::InvalidReason, "reason.code"));
+        }
+        check_reference(&self.reason.reference)
+            .map_err(|wrong| ValidationError::from(wrong).within("reason"))?;
+        self.act.validate().map_err(|error| error.within("act"))
+    }
+}
+
+impl Recurrence {
+    pub(crate) fn check(self) -> FieldResult {
+        match self {
+            Self::Milliseconds(length) if length < INTERVAL_MIN_MS => {
+                Err((Refusal::InvalidSchedule, "every.milliseconds"))
+            }
+            Self::Months(0 | 121..) => Err((Refusal::InvalidSchedule, "every.months")),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl OnInsufficientFunds {
+    pub(crate) fn check(self) -> FieldResult {
+        match self {
+            Self::Retry { after_ms, times } if after_ms < INTERVAL_MIN_MS || times == 0 => {
+                Err((Refusal::InvalidSchedule, "when_short"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Inclusion proof of a transaction's effects, verifiable against its block's header hash. A
+/// reversal carries one for each transaction.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(remote = "Self", deny_unknown_fields)]
+pub struct ReversalEvidence {
+    /// Header of the block.
+    pub header: Header,
+    /// The transaction record, which contains the position in the block.
+    pub record: TransactionRecord,
+    /// The transaction's receipt.
+    pub receipt: Receipt,
+    /// RFC 6962 path of the receipt, lowest first. The tree has one leaf per transaction of the
+    /// block.
+    pub path: Vec<Hash>,
+    /// All record versions that the transaction created, in order.
+    pub rows: Vec<Record>,
+    /// The previous versions of the wallet states and claims in `rows` that have one, in the same
+    /// order.
+    pub before: Vec<Record>,
+}
+
+crate::compiled_once!(ReversalEvidence);
+
+/// Returns the salted commitment to a personal attribute. The value and the salt stay off the
+/// ledger; once they are deleted, the commitment reveals nothing.
+#[must_use]
+pub fn attribute_commitment(salt: &[u8; 32], name: &str, value: &str) -> Hash {
+    let length = (name.len() as u64).to_le_bytes();
+    hash::digest(TAG_ATTRIBUTE, &[salt, &length, name.as_bytes(), value.as_bytes()])
+}
+
+pub(crate) fn check_attribute_name(name: &str) -> FieldResult {
+    let is_valid = (1..=ATTRIBUTE_NAME_MAX).contains(&name.len())
+        && name.bytes().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'_');
+    if is_valid { Ok(()) } else { Err((Refusal::InvalidAttribute, "name")) }
+}

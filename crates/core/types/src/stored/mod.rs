@@ -1,0 +1,652 @@
+//! The block log encoding: everything needed for redo, proofs and history traversal, without
+//! redundancy.
+//!
+//! Derivable data is omitted and recomputed on reading: the chain id inside each transaction,
+//! transaction ids and hashes, the keys of wallet states that the operations imply, and the spent
+//! states. All integers are little-endian or [`Compact`] (see `spec/format.md`):
+//!
+//! ```text
+//! block  := format:u8=2  header:Header  certificate:Certificate  count:Compact  entry*count
+//!           rows:Compact  row*rows                 (rows of the genesis; none above height 0)
+//! entry  := length:Compact  transaction without its chain id, or 0 and a compact transfer
+//!           (`stored/compact_transfer.rs`)
+//!           result:u8  failed:Compact (0, or operation + 1)  author_record:32
+//!           spent:Compact  transaction_hash:32*spent  rows:Compact  row*rows
+//! row    := 0:u8 state                                      wallet state with an implied key
+//!         | 1:u8 record:Record at                           any other record
+//!         | 2:u8 wallet:16 token:Compact extra:Option<StateExtra> state    other wallet state
+//! state  := version:Compact balance:Compact wallet_record:32 [previous:32 at]
+//! at     := height:Compact position:Compact                 location of the previous version
+//! ```
+//! A wallet state has `previous` and `at` only if its version is above 1. It is of kind 0 if it is
+//! the next of [`touched_states`] and has no `extra`, and of kind 2 otherwise. In both cases it
+//! consumes the next touched state if that is its key.
+
+use crate::amount::Amount;
+use crate::block::{Certificate, Header, Receipt};
+use crate::codec::{self, Compact, DecodeError};
+use crate::few::Few;
+use crate::hash::{self, Hash, TAG_TRANSACTION, TAG_WITNESS};
+use crate::id::{ChainId, TokenId, TransactionId, WalletId};
+use crate::outcome::ResultCode;
+use crate::record::{Record, SpentState, StateExtra, TransactionRecord, WalletStateRecord};
+use crate::transaction::{Operation, SignedTransaction, id_of_body_bytes};
+use borsh::BorshDeserialize;
+use borsh::io::{Error, ErrorKind};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+mod compact_transfer;
+mod compare;
+mod partial;
+
+pub use compare::{BlockComparison, is_stored_as};
+pub use partial::{changes_membership, decode_transactions};
+
+/// The current block format version.
+pub const BLOCK_FORMAT: u8 = 2;
+
+/// The location of a transaction in the ledger.
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub struct Location {
+    /// Height of the block.
+    pub height: u64,
+    /// Zero-based position in the block.
+    pub position: u32,
+}
+
+/// A new version of a row, with the location of its previous version.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Row {
+    /// The record.
+    pub record: Record,
+    /// Hash of the record.
+    pub hash: Hash,
+    /// Location of the transaction that created the previous version; meaningless for a first
+    /// version.
+    pub previous_at: Location,
+    /// Whether this is the wallet state that comes next in [`touched_states`], so that its key need
+    /// not be stored.
+    pub implied: bool,
+}
+
+/// A transaction in a block, with its result and effects.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Entry {
+    /// Canonical bytes of the [`SignedTransaction`].
+    pub raw: Bytes,
+    /// The transaction record.
+    pub record: TransactionRecord,
+    /// Hash of the record.
+    pub hash: Hash,
+    /// The result code.
+    pub result: ResultCode,
+    /// Zero-based index of the operation that failed.
+    pub failed_operation: Option<u32>,
+    /// The new row versions: first all records other than wallet states, then the wallet states,
+    /// each in order of first access.
+    pub rows: Few<[Row; 2]>,
+}
+
+impl Entry {
+    /// Returns the receipt, given the Merkle root over the hashes of `rows`.
+    #[must_use]
+    pub fn receipt(&self, rows_root: Hash) -> Receipt {
+        Receipt {
+            id: self.record.id,
+            transaction: self.hash,
+            result: self.result,
+            failed_operation: self.failed_operation,
+            rows_root,
+            rows: u32::try_from(self.rows.len()).unwrap_or(u32::MAX),
+        }
+    }
+}
+
+/// A block with its certificate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Block {
+    /// The header.
+    pub header: Header,
+    /// The quorum certificate.
+    pub certificate: Certificate,
+    /// Transactions in order.
+    pub entries: Vec<Entry>,
+    /// Rows of the genesis; none above height 0.
+    pub genesis_rows: Vec<Row>,
+}
+
+/// Returns the receipt of the genesis. No transaction created its rows, so the chain id takes the
+/// place of one.
+#[must_use]
+pub fn genesis_receipt(chain: ChainId, rows: usize, rows_root: Hash) -> Receipt {
+    Receipt {
+        id: TransactionId(chain.0),
+        transaction: chain.0,
+        result: ResultCode::Ok,
+        failed_operation: None,
+        rows_root,
+        rows: u32::try_from(rows).unwrap_or(u32::MAX),
+    }
+}
+
+/// Keys of wallet states.
+pub type StateKeys = Few<[(WalletId, TokenId); 2]>;
+
+/// Returns the distinct wallet states that `operations` touch, in order of first access.
+#[must_use]
+pub fn touched_states(operations: &[Operation]) -> StateKeys {
+    distinct(operations.iter().flat_map(|operation| operation.touches().into_iter().flatten()))
+}
+
+/// Returns the distinct wallet states that `operations` pay from, in order of first payment.
+#[must_use]
+pub fn paying_states(operations: &[Operation]) -> StateKeys {
+    distinct(operations.iter().filter_map(|operation| match operation {
+        Operation::Redeem { token, from, .. } | Operation::Transfer { token, from, .. } => {
+            Some((*from, *token))
+        }
+        _ => None,
+    }))
+}
+
+/// A cursor over the wallet state keys that a transaction's operations imply, advanced in row
+/// order.
+pub struct ImpliedKeys {
+    touched: std::iter::Peekable<<StateKeys as IntoIterator>::IntoIter>,
+}
+
+impl ImpliedKeys {
+    /// Creates a cursor for a transaction with these operations.
+    #[must_use]
+    pub fn new(operations: &[Operation]) -> Self {
+        Self { touched: touched_states(operations).into_iter().peekable() }
+    }
+
+    /// Consumes the next implied key if it equals `key`, and returns whether it did.
+    pub fn is_next(&mut self, key: (WalletId, TokenId)) -> bool {
+        self.touched.next_if_eq(&key).is_some()
+    }
+
+    fn take(&mut self) -> Option<(WalletId, TokenId)> {
+        self.touched.next()
+    }
+}
+
+/// Returns the states whose previous versions a transaction spends: first those that the operations
+/// pay from, then those stored with an explicit key (kind 2). `rows` yields the transaction's
+/// wallet states in order, each as its key and whether it is stored in the short form.
+#[must_use]
+pub fn spent_states(
+    operations: &[Operation],
+    rows: impl Iterator<Item = ((WalletId, TokenId), bool)>,
+) -> StateKeys {
+    let paying = paying_states(operations);
+    // Row keys are distinct, so only the paying states can appear twice.
+    let others = rows.filter_map(|(key, is_short)| (!is_short).then_some(key));
+    distinct(paying.into_iter().chain(others))
+}
+
+fn distinct(keys: impl Iterator<Item = (WalletId, TokenId)>) -> StateKeys {
+    let mut found = StateKeys::default();
+    let mut seen = std::collections::HashSet::new();
+    for key in keys {
+        // A simple transfer has two keys; a hash set only pays off for batches.
+        let is_new = if found.len() < 8 {
+            !found.contains(&key)
+        } else {
+            if seen.is_empty() {
+                seen.extend(found.iter().copied());
+            }
+            seen.insert(key)
+        };
+        if is_new {
+            found.push(key);
+        }
+    }
+    found
+}
+
+const CHAIN_START: usize = 1;
+const CHAIN_END: usize = 33;
+
+/// Appends one entry to a block under construction.
+pub fn append_entry(entry: &Entry, out: &mut Vec<u8>) {
+    append_raw(&entry.raw, out);
+    out.push(entry.result as u8);
+    let failed = entry.failed_operation.map_or(0, |operation| u128::from(operation) + 1);
+    codec::append(&Compact(failed), out);
+    out.extend_from_slice(&entry.record.author_record.0);
+    append_count(entry.record.spent.len(), out);
+    entry.record.spent.iter().for_each(|spent| out.extend_from_slice(&spent.transaction.0));
+    append_rows(&entry.rows, out);
+}
+
+fn append_raw(raw: &[u8], out: &mut Vec<u8>) {
+    if compact_transfer::append(raw, out) {
+        return;
+    }
+    let (version, rest) = match (raw.get(..CHAIN_START), raw.get(CHAIN_END..)) {
+        (Some(version), Some(rest)) => (version, rest),
+        _ => (&[][..], &[][..]),
+    };
+    append_count(version.len() + rest.len(), out);
+    out.extend_from_slice(version);
+    out.extend_from_slice(rest);
+}
+
+fn append_count(count: usize, out: &mut Vec<u8>) {
+    codec::append(&Compact(count as u128), out);
+}
+
+fn append_rows(rows: &[Row], out: &mut Vec<u8>) {
+    append_count(rows.len(), out);
+    for row in rows {
+        if let Record::WalletState(state) = &row.record {
+            if is_short(row, state) {
+                out.push(0);
+            } else {
+                out.push(2);
+                codec::append(&state.wallet, out);
+                codec::append(&Compact(u128::from(state.token.0)), out);
+                codec::append(&state.extra, out);
+            }
+            append_state(state, row.previous_at, out);
+        } else {
+            out.push(1);
+            codec::append(&row.record, out);
+            append_location(row.previous_at, out);
+        }
+    }
+}
+
+fn append_state(state: &WalletStateRecord, previous_at: Location, out: &mut Vec<u8>) {
+    codec::append(&Compact(u128::from(state.version)), out);
+    codec::append(&Compact(state.balance.0), out);
+    out.extend_from_slice(&state.wallet_record.0);
+    if state.version > 1 {
+        out.extend_from_slice(&state.previous.0);
+        append_location(previous_at, out);
+    }
+}
+
+fn append_location(at: Location, out: &mut Vec<u8>) {
+    codec::append(&Compact(u128::from(at.height)), out);
+    codec::append(&Compact(u128::from(at.position)), out);
+}
+
+/// Appends the head of a block. The caller appends the entries next, then calls [`append_tail`].
+pub fn append_head(header: &Header, certificate: &Certificate, out: &mut Vec<u8>) {
+    out.push(BLOCK_FORMAT);
+    codec::append(header, out);
+    codec::append(certificate, out);
+    codec::append(&Compact(u128::from(header.transactions)), out);
+}
+
+/// Appends the part of a block after its entries: the genesis rows.
+pub fn append_tail(genesis_rows: &[Row], out: &mut Vec<u8>) {
+    // The genesis has no operations to imply keys, so its wallet states are stored in full.
+    append_count(genesis_rows.len(), out);
+    for row in genesis_rows {
+        out.push(1);
+        codec::append(&row.record, out);
+        append_location(row.previous_at, out);
+    }
+}
+
+/// Encodes a whole block.
+#[must_use]
+pub fn encode_block(block: &Block) -> Vec<u8> {
+    let mut out = Vec::with_capacity(512 + 420 * block.entries.len());
+    append_head(&block.header, &block.certificate, &mut out);
+    block.entries.iter().for_each(|entry| append_entry(entry, &mut out));
+    append_tail(&block.genesis_rows, &mut out);
+    out
+}
+
+type ReadResult<T> = Result<T, Error>;
+
+fn invalid(text: impl Into<String>) -> Error {
+    Error::new(ErrorKind::InvalidData, text.into())
+}
+
+fn take<'a>(input: &mut &'a [u8], length: usize) -> ReadResult<&'a [u8]> {
+    let (taken, rest) = input.split_at_checked(length).ok_or_else(|| {
+        invalid(format!("expected {length} bytes, but only {} remain", input.len()))
+    })?;
+    *input = rest;
+    Ok(taken)
+}
+
+fn take_value<T: BorshDeserialize>(input: &mut &[u8]) -> ReadResult<T> {
+    <T as BorshDeserialize>::deserialize(input)
+}
+
+/// Reads an item count and bounds it by the remaining input (one byte per item), so that a forged
+/// count cannot cause a large allocation.
+fn take_count(input: &mut &[u8]) -> ReadResult<usize> {
+    let count = Compact::read_u64(input)?;
+    match usize::try_from(count) {
+        Ok(count) if count <= input.len() => Ok(count),
+        _ => Err(invalid(format!(
+            "the count is {count} items, but only {} bytes remain",
+            input.len()
+        ))),
+    }
+}
+
+fn take_location(input: &mut &[u8]) -> ReadResult<Location> {
+    Ok(Location { height: Compact::read_u64(input)?, position: Compact::read_u32(input)? })
+}
+
+/// Decodes only the header and certificate at the start of a block.
+///
+/// # Errors
+/// Returns [`DecodeError`] if they are not canonical or the format is unknown.
+pub fn decode_head(bytes: &[u8]) -> Result<(Header, Certificate), DecodeError> {
+    let mut input = bytes;
+    read_head(&mut input).map_err(|error| DecodeError::Malformed(error.to_string()))
+}
+
+fn read_head(input: &mut &[u8]) -> ReadResult<(Header, Certificate)> {
+    let format = take_value::<u8>(input)?;
+    if format != BLOCK_FORMAT {
+        return Err(invalid(format!(
+            "unsupported block format {format}; this software supports format \
+                {BLOCK_FORMAT}, so use the build that wrote the block"
+        )));
+    }
+    Ok((take_value::<Header>(input)?, take_value::<Certificate>(input)?))
+}
+
+/// Decodes a block. `chain` restores the chain id of its transactions.
+///
+/// The hashes in the result are computed from the content. The caller must verify them against the
+/// header.
+///
+/// # Errors
+/// Returns [`DecodeError`] if the bytes are not the encoding of exactly one block.
+pub fn decode_block(bytes: &[u8], chain: ChainId) -> Result<Block, DecodeError> {
+    let mut input = bytes;
+    let block =
+        read_block(&mut input, chain).map_err(|error| DecodeError::Malformed(error.to_string()))?;
+    if input.is_empty() { Ok(block) } else { Err(DecodeError::TrailingBytes(input.len())) }
+}
+
+fn read_block(input: &mut &[u8], chain: ChainId) -> ReadResult<Block> {
+    let (header, certificate) = read_head(input)?;
+    let count = take_count(input)?;
+    if count as u128 != u128::from(header.transactions) {
+        return Err(invalid(format!(
+            "{count} transactions follow, the header says {}",
+            header.transactions
+        )));
+    }
+    let mut entries = Vec::with_capacity(count.min(16_384));
+    let mut bodies = Vec::with_capacity(count.min(16_384));
+    for position in 0..header.transactions {
+        let (entry, body) = read_entry(input, chain, &header, position)?;
+        entries.push(entry);
+        bodies.push(body);
+    }
+    let genesis_count = take_count(input)?;
+    let mut genesis_rows = Vec::with_capacity(genesis_count.min(65_536));
+    for _ in 0..genesis_count {
+        genesis_rows.push(read_row(input, None)?);
+    }
+    if header.height > 0 && !genesis_rows.is_empty() {
+        return Err(invalid("genesis rows in a block above height 0"));
+    }
+    hash_entries(&mut entries, &bodies);
+    hash_rows(&mut genesis_rows);
+    Ok(Block { header, certificate, entries, genesis_rows })
+}
+
+/// Reads an entry without computing its hashes. Also returns the length of its signed body.
+fn read_entry(
+    input: &mut &[u8],
+    chain: ChainId,
+    header: &Header,
+    position: u32,
+) -> ReadResult<(Entry, usize)> {
+    let raw = read_raw(input, chain)?;
+    let transaction: SignedTransaction = codec::from_bytes(&raw)
+        .map_err(|error| invalid(format!("transaction {position}: {error}")))?;
+    let result = take_value::<ResultCode>(input)?;
+    let failed_operation = match Compact::read_u64(input)? {
+        0 => None,
+        above => {
+            Some(u32::try_from(above - 1).map_err(|_| invalid("failed operation above 2^32"))?)
+        }
+    };
+    let author_record = take_value::<Hash>(input)?;
+    let spent_count = take_count(input)?;
+    let spent_transactions = (0..spent_count)
+        .map(|_| take_value::<Hash>(input))
+        .collect::<ReadResult<Few<[Hash; 1]>>>()?;
+    let row_count = take_count(input)?;
+    let operations = &transaction.body.operations;
+    let mut implied = ImpliedKeys::new(operations);
+    let mut rows = Few::with_capacity(row_count.min(65_536));
+    for _ in 0..row_count {
+        rows.push(read_row(input, Some(&mut implied))?);
+    }
+    let record = TransactionRecord {
+        id: TransactionId(Hash::ZERO),
+        witness: Hash::ZERO,
+        height: header.height,
+        position,
+        time_ms: header.time_ms,
+        author_record,
+        spent: restore_spent(operations, &rows, &spent_transactions)?,
+    };
+    let body = body_length(&raw, &transaction);
+    Ok((Entry { raw, record, hash: Hash::ZERO, result, failed_operation, rows }, body))
+}
+
+/// Computes the hashes of decoded entries in three batched passes, because row hashes depend on
+/// transaction record hashes, which depend on ids. `bodies` holds the lengths of the signed bodies.
+fn hash_entries(entries: &mut [Entry], bodies: &[usize]) {
+    let raws = entries.iter().zip(bodies).map(|(entry, body)| (&entry.raw[..], *body));
+    let digests = digest_transactions(raws);
+    for (entry, (id, witness)) in entries.iter_mut().zip(digests) {
+        (entry.record.id, entry.record.witness) = (id, witness);
+    }
+    let hashes = TransactionRecord::hashes(entries.iter().map(|entry| &entry.record));
+    for (entry, hash) in entries.iter_mut().zip(hashes) {
+        entry.hash = hash;
+        for row in &mut entry.rows {
+            if let Record::WalletState(state) = &mut row.record {
+                state.transaction = hash;
+            }
+        }
+    }
+    let records = entries.iter().flat_map(|entry| &entry.rows).map(|row| &row.record);
+    let hashes = Record::hashes(records);
+    let rows = entries.iter_mut().flat_map(|entry| &mut entry.rows);
+    rows.zip(hashes).for_each(|(row, hash)| row.hash = hash);
+}
+
+/// Computes the hash of each row from its record.
+pub fn hash_rows(rows: &mut [Row]) {
+    if let [one, other] = rows {
+        // Fast path for a simple transfer: no allocation.
+        (one.hash, other.hash) = (one.record.hash(), other.record.hash());
+        return;
+    }
+    let hashes = Record::hashes(rows.iter().map(|row| &row.record));
+    rows.iter_mut().zip(hashes).for_each(|(row, hash)| row.hash = hash);
+}
+
+/// Reads the canonical bytes of a transaction, restoring its chain id.
+fn read_raw(input: &mut &[u8], chain: ChainId) -> ReadResult<Bytes> {
+    let mut raw = Vec::new();
+    read_raw_into(input, chain, &mut raw)?;
+    Ok(Bytes::from(raw))
+}
+
+/// Appends the canonical bytes of a transaction to `out`, restoring its chain id.
+fn read_raw_into(input: &mut &[u8], chain: ChainId, out: &mut Vec<u8>) -> ReadResult<()> {
+    let length = take_count(input)?;
+    if length == 0 {
+        return compact_transfer::read(input, chain, out);
+    }
+    let stripped = take(input, length)?;
+    let (version, rest) =
+        stripped.split_at_checked(CHAIN_START).ok_or_else(|| invalid("an empty transaction"))?;
+    let start = out.len();
+    append_parts([version, &chain.0.0, rest], out);
+    if out.get(start..).is_some_and(compact_transfer::is_compact) {
+        return Err(invalid("a simple transfer is stored in full although it has a shorter form"));
+    }
+    Ok(())
+}
+
+fn append_parts<const N: usize>(parts: [&[u8]; N], out: &mut Vec<u8>) {
+    out.reserve(parts.iter().map(|part| part.len()).sum());
+    parts.iter().for_each(|part| out.extend_from_slice(part));
+}
+
+/// Skips the bytes of a transaction.
+fn skip_raw(input: &mut &[u8]) -> ReadResult<()> {
+    match take_count(input)? {
+        0 => compact_transfer::skip(input),
+        length => take(input, length).map(|_| ()),
+    }
+}
+
+/// Returns the length of the signed body within a transaction's canonical bytes. The signatures
+/// follow it: a 4-byte count, then 65 bytes each.
+#[must_use]
+pub fn body_length(raw: &[u8], transaction: &SignedTransaction) -> usize {
+    raw.len().saturating_sub(4 + 65 * transaction.signatures.len())
+}
+
+/// Decodes a signed transaction and computes its id from the canonical bytes.
+///
+/// # Errors
+/// Returns [`DecodeError`] if the bytes are not the canonical encoding of exactly one signed
+/// transaction.
+pub fn decode_signed(raw: &[u8]) -> Result<(SignedTransaction, TransactionId), DecodeError> {
+    let transaction: SignedTransaction = codec::from_bytes(raw)?;
+    let body = raw.get(..body_length(raw, &transaction)).unwrap_or_default();
+    Ok((transaction, id_of_body_bytes(body)))
+}
+
+/// Computes the id and the signature digest ([`SignedTransaction::witness`]) of each transaction
+/// from its canonical bytes and [`body_length`].
+#[must_use]
+pub fn digest_transactions<'a>(
+    raws: impl Iterator<Item = (&'a [u8], usize)>,
+) -> Vec<(TransactionId, Hash)> {
+    let (bodies, signatures): (Vec<&[u8]>, Vec<&[u8]>) =
+        raws.map(|(raw, body)| raw.split_at_checked(body).unwrap_or_default()).unzip();
+    let ids = hash::digests(TAG_TRANSACTION, &bodies).into_iter().map(TransactionId);
+    ids.zip(hash::digests(TAG_WITNESS, &signatures)).collect()
+}
+
+/// Reads a row without computing its hash. `implied` holds the implied keys of the row's entry, or
+/// is `None` for a genesis row.
+fn read_row(input: &mut &[u8], implied: Option<&mut ImpliedKeys>) -> ReadResult<Row> {
+    match take_value::<u8>(input)? {
+        0 => {
+            let key = implied
+                .and_then(ImpliedKeys::take)
+                .ok_or_else(|| invalid("more wallet states than operations touch"))?;
+            read_state(input, key, None, true)
+        }
+        1 => {
+            let record = take_value::<Record>(input)?;
+            if record.table_and_key().is_none() {
+                return Err(invalid("a transaction record among the rows"));
+            }
+            if implied.is_some() && matches!(record, Record::WalletState(_)) {
+                return Err(invalid(
+                    "a wallet state is stored in full in an entry although it has a shorter form",
+                ));
+            }
+            let previous_at = take_location(input)?;
+            Ok(Row { hash: Hash::ZERO, record, previous_at, implied: false })
+        }
+        2 => {
+            let implied = implied.ok_or_else(|| invalid("a row of kind 2 in the genesis"))?;
+            let wallet = take_value::<WalletId>(input)?;
+            let token = TokenId(Compact::read_u32(input)?);
+            let extra = take_value::<Option<Box<StateExtra>>>(input)?;
+            if extra.as_ref().is_some_and(|extra| extra.canonical().as_ref() != Some(extra)) {
+                return Err(invalid("the extra amounts of a wallet state are not canonical"));
+            }
+            let is_next = implied.is_next((wallet, token));
+            if is_next && extra.is_none() {
+                return Err(invalid("a wallet state of kind 2 that has a shorter form"));
+            }
+            read_state(input, (wallet, token), extra, is_next)
+        }
+        other => Err(invalid(format!("unknown row kind {other}; expected 0, 1 or 2"))),
+    }
+}
+
+fn read_state(
+    input: &mut &[u8],
+    (wallet, token): (WalletId, TokenId),
+    extra: Option<Box<StateExtra>>,
+    implied: bool,
+) -> ReadResult<Row> {
+    let version = Compact::read_u64(input)?;
+    let Compact(balance) = take_value::<Compact>(input)?;
+    let wallet_record = take_value::<Hash>(input)?;
+    let (previous, previous_at) = if version > 1 {
+        (take_value::<Hash>(input)?, take_location(input)?)
+    } else {
+        (Hash::ZERO, Location::default())
+    };
+    let record = Record::WalletState(WalletStateRecord {
+        wallet,
+        token,
+        version,
+        balance: Amount(balance),
+        extra,
+        previous,
+        transaction: Hash::ZERO,
+        wallet_record,
+    });
+    Ok(Row { hash: Hash::ZERO, record, previous_at, implied })
+}
+
+/// Returns whether this wallet state is stored without its key (kind 0).
+fn is_short(row: &Row, state: &WalletStateRecord) -> bool {
+    row.implied && state.extra.is_none()
+}
+
+fn restore_spent(
+    operations: &[Operation],
+    rows: &[Row],
+    transactions: &[Hash],
+) -> ReadResult<Few<[SpentState; 1]>> {
+    let all = rows.iter().filter_map(|row| match &row.record {
+        Record::WalletState(state) => Some(((state.wallet, state.token), row, state)),
+        _ => None,
+    });
+    let later = all.clone().filter(|(_, _, state)| state.version > 1);
+    let mut previous: Few<[_; 2]> = later.map(|(key, _, state)| (key, &state.previous)).collect();
+    previous.sort_by_key(|(key, _)| *key);
+    let previous_of = |key| {
+        let after = previous.partition_point(|(other, _)| *other <= key);
+        let (other, hash) = previous.get(after.checked_sub(1)?)?;
+        (*other == key).then_some(**hash)
+    };
+    let stored_forms = all.map(|(key, row, state)| (key, is_short(row, state)));
+    let states: Few<[Hash; 1]> =
+        spent_states(operations, stored_forms).into_iter().filter_map(previous_of).collect();
+    if states.len() != transactions.len() {
+        return Err(invalid(format!(
+            "{} spent states, but {} links to earlier transactions",
+            states.len(),
+            transactions.len()
+        )));
+    }
+    let pairs = states.into_iter().zip(transactions);
+    Ok(pairs.map(|(state, transaction)| SpentState { state, transaction: *transaction }).collect())
+}

@@ -1,0 +1,670 @@
+//! Transactions: a signed body of one or more operations that execute atomically.
+
+use crate::access::{Access, KeySignature};
+use crate::amount::Amount;
+use crate::codec;
+use crate::few::Few;
+use crate::hash::{self, Hash, TAG_TRANSACTION, TAG_WITNESS};
+use crate::id::{
+    ActId, BundleId, ChainId, ClaimId, NettingId, PendingId, RelationId, ScheduleId, TokenId,
+    TransactionId, UserId, WalletId,
+};
+use crate::membership::{MembershipChange, Notice, NoticeSignature};
+use crate::money::{
+    ActionRequest, AdminAction, Condition, Grant, Leg, ORIGINALS_MAX, OnInsufficientFunds,
+    Recurrence, ReversalEvidence,
+};
+use crate::netting::{NettingMember, NettingTimes};
+use crate::outcome::Refusal;
+use crate::policy::Policy;
+use crate::relation::RelationChange;
+use crate::row::RowChange;
+use crate::signature::{self, SecretKey};
+use crate::validate::ValidationError;
+use borsh::{BorshDeserialize, BorshSerialize};
+use serde::{Deserialize, Serialize};
+
+/// The current version of the transaction body.
+pub const BODY_VERSION: u8 = 1;
+/// Maximum number of operations in one transaction.
+pub const OPERATIONS_MAX: usize = 8_190;
+/// Maximum number of public keys in the operations of one transaction. It bounds the cost of
+/// validating them as curve points.
+pub const KEYS_MAX: usize = 8_190;
+/// Maximum size of a signed transaction, in bytes; enough for a full batch of the largest common
+/// operation.
+pub const TRANSACTION_BYTES_MAX: usize = 2 << 20;
+/// Maximum size of a transaction that carries reversal proofs, in bytes. The records that a large
+/// batch creates are bigger than the batch, which must remain reversible.
+pub const REVERSAL_BYTES_MAX: usize = 24 << 20;
+/// Maximum length of a payment reference, in bytes.
+pub const REFERENCE_BYTES_MAX: usize = 64;
+/// Maximum length of a token symbol, in characters.
+pub const SYMBOL_CHARS_MAX: usize = 12;
+/// Maximum length of a token name, in bytes.
+pub const NAME_BYTES_MAX: usize = 64;
+/// Maximum decimal places of a token.
+pub const DECIMALS_MAX: u8 = 30;
+
+// A full batch of transfers with maximum-length references fits within the size limit.
+const _: () = assert!(OPERATIONS_MAX * (57 + REFERENCE_BYTES_MAX) + 4_096 <= TRANSACTION_BYTES_MAX);
+
+/// One operation of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(remote = "Self", tag = "type", rename_all = "snake_case", deny_unknown_fields)]
+pub enum Operation {
+    /// Registers a user, whose id is derived from the keys and the number. The author becomes its
+    /// sponsor and may also open wallets for it.
+    CreateUser {
+        /// Keys of the new user.
+        access: Access,
+        /// Distinguishes several users with the same keys; 0 for the first.
+        number: u64,
+    },
+    /// Opens a wallet. Signed by its owner or the owner's sponsor.
+    CreateWallet {
+        /// The owner of the wallet.
+        owner: UserId,
+        /// Distinguishes several wallets of one user; 0 for the first.
+        number: u64,
+    },
+    /// Creates a token.
+    CreateToken {
+        /// Short unique name, such as `JPY`.
+        symbol: String,
+        /// Long name.
+        name: String,
+        /// Decimal places of the display unit.
+        decimals: u8,
+        /// The user who issues and redeems, and who holds every role not granted to others.
+        issuer: UserId,
+        /// The token's charter, which is permanent. The default policy if absent.
+        #[serde(default)]
+        policy: Box<Policy>,
+        /// Initial role grants, in ascending order of role.
+        #[serde(default)]
+        grants: Vec<Grant>,
+    },
+    /// Mints new money. Signed by the issuer.
+    Issue {
+        /// The token.
+        token: TokenId,
+        /// Receiving wallet.
+        to: WalletId,
+        /// The amount.
+        amount: Amount,
+    },
+    /// Burns money. Signed by the issuer, who must own the wallet.
+    Redeem {
+        /// The token.
+        token: TokenId,
+        /// Paying wallet.
+        from: WalletId,
+        /// The amount.
+        amount: Amount,
+    },
+    /// Transfers money between two wallets. Signed by the owner of the paying wallet.
+    Transfer {
+        /// The token.
+        token: TokenId,
+        /// Paying wallet.
+        from: WalletId,
+        /// Receiving wallet.
+        to: WalletId,
+        /// The amount.
+        amount: Amount,
+        /// Payment reference of at most 64 bytes. It is public and permanent, so it must not
+        /// contain personal data.
+        #[serde(default)]
+        reference: String,
+    },
+    /// Replaces a user's keys. Signed by that user with its current keys.
+    RotateKeys {
+        /// The user.
+        user: UserId,
+        /// The new keys, effective from the next transaction.
+        access: Access,
+    },
+    /// Declares co-signers of the whole transaction; must be its first operation. Later operations
+    /// may spend from the wallets of any signer.
+    Parties {
+        /// The 1 … 15 other signers in ascending order, excluding the author.
+        users: Vec<UserId>,
+    },
+    /// Fails the whole transaction unless a condition holds at this point.
+    Require {
+        /// The condition.
+        condition: Condition,
+    },
+    /// Creates a pending payment, which reserves the funds. Signed by the owner of the paying
+    /// wallet.
+    Reserve {
+        /// The token.
+        token: TokenId,
+        /// Paying wallet.
+        from: WalletId,
+        /// Receiving wallet.
+        to: WalletId,
+        /// Maximum amount that can be posted.
+        amount: Amount,
+        /// Last ledger time at which the payment can be posted. The funds are released after that.
+        expires_ms: u64,
+        /// The user who may post or void the payment; the receiving wallet's owner if absent.
+        #[serde(default)]
+        agent: Option<UserId>,
+        /// Links this reservation to the previous one in the transaction, so that they are posted
+        /// or voided together.
+        #[serde(default)]
+        linked: bool,
+        /// Payment reference of at most 64 bytes. It is public and permanent.
+        #[serde(default)]
+        reference: String,
+    },
+    /// Posts a pending payment and its whole chain. Signed by its agent.
+    Post {
+        /// The first payment of the chain.
+        pending: PendingId,
+        /// The amount to post; the full amount if absent. The rest is released.
+        #[serde(default)]
+        amount: Option<Amount>,
+    },
+    /// Voids a pending payment and its whole chain, which releases the funds. Signed by its agent.
+    Void {
+        /// The first payment of the chain.
+        pending: PendingId,
+    },
+    /// Proposes a bundle on the ledger for the other parties to agree to.
+    ProposeBundle {
+        /// The 1 … 15 other parties in ascending order, excluding the author.
+        parties: Vec<UserId>,
+        /// The conditions that must hold when the bundle is paid.
+        #[serde(default)]
+        conditions: Vec<Condition>,
+        /// The payments, in execution order.
+        legs: Vec<Leg>,
+        /// Last ledger time at which a party can agree.
+        expires_ms: u64,
+    },
+    /// Agrees to a bundle; the last agreement executes it. Signed by a party.
+    AgreeBundle {
+        /// The bundle.
+        bundle: BundleId,
+    },
+    /// Declines an open bundle. Signed by a party.
+    DeclineBundle {
+        /// The bundle.
+        bundle: BundleId,
+    },
+    /// Schedules a one-off or recurring payment, which the ledger executes when due. Signed by the
+    /// owner of the paying wallet.
+    Schedule {
+        /// The token.
+        token: TokenId,
+        /// Paying wallet.
+        from: WalletId,
+        /// Receiving wallet.
+        to: WalletId,
+        /// Amount of each payment.
+        amount: Amount,
+        /// First due date, as ledger time.
+        first_ms: u64,
+        /// The period; absent for a one-off payment.
+        #[serde(default)]
+        every: Option<Recurrence>,
+        /// Total number of due dates; unlimited if absent. Requires `every`.
+        #[serde(default)]
+        times: Option<u32>,
+        /// The behaviour when a payment cannot be made.
+        when_short: OnInsufficientFunds,
+        /// Payment reference of at most 64 bytes. It is public and permanent.
+        #[serde(default)]
+        reference: String,
+    },
+    /// Cancels a scheduled payment. Signed by the owner of the paying wallet.
+    CancelSchedule {
+        /// The schedule.
+        schedule: ScheduleId,
+    },
+    /// Commits to a personal attribute that is stored off the ledger. Signed by the user or its
+    /// sponsor.
+    SetAttribute {
+        /// The user.
+        user: UserId,
+        /// Name, such as `legal_name`: `a`-`z`, `0`-`9`, `_`.
+        name: String,
+        /// [`crate::money::attribute_commitment`].
+        commitment: Hash,
+    },
+    /// Declares that an attribute was erased from its off-ledger storage. Signed by the user or by
+    /// the custodian who committed to it.
+    EraseAttribute {
+        /// The user.
+        user: UserId,
+        /// The attribute name.
+        name: String,
+    },
+    /// Appoints the guardians who can replace the author's keys.
+    SetGuardians {
+        /// The holders and threshold of the role [`crate::money::Role::Guardian`].
+        grant: Grant,
+        /// Length of the user's veto period, in milliseconds.
+        delay_ms: u64,
+    },
+    /// Requests an administrative action. Signed by holders of its role. The action executes
+    /// immediately if enough of them sign; otherwise it becomes a proposal for the others to
+    /// approve.
+    Act {
+        /// The action and its justification.
+        order: Box<ActionRequest>,
+        /// For a reversal that executes immediately: proofs of the originals, then of the trail.
+        #[serde(default)]
+        evidence: Vec<ReversalEvidence>,
+    },
+    /// Approves a proposed action, which executes once it has enough approvals. Signed by a holder
+    /// of its role.
+    ApproveAct {
+        /// The action.
+        act: ActId,
+        /// For a reversal that this approval executes: proofs of the originals, then of the trail.
+        #[serde(default)]
+        evidence: Vec<ReversalEvidence>,
+    },
+    /// Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by
+    /// the user whose keys it would replace.
+    RejectAct {
+        /// The action.
+        act: ActId,
+    },
+    /// Executes an action whose delay has passed. Anyone may submit this.
+    FinishAct {
+        /// The action.
+        act: ActId,
+    },
+    /// Pays a claim from the debtor's current balance. Anyone may submit this.
+    SettleClaim {
+        /// The claim.
+        claim: ClaimId,
+    },
+    /// Pays each wallet `⌊balance × rate × days / (1,000,000 × year)⌋` in interest on its current
+    /// balance. Signed by the issuer.
+    PayInterest {
+        /// The token.
+        token: TokenId,
+        /// Paying wallet, which a signer must own.
+        from: WalletId,
+        /// The 1 … 1,000 wallets that receive interest.
+        to: Vec<WalletId>,
+        /// Annual rate, in parts per million.
+        rate_ppm: u32,
+        /// Length of the interest period, in days.
+        days: u16,
+        /// Days per year: 360, 365 or 366.
+        year: u16,
+    },
+    /// System operation: releases an expired pending payment and its whole chain.
+    ExpirePending {
+        /// The first payment of the chain.
+        pending: PendingId,
+    },
+    /// System operation: executes a scheduled payment.
+    RunSchedule {
+        /// The schedule.
+        schedule: ScheduleId,
+        /// Version of the schedule record that this run starts from, which gives each run a unique
+        /// transaction id.
+        version: u64,
+    },
+    /// Changes the cluster membership. Signed by as many governors as the genesis requires.
+    ChangeMembership {
+        /// The change.
+        change: MembershipChange,
+    },
+    /// System operation: applies a membership notice that members have signed.
+    TakeNotice {
+        /// The notice.
+        notice: Box<Notice>,
+        /// The members' signatures, in ascending order of member.
+        statements: Vec<NoticeSignature>,
+    },
+    /// Creates or alters a user-defined table or view. Only its owner may alter it. Operators may
+    /// create one, as may any user if token creation is open.
+    Define {
+        /// The relation. On creation, optionally the number that it must be assigned.
+        #[serde(default)]
+        relation: Option<RelationId>,
+        /// Hash of the relation's record before the transaction; zero if this transaction creates
+        /// it.
+        expected: Hash,
+        /// The schema change.
+        change: Box<RelationChange>,
+    },
+    /// Changes rows of a user-defined table. Requires the corresponding permissions.
+    Write {
+        /// The table.
+        relation: RelationId,
+        /// Hash of the table record that the changes were planned against, as of before the
+        /// transaction; zero if this transaction creates the table.
+        definition: Hash,
+        /// The changes, in order.
+        changes: Vec<RowChange>,
+    },
+    /// Creates a netting among banks in one token (`docs/netting.md`). Signed by the token's
+    /// issuer.
+    CreateNetting {
+        /// The token.
+        token: TokenId,
+        /// Digest of the members' off-ledger agreement.
+        context: Hash,
+        /// 2 … [`crate::netting::MEMBERS_MAX`] members, with distinct users.
+        members: Vec<NettingMember>,
+        /// Time limits of each round.
+        times: NettingTimes,
+    },
+    /// Deposits into a member's confidential balance. Signed by the member; a signer must own the
+    /// wallet.
+    PayIntoNetting {
+        /// The netting.
+        netting: NettingId,
+        /// Number of the member.
+        member: u16,
+        /// Paying wallet.
+        from: WalletId,
+        /// The amount.
+        amount: Amount,
+    },
+    /// Withdraws from a member's confidential balance. Signed by the member.
+    PayOutOfNetting {
+        /// The netting.
+        netting: NettingId,
+        /// Number of the member.
+        member: u16,
+        /// Receiving wallet.
+        to: WalletId,
+        /// The amount.
+        amount: Amount,
+        /// Zero-knowledge proof that the balance covers the amount. JSON form: hexadecimal digits.
+        #[serde(with = "crate::row::hexadecimal")]
+        proof: Vec<u8>,
+    },
+    /// Opens the next round of a netting. Signed by a member.
+    OpenNettingRound {
+        /// The netting.
+        netting: NettingId,
+        /// Number of the member.
+        member: u16,
+    },
+    /// Broadcasts a message to all members in a netting round. Signed by a member.
+    PostToNetting {
+        /// The netting.
+        netting: NettingId,
+        /// Number of the member.
+        member: u16,
+        /// Number of the round.
+        round: u64,
+        /// At most [`crate::netting::MESSAGE_BYTES_MAX`] bytes. JSON form: hexadecimal digits.
+        #[serde(with = "crate::row::hexadecimal")]
+        message: Vec<u8>,
+    },
+    /// Settles a round atomically for all members in the settlement. Signed by any member.
+    SettleNetting {
+        /// The netting.
+        netting: NettingId,
+        /// Number of the submitting member.
+        member: u16,
+        /// The settlement, with the consent and a proof of each member in it. JSON form:
+        /// hexadecimal digits.
+        #[serde(with = "crate::row::hexadecimal")]
+        settlement: Vec<u8>,
+    },
+    /// Settles as many of these queued payments as the payers' funds and netting limits allow,
+    /// moving only each wallet's net amount. Every node computes the same subset (Bech and Soramäki
+    /// 2001). Payments that are no longer queued are skipped. Anyone may submit this.
+    NetPayments {
+        /// The token.
+        token: TokenId,
+        /// 1 … [`crate::netting::NETTED_MAX`] payments, in ascending order.
+        schedules: Vec<ScheduleId>,
+    },
+    /// Caps a wallet's net outflow through the netting of queued payments from now on. Signed by
+    /// its owner.
+    LimitNetting {
+        /// The token.
+        token: TokenId,
+        /// Paying wallet.
+        from: WalletId,
+        /// The counterparty of a bilateral limit; absent for a multilateral limit.
+        #[serde(default)]
+        to: Option<WalletId>,
+        /// The limit; absent to lift it.
+        #[serde(default)]
+        most: Option<Amount>,
+    },
+}
+
+crate::compiled_once!(Operation);
+
+/// The author of system transactions. They carry no signatures, because every node computes the
+/// same ones.
+pub const LEDGER: UserId = UserId([0; 16]);
+
+/// The signed part of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TransactionBody {
+    /// [`BODY_VERSION`].
+    pub version: u8,
+    /// Chain id of the ledger.
+    pub chain: ChainId,
+    /// The user who signs.
+    pub author: UserId,
+    /// Last ledger time at which the transaction can be accepted, in milliseconds since 1970-01-01
+    /// UTC.
+    pub valid_until_ms: u64,
+    /// A random value that distinguishes otherwise identical transactions.
+    pub salt: u64,
+    /// 1 … [`OPERATIONS_MAX`] operations, executed atomically.
+    pub operations: Few<[Operation; 1]>,
+}
+
+/// A body with its author's signatures.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SignedTransaction {
+    /// The signed body.
+    pub body: TransactionBody,
+    /// Exactly as many signatures as the author's threshold, in ascending order of key position.
+    /// With parties, key positions run through the author's keys and then each party's, and every
+    /// signer must meet its own threshold. Empty if the author is [`LEDGER`].
+    pub signatures: Few<[KeySignature; 1]>,
+}
+
+/// A refusal, with the field that caused it.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{refusal} (field: {field})")]
+pub struct RefusalError {
+    /// The reason for the refusal.
+    pub refusal: Refusal,
+    /// Path of the offending field, such as `operations[3].amount`.
+    pub field: String,
+}
+
+impl RefusalError {
+    /// Creates a refusal caused by `field`.
+    #[must_use]
+    pub fn new(refusal: Refusal, field: impl Into<String>) -> Self {
+        Self { refusal, field: field.into() }
+    }
+}
+
+/// Computes the transaction id from the canonical bytes of a body.
+#[must_use]
+pub fn id_of_body_bytes(body: &[u8]) -> TransactionId {
+    TransactionId(hash::digest(TAG_TRANSACTION, &[body]))
+}
+
+impl TransactionBody {
+    /// Returns the users other than the author who must sign.
+    #[must_use]
+    pub fn parties(&self) -> &[UserId] {
+        match self.operations.first() {
+            Some(Operation::Parties { users }) => users,
+            _ => &[],
+        }
+    }
+
+    /// Returns the number of reversal proofs in all operations.
+    #[must_use]
+    pub fn evidence_count(&self) -> usize {
+        self.operations.iter().map(Operation::evidence).sum()
+    }
+
+    /// Returns the number of public keys in all operations.
+    #[must_use]
+    pub fn key_count(&self) -> usize {
+        self.operations.iter().map(Operation::key_count).sum()
+    }
+
+    /// Returns the transaction id, which is the digest that the author signs.
+    #[must_use]
+    pub fn id(&self) -> TransactionId {
+        id_of_body_bytes(&codec::to_bytes(self))
+    }
+
+    /// Signs the body with a single key, at key position 0.
+    #[must_use]
+    pub fn sign(self, key: &SecretKey) -> SignedTransaction {
+        let signature = key.sign(&self.id().0);
+        SignedTransaction {
+            body: self,
+            signatures: vec![KeySignature { key: 0, signature }].into(),
+        }
+    }
+
+    /// Performs all stateless validation: version, counts, amounts, strings and keys.
+    ///
+    /// # Errors
+    /// Returns the first violation and its field. Within an operation, violations are reported in
+    /// the order of [`Refusal`].
+    pub fn validate(&self) -> Result<(), RefusalError> {
+        if self.version != BODY_VERSION {
+            return Err(RefusalError::new(Refusal::UnsupportedVersion, "version"));
+        }
+        if self.operations.is_empty() {
+            return Err(RefusalError::new(Refusal::NoOperations, "operations"));
+        }
+        if self.operations.len() > OPERATIONS_MAX {
+            return Err(RefusalError::new(Refusal::TooManyOperations, "operations"));
+        }
+        if self.key_count() > KEYS_MAX {
+            return Err(RefusalError::new(Refusal::TooLarge, "operations: at most 8,190 keys"));
+        }
+        signature::cache_keys(
+            self.operations.iter().filter_map(Operation::access).flat_map(Access::keys),
+        );
+        for (position, operation) in self.operations.iter().enumerate() {
+            let parties = match operation {
+                Operation::Parties { .. } if position > 0 => Err("users"),
+                Operation::Parties { users } => self.check_excludes_author(users, "users"),
+                Operation::ProposeBundle { parties, .. } => {
+                    self.check_excludes_author(parties, "parties")
+                }
+                _ => Ok(()),
+            };
+            parties
+                .map_err(|field| ValidationError::new(Refusal::InvalidParties, field))
+                .and_then(|()| operation.validate())
+                .map_err(|error| error.within(&format!("operations[{position}]")))?;
+        }
+        // Each proof may require the header of a different block.
+        if self.evidence_count() > ORIGINALS_MAX {
+            return Err(RefusalError::new(
+                Refusal::TooLarge,
+                "operations: at most 256 reversal proofs",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Verifies that `users` excludes the author, who is implicitly a party.
+    fn check_excludes_author(
+        &self,
+        users: &[UserId],
+        field: &'static str,
+    ) -> Result<(), &'static str> {
+        if users.contains(&self.author) { Err(field) } else { Ok(()) }
+    }
+}
+
+impl SignedTransaction {
+    /// Returns the digest of the signatures. Together with the id, it commits to every byte of the
+    /// transaction.
+    #[must_use]
+    pub fn witness(&self) -> Hash {
+        let mut bytes = Vec::with_capacity(4 + 65 * self.signatures.len());
+        codec::append(&self.signatures, &mut bytes);
+        hash::digest(TAG_WITNESS, &[&bytes])
+    }
+}
+
+impl Operation {
+    /// Returns the user keys that the operation sets, if any.
+    fn access(&self) -> Option<&Access> {
+        match self {
+            Self::CreateUser { access, .. } | Self::RotateKeys { access, .. } => Some(access),
+            Self::Act { order, .. } => match &order.act {
+                AdminAction::Recover { access, .. } => Some(access),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+
+    /// Returns the number of public keys in the operation.
+    fn key_count(&self) -> usize {
+        match self {
+            Self::CreateNetting { members, .. } => members.len(),
+            _ => self.access().map_or(0, |access| access.keys().len()),
+        }
+    }
+
+    /// Returns the number of reversal proofs in the operation.
+    fn evidence(&self) -> usize {
+        match self {
+            Self::Act { evidence, .. } | Self::ApproveAct { evidence, .. } => evidence.len(),
+            _ => 0,
+        }
+    }
+
+    /// Returns the wallet states that an issue, redemption or transfer changes, payer first. The
+    /// states that other operations change depend on the ledger's rules, so their keys are stored
+    /// with the rows ([`crate::stored`]).
+    #[must_use]
+    pub fn touches(&self) -> [Option<(WalletId, TokenId)>; 2] {
+        match self {
+            Self::Issue { token, to, .. } => [Some((*to, *token)), None],
+            Self::Redeem { token, from, .. } => [Some((*from, *token)), None],
+            Self::Transfer { token, from, to, .. } => [Some((*from, *token)), Some((*to, *token))],
+            _ => [None, None],
+        }
+    }
+}
+
+/// Validates a token's symbol, name and decimal places.
+///
+/// # Errors
+/// Returns the refusal and the offending field.
+pub fn check_token(symbol: &str, name: &str, decimals: u8) -> Result<(), (Refusal, &'static str)> {
+    let symbol_is_valid = symbol.len() <= SYMBOL_CHARS_MAX
+        && symbol.bytes().next().is_some_and(|byte| byte.is_ascii_uppercase())
+        && symbol.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit());
+    if !symbol_is_valid {
+        return Err((Refusal::InvalidSymbol, "symbol"));
+    }
+    if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) {
+        return Err((Refusal::InvalidName, "name"));
+    }
+    if decimals > DECIMALS_MAX {
+        return Err((Refusal::InvalidDecimals, "decimals"));
+    }
+    Ok(())
+}

@@ -1,0 +1,547 @@
+//! Offline audit: re-executes the ledger from the genesis and compares the results with the log.
+//!
+//! For each block it verifies the parent link, the history root, the certificate, every signature,
+//! the execution of every transaction, the system transactions due at the block's time, every
+//! record version with its links, the transaction, receipt and state roots, the supplies and the
+//! fees. The node's derived state (checkpoints, index) is not trusted. The audit reports the first
+//! error.
+
+pub(crate) mod member;
+
+use crate::audit::member::{MemberLogs, is_member};
+use crate::parallel::read_ahead;
+use crate::persist::data::{self, DataError};
+use crate::persist::recovery::check_nothing_lost;
+use kanjo_ledger::block::{genesis_block, is_empty, roots_of};
+use kanjo_ledger::ops::governance::membership::notice_of;
+use kanjo_ledger::{
+    BlockContext, DecodedTransaction, Ledger, SignatureMismatch, VerifiedTransaction, decode_all,
+    verify as verify_signatures, verify_one,
+};
+use kanjo_proof::light_client::{LightClient, SignedHeader};
+use kanjo_proof::merkle::AppendTree;
+use kanjo_proof::state::StateTree;
+use kanjo_store::checkpoint::CheckpointStore;
+use kanjo_store::disk::{Disk, RealDisk};
+use kanjo_store::log::{BlockLog, LogOptions, LogReader, OpenError};
+use kanjo_types::block::{HEADER_VERSION, Header};
+use kanjo_types::membership::Membership;
+use kanjo_types::stored::{Block, Entry, decode_block};
+use kanjo_types::transaction::{LEDGER, RefusalError};
+use kanjo_types::{ChainId, Genesis, Hash};
+use serde::Serialize;
+use std::path::Path;
+use std::sync::Arc;
+
+/// Number of transactions whose signatures are verified as one batch.
+const SIGNATURE_BATCH: usize = 2_048;
+/// Minimum number of signatures that justifies another thread.
+const SIGNATURES_MIN: usize = 256;
+
+/// Byte range of the author in an encoded transaction, after the version and the chain id.
+const AUTHOR_RANGE: std::ops::Range<usize> = 33..49;
+
+/// The progress of an audit.
+#[derive(Debug, Clone, Copy)]
+pub struct Progress {
+    /// Blocks checked.
+    pub blocks_done: u64,
+    /// Blocks in the log.
+    pub blocks_total: u64,
+    /// Transactions checked.
+    pub transactions: u64,
+    /// The current phase.
+    pub phase: &'static str,
+}
+
+/// The first error that an audit found.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// The block's height.
+    pub height: Option<u64>,
+    /// The transaction's position in the block.
+    pub position: Option<u32>,
+    /// The affected record or field.
+    pub record: String,
+    /// A description of the error.
+    pub problem: String,
+}
+
+/// The result of an audit.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Report {
+    /// Number of blocks verified.
+    pub blocks: u64,
+    /// Number of transactions verified.
+    pub transactions: u64,
+    /// Whether the audit found no error.
+    pub ok: bool,
+    /// The first error, if any.
+    pub first_error: Option<Finding>,
+    /// The chain id according to the genesis file. Compare it with the chain id that you expect.
+    pub chain: ChainId,
+    /// The hash of the last verified header. Compare it with one obtained earlier or from another
+    /// source.
+    pub header_hash: Option<Hash>,
+}
+
+/// The audit could not run.
+#[derive(Debug, thiserror::Error)]
+pub enum AuditError {
+    /// The directory holds no ledger or no valid genesis.
+    #[error(transparent)]
+    Data(#[from] DataError),
+    /// The log is in use or can't be opened at all.
+    #[error("block log: {0}")]
+    Log(OpenError),
+}
+
+pub(crate) fn finding_for(record: impl Into<String>, problem: impl Into<String>) -> Finding {
+    Finding { height: None, position: None, record: record.into(), problem: problem.into() }
+}
+
+pub(crate) fn compare<T: PartialEq + std::fmt::Debug>(
+    record: &str,
+    found: &T,
+    expected: &T,
+) -> Result<(), Finding> {
+    if found == expected {
+        return Ok(());
+    }
+    Err(finding_for(record, format!("is {found:?}, recomputed {expected:?}")))
+}
+
+/// Audits the ledger in `dir`, on which no node may be running. As at startup, a torn write at the
+/// end of the log is truncated; nothing else is modified.
+///
+/// # Errors
+/// Returns [`AuditError`] if the ledger cannot be opened. Damaged data is reported as a
+/// [`Finding`], not as an error.
+pub fn verify(dir: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Report, AuditError> {
+    verify_on(dir, Arc::new(RealDisk), progress)
+}
+
+/// Runs [`verify`] on the given disk.
+///
+/// # Errors
+/// See [`verify`].
+pub fn verify_on(
+    dir: &Path,
+    disk: Arc<dyn Disk>,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Report, AuditError> {
+    let genesis = data::load_genesis(dir)?;
+    let chain = genesis.chain_id();
+    let mut report = Report {
+        blocks: 0,
+        transactions: 0,
+        ok: true,
+        first_error: None,
+        chain,
+        header_hash: None,
+    };
+    let options = LogOptions { first_height: 0, ..LogOptions::default() };
+    let log_dir = data::log_path(dir);
+    let log = match BlockLog::open(disk.clone(), &log_dir, chain.0.0, options) {
+        Ok((log, _)) => log,
+        Err(error @ OpenError::Corrupt { .. }) => {
+            report.fail(None, finding_for("block log", error.to_string()));
+            return Ok(report);
+        }
+        Err(error) => return Err(AuditError::Log(error)),
+    };
+    let reader = log.reader();
+    let light_client = match LightClient::new(&genesis) {
+        Ok(light_client) => light_client,
+        Err(error) => {
+            report.fail(None, finding_for("genesis", error.to_string()));
+            return Ok(report);
+        }
+    };
+    let mut auditor = Auditor::new(&genesis, light_client);
+    let next_height = if is_member(dir) {
+        let logs = match MemberLogs::open(dir, &disk, chain, reader) {
+            Ok(logs) => logs,
+            Err(error @ OpenError::Corrupt { .. }) => {
+                report.fail(None, finding_for("certificates", error.to_string()));
+                return Ok(report);
+            }
+            Err(error) => return Err(AuditError::Log(error)),
+        };
+        logs.check_blocks(&mut auditor, &mut report, progress);
+        logs.next_height()
+    } else {
+        check_blocks(&reader, &mut auditor, &mut report, progress);
+        reader.next_height()
+    };
+    report.header_hash = auditor.last.as_ref().map(|(hash, _)| *hash);
+    if report.ok {
+        check_end(dir, disk, next_height, &auditor, &mut report);
+    }
+    Ok(report)
+}
+
+impl Report {
+    pub(crate) fn fail(&mut self, height: Option<u64>, finding: Finding) {
+        self.ok = false;
+        self.first_error = Some(Finding { height, ..finding });
+    }
+}
+
+/// The result of verifying a transaction's signatures.
+type SignatureResult = Result<VerifiedTransaction, Box<SignatureMismatch>>;
+
+/// Verifies transactions against their signers' current keys, on all cores.
+fn check_signatures(ledger: &Ledger, entries: &[Entry]) -> Result<Vec<SignatureResult>, Finding> {
+    let check = |entries: &[Entry]| -> Result<Vec<SignatureResult>, Finding> {
+        let raws = entries.iter().map(|entry| entry.raw.clone()).collect();
+        let mut items = Vec::with_capacity(entries.len());
+        for (entry, decoded) in entries.iter().zip(decode_all(raws, ledger.chain())) {
+            let prepared = decoded.and_then(DecodedTransaction::check).map_err(|error| {
+                with_position(entry, finding_for("transaction", error.to_string()))
+            })?;
+            items.push((prepared, None));
+        }
+        ledger.look_up(&mut items);
+        Ok(verify_signatures(items))
+    };
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let each = entries.len().div_ceil(cores).max(SIGNATURES_MIN);
+    if entries.len() <= each {
+        return check(entries);
+    }
+    std::thread::scope(|scope| {
+        let check = &check;
+        let parts = entries.chunks(each).map(|part| scope.spawn(move || check(part)));
+        let parts: Vec<_> = parts.collect();
+        let mut all = Vec::with_capacity(entries.len());
+        for part in parts {
+            all.extend(part.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+        }
+        Ok(all)
+    })
+}
+
+fn check_blocks(
+    reader: &LogReader,
+    auditor: &mut Auditor,
+    report: &mut Report,
+    progress: &mut dyn FnMut(Progress),
+) {
+    let total = reader.next_height();
+    if total == 0 {
+        report.fail(None, finding_for("block log", "holds no block, not even the genesis"));
+    }
+    let chain = auditor.light_client.chain();
+    let read = |height| {
+        let read = reader.read_block(height);
+        let found = read.map_err(|error| finding_for("block", error.to_string()))?;
+        let found = found.ok_or_else(|| finding_for("block", "is missing"))?;
+        let block = decode_block(&found.bytes, chain);
+        Ok((
+            block.map_err(|error| finding_for("block", error.to_string()))?,
+            Hash(found.header_hash),
+        ))
+    };
+    let check = |height: u64, (block, header_hash): &(Block, Hash)| {
+        let transactions = auditor.check_block(height, block)?;
+        let hash = auditor.last_hash();
+        compare("header hash in the log", header_hash, &hash)?;
+        let stored = reader.header_hashes(height..height + 1);
+        let stored = stored
+            .map_err(|error| finding_for("header hash in the log's sidecar", error.to_string()))?;
+        compare("header hash in the log's sidecar", &stored, &vec![hash.0])?;
+        Ok(transactions)
+    };
+    check_all(total, &read, check, report, progress);
+}
+
+/// Checks all heights below `total` in order, while other threads read ahead.
+pub(crate) fn check_all<T: Send>(
+    total: u64,
+    read: &(impl Fn(u64) -> Result<T, Finding> + Sync),
+    mut check: impl FnMut(u64, &T) -> Result<u32, Finding>,
+    report: &mut Report,
+    progress: &mut dyn FnMut(Progress),
+) {
+    let checked = read_ahead(0..total, read, |height, read| {
+        let transactions = read.and_then(|read| check(height, &read));
+        report.transactions += u64::from(transactions.map_err(|finding| (height, finding))?);
+        report.blocks += 1;
+        let (blocks_done, transactions) = (report.blocks, report.transactions);
+        progress(Progress { blocks_done, blocks_total: total, transactions, phase: "blocks" });
+        Ok(())
+    });
+    if let Err((height, finding)) = checked {
+        report.fail(Some(height), finding);
+    }
+}
+
+/// Checks the token supplies, and that the log has not lost its tail.
+fn check_end(
+    dir: &Path,
+    disk: Arc<dyn Disk>,
+    next_height: u64,
+    auditor: &Auditor,
+    report: &mut Report,
+) {
+    if let Err(mismatch) = auditor.ledger.audit_supply() {
+        return report
+            .fail(next_height.checked_sub(1), finding_for("supply", mismatch.to_string()));
+    }
+    let checkpoints = data::checkpoints_path(dir);
+    let store = CheckpointStore::open(disk, &checkpoints, report.chain.0.0);
+    // Unreadable checkpoints prove nothing either way.
+    if let Ok(store) = store
+        && let Err(lost) = check_nothing_lost(next_height, &store, None)
+    {
+        report.fail(Some(next_height), finding_for("block log", lost.to_string()));
+    }
+}
+
+pub(crate) struct Auditor {
+    light_client: LightClient,
+    genesis_block: Option<Block>,
+    ledger: Ledger,
+    trees: StateTree,
+    history: AppendTree,
+    /// Hashes of the verified headers, by height. Reversal proofs are checked against them.
+    headers: Vec<Hash>,
+    last: Option<(Hash, Header)>,
+}
+
+impl Auditor {
+    fn new(genesis: &Genesis, light_client: LightClient) -> Self {
+        let (block, ledger, trees) = genesis_block(genesis);
+        Self {
+            light_client,
+            genesis_block: Some(block),
+            ledger,
+            trees,
+            history: AppendTree::new(),
+            headers: Vec::new(),
+            last: None,
+        }
+    }
+
+    /// Returns the membership whose votes count at `height`, the next height to check.
+    pub(crate) fn membership_at(&self, height: u64) -> Arc<Membership> {
+        self.ledger.membership_at(height)
+    }
+
+    /// Returns the hash of the last verified header, or zeros before the first.
+    pub(crate) fn last_hash(&self) -> Hash {
+        self.last.as_ref().map(|(hash, _)| *hash).unwrap_or_default()
+    }
+
+    /// Checks one block and returns its number of transactions.
+    pub(crate) fn check_block(&mut self, height: u64, block: &Block) -> Result<u32, Finding> {
+        let header = &block.header;
+        let hash = header.hash();
+        let signed =
+            SignedHeader { header: header.clone(), certificate: block.certificate.clone() };
+        self.light_client
+            .check(&signed)
+            .map_err(|error| finding_for("header or certificate", error.to_string()))?;
+        if let Some(expected) = self.genesis_block.take() {
+            compare("genesis header", header, &expected.header)?;
+            compare("genesis rows", &block.genesis_rows, &expected.genesis_rows)?;
+        } else {
+            self.check_links(height, header)?;
+            if !self.is_empty(header) {
+                self.execute(block)?;
+            }
+        }
+        self.learn_membership()?;
+        self.history.push(hash);
+        self.headers.push(hash);
+        self.last = Some((hash, header.clone()));
+        Ok(header.transactions)
+    }
+
+    fn check_links(&self, height: u64, header: &Header) -> Result<(), Finding> {
+        let (parent, time_ms) =
+            self.last.as_ref().map(|(hash, last)| (*hash, last.time_ms)).unwrap_or_default();
+        compare("header.version", &header.version, &HEADER_VERSION)?;
+        compare("header.height", &header.height, &height)?;
+        compare("header.parents", &header.parents, &vec![parent])?;
+        compare("header.history_root", &header.history_root, &self.history.root())?;
+        if header.time_ms < time_ms {
+            return Err(finding_for("header.time_ms", "is before the parent's"));
+        }
+        let membership = self.ledger.membership_at(height);
+        if membership.member(header.producer).is_none() {
+            return Err(finding_for(
+                "header.producer",
+                format!("is {}, which is not a member", header.producer),
+            ));
+        }
+        if header.transactions == 0 && !self.is_empty(header) {
+            let problem = "is zero, but the rest of the header is not that of an empty block";
+            return Err(finding_for("header.transactions", problem));
+        }
+        Ok(())
+    }
+
+    /// Returns whether `header` is an empty height, such as a new leader's blank entry or a
+    /// reconfiguration.
+    fn is_empty(&self, header: &Header) -> bool {
+        self.last
+            .as_ref()
+            .is_some_and(|(hash, last)| is_empty(header, last, *hash, self.history.root()))
+    }
+
+    /// Passes a membership created by this block to the light client; it votes on the following
+    /// blocks.
+    fn learn_membership(&mut self) -> Result<(), Finding> {
+        let newest = self.ledger.membership();
+        if newest.epoch > self.light_client.epoch() {
+            let learnt = self.light_client.add_trusted(Arc::clone(newest));
+            learnt.map_err(|error| finding_for("membership", error.to_string()))?;
+        }
+        Ok(())
+    }
+
+    fn execute(&mut self, block: &Block) -> Result<(), Finding> {
+        let header = &block.header;
+        let context = BlockContext { height: header.height, time_ms: header.time_ms };
+        self.ledger.begin_block(context);
+        let due = self.check_system_transactions(context, &block.entries)?;
+        // Membership notices are checked one by one, because they have no author signature.
+        let rest = block.entries.get(due..).unwrap_or_default();
+        for group in rest.chunk_by(|a, b| !is_system(a) && !is_system(b)) {
+            for chunk in group.chunks(SIGNATURE_BATCH) {
+                match chunk {
+                    [entry] if is_system(entry) => self.check_notice(context, entry)?,
+                    _ => self.execute_chunk(context, chunk)?,
+                }
+            }
+        }
+        let effects = self.ledger.end_block();
+        let roots = roots_of(block);
+        compare("header.transactions_root", &header.transactions_root, &roots.transactions)?;
+        compare("header.receipts_root", &header.receipts_root, &roots.receipts)?;
+        compare("header.supply", &header.supply, &effects.supply)?;
+        compare("header.fees", &header.fees, &effects.fees)?;
+        self.trees.update(&effects.leaves);
+        compare("header.state_root", &header.state_root, &self.trees.root())
+    }
+
+    /// Returns the hashes of the earlier headers that a transaction's reversal proofs refer to.
+    fn headers_for(&self, verified: &VerifiedTransaction) -> Vec<(u64, Hash)> {
+        let wanted = verified.required_header_heights().into_iter();
+        let known = |height: u64| {
+            let hash = self.headers.get(usize::try_from(height).ok()?)?;
+            Some((height, *hash))
+        };
+        wanted.filter_map(known).collect()
+    }
+
+    /// Checks that the block starts with the system transactions due at its time, and returns their
+    /// number.
+    fn check_system_transactions(
+        &mut self,
+        context: BlockContext,
+        entries: &[Entry],
+    ) -> Result<usize, Finding> {
+        let due = self.ledger.run_timers(context);
+        let due = due.map_err(|error| finding_for("system transaction", error.to_string()))?;
+        let mut found = entries.iter();
+        for expected in &due {
+            let check = |found: Option<&Entry>| {
+                let Some(found) = found else {
+                    let id = expected.record.id;
+                    return Err(finding_for("system transaction", format!("{id} is missing")));
+                };
+                compare("system transaction id", &found.record.id, &expected.record.id)?;
+                compare("system transaction", &found.raw, &expected.raw)?;
+                compare_entries(found, expected)
+            };
+            check(found.next()).map_err(|finding| with_position(expected, finding))?;
+        }
+        Ok(due.len())
+    }
+
+    /// Re-executes a membership notice and compares the result.
+    fn check_notice(&mut self, context: BlockContext, entry: &Entry) -> Result<(), Finding> {
+        let Some((notice, statements)) = notice_of(&entry.raw) else {
+            let problem = "is a system transaction that was not due at this position";
+            return Err(with_position(entry, finding_for("transaction", problem)));
+        };
+        let position = entry.record.position;
+        let recomputed = self.ledger.apply_notice(context, position, notice, statements);
+        let recomputed = recomputed
+            .map_err(|error| with_position(entry, finding_for("notice", error.to_string())))?;
+        compare("transaction", &entry.raw, &recomputed.raw)
+            .and_then(|()| compare_entries(entry, &recomputed))
+            .map_err(|finding| with_position(entry, finding))
+    }
+
+    fn execute_chunk(&mut self, context: BlockContext, entries: &[Entry]) -> Result<(), Finding> {
+        let mut outcomes = check_signatures(&self.ledger, entries)?.into_iter();
+        let mut entries = entries.iter();
+        while let Some(first) = entries.as_slice().first() {
+            let next = outcomes.as_slice().iter().map_while(|outcome| outcome.as_ref().ok());
+            let position = first.record.position;
+            let together = self.ledger.execute_batch(context, position, next);
+            if together.is_empty() {
+                entries.next();
+                let Some(outcome) = outcomes.next() else { break };
+                self.execute_one(context, first, outcome)?;
+                continue;
+            }
+            outcomes.nth(together.len() - 1);
+            // The order matters: `zip` must not consume an entry after `together` has ended.
+            for (executed, entry) in together.into_iter().zip(entries.by_ref()) {
+                check_executed(entry, executed)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn execute_one(
+        &mut self,
+        context: BlockContext,
+        entry: &Entry,
+        outcome: SignatureResult,
+    ) -> Result<(), Finding> {
+        // The author may have been created, or its keys changed, earlier in this chunk. Verify
+        // again against the current keys.
+        let outcome = outcome.or_else(|signature_error| {
+            let prepared = signature_error.prepared;
+            let keys = self.ledger.author_keys(prepared.transaction());
+            verify_one(prepared, keys)
+        });
+        let mut verified = outcome
+            .map_err(|error| with_position(entry, finding_for("signature", error.to_string())))?;
+        verified.set_headers(self.headers_for(&verified));
+        let executed = self.ledger.execute(context, entry.record.position, &verified);
+        check_executed(entry, executed)
+    }
+}
+
+fn check_executed(entry: &Entry, executed: Result<Entry, RefusalError>) -> Result<(), Finding> {
+    let executed = executed
+        .map_err(|error| with_position(entry, finding_for("transaction", error.to_string())))?;
+    compare_entries(entry, &executed).map_err(|finding| with_position(entry, finding))
+}
+
+/// Returns whether the ledger itself is the author.
+fn is_system(entry: &Entry) -> bool {
+    entry.raw.get(AUTHOR_RANGE) == Some(&LEDGER.0)
+}
+
+fn with_position(entry: &Entry, finding: Finding) -> Finding {
+    Finding { position: Some(entry.record.position), ..finding }
+}
+
+fn compare_entries(found: &Entry, expected: &Entry) -> Result<(), Finding> {
+    compare("receipt.result", &found.result, &expected.result)?;
+    compare("receipt.failed_operation", &found.failed_operation, &expected.failed_operation)?;
+    compare("transaction record", &found.record, &expected.record)?;
+    compare("number of rows", &found.rows.len(), &expected.rows.len())?;
+    for (number, (found, expected)) in found.rows.iter().zip(&expected.rows).enumerate() {
+        compare(&format!("row {number}"), found, expected)?;
+    }
+    compare("transaction hash", &found.hash, &expected.hash)
+}

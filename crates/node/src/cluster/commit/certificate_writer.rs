@@ -1,0 +1,97 @@
+//! Certificate writer: persists certificates asynchronously after finality, then passes their
+//! blocks on to the indexer and the checkpointer.
+//!
+//! Payments do not wait for this write. A certificate lost in a power failure can be rebuilt,
+//! because the entry is in the Raft log and a sentinel will sign the same header again.
+
+use crate::cluster::commit::finality::Event;
+use crate::metrics::Stage;
+use crate::persist::background::{IndexJob, PartitionCheckpoint};
+use crate::persist::blocks::UnpersistedCertificates;
+use crate::pipeline::publish::{PersistJob, dispatch_write_behind};
+use crate::shared::{Health, Shared};
+use crossbeam_channel::{Receiver, Sender};
+use kanjo_store::BlockRef;
+use kanjo_store::log::{AppendError, BlockLog};
+use kanjo_types::codec;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Time for which certificates are collected into one write.
+const GROUP_COMMIT_DELAY: Duration = Duration::from_millis(25);
+/// Maximum number of jobs in one write.
+const GROUP_MAX: usize = 1_024;
+/// Retry interval while the disk is full.
+const DISK_FULL_RETRY: Duration = Duration::from_millis(200);
+
+/// The certificate writer thread.
+pub(crate) struct CertificateWriter {
+    pub shared: Arc<Shared>,
+    pub log: BlockLog,
+    pub jobs: Receiver<PersistJob>,
+    pub unpersisted: UnpersistedCertificates,
+    pub finality: Sender<Event>,
+    pub index: Sender<IndexJob>,
+    pub checkpoints: Sender<PartitionCheckpoint>,
+}
+
+impl CertificateWriter {
+    /// Runs until the channel is closed or a write fails.
+    pub(crate) fn run(mut self) {
+        let cpu = self.shared.metrics.thread(Stage::Log);
+        while let Ok(first) = self.jobs.recv() {
+            if self.shared.health() != Health::Stopping {
+                std::thread::sleep(GROUP_COMMIT_DELAY);
+            }
+            let mut group = vec![first];
+            group.extend(self.jobs.try_iter().take(GROUP_MAX - 1));
+            if let Err(error) = self.append(&group) {
+                return self.shared.fail(format!("certificates: {error}"));
+            }
+            self.shared.set_certificates_persisted(self.log.next_height());
+            let _ = self.finality.send(Event::CertificatesPersisted);
+            for kept in group {
+                if let Some(signed) = &kept.signed {
+                    self.unpersisted.write().remove(&signed.header.height);
+                }
+                if let (Some(cluster), Some(signed), Some((height, notes))) =
+                    (&self.shared.cluster, &kept.signed, &kept.index)
+                    && signed.header.producer == cluster.me
+                {
+                    cluster.keep_roots(*height, &notes.rs);
+                }
+                dispatch_write_behind(&self.shared, kept, &self.index, &self.checkpoints);
+            }
+            cpu.lap();
+        }
+    }
+
+    fn append(&mut self, group: &[PersistJob]) -> Result<(), AppendError> {
+        let signed: Vec<_> = group.iter().filter_map(|kept| kept.signed.as_ref()).collect();
+        let bytes: Vec<Vec<u8>> = signed.iter().map(|signed| codec::to_bytes(*signed)).collect();
+        let blocks: Vec<BlockRef<'_>> = signed
+            .iter()
+            .zip(&bytes)
+            .map(|(signed, bytes)| BlockRef {
+                height: signed.header.height,
+                header_hash: signed.header.hash().0,
+                bytes,
+            })
+            .collect();
+        loop {
+            let appended = self.log.append(&blocks);
+            let is_full = matches!(appended, Err(AppendError::DiskFull { .. }));
+            if let Some(cluster) = &self.shared.cluster {
+                cluster.certificates_blocked.store(is_full, Ordering::Release);
+            }
+            match appended {
+                Ok(_) => return Ok(()),
+                Err(AppendError::DiskFull { .. }) if !self.shared.stopping() => {
+                    std::thread::sleep(DISK_FULL_RETRY);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}

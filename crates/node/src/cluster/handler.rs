@@ -1,0 +1,187 @@
+//! Message router: dispatches Raft RPCs, votes, notices and other requests from peers.
+
+use crate::cluster::ClusterState;
+use crate::cluster::commit::fetch;
+use crate::cluster::commit::finality::Event;
+use crate::cluster::commit::signing::ToSign;
+use crate::cluster::control::attestation;
+use crate::cluster::control::manager::ToManager;
+use crate::shared::Shared;
+use bytes::Bytes;
+use crossbeam_channel::Sender;
+use kanjo_consensus::raft::RaftNode;
+use kanjo_consensus::vote::decode_votes;
+use kanjo_transport::bus::{BoxFuture, Handler, Topic};
+use openraft_rt_tokio::TokioRuntime;
+use parking_lot::RwLock;
+use std::sync::{Arc, Weak};
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+/// Maximum number of requests served from disk concurrently.
+const READERS_MAX: usize = 2;
+
+/// Routes incoming bus traffic. Connections come up before Raft starts; until then, requests fail
+/// with an error that asks the caller to retry.
+#[derive(Default)]
+pub(crate) struct Router {
+    parts: RwLock<Option<Routes>>,
+}
+
+/// The destinations of incoming messages.
+pub(crate) struct Routes {
+    pub shared: Weak<Shared>,
+    pub cluster: Arc<ClusterState>,
+    pub raft: RaftNode<TokioRuntime>,
+    pub finality: Sender<Event>,
+    pub manager: mpsc::UnboundedSender<ToManager>,
+    pub signer: Sender<ToSign>,
+    readers: Arc<Semaphore>,
+}
+
+impl Routes {
+    pub(crate) fn new(
+        shared: &Arc<Shared>,
+        cluster: Arc<ClusterState>,
+        raft: RaftNode<TokioRuntime>,
+        finality: Sender<Event>,
+        manager: mpsc::UnboundedSender<ToManager>,
+        signer: Sender<ToSign>,
+    ) -> Self {
+        let (shared, readers) = (Arc::downgrade(shared), Arc::new(Semaphore::new(READERS_MAX)));
+        Self { shared, cluster, raft, finality, manager, signer, readers }
+    }
+
+    /// Runs a disk read on a blocking thread, within the concurrency limit.
+    fn read(
+        &self,
+        work: impl FnOnce() -> Result<Bytes, String> + Send + 'static,
+    ) -> BoxFuture<'static, Result<Bytes, String>> {
+        let readers = self.readers.clone();
+        Box::pin(async move {
+            let _permit = readers.acquire_owned().await.map_err(|error| error.to_string())?;
+            let done = tokio::task::spawn_blocking(work).await;
+            done.map_err(|error| error.to_string())?
+        })
+    }
+
+    /// Handles a member's announcement that a height is final.
+    fn on_announcement(&self, from: u16, body: &[u8]) {
+        let announcement = match self.cluster.announcements.receive(from, body) {
+            Ok(announcement) => announcement,
+            Err(why) => return self.cluster.record_suspicion(from, why),
+        };
+        let tip = self.shared.upgrade().map(|shared| shared.tip());
+        if let Some(tip) = tip.filter(|tip| tip.height == announcement.height)
+            && tip.header_hash != announcement.header
+        {
+            let (height, theirs, ours) = (tip.height, announcement.header, tip.header_hash);
+            let why =
+                format!("announced {theirs} as final at height {height}, but this node has {ours}");
+            tracing::error!(from, why, "two headers at one height");
+            self.cluster.record_suspicion(from, why);
+        }
+    }
+}
+
+fn starting() -> String {
+    "this node is starting; retry later".to_owned()
+}
+
+impl Router {
+    /// Starts routing to `routes`.
+    pub(crate) fn open(&self, routes: Routes) {
+        *self.parts.write() = Some(routes);
+    }
+
+    /// Stops routing. This breaks a reference cycle: the connections own the router, and the routes
+    /// own the connections.
+    pub(crate) fn close(&self) {
+        let routes = self.parts.write().take();
+        drop(routes);
+    }
+}
+
+impl Handler for Router {
+    fn call(
+        &self,
+        from: u16,
+        topic: Topic,
+        body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, String>> {
+        let parts = self.parts.read();
+        let Some(routes) = parts.as_ref() else {
+            return Box::pin(async { Err(starting()) });
+        };
+        // Counts as a sign of life. Candidates are recorded too, but only the member that Raft
+        // names as leader is ever looked up.
+        if matches!(topic, Topic::Append | Topic::Elect) {
+            routes.cluster.record_raft_message(from);
+        }
+        match topic {
+            Topic::Append | Topic::Elect | Topic::Transfer | Topic::Snapshot => {
+                routes.raft.handle(from, topic, body)
+            }
+            Topic::Fetch => {
+                let shared = routes.shared.clone();
+                routes.read(move || match shared.upgrade() {
+                    Some(shared) => fetch::answer(&shared, &body),
+                    None => Err(starting()),
+                })
+            }
+            Topic::PastRoots => {
+                let cluster = routes.cluster.clone();
+                routes.read(move || cluster.past_roots.answer(&body))
+            }
+            Topic::Checked => {
+                let shared = routes.shared.upgrade();
+                let comes_back = shared.is_some_and(|shared| shared.is_catching_up());
+                let answer = routes.cluster.checks.answer(&body, comes_back);
+                Box::pin(async move { answer })
+            }
+            Topic::Notices => {
+                let (reply, answer) = oneshot::channel();
+                let sent = routes.manager.send(ToManager::Request { from, body, reply });
+                Box::pin(async move {
+                    sent.map_err(|_| "this node is stopping".to_owned())?;
+                    answer.await.map_err(|_| "this node is stopping".to_owned())?
+                })
+            }
+            Topic::Evidence => {
+                let (cluster, signer) = (routes.cluster.clone(), routes.signer.clone());
+                Box::pin(attestation::answer(cluster, signer, from, body))
+            }
+            Topic::Votes
+            | Topic::Final
+            | Topic::Measures
+            | Topic::Netting
+            | Topic::Ring
+            | Topic::Roots => {
+                Box::pin(async move { Err(format!("topic {topic} does not accept requests")) })
+            }
+        }
+    }
+
+    fn message(&self, from: u16, topic: Topic, body: Bytes) {
+        let parts = self.parts.read();
+        let Some(routes) = parts.as_ref() else { return };
+        match topic {
+            Topic::Votes => match decode_votes(body) {
+                // Accept only the sender's own votes, so that nobody can occupy another voter's
+                // slot.
+                Ok(votes) if votes.iter().all(|vote| vote.vote.voter == from) => {
+                    let _ = routes.finality.send(Event::PeerVotes(votes));
+                }
+                Ok(_) => {
+                    routes.cluster.record_suspicion(from, "sent votes of other members".to_owned())
+                }
+                Err(error) => routes.cluster.record_suspicion(from, error.to_string()),
+            },
+            Topic::Measures => {
+                let _ = routes.manager.send(ToManager::Telemetry { from, body });
+            }
+            Topic::Final => routes.on_announcement(from, &body),
+            Topic::Roots => routes.cluster.hear_roots(from, &body),
+            _ => {}
+        }
+    }
+}

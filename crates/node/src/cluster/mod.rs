@@ -1,0 +1,27 @@
+//! Cluster member: the node's pipeline, replicated with Raft (`kanjo-consensus`).
+//!
+//! ```text
+//!  leader:    admission ─▶ sequencer ─▶ sealer ─▶ finality ─▶ Raft ── committed ─▶ finality
+//!  follower:  Raft ── committed ─▶ finality ─▶ verifier ─▶ sequencer ─▶ sealer ─▶ finality
+//!
+//!  both:      finality ── committed and executed ─▶ signer ── vote ─▶ all members
+//!             finality ── quorum of votes ─▶ certificate ─▶ publisher, certificate writer
+//! ```
+//! Leader and followers run the same threads; leadership only determines where blocks come from. A
+//! witness uses only Raft and finality.
+
+mod catching_up;
+mod checks;
+pub(crate) mod commit;
+pub(crate) mod control;
+mod handler;
+mod member;
+mod past_roots;
+mod state;
+pub(crate) mod status;
+#[cfg(test)]
+mod testing;
+
+pub(crate) use member::MemberThreads;
+pub use member::{MemberOptions, start_member};
+pub(crate) use state::{ClusterState, SentinelState};

@@ -1,0 +1,246 @@
+//! Cluster status: this node's current view of the membership, Raft, connections, telemetry and
+//! roles.
+
+use crate::cluster::control::attestation::AttestationOutcome;
+use crate::cluster::state::age_ms;
+use crate::cluster::{ClusterState, SentinelState};
+use crate::shared::Shared;
+use kanjo_api::cluster::{
+    AttestationView, ClusterStatus, Heights, NodeRole, NodeView, RaftRole, RoleView, SentinelView,
+    SuspicionView,
+};
+use kanjo_consensus::raft::{RaftStatus, Role};
+use kanjo_transport::mesh::PeerStatus;
+use kanjo_types::membership::{Member, MemberStatus, Membership};
+
+/// Returns the cluster status as this node sees it. A single-node ledger is reported as a cluster
+/// of one.
+pub(crate) fn status(shared: &Shared) -> ClusterStatus {
+    match &shared.cluster {
+        Some(cluster) => member_status(shared, cluster),
+        None => single_node_status(shared),
+    }
+}
+
+fn view(number: u16, member: &Member) -> NodeView {
+    let certificate = &member.certificate;
+    NodeView {
+        number,
+        name: certificate.name.clone(),
+        kind: certificate.kind,
+        status: member.status,
+        since_epoch: member.since_epoch,
+        reason: member.reason.clone(),
+        api: certificate.api.clone(),
+        address: certificate.address.clone(),
+        connected: None,
+        why: None,
+        round_trip_us: None,
+        height: None,
+        lag: None,
+        checks_per_s: None,
+        disk_free: None,
+        in_time: None,
+        evidence: None,
+        program: None,
+        allowed: None,
+    }
+}
+
+fn evidence(cluster: &ClusterState, number: u16) -> Option<AttestationView> {
+    let record = cluster.attestations.get(number)?;
+    let (state, why, appraised) = match record.outcome {
+        AttestationOutcome::Appraised(appraised) => ("appraised", None, Some(appraised)),
+        AttestationOutcome::Refused(why) => ("refused", Some(why), None),
+        AttestationOutcome::Unanswered(why) => ("unanswered", Some(why), None),
+    };
+    Some(AttestationView {
+        state: state.to_owned(),
+        age_ms: age_ms(record.at),
+        why,
+        attestor: appraised.as_ref().map(|one| one.attestor.name().to_owned()),
+        pinned: appraised.as_ref().map(|one| one.is_pinned),
+        count: appraised.as_ref().map(|one| one.count),
+        highest_vote: appraised.and_then(|one| one.highest_vote),
+    })
+}
+
+fn single_node_status(shared: &Shared) -> ClusterStatus {
+    let membership = shared.ledger.read().membership().clone();
+    let height = shared.tip().height;
+    let name = name_of(&membership, 0);
+    let views = membership
+        .numbered()
+        .map(|(number, member)| NodeView { height: Some(height), ..view(number, member) });
+    let roles = NodeRole::ALL.map(|role| RoleView {
+        role,
+        node: 0,
+        name: name.clone(),
+        why: "the only node".to_owned(),
+    });
+    ClusterStatus {
+        ledger: shared.genesis.name.clone(),
+        chain: shared.chain,
+        me: 0,
+        name,
+        role: RaftRole::Alone,
+        stopped: None,
+        term: 0,
+        leader: Some(0),
+        epoch: membership.epoch,
+        epoch_height: membership.height,
+        quorum: membership.quorum(),
+        heights: Heights {
+            certified: height,
+            committed: Some(height),
+            log: Some(height),
+            heard: None,
+        },
+        engine_voters: vec![vec![0]],
+        learners: Vec::new(),
+        nodes: views.collect(),
+        sentinel: SentinelView {
+            state: "none".to_owned(),
+            why: None,
+            attestor: None,
+            program: None,
+            allowed: None,
+        },
+        measurements: membership.measurements.clone(),
+        doubts: Vec::new(),
+        roles: roles.into(),
+    }
+}
+
+fn member_status(shared: &Shared, cluster: &ClusterState) -> ClusterStatus {
+    let membership = cluster.membership();
+    let raft = cluster.raft().map(kanjo_consensus::raft::RaftNode::status);
+    let certified = shared.tip().height;
+    let doubts = cluster.suspicions().into_iter().map(|(member, age_ms, why)| SuspicionView {
+        member,
+        name: name_of(&membership, member),
+        age_ms,
+        why,
+    });
+    let roles = cluster.telemetry.roles(cluster).into_iter().map(|one| RoleView {
+        role: one.role,
+        node: one.node,
+        name: name_of(&membership, one.node),
+        why: one.why,
+    });
+    let voters = raft.iter().flat_map(|raft| &raft.voters);
+    let is_blocked = cluster.signing_blocked();
+    let stopped = raft.as_ref().and_then(|raft| raft.stopped.clone());
+    let stopped =
+        stopped.or_else(|| is_blocked.then(|| "Raft is waiting for the sentinel".to_owned()));
+    ClusterStatus {
+        ledger: shared.genesis.name.clone(),
+        chain: shared.chain,
+        me: cluster.me,
+        name: name_of(&membership, cluster.me),
+        role: raft
+            .as_ref()
+            .filter(|_| !is_blocked)
+            .map_or(RaftRole::Stopped, |raft| role(raft.role)),
+        stopped,
+        term: raft.as_ref().map_or(0, |raft| raft.term),
+        leader: cluster.live_leader(),
+        epoch: membership.epoch,
+        epoch_height: membership.height,
+        quorum: membership.quorum(),
+        heights: Heights {
+            certified,
+            committed: raft.as_ref().and_then(|raft| raft.committed),
+            log: raft.as_ref().and_then(|raft| raft.last_log),
+            heard: cluster.announcements.highest().map(|(height, _)| height),
+        },
+        engine_voters: voters.map(|set| set.iter().copied().collect()).collect(),
+        learners: raft.iter().flat_map(|raft| raft.learners.iter().copied()).collect(),
+        nodes: nodes(cluster, &membership, raft.as_ref(), certified),
+        sentinel: sentinel(cluster, &membership),
+        measurements: membership.measurements.clone(),
+        doubts: doubts.collect(),
+        roles: roles.collect(),
+    }
+}
+
+fn role(role: Role) -> RaftRole {
+    match role {
+        Role::Learner => RaftRole::Learner,
+        Role::Follower => RaftRole::Follower,
+        Role::Candidate => RaftRole::Candidate,
+        Role::Leader => RaftRole::Leader,
+        Role::Stopped => RaftRole::Stopped,
+    }
+}
+
+pub(crate) fn name_of(membership: &Membership, number: u16) -> String {
+    let member = membership.member(number);
+    member.map_or_else(|| number.to_string(), |member| member.certificate.name.clone())
+}
+
+fn nodes(
+    cluster: &ClusterState,
+    membership: &Membership,
+    raft: Option<&RaftStatus>,
+    certified: u64,
+) -> Vec<NodeView> {
+    let connections: Vec<PeerStatus> =
+        cluster.transport().map(|connections| connections.peers()).unwrap_or_default();
+    let reports = cluster.telemetry.fresh();
+    let own = reports.get(&cluster.me);
+    let log = raft.and_then(|raft| raft.last_log);
+    let views = membership.numbered().map(|(number, member)| {
+        let mut view = view(number, member);
+        let is_me = number == cluster.me;
+        let link = connections.iter().find(|link| link.peer.number == number);
+        if !is_me && member.status != MemberStatus::Removed {
+            view.connected = Some(link.is_some_and(|link| link.connected.iter().all(|up| *up)));
+            view.why = link.and_then(|link| link.why.clone());
+            view.round_trip_us = link.and_then(|link| link.round_trip_us);
+        }
+        if let Some(report) = reports.get(&number) {
+            view.height = Some(report.height);
+            view.lag = Some(certified.saturating_sub(report.height));
+            view.checks_per_s = Some(report.checks_per_s);
+            view.disk_free = Some(report.disk_free);
+            view.program = Some(report.binary_hash);
+        }
+        // Announcements are more frequent than telemetry, and so more recent.
+        if let Some(announced) = cluster.announcements.height_of(number) {
+            view.height = view.height.max(Some(announced));
+            view.lag = view.height.map(|height| certified.saturating_sub(height));
+        }
+        if is_me {
+            (view.height, view.lag) = (Some(certified), Some(0));
+            view.program = Some(cluster.binary_hash());
+        } else if let Some(progress) = raft.and_then(|raft| raft.progress.get(&number)) {
+            // The leader's replication progress is more recent than either.
+            let at = progress.map_or(0, |height| height + 1);
+            view.lag = log.map(|log| (log + 1).saturating_sub(at));
+        }
+        let share = own.and_then(|own| own.in_time.iter().find(|(of, _)| *of == number));
+        view.in_time = share.map(|(_, share)| *share);
+        view.evidence = evidence(cluster, number);
+        view.allowed = view.program.map(|program| membership.allows(&program));
+        view
+    });
+    views.collect()
+}
+
+fn sentinel(cluster: &ClusterState, membership: &Membership) -> SentinelView {
+    let own = cluster.local();
+    let (state, why) = match cluster.sentinel() {
+        SentinelState::Unknown => ("unknown", None),
+        SentinelState::Available => ("answers", None),
+        SentinelState::Unreachable(why) => ("silent", Some(why)),
+        SentinelState::Refusing(why) => ("refuses", Some(why)),
+    };
+    SentinelView {
+        state: state.to_owned(),
+        why,
+        attestor: own.attestor.map(str::to_owned),
+        allowed: Some(membership.allows(&own.binary_hash)),
+        program: Some(own.binary_hash),
+    }
+}

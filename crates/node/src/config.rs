@@ -1,0 +1,68 @@
+//! Node configuration.
+
+use crate::persist::archive::RetentionPolicy;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+
+/// The configuration of a node. [`Config::new`] returns the defaults.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Config {
+    /// The data directory, created by [`crate::persist::data::create`].
+    pub data: PathBuf,
+    /// The address of the HTTP API; loopback by default.
+    pub listen: SocketAddr,
+    /// Time after its first transaction at which a block is closed, in milliseconds.
+    pub block_interval_ms: u64,
+    /// Number of transactions at which a block is closed.
+    pub block_transactions_max: usize,
+    /// Approximate size in bytes at which a block is closed. It counts the transactions and the
+    /// rows they change other than balances.
+    pub block_bytes_max: usize,
+    /// Approximate interval between checkpoints of each partition while the ledger changes, in
+    /// seconds.
+    pub checkpoint_interval_s: u64,
+    /// Number of signature verification threads; 0 for one per core. Half as many hash the state
+    /// trees of a large block.
+    pub verify_threads: usize,
+    /// A member that comes back checks every signature it missed, also those that more than half of
+    /// the executors have checked.
+    pub check_all_signatures: bool,
+    /// Size of a block log segment, in bytes.
+    pub segment_bytes: u64,
+    /// Whether to keep a second copy of all rows in the MVCC store, for SQL.
+    pub mvcc: bool,
+    /// Maximum number of transactions between admission and finality; more are refused as
+    /// `overloaded`.
+    pub in_flight_max: usize,
+    /// The retention policy applied while the node runs. If `None`, all blocks stay in the data
+    /// directory.
+    pub archiving: Option<RetentionPolicy>,
+}
+
+impl Config {
+    /// Returns the default configuration for the data directory `data`.
+    #[must_use]
+    pub fn new(data: impl Into<PathBuf>) -> Self {
+        Self {
+            data: data.into(),
+            listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 8480)),
+            block_interval_ms: 4,
+            block_transactions_max: 8_192,
+            block_bytes_max: 8 << 20,
+            checkpoint_interval_s: 60,
+            verify_threads: 0,
+            check_all_signatures: false,
+            segment_bytes: 64 << 20,
+            mvcc: false,
+            in_flight_max: 262_144,
+            archiving: None,
+        }
+    }
+
+    pub(crate) fn verify_threads(&self) -> usize {
+        match self.verify_threads {
+            0 => std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
+            threads => threads,
+        }
+    }
+}

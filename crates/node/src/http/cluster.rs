@@ -1,0 +1,222 @@
+//! Cluster endpoints: status, table roots, memberships and leaving, plus the middleware that limits
+//! what a witness serves.
+
+use super::error::ApiError;
+use super::extract::{Path, Query};
+use super::{Api, ApiResult};
+use crate::cluster::status;
+use crate::query::memberships;
+use crate::query::tables::TableQuery;
+use crate::shared::{Shared, ToSequencer};
+use axum::Json;
+use axum::extract::rejection::JsonRejection;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::StatusCode;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use crossbeam_channel::TrySendError;
+use kanjo_api::ErrorBody;
+use kanjo_api::cluster::{ClusterStatus, LeaveRequest, LeaveResponse, TablesResponse};
+use kanjo_proof::proof::MembershipProof;
+use kanjo_types::outcome::Refusal;
+use kanjo_types::transaction::RefusalError;
+use serde::Deserialize;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// Time that a request for table roots waits for its height.
+const TABLES_WAIT: Duration = Duration::from_secs(10);
+/// Maximum number of memberships in a response.
+const MEMBERSHIPS_MAX: usize = 256;
+
+/// Returns this node's current view of the cluster: members, connections, leader, heights, and
+/// roles with their reasons.
+#[utoipa::path(get, path = "/v1/cluster", tag = "cluster",
+    responses((status = 200, body = ClusterStatus)))]
+pub(super) async fn cluster(State(api): State<Arc<Api>>) -> Json<ClusterStatus> {
+    Json(status::status(&api.shared))
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct TablesQuery {
+    height: Option<u64>,
+}
+
+/// Returns the roots of all tables and their partitions at one exact height, by default the newest.
+/// Waits up to 10 seconds for a height that has not been reached yet.
+#[utoipa::path(get, path = "/v1/cluster/tables", tag = "cluster",
+    params(("height" = Option<u64>, Query)),
+    responses((status = 200, body = TablesResponse), (status = 429, body = ErrorBody)))]
+pub(super) async fn tables(
+    State(api): State<Arc<Api>>,
+    Query(query): Query<TablesQuery>,
+) -> ApiResult<TablesResponse> {
+    let shared = &api.shared;
+    if shared.is_witness() {
+        return Ok(Json(TablesResponse::NoTables));
+    }
+    let height = query.height.unwrap_or_else(|| shared.tip().height);
+    let (reply, answer) = oneshot::channel();
+    match api.sequencer.try_send(ToSequencer::Tables(TableQuery { height, reply })) {
+        Ok(()) => {}
+        Err(TrySendError::Full(_)) => {
+            return Err(RefusalError::new(Refusal::Overloaded, "node").into());
+        }
+        Err(TrySendError::Disconnected(_)) => return Err(ApiError::stopped()),
+    }
+    match tokio::time::timeout(TABLES_WAIT, answer).await {
+        Ok(Ok(answer)) => Ok(Json(answer)),
+        Ok(Err(_)) => Err(ApiError::stopped()),
+        Err(_) => Ok(Json(TablesResponse::NotReached { height: shared.tip().height })),
+    }
+}
+
+/// Makes this node leave the quorum before a planned shutdown. To prevent accidents, the request
+/// must come from the node's own machine and name the node.
+#[utoipa::path(post, path = "/v1/cluster/leave", tag = "cluster", request_body = LeaveRequest,
+    responses((status = 200, body = LeaveResponse), (status = 403, body = ErrorBody),
+        (status = 409, body = ErrorBody), (status = 503, body = ErrorBody)))]
+pub(super) async fn leave(
+    State(api): State<Arc<Api>>,
+    ConnectInfo(from): ConnectInfo<SocketAddr>,
+    request: Result<Json<LeaveRequest>, JsonRejection>,
+) -> ApiResult<LeaveResponse> {
+    // Requiring the JSON media type keeps web pages in a local browser from sending this request.
+    let Json(request) =
+        request.map_err(|rejection| ApiError::bad_request(rejection.body_text(), "body"))?;
+    let refuse = |status, code, message: String| Err(ApiError::new(status, code, message));
+    if !from.ip().to_canonical().is_loopback() {
+        let message =
+            format!("This request is accepted only from the node's own machine, not from {from}.");
+        return refuse(StatusCode::FORBIDDEN, "not_local", message);
+    }
+    let Some(cluster) = &api.shared.cluster else {
+        let message = "This is a single-node ledger; there is no quorum to leave.".to_owned();
+        return refuse(StatusCode::CONFLICT, "alone", message);
+    };
+    let name = status::name_of(&cluster.membership(), cluster.me);
+    if request.node != name {
+        let message = format!("This node is {name}, not {}.", request.node);
+        return Err(ApiError::bad_request(message, "node"));
+    }
+    if let Err(why) = cluster.leave().await {
+        if api.shared.is_rolling_back() {
+            let message =
+                "This node is rolling back to the last final block and restarting; try again.";
+            return refuse(StatusCode::SERVICE_UNAVAILABLE, "starting", message.to_owned());
+        }
+        return refuse(StatusCode::CONFLICT, "not_left", why);
+    }
+    Ok(Json(LeaveResponse { node: name, epoch: cluster.membership().epoch }))
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct MembershipsQuery {
+    after: Option<u64>,
+}
+
+/// Returns proofs of up to 256 memberships after epoch `after` (by default 0, the genesis). Each is
+/// certified by the voters of the previous one.
+#[utoipa::path(get, path = "/v1/proofs/memberships", tag = "proofs",
+    params(("after" = Option<u64>, Query)),
+    responses((status = 200, body = serde_json::Value)))]
+pub(super) async fn memberships(
+    State(api): State<Arc<Api>>,
+    Query(query): Query<MembershipsQuery>,
+) -> ApiResult<Vec<MembershipProof>> {
+    let after = query.after.unwrap_or(0);
+    let work = move || {
+        let all = memberships::proofs(&api.shared, u64::MAX)?;
+        Ok(all
+            .into_iter()
+            .filter(|proof| proof.membership.epoch > after)
+            .take(MEMBERSHIPS_MAX)
+            .collect())
+    };
+    Ok(Json(super::lookup::blocking(work).await?))
+}
+
+/// Returns the membership of an epoch.
+#[utoipa::path(get, path = "/v1/cluster/memberships/{epoch}", tag = "cluster",
+    params(("epoch" = u64, Path)),
+    responses((status = 200, body = serde_json::Value), (status = 404, body = ErrorBody)))]
+pub(super) async fn membership(
+    State(api): State<Arc<Api>>,
+    Path(epoch): Path<u64>,
+) -> ApiResult<kanjo_types::membership::Membership> {
+    let now = match &api.shared.cluster {
+        Some(cluster) => cluster.membership(),
+        None => api.shared.ledger.read().membership().clone(),
+    };
+    if epoch == now.epoch {
+        return Ok(Json((*now).clone()));
+    }
+    let all =
+        super::lookup::blocking(move || Ok(memberships::proofs(&api.shared, u64::MAX)?)).await?;
+    let found = all.into_iter().find(|proof| proof.membership.epoch == epoch);
+    let none = || ApiError::not_found("unknown_epoch", "There is no such epoch.", "epoch");
+    found.map(|proof| Json(proof.membership)).ok_or_else(none)
+}
+
+/// Returns whether a witness can serve `path`. It stores the log but holds no balances.
+fn is_served_by_witness(path: &str) -> bool {
+    let is = |prefix: &str| path == prefix || path.starts_with(&format!("{prefix}/"));
+    ["/status", "/genesis", "/cluster", "/openapi.json", "/blocks"].into_iter().any(is)
+}
+
+/// Rejects requests that a witness cannot serve, and names the executors that can.
+pub(super) async fn restrict_witness(
+    State(api): State<Arc<Api>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let is_witness = api.shared.is_witness();
+    let path = request.uri().path();
+    // The path may or may not have the prefix, depending on how the router is nested.
+    let path = path.strip_prefix("/v1").unwrap_or(path);
+    if !is_witness || is_served_by_witness(path) {
+        return next.run(request).await;
+    }
+    witness_error(&api.shared).into_response()
+}
+
+fn witness_error(shared: &Shared) -> ApiError {
+    let membership = shared.cluster.as_ref().map(|cluster| cluster.membership());
+    let others = membership
+        .iter()
+        .flat_map(|membership| membership.voters().filter(|(_, member)| member.executes()));
+    let others: Vec<&str> = others.map(|(_, member)| member.certificate.api.as_str()).collect();
+    let alternatives =
+        if others.is_empty() { "an executor".to_owned() } else { others.join(" or ") };
+    let message = format!("This node is a witness: it holds no balances; ask {alternatives}.");
+    ApiError::new(StatusCode::MISDIRECTED_REQUEST, "witness", message).field("node")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_served_by_witness;
+
+    #[test]
+    fn a_witness_serves_only_log_endpoints() {
+        for path in ["/status", "/blocks", "/blocks/7", "/cluster", "/cluster/tables", "/genesis"] {
+            assert!(is_served_by_witness(path), "{path}");
+        }
+        for path in [
+            "/wallets/kjw1",
+            "/users/kju1",
+            "/transactions",
+            "/transactions/ab",
+            "/tokens",
+            "/records/users/ab",
+            "/proofs/wallets/kjw1",
+            "/proofs/extends",
+            "/stream/blocks",
+            "/blockssss",
+            "/statuses",
+        ] {
+            assert!(!is_served_by_witness(path), "{path}");
+        }
+    }
+}

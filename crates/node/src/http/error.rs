@@ -1,0 +1,109 @@
+//! API errors: an HTTP status, a stable code, a message and the offending field.
+
+use crate::query::history::HistoryError;
+use axum::Json;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use kanjo_api::ErrorBody;
+use kanjo_store::log::ReadError;
+use kanjo_types::outcome::Refusal;
+use kanjo_types::transaction::RefusalError;
+
+/// An error response.
+#[derive(Debug)]
+pub(crate) struct ApiError {
+    status: StatusCode,
+    body: ErrorBody,
+}
+
+impl ApiError {
+    pub(crate) fn new(status: StatusCode, code: &str, message: impl Into<String>) -> Self {
+        let body = ErrorBody { code: code.to_owned(), message: message.into(), field: None };
+        Self { status, body }
+    }
+
+    pub(crate) fn field(mut self, field: impl Into<String>) -> Self {
+        self.body.field = Some(field.into());
+        self
+    }
+
+    pub(crate) fn bad_request(message: impl Into<String>, field: &str) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, "bad_request", message).field(field)
+    }
+
+    pub(crate) fn not_found(code: &str, message: impl Into<String>, field: &str) -> Self {
+        Self::new(StatusCode::NOT_FOUND, code, message).field(field)
+    }
+
+    /// Returns the error for a request that was in flight when the node stopped.
+    pub(crate) fn stopped() -> Self {
+        let message = "The node stopped before the outcome was final. In-flight transactions may or may \
+            not be recorded: look them up by id, or send the same bytes again.";
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "outcome_unknown", message)
+    }
+
+    /// Returns the error for a request that was in flight when the node lost leadership.
+    pub(crate) fn leadership_lost() -> Self {
+        let message = "The node is no longer the leader. In-flight transactions may or may not be \
+            recorded: look them up by id, or send the same bytes again.";
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "outcome_unknown", message)
+    }
+}
+
+/// Returns the HTTP status of a refusal.
+pub(crate) fn status_of(refusal: Refusal) -> StatusCode {
+    match refusal {
+        Refusal::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+        Refusal::AlreadyUsed => StatusCode::CONFLICT,
+        Refusal::UnknownAuthor | Refusal::BadSignature => StatusCode::FORBIDDEN,
+        Refusal::Overloaded => StatusCode::TOO_MANY_REQUESTS,
+        Refusal::StorageFull => StatusCode::INSUFFICIENT_STORAGE,
+        Refusal::Stopping | Refusal::NoLeader => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::UNPROCESSABLE_ENTITY,
+    }
+}
+
+impl From<RefusalError> for ApiError {
+    fn from(refused: RefusalError) -> Self {
+        let refusal = refused.refusal;
+        Self::new(status_of(refusal), refusal.code(), refusal.sentence()).field(refused.field)
+    }
+}
+
+impl From<HistoryError> for ApiError {
+    fn from(error: HistoryError) -> Self {
+        match &error {
+            HistoryError::Read(ReadError::ArchiveUnavailable { .. }) => {
+                return Self::new(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "archive_away",
+                    error.to_string(),
+                );
+            }
+            HistoryError::Read(ReadError::Dropped { .. }) => {
+                return Self::new(StatusCode::GONE, "dropped", error.to_string());
+            }
+            _ => {}
+        }
+        tracing::error!(%error, "cannot read history from the log");
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "damaged_data", error.to_string())
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let retry = matches!(
+            self.status,
+            StatusCode::TOO_MANY_REQUESTS
+                | StatusCode::SERVICE_UNAVAILABLE
+                | StatusCode::INSUFFICIENT_STORAGE
+        );
+        let mut response = (self.status, Json(self.body)).into_response();
+        if retry {
+            response
+                .headers_mut()
+                .insert(header::RETRY_AFTER, header::HeaderValue::from_static("1"));
+        }
+        response
+    }
+}

@@ -1,0 +1,237 @@
+//! The HTTP server: the API under `/v1`, health checks, metrics and the OpenAPI document.
+
+mod cluster;
+mod error;
+mod extract;
+mod forward;
+mod lookup;
+mod openapi;
+mod proof;
+mod ranges;
+mod record;
+mod responses;
+mod sql;
+mod stream;
+mod submit;
+mod transaction;
+
+use crate::metrics::Gauges;
+use crate::pipeline::admission::Admission;
+use crate::shared::{Health, Shared, ToSequencer};
+use axum::extract::{Request, State};
+use axum::http::{Method, StatusCode, header};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use crossbeam_channel::Sender;
+use error::ApiError;
+use kanjo_gateway::{
+    CONNECTIONS_MAX, ConnectionLimits, ConnectionObserver, Forwarder, serve_connections,
+};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread::JoinHandle;
+use std::time::Duration;
+use tokio::sync::{Semaphore, watch};
+
+/// The path of the submit endpoint.
+const SUBMIT: &str = "/transactions";
+/// Timeout of POST requests other than submissions.
+const POST_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time allowed for completed responses to be sent before a rollback closes the connections.
+const FLUSH_GRACE: Duration = Duration::from_millis(100);
+/// Number of HTTP worker threads.
+const HTTP_THREADS: usize = 2;
+
+/// The state shared by all handlers.
+pub(crate) struct Api {
+    pub shared: Arc<Shared>,
+    pub admission: Arc<Admission>,
+    pub sequencer: Sender<ToSequencer>,
+    /// Memory budget for the bodies of submit requests, in KiB.
+    pub body_budget: Arc<Semaphore>,
+    /// Forwards submissions to the leader; `None` on a single-node ledger.
+    pub forwarder: Option<Forwarder>,
+}
+
+/// The running server.
+pub(crate) struct Server {
+    stop: watch::Sender<bool>,
+    abort: watch::Sender<bool>,
+    thread: JoinHandle<()>,
+}
+
+impl Server {
+    /// Stops accepting requests and waits briefly for those in flight.
+    pub(crate) fn stop(self) {
+        self.stop.send_replace(true);
+        let _ = self.thread.join();
+    }
+
+    /// Stops faster than [`Server::stop`], for a node that is about to restart: only completed
+    /// responses are sent. Other clients retry with the same bytes.
+    pub(crate) fn stop_for_restart(self) {
+        self.stop.send_replace(true);
+        std::thread::sleep(FLUSH_GRACE);
+        self.abort.send_replace(true);
+        let _ = self.thread.join();
+    }
+}
+
+/// Starts serving on `listener`, on dedicated threads.
+pub(crate) fn serve(
+    listener: std::net::TcpListener,
+    shared: Arc<Shared>,
+    admission: Arc<Admission>,
+    sequencer: Sender<ToSequencer>,
+) -> io::Result<Server> {
+    listener.set_nonblocking(true)?;
+    let (stop, stopped) = watch::channel(false);
+    let (abort, mut aborted) = watch::channel(false);
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(HTTP_THREADS)
+        .thread_name("kanjo-http")
+        .enable_all()
+        .build()?;
+    let router = router(Arc::new(Api {
+        forwarder: forward::forwarder(&shared),
+        shared,
+        admission,
+        sequencer,
+        body_budget: Arc::new(Semaphore::new(submit::BODY_BUDGET_KIB)),
+    }));
+    let work = move || {
+        runtime.block_on(async move {
+            let listener = match tokio::net::TcpListener::from_std(listener) {
+                Ok(listener) => listener,
+                Err(error) => return tracing::error!(%error, "the HTTP API cannot listen"),
+            };
+            let ignored: ConnectionObserver = Arc::new(|_| {});
+            // No lower limit per address: gateways and other members proxy many clients from one.
+            let limits = ConnectionLimits { total: CONNECTIONS_MAX, per_address: CONNECTIONS_MAX };
+            let serving = serve_connections(listener, router, limits, stopped, ignored);
+            tokio::select! {
+                () = serving => {}
+                _ = aborted.wait_for(|aborted| *aborted) => {}
+            }
+        });
+        runtime.shutdown_background();
+    };
+    let thread = std::thread::Builder::new().name("kanjo-http".to_owned()).spawn(work)?;
+    Ok(Server { stop, abort, thread })
+}
+
+fn router(api: Arc<Api>) -> Router {
+    let v1 = Router::new()
+        .route("/status", get(lookup::status))
+        .route("/genesis", get(lookup::genesis))
+        .route("/transactions", post(submit::submit).get(transaction::outcomes))
+        .route("/transactions/{id}", get(transaction::transaction))
+        .route("/sql/plan", post(sql::plan))
+        .route("/transactions/{id}/evidence", get(record::evidence_of))
+        .route("/records/{table}", get(record::records))
+        .route("/records/{table}/{key}", get(record::record))
+        .route("/records/{table}/{key}/history", get(record::record_history))
+        .route("/wallets/{id}", get(lookup::wallet))
+        .route("/wallets/{id}/history", get(lookup::wallet_history))
+        .route("/wallets/{id}/states/{token}", get(lookup::wallet_state))
+        .route("/users/{id}", get(lookup::user))
+        .route("/tokens", get(lookup::tokens))
+        .route("/tokens/{id}", get(lookup::token))
+        .route("/blocks", get(lookup::blocks))
+        .route("/blocks/{height}", get(lookup::block))
+        .route("/proofs/wallets/{id}", get(proof::wallet))
+        .route("/proofs/wallets/{id}/states/{token}", get(proof::state))
+        .route("/proofs/users/{id}", get(proof::user))
+        .route("/proofs/tokens/{id}", get(proof::token))
+        .route("/proofs/records/{table}/{key}", get(proof::record))
+        .route("/proofs/reversals/{id}", get(proof::reversal))
+        .route("/proofs/ranges", get(ranges::ranges))
+        .route("/proofs/transactions/{id}", get(proof::transaction))
+        .route("/proofs/blocks/{height}", get(proof::block))
+        .route("/proofs/extends", get(proof::extends))
+        .route("/proofs/memberships", get(cluster::memberships))
+        .route("/cluster", get(cluster::cluster))
+        .route("/cluster/tables", get(cluster::tables))
+        .route("/cluster/memberships/{epoch}", get(cluster::membership))
+        .route("/cluster/leave", post(cluster::leave))
+        .route("/stream/blocks", get(stream::blocks))
+        .route("/stream/wallets/{id}", get(stream::wallet))
+        .route("/openapi.json", get(openapi::document))
+        .layer(middleware::from_fn_with_state(api.clone(), cluster::restrict_witness));
+    Router::new()
+        .nest("/v1", v1)
+        .route("/health/live", get(live))
+        .route("/health/ready", get(ready))
+        .route("/metrics", get(metrics))
+        .fallback(not_found)
+        .method_not_allowed_fallback(method_not_allowed)
+        .layer(middleware::from_fn_with_state(api.clone(), count_and_limit))
+        .with_state(api)
+}
+
+async fn count_and_limit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+    api.shared.metrics.requests.fetch_add(1, Ordering::Relaxed);
+    if let Err(behind) = lookup::wait_at_least(&api.shared, request.headers()).await {
+        return behind.into_response();
+    }
+    // Submissions have their own limits and may wait long for their outcome.
+    let is_other = request.method() == Method::POST && !request.uri().path().ends_with(SUBMIT);
+    if !is_other {
+        return next.run(request).await;
+    }
+    let answer = tokio::time::timeout(POST_TIMEOUT, next.run(request)).await;
+    answer.unwrap_or_else(|_| {
+        let message = "The request took more than 60 seconds, or did not arrive completely.";
+        ApiError::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message).into_response()
+    })
+}
+
+async fn not_found() -> ApiError {
+    ApiError::new(StatusCode::NOT_FOUND, "unknown_path", "There is nothing at this path.")
+        .field("path; see /v1/openapi.json")
+}
+
+async fn method_not_allowed() -> ApiError {
+    let message = "This path does not support this method; see /v1/openapi.json.";
+    ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", message).field("method")
+}
+
+/// Liveness probe: succeeds while the process is running.
+#[utoipa::path(get, path = "/health/live", tag = "operation", responses((status = 200)))]
+async fn live() -> &'static str {
+    "live\n"
+}
+
+/// Readiness probe: 200 if the node accepts transactions, otherwise 503 with the reason.
+#[utoipa::path(get, path = "/health/ready", tag = "operation",
+    responses((status = 200), (status = 503)))]
+async fn ready(State(api): State<Arc<Api>>) -> Response {
+    match api.shared.health() {
+        Health::Running => (StatusCode::OK, "ready\n").into_response(),
+        Health::Stopped(reason) => {
+            (StatusCode::SERVICE_UNAVAILABLE, format!("stopped: {reason}\n")).into_response()
+        }
+        health => (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", health.name())).into_response(),
+    }
+}
+
+/// Returns metrics in the Prometheus text format.
+#[utoipa::path(get, path = "/metrics", tag = "operation", responses((status = 200)))]
+async fn metrics(State(api): State<Arc<Api>>) -> Response {
+    let shared = &api.shared;
+    let height = shared.tip().height;
+    let gauges = Gauges {
+        height,
+        in_flight: shared.in_flight.load(Ordering::Relaxed) as u64,
+        index_lag: (height + 1).saturating_sub(shared.index.next_height().unwrap_or(0)),
+        running: shared.health() == Health::Running,
+    };
+    let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+    ([(header::CONTENT_TYPE, kind)], shared.metrics.render(&gauges)).into_response()
+}
+
+/// A JSON response or an API error.
+type ApiResult<T> = Result<Json<T>, ApiError>;

@@ -1,0 +1,263 @@
+//! Record endpoints for any table: a row's newest version, its history, and the rows that involve a
+//! user, wallet or token.
+
+use super::error::ApiError;
+use super::extract::{Path, Query};
+use super::lookup::{
+    HistoryQuery, PAGE_BLOCKS_MAX, blocking, history_page, index_error, page_limit, parse,
+    unknown_cursor, unknown_state, unknown_wallet, wait_final, wait_indexed,
+};
+use super::{Api, ApiResult};
+use crate::persist::index_keys;
+use crate::query::history;
+use crate::query::reversal_proof;
+use crate::query::rows;
+use axum::Json;
+use axum::extract::State;
+use kanjo_api::{ErrorBody, HistoryPage, RecordPage, RecordView};
+use kanjo_ledger::state::table::Row as _;
+use kanjo_store::index::{RowLocation, Subject};
+use kanjo_types::money::ReversalEvidence;
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::record::{RowKey, Table};
+use kanjo_types::stored::Location;
+use kanjo_types::{
+    ActId, BundleId, ClaimId, Hash, NettingId, PendingId, RelationId, ScheduleId, TokenId,
+    TransactionId, UserId, WalletId,
+};
+use serde::Deserialize;
+use std::sync::Arc;
+
+/// Parses a table name.
+pub(super) fn parse_table(name: &str) -> Result<Table, ApiError> {
+    rows::table_named(name).ok_or_else(|| {
+        let names = Table::ALL.map(rows::table_name).join(", ");
+        ApiError::bad_request(format!("There is no such table; the tables are {names}."), "table")
+    })
+}
+
+/// Parses a row key: the text form of the row's id where it has one, or 64 hexadecimal digits.
+pub(super) fn parse_key(table: Table, text: &str) -> Result<RowKey, ApiError> {
+    if let Some(key) = rows::key_of_hex(text) {
+        return Ok(key);
+    }
+    Ok(match table {
+        Table::Users => RowKey::user(parse(text, "key")?),
+        Table::Wallets => RowKey::wallet(parse(text, "key")?),
+        Table::Tokens => RowKey::token(TokenId(parse(text, "key")?)),
+        Table::Pendings => RowKey::item(parse::<PendingId>(text, "key")?.0),
+        Table::Bundles => RowKey::item(parse::<BundleId>(text, "key")?.0),
+        Table::Schedules => RowKey::item(parse::<ScheduleId>(text, "key")?.0),
+        Table::Acts => RowKey::item(parse::<ActId>(text, "key")?.0),
+        Table::Claims => RowKey::item(parse::<ClaimId>(text, "key")?.0),
+        Table::Nettings => RowKey::item(parse::<NettingId>(text, "key")?.0),
+        Table::Memberships => RowKey::epoch(parse(text, "key")?),
+        Table::Relations => RowKey::relation(RelationId(parse(text, "key")?)),
+        Table::WalletStates
+        | Table::Authorities
+        | Table::Terms
+        | Table::Freezes
+        | Table::Reversals
+        | Table::Attributes
+        | Table::Rows
+        | Table::NettingAccounts
+        | Table::NettingLimits => RowKey(parse::<Hash>(text, "key")?),
+    })
+}
+
+fn unknown(code: ResultCode) -> ApiError {
+    ApiError::not_found(code.code(), code.sentence(), "key")
+}
+
+fn unknown_row(table: Table) -> ApiError {
+    match table {
+        Table::Users => unknown(ResultCode::UnknownUser),
+        Table::Wallets => unknown_wallet(),
+        Table::Tokens => unknown(ResultCode::UnknownToken),
+        Table::WalletStates => unknown_state(),
+        Table::Pendings => unknown(ResultCode::UnknownPending),
+        Table::Bundles => unknown(ResultCode::UnknownBundle),
+        Table::Schedules => unknown(ResultCode::UnknownSchedule),
+        Table::Acts => unknown(ResultCode::UnknownAct),
+        Table::Claims => unknown(ResultCode::UnknownClaim),
+        Table::Attributes => unknown(ResultCode::UnknownAttribute),
+        Table::Relations => unknown(ResultCode::NoSuchRelation),
+        Table::Nettings | Table::NettingAccounts => unknown(ResultCode::UnknownNetting),
+        Table::Authorities
+        | Table::Terms
+        | Table::Freezes
+        | Table::Reversals
+        | Table::Memberships
+        | Table::Rows
+        | Table::NettingLimits => {
+            let message = "There is no row with this key in the table.";
+            ApiError::not_found("unknown_record", message, "key")
+        }
+    }
+}
+
+/// Resolves the path parameters to a row and the location of its newest version, once that is
+/// final.
+async fn find(api: &Api, table: &str, key: &str) -> Result<(Table, RowKey, Location), ApiError> {
+    let table = parse_table(table)?;
+    let key = parse_key(table, key)?;
+    let at = rows::newest_location(&api.shared.ledger.read(), table, key);
+    let at = at.ok_or_else(|| unknown_row(table))?;
+    wait_final(&api.shared, at.height).await?;
+    Ok((table, key, at))
+}
+
+/// Returns the newest version of a row in any table. The key is the text form of the row's id where
+/// it has one (user, wallet, token, pending payment, bundle, schedule, administrative action,
+/// claim, netting, epoch), and otherwise the 64 hexadecimal digits of its key.
+#[utoipa::path(get, path = "/v1/records/{table}/{key}", tag = "records",
+    params(("table" = String, Path), ("key" = String, Path)),
+    responses((status = 200, body = RecordView), (status = 400, body = ErrorBody),
+        (status = 404, body = ErrorBody)))]
+pub(super) async fn record(
+    State(api): State<Arc<Api>>,
+    Path((table, key)): Path<(String, String)>,
+) -> ApiResult<RecordView> {
+    let (table, key, at) = find(&api, &table, &key).await?;
+    let view = blocking(move || {
+        let mut block_cursor = history::BlockCursor::new(&api.shared);
+        Ok(history::version_at(&mut block_cursor, table, key, at)?.0)
+    });
+    Ok(Json(view.await?))
+}
+
+/// Lists the versions of a row in any table, newest first. A page may be short, or even empty, when
+/// many blocks lie between versions; continue with its `next_cursor`.
+#[utoipa::path(get, path = "/v1/records/{table}/{key}/history", tag = "records",
+    params(("table" = String, Path), ("key" = String, Path), ("before" = Option<u64>, Query),
+        ("cursor" = Option<String>, Query), ("limit" = Option<usize>, Query)),
+    responses((status = 200, body = HistoryPage), (status = 400, body = ErrorBody),
+        (status = 404, body = ErrorBody)))]
+pub(super) async fn record_history(
+    State(api): State<Arc<Api>>,
+    Path((table, key)): Path<(String, String)>,
+    Query(query): Query<HistoryQuery>,
+) -> ApiResult<HistoryPage> {
+    let (table, key, at) = find(&api, &table, &key).await?;
+    Ok(Json(history_page(api, table, key, at, query).await?))
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct ListQuery {
+    of: String,
+    cursor: Option<String>,
+    limit: Option<usize>,
+}
+
+/// Parses the user, wallet or token to list rows for.
+fn parse_subject(text: &str) -> Result<Subject, ApiError> {
+    if let Ok(number) = text.parse() {
+        return Ok(index_keys::token(TokenId(number)));
+    }
+    if text.starts_with("kju1") {
+        return Ok(index_keys::user(parse::<UserId>(text, "of")?));
+    }
+    if text.starts_with("kjw1") {
+        return Ok(index_keys::wallet(parse::<WalletId>(text, "of")?));
+    }
+    let message = "Specify a user (kju1…), a wallet (kjw1…) or a token (its number).";
+    Err(ApiError::bad_request(message, "of"))
+}
+
+/// Parses a cursor of the form `height.position.row`.
+fn parse_row_cursor(text: &str) -> Result<RowLocation, ApiError> {
+    let mut parts = text.splitn(3, '.');
+    let mut place = || {
+        Some(RowLocation {
+            height: parts.next()?.parse().ok()?,
+            position: parts.next()?.parse().ok()?,
+            row: parts.next()?.parse().ok()?,
+        })
+    };
+    place().ok_or_else(unknown_cursor)
+}
+
+/// Lists the rows that involve a user, wallet or token, newest first, each in its newest version.
+/// Supported tables: `pendings`, `bundles`, `schedules`, `authorities`, `acts`, `terms`, `freezes`,
+/// `reversals`, `claims`, `attributes`, `nettings`, `netting_accounts`, `netting_limits`. A page
+/// may be short; continue with its `next_cursor`.
+#[utoipa::path(get, path = "/v1/records/{table}", tag = "records",
+    params(("table" = String, Path), ("of" = String, Query), ("cursor" = Option<String>, Query),
+        ("limit" = Option<usize>, Query)),
+    responses((status = 200, body = RecordPage), (status = 400, body = ErrorBody)))]
+pub(super) async fn records(
+    State(api): State<Arc<Api>>,
+    Path(table): Path<String>,
+    Query(query): Query<ListQuery>,
+) -> ApiResult<RecordPage> {
+    let table = parse_table(&table)?;
+    if !Table::AUXILIARY.contains(&table) {
+        let names = Table::AUXILIARY.map(rows::table_name).join(", ");
+        let message = format!("Only these tables can be listed: {names}.");
+        return Err(ApiError::bad_request(message, "table"));
+    }
+    let subject = parse_subject(&query.of)?;
+    let after = query.cursor.as_deref().map(parse_row_cursor).transpose()?;
+    // Each row costs at most one block read.
+    let limit = page_limit(query.limit).min(PAGE_BLOCKS_MAX);
+    wait_indexed(&api.shared).await?;
+    let (api_, number) = (api.clone(), table as u8);
+    let found = blocking(move || {
+        let found = api_.shared.index.rows_of(&subject, number, limit + 1, after);
+        found.map_err(|error| index_error(&error))
+    });
+    let mut found = found.await?;
+    let more = found.len() > limit;
+    found.truncate(limit);
+    let last = found.last().map(|(place, _)| *place).filter(|_| more);
+    let keys: Vec<RowKey> = found.into_iter().map(|(_, key)| RowKey(Hash(key))).collect();
+    Ok(Json(RecordPage {
+        records: newest_versions(api, table, keys).await?,
+        next_cursor: last.map(|at| format!("{}.{}.{}", at.height, at.position, at.row)),
+    }))
+}
+
+async fn newest_versions(
+    api: Arc<Api>,
+    table: Table,
+    keys: Vec<RowKey>,
+) -> Result<Vec<RecordView>, ApiError> {
+    let locations: Vec<(RowKey, Location)> = {
+        let ledger = api.shared.ledger.read();
+        let rows = ledger.auxiliary(table);
+        keys.into_iter().filter_map(|key| Some((key, rows.get(&key)?.location()))).collect()
+    };
+    let newest = locations.iter().map(|(_, at)| at.height).max().unwrap_or(0);
+    wait_final(&api.shared, newest).await?;
+    blocking(move || {
+        let mut block_cursor = history::BlockCursor::new(&api.shared);
+        let view = |(key, at)| Ok(history::version_at(&mut block_cursor, table, key, at)?.0);
+        locations.into_iter().map(view).collect()
+    })
+    .await
+}
+
+/// Returns the effects of a transaction, provable against the hash of its block header. An action
+/// that reverses the transaction must include this proof.
+#[utoipa::path(get, path = "/v1/transactions/{id}/evidence", tag = "transactions",
+    params(("id" = String, Path)),
+    responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody),
+        (status = 404, body = ErrorBody)))]
+pub(super) async fn evidence_of(
+    State(api): State<Arc<Api>>,
+    Path(id): Path<String>,
+) -> ApiResult<ReversalEvidence> {
+    let id: TransactionId = parse(&id, "id")?;
+    let at = super::transaction::locate(&api, id).await?;
+    let built = blocking(move || {
+        reversal_proof::reversal_proof(&api.shared, at).map_err(|error| match error {
+            reversal_proof::ReversalProofError::History(error) => error.into(),
+            reversal_proof::ReversalProofError::TooManyBlocks => {
+                let message = "The wallets that this transaction changed were last changed in more than \
+                    8,192 different blocks; a reversal proof cannot be that large.";
+                ApiError::bad_request(message, "id")
+            }
+        })
+    });
+    Ok(Json(built.await?))
+}

@@ -1,0 +1,163 @@
+//! API representations of wallets and tokens, under the rules currently in force.
+
+use kanjo_api::{AuthorityView, BalanceView, TermsView, TokenView};
+use kanjo_ledger::Ledger;
+use kanjo_ledger::state::rows::{StateRow, TokenRow};
+use kanjo_ledger::state::table::Row as _;
+use kanjo_types::money::{Direction, FreezeTarget, Role, Scope};
+use kanjo_types::policy::Policy;
+use kanjo_types::record::auxiliary::Freeze;
+use kanjo_types::record::{RowKey, Table};
+use kanjo_types::stored::Location;
+use kanjo_types::{Amount, Record, TokenId, UserId};
+
+/// A table reader that tracks the newest block from which it has read anything.
+pub(super) struct TrackedReader<'a> {
+    ledger: &'a Ledger,
+    time_ms: u64,
+    pub newest: u64,
+}
+
+/// Returns the freeze direction that blocks everything that `a` or `b` blocks.
+fn combine_directions(a: Option<Direction>, b: Option<Direction>) -> Option<Direction> {
+    match (a, b) {
+        (Some(a), Some(b)) if a == b => Some(a),
+        (Some(_), Some(_)) => Some(Direction::Both),
+        (a, b) => a.or(b),
+    }
+}
+
+impl<'a> TrackedReader<'a> {
+    pub(super) fn new(ledger: &'a Ledger, time_ms: u64) -> Self {
+        Self { ledger, time_ms, newest: 0 }
+    }
+
+    pub(super) fn track(&mut self, at: Location) {
+        self.newest = self.newest.max(at.height);
+    }
+
+    fn auxiliary_record(&mut self, table: Table, key: RowKey) -> Option<&'a Record> {
+        let row = self.ledger.auxiliary(table).get(&key)?;
+        self.track(row.location());
+        Some(&row.record)
+    }
+
+    fn freeze(&mut self, token: TokenId, target: FreezeTarget) -> Option<Freeze> {
+        match self.auxiliary_record(Table::Freezes, RowKey::freeze(token, target)) {
+            Some(Record::Freeze(record)) => record.at(self.time_ms),
+            _ => None,
+        }
+    }
+
+    fn policy(&self, row: &'a TokenRow) -> Option<&'a Policy> {
+        row.record.rules.as_deref().map(|rules| rules.at(self.time_ms))
+    }
+
+    fn terms(&mut self, state: &StateRow) -> Option<TermsView> {
+        match self.auxiliary_record(Table::Terms, RowKey::wallet_state(state.wallet, state.token)) {
+            Some(Record::Terms(terms)) => Some(TermsView {
+                approved: terms.approved,
+                class: terms.class,
+                credit: terms.credit,
+                floor: terms.floor,
+            }),
+            _ => None,
+        }
+    }
+
+    /// Returns the direction in which a wallet's payments are currently frozen.
+    fn frozen(&mut self, state: &StateRow, owner: UserId) -> Option<Direction> {
+        let token = state.token;
+        if self.freeze(token, FreezeTarget::Token).is_some() {
+            return Some(Direction::Both);
+        }
+        let wallet = self.freeze(token, FreezeTarget::Wallet(state.wallet));
+        let user = self.freeze(token, FreezeTarget::User(owner));
+        combine_directions(
+            wallet.map(|freeze| freeze.direction),
+            user.map(|freeze| freeze.direction),
+        )
+    }
+
+    /// Returns a wallet's balance in one token.
+    pub(super) fn balance(&mut self, state: &StateRow, owner: UserId) -> BalanceView {
+        self.track(state.location());
+        let token = self.ledger.tokens().get(&state.token);
+        // A token without rules needs no further lookups.
+        let policy = token.and_then(|token| self.policy(token));
+        let terms = policy.and_then(|_| self.terms(state));
+        let freezable = policy.is_some_and(|policy| policy.freezable);
+        let frozen = if freezable { self.frozen(state, owner) } else { None };
+        let extra = state.extra();
+        let record = token.map(|token| &token.record);
+        BalanceView {
+            token: state.token,
+            symbol: record.map(|record| record.symbol.clone()).unwrap_or_default(),
+            decimals: record.map_or(0, |record| record.decimals),
+            balance: state.balance,
+            reserved: extra.reserved,
+            overdraft: extra.overdraft,
+            claims: extra.claims,
+            available: available(state, policy, terms.as_ref()),
+            frozen,
+            terms,
+            version: state.version,
+            state: state.hash,
+        }
+    }
+
+    /// Returns a token with its policy and role holders.
+    pub(super) fn token(&mut self, row: &'a TokenRow) -> TokenView {
+        self.track(row.location());
+        let record = &row.record;
+        let rules = record.rules.as_deref();
+        let scheduled = rules.and_then(|rules| rules.coming.clone());
+        let policy = self.policy(row).cloned().unwrap_or_default();
+        let frozen =
+            if policy.freezable { self.freeze(record.id, FreezeTarget::Token) } else { None };
+        TokenView {
+            id: record.id,
+            symbol: record.symbol.clone(),
+            name: record.name.clone(),
+            decimals: record.decimals,
+            issuer: record.issuer,
+            issued: record.issued,
+            redeemed: record.redeemed,
+            supply: record.issued.checked_sub(record.redeemed).unwrap_or_default(),
+            policy,
+            charter: rules.map(|rules| rules.charter.clone()).unwrap_or_default(),
+            coming: scheduled.filter(|scheduled| scheduled.from_ms > self.time_ms),
+            authorities: Role::TOKEN_ROLES.map(|role| self.authority(row, role)).into(),
+            frozen,
+        }
+    }
+
+    fn authority(&mut self, row: &TokenRow, role: Role) -> AuthorityView {
+        let key = RowKey::authority(Scope::Token(row.record.id), role);
+        match self.auxiliary_record(Table::Authorities, key) {
+            Some(Record::Authority(record)) => {
+                let (holders, threshold) = (record.holders.clone(), record.threshold);
+                AuthorityView { role, holders, threshold }
+            }
+            _ => AuthorityView { role, holders: vec![row.record.issuer], threshold: 1 },
+        }
+    }
+}
+
+/// Returns the amount that a wallet could pay, ignoring freezes and limits. Credit and floor apply
+/// only if the current policy permits them.
+fn available(state: &StateRow, policy: Option<&Policy>, terms: Option<&TermsView>) -> Amount {
+    let extra = state.extra();
+    if extra.claims > Amount::ZERO {
+        return Amount::ZERO;
+    }
+    let held = |permits: fn(&Policy) -> bool, what: fn(&TermsView) -> Amount| {
+        let terms = terms.filter(|_| policy.is_some_and(permits));
+        terms.map_or(0, |terms| what(terms).0)
+    };
+    let floor = held(|policy| policy.floors, |terms| terms.floor);
+    let credit = held(|policy| policy.credit, |terms| terms.credit);
+    let own = state.balance.0.saturating_sub(floor);
+    let borrowed = credit.saturating_sub(extra.overdraft.0);
+    Amount(own.saturating_add(borrowed))
+}

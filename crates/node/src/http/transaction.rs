@@ -1,0 +1,120 @@
+//! Transaction lookups by id: the details of one, or the outcomes of many.
+
+use super::error::ApiError;
+use super::extract::{Path, Query};
+use super::lookup::{blocking, index_error, parse, wait_indexed};
+use super::{Api, ApiResult};
+use crate::query::history::{self, BlockCursor};
+use crate::shared::recorded;
+use axum::Json;
+use axum::extract::State;
+use kanjo_api::{BatchSubmitResponse, ErrorBody, OUTCOMES_MAX, TransactionView};
+use kanjo_types::stored::{Block, Location, decode_signed};
+use kanjo_types::{Record, TransactionId};
+use serde::Deserialize;
+use std::sync::Arc;
+
+/// Returns the location of each transaction that is in a final block. Waits briefly if the index is
+/// behind.
+async fn locations(api: &Api, ids: Vec<TransactionId>) -> Result<Vec<Option<Location>>, ApiError> {
+    let ids: Arc<[TransactionId]> = ids.into();
+    let find = || {
+        let (index, ids) = (api.shared.index.clone(), ids.clone());
+        blocking(move || {
+            let find = |id: &TransactionId| {
+                let found = index.find_transaction(&id.0.0).map_err(|error| index_error(&error))?;
+                Ok(found.map(|(height, position)| Location { height, position }))
+            };
+            ids.iter().map(find).collect::<Result<Vec<_>, ApiError>>()
+        })
+    };
+    let found = find().await?;
+    if found.iter().all(Option::is_some) {
+        return Ok(found);
+    }
+    let covered = wait_indexed(&api.shared).await;
+    let found = find().await?;
+    if found.contains(&None) {
+        covered?;
+    }
+    Ok(found)
+}
+
+/// Returns the location of one transaction; see [`locations`].
+pub(super) async fn locate(api: &Api, id: TransactionId) -> Result<Location, ApiError> {
+    let found = locations(api, vec![id]).await?.pop().flatten();
+    found.ok_or_else(|| {
+        let message = "No final block holds a transaction with this id.";
+        ApiError::not_found("unknown_transaction", message, "id")
+    })
+}
+
+/// Returns a transaction and its outcome.
+#[utoipa::path(get, path = "/v1/transactions/{id}", tag = "transactions", params(("id" = String, Path)),
+    responses((status = 200, body = TransactionView), (status = 404, body = ErrorBody)))]
+pub(super) async fn transaction(
+    State(api): State<Arc<Api>>,
+    Path(id): Path<String>,
+) -> ApiResult<TransactionView> {
+    let id: TransactionId = parse(&id, "id")?;
+    let at = locate(&api, id).await?;
+    let view = blocking(move || {
+        let block = history::read_block(&api.shared, at.height)?;
+        view(&block, at).ok_or_else(|| {
+            ApiError::not_found("unknown_transaction", "The index points to another block.", "id")
+        })
+    });
+    Ok(Json(view.await?))
+}
+
+fn view(block: &Block, at: Location) -> Option<TransactionView> {
+    let entry = block.entries.get(at.position as usize)?;
+    let (transaction, _) = decode_signed(&entry.raw).ok()?;
+    Some(TransactionView {
+        id: entry.record.id,
+        hash: entry.hash,
+        height: at.height,
+        position: at.position,
+        time_ms: block.header.time_ms,
+        result: entry.result,
+        failed_operation: entry.failed_operation,
+        transaction,
+        record: Record::Transaction(entry.record.clone().into()),
+        rows: entry.rows.iter().map(|row| row.record.clone()).collect(),
+    })
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct OutcomesQuery {
+    ids: String,
+}
+
+/// Returns the outcomes of up to 100 transactions, given as comma-separated ids, in ledger order.
+/// Transactions that are not in a final block are omitted. Use it after a large request has timed
+/// out: it is much cheaper than single lookups, because transactions of one request share blocks.
+#[utoipa::path(get, path = "/v1/transactions", tag = "transactions", params(("ids" = String, Query)),
+    responses((status = 200, body = BatchSubmitResponse), (status = 400, body = ErrorBody)))]
+pub(super) async fn outcomes(
+    State(api): State<Arc<Api>>,
+    Query(query): Query<OutcomesQuery>,
+) -> ApiResult<BatchSubmitResponse> {
+    let ids = query.ids.split(',').take(OUTCOMES_MAX + 1).map(|id| parse(id, "ids"));
+    let ids: Vec<TransactionId> = ids.collect::<Result<_, _>>()?;
+    if ids.len() > OUTCOMES_MAX {
+        let message = format!("At most {OUTCOMES_MAX} transactions can be looked up at once.");
+        return Err(ApiError::bad_request(message, "ids"));
+    }
+    let mut locations: Vec<Location> = locations(&api, ids).await?.into_iter().flatten().collect();
+    locations.sort_unstable();
+    locations.dedup();
+    let outcomes = blocking(move || {
+        let mut cursor = BlockCursor::new(&api.shared);
+        let mut outcomes = Vec::with_capacity(locations.len());
+        for at in locations {
+            let entry = cursor.block(at.height)?.entries.get(at.position as usize);
+            outcomes.extend(entry.map(recorded));
+        }
+        Ok(outcomes)
+    });
+    Ok(Json(BatchSubmitResponse { outcomes: outcomes.await? }))
+}

@@ -1,0 +1,167 @@
+//! Log archiving and pruning: moves old blocks from the data directory to an archive, where they
+//! stay readable, or deletes them.
+//!
+//! Only whole log segments are removed, and only those that recovery does not need because the
+//! checkpoints of all partitions and the index cover them. Balances, proofs of the current state
+//! and the header history do not depend on them.
+
+use crate::audit::member::{MemberLogs, is_member};
+use crate::persist::blocks::BlockReader;
+use crate::persist::data::{self, DataError};
+use crate::query::history::HistoryError;
+use crate::shared::Shared;
+use kanjo_store::checkpoint::{CheckpointError, CheckpointStore};
+use kanjo_store::disk::{Disk, RealDisk};
+use kanjo_store::index::{Index, IndexError};
+use kanjo_store::log::{ArchiveError, ArchiveReport, BlockLog, LogOptions, OpenError, Preparer};
+use kanjo_types::record::PARTITIONS;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The retention policy: which blocks leave the data directory, and where they go.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RetentionPolicy {
+    /// The minimum age of a block, in milliseconds.
+    pub older_than_ms: u64,
+    /// The absolute path of the archive directory. If `None`, the blocks are deleted.
+    pub to: Option<PathBuf>,
+}
+
+/// Old blocks could not be archived.
+#[derive(Debug, thiserror::Error)]
+pub enum ArchiveLedgerError {
+    /// The directory holds no ledger or no valid genesis.
+    #[error(transparent)]
+    Data(#[from] DataError),
+    /// The log is in use or can't be opened.
+    #[error("block log: {0}")]
+    Log(#[from] OpenError),
+    /// Checkpoints could not be listed.
+    #[error("checkpoints: {0}")]
+    Checkpoint(#[from] CheckpointError),
+    /// The index could not be opened.
+    #[error("index: {0}")]
+    Index(#[from] IndexError),
+    /// A segment could not be moved.
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
+    /// A block's timestamp could not be read.
+    #[error("{0}")]
+    History(String),
+    /// A cluster member must not delete blocks: Raft reads the first entries at every start, and
+    /// peers may request any entry.
+    #[error(
+        "a member of a cluster needs its whole log: move old blocks to an archive instead of dropping them"
+    )]
+    MemberNeedsAll,
+}
+
+impl From<HistoryError> for ArchiveLedgerError {
+    fn from(error: HistoryError) -> Self {
+        Self::History(error.to_string())
+    }
+}
+
+/// Archives the old blocks of the stopped node in `dir`. Their age is measured at `now_ms`.
+///
+/// # Errors
+/// Returns [`ArchiveLedgerError`]; segments moved before the failure stay readable.
+pub fn archive(
+    dir: &Path,
+    archiving: &RetentionPolicy,
+    now_ms: u64,
+) -> Result<ArchiveReport, ArchiveLedgerError> {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let chain = data::load_genesis(dir)?.chain_id();
+    let options = LogOptions { first_height: 0, ..LogOptions::default() };
+    let (log, _) = BlockLog::open(disk.clone(), &data::log_path(dir), chain.0.0, options)?;
+    let member = match is_member(dir) {
+        true if archiving.to.is_none() => return Err(ArchiveLedgerError::MemberNeedsAll),
+        true => Some(MemberLogs::open(dir, &disk, chain, log.reader())?),
+        false => None,
+    };
+    let blocks = match &member {
+        Some(member) => member.blocks().clone(),
+        None => BlockReader::new(chain, log.reader(), None),
+    };
+    let checkpoints = CheckpointStore::open(disk, &data::checkpoints_path(dir), chain.0.0)?;
+    let indexed = Index::open(&data::index_path(dir))?.indexed_height();
+    let before_ms = now_ms.saturating_sub(archiving.older_than_ms);
+    let archivable_below = archivable_below(&blocks, &checkpoints, indexed, before_ms)?;
+    if let Some(to) = &archiving.to {
+        log.preparer().relocate_archive(to)?;
+    }
+    Ok(log.preparer().archive(archivable_below, archiving.to.as_deref(), &|| true)?)
+}
+
+/// Returns the height below which blocks are older than `before_ms` and not needed for recovery.
+fn archivable_below(
+    blocks: &BlockReader,
+    checkpoints: &CheckpointStore,
+    indexed: Option<u64>,
+    before_ms: u64,
+) -> Result<u64, HistoryError> {
+    // Use the older of the two retained checkpoints, in case the newer one is damaged.
+    let mut oldest: BTreeMap<u16, u64> = BTreeMap::new();
+    for (partition, height) in checkpoints.list() {
+        let known = oldest.entry(partition).or_insert(height);
+        *known = height.min(*known);
+    }
+    let is_complete = oldest.len() == PARTITIONS || blocks.is_clustered();
+    let checkpointed = oldest.into_values().min().filter(|_| is_complete);
+    let not_needed = checkpointed.min(indexed).map_or(0, |height| height + 1);
+    // Recovery reads the last block, however old it is.
+    let last = blocks.next_height().saturating_sub(1);
+    // Block times are monotonic, so binary search finds the first block that is recent enough.
+    let (mut low, mut high) = (blocks.first_local_height(), not_needed.min(last));
+    while low < high {
+        let middle = low + (high - low) / 2;
+        if blocks.signed_header(middle)?.header.time_ms < before_ms {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    Ok(low)
+}
+
+/// Interval at which a running node checks for blocks to archive.
+const POLL_INTERVAL: Duration = Duration::from_secs(600);
+
+/// Archives old blocks periodically until the node stops.
+pub(crate) fn run_archiver(
+    shared: &Shared,
+    log: &Preparer,
+    checkpoints: &CheckpointStore,
+    archiving: &RetentionPolicy,
+) {
+    if let Some(to) = &archiving.to
+        && let Err(error) = log.relocate_archive(to)
+    {
+        tracing::warn!(%error, "the archive can't be used");
+    }
+    let is_running = || !shared.stopping();
+    while is_running() {
+        let before_ms = shared.time_ms().saturating_sub(archiving.older_than_ms);
+        let indexed = shared.index.indexed_height();
+        let archivable_below = archivable_below(&shared.log, checkpoints, indexed, before_ms);
+        let done =
+            archivable_below.map_err(|error| error.to_string()).and_then(|archivable_below| {
+                log.archive(archivable_below, archiving.to.as_deref(), &is_running)
+                    .map_err(|e| e.to_string())
+            });
+        match done {
+            Ok(done) if done.segments > 0 => {
+                tracing::info!(done.segments, done.bytes, done.below, "old blocks archived");
+            }
+            Ok(_) => {}
+            Err(error) => tracing::warn!(error, "old blocks could not be archived"),
+        }
+        let next = Instant::now() + POLL_INTERVAL;
+        while Instant::now() < next && !shared.stopping() {
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Block reader over both storage layouts.
+//!
+//! A single-node ledger stores header, certificate and body together in its block log. In a cluster
+//! the log is the Raft log: an entry is written before anyone votes, and may hold no block or a
+//! void one. The certificate log then determines the header at each height, and the genesis block
+//! has a log of its own.
+
+use crate::query::history::HistoryError;
+use kanjo_consensus::entry::{Content, Entry};
+use kanjo_proof::light_client::SignedHeader;
+use kanjo_store::HeaderHash;
+use kanjo_store::log::{LogReader, ReadError};
+use kanjo_types::stored::{Block, decode_block, decode_head};
+use kanjo_types::{ChainId, codec};
+use parking_lot::RwLock;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// A reader of final blocks. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct BlockReader {
+    chain: ChainId,
+    log: LogReader,
+    cluster: Option<ClusterLogs>,
+}
+
+/// The logs that a cluster member keeps in addition to the Raft log.
+#[derive(Clone)]
+pub(crate) struct ClusterLogs {
+    /// A [`SignedHeader`] for each final height.
+    pub certificates: LogReader,
+    /// Certificates that are not on disk yet.
+    pub unpersisted: UnpersistedCertificates,
+    /// Block 0.
+    pub genesis: LogReader,
+}
+
+/// Certificates waiting to be written to disk, by height.
+pub(crate) type UnpersistedCertificates = Arc<RwLock<BTreeMap<u64, SignedHeader>>>;
+
+/// Time that a reader waits for an entry that the cluster committed before it reached the local
+/// disk.
+const ENTRY_WAIT: Duration = Duration::from_secs(2);
+
+impl BlockReader {
+    pub(crate) fn new(chain: ChainId, log: LogReader, cluster: Option<ClusterLogs>) -> Self {
+        Self { chain, log, cluster }
+    }
+
+    /// Reads a block with its certificate.
+    pub(crate) fn read(&self, height: u64) -> Result<Block, HistoryError> {
+        let Some(cluster) = &self.cluster else {
+            return self.decode(height, &bytes(&self.log, height)?);
+        };
+        let SignedHeader { header, certificate } = read_signed(cluster, height)?;
+        if height == 0 {
+            let block = self.decode(0, &bytes(&cluster.genesis, 0)?)?;
+            return Ok(Block { certificate, ..block });
+        }
+        let entry = self.entry(height)?;
+        if let Content::Block(content) = entry.content()
+            && header.transactions > 0
+        {
+            let block = self.decode(height, content)?;
+            if block.header == header {
+                return Ok(Block { certificate, ..block });
+            }
+            return Err(HistoryError::NotCertified(height));
+        }
+        Ok(Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new() })
+    }
+
+    /// Reads only the header and certificate of a block.
+    pub(crate) fn signed_header(&self, height: u64) -> Result<SignedHeader, HistoryError> {
+        if let Some(cluster) = &self.cluster {
+            return read_signed(cluster, height);
+        }
+        let bytes = bytes(&self.log, height)?;
+        let (header, certificate) =
+            decode_head(&bytes).map_err(|source| HistoryError::Decode { height, source })?;
+        Ok(SignedHeader { header, certificate })
+    }
+
+    /// Returns the header hashes of the heights in `range`.
+    pub(crate) fn header_hashes(&self, range: Range<u64>) -> Result<Vec<HeaderHash>, ReadError> {
+        let Some(cluster) = &self.cluster else { return self.log.header_hashes(range) };
+        // Read the in-memory certificates first: any that are evicted meanwhile are on disk by
+        // then.
+        let unpersisted: Vec<HeaderHash> = {
+            let unpersisted = cluster.unpersisted.read();
+            unpersisted.range(range.clone()).map(|(_, signed)| signed.header.hash().0).collect()
+        };
+        let on_disk = range.end.saturating_sub(unpersisted.len() as u64).max(range.start);
+        let mut hashes = cluster.certificates.header_hashes(range.start..on_disk)?;
+        hashes.extend(unpersisted);
+        Ok(hashes)
+    }
+
+    /// Returns the height after the last readable final block.
+    pub(crate) fn next_height(&self) -> u64 {
+        let Some(cluster) = &self.cluster else { return self.log.next_height() };
+        let unpersisted = cluster.unpersisted.read().last_key_value().map(|(height, _)| height + 1);
+        unpersisted.unwrap_or_else(|| cluster.certificates.next_height())
+    }
+
+    /// Returns the number of heights in the Raft log that are not final locally.
+    pub(crate) fn unfinalized_count(&self) -> u64 {
+        self.log.next_height().saturating_sub(self.next_height())
+    }
+
+    /// Returns the lowest height whose block is in the data directory rather than archived or
+    /// pruned.
+    pub(crate) fn first_local_height(&self) -> u64 {
+        self.log.first_local_height()
+    }
+
+    /// Returns whether the blocks are stored in the cluster layout.
+    pub(crate) fn is_clustered(&self) -> bool {
+        self.cluster.is_some()
+    }
+
+    /// Reads the Raft log entry at `height`.
+    pub(crate) fn entry(&self, height: u64) -> Result<Entry, HistoryError> {
+        let deadline = Instant::now() + ENTRY_WAIT;
+        while self.log.next_height() <= height && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        let bytes = bytes(&self.log, height)?;
+        Entry::decode(height, bytes.into())
+            .map_err(|error| HistoryError::Entry { height, why: error.to_string() })
+    }
+
+    fn decode(&self, height: u64, bytes: &[u8]) -> Result<Block, HistoryError> {
+        decode_block(bytes, self.chain).map_err(|source| HistoryError::Decode { height, source })
+    }
+}
+
+fn bytes(log: &LogReader, height: u64) -> Result<Vec<u8>, HistoryError> {
+    log.read(height)?.ok_or(HistoryError::Missing(height))
+}
+
+fn read_signed(cluster: &ClusterLogs, height: u64) -> Result<SignedHeader, HistoryError> {
+    if let Some(signed) = cluster.unpersisted.read().get(&height) {
+        return Ok(signed.clone());
+    }
+    let bytes = bytes(&cluster.certificates, height)?;
+    codec::from_bytes(&bytes).map_err(|source| HistoryError::Decode { height, source })
+}

@@ -1,0 +1,238 @@
+//! The layout and creation of a node's data directory.
+//!
+//! ```text
+//! DIR/genesis.json   the genesis (public)
+//! DIR/vote.key       the node's vote key, 64 hexadecimal digits, mode 0600
+//! DIR/log/           the block log: the source of truth
+//! DIR/checkpoints/   state by partition, for fast recovery
+//! DIR/index/         secondary index, rebuilt from the log when damaged
+//! ```
+
+use kanjo_transport::keys::TransportKey;
+use kanjo_types::Genesis;
+use kanjo_types::genesis::GenesisError;
+use kanjo_types::signature::{KeyKind, SecretKey};
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+/// Maximum size of a genesis file.
+const GENESIS_BYTES_MAX: u64 = 64 << 20;
+
+/// The data directory cannot be created or used.
+#[derive(Debug, thiserror::Error)]
+pub enum DataError {
+    /// The directory already holds a ledger.
+    #[error("{0} already holds a ledger; choose another directory or start the node with it")]
+    AlreadyExists(PathBuf),
+    /// The directory holds no ledger.
+    #[error("{0} holds no ledger (no genesis.json); create one with 'kanjo init'")]
+    NoLedger(PathBuf),
+    /// A file could not be read or written.
+    #[error("{path}: {source}")]
+    Io {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The genesis file cannot be parsed.
+    #[error("{path} is not a genesis: {reason}")]
+    NotAGenesis {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        reason: String,
+    },
+    /// The genesis is invalid.
+    #[error("{path}: {source}")]
+    Genesis {
+        /// The file.
+        path: PathBuf,
+        /// The violated rule.
+        source: GenesisError,
+    },
+    /// The vote key does not belong to a voter of the genesis.
+    #[error(
+        "the vote key in {0} belongs to no voter of the genesis; use the key that was created \
+        with the genesis"
+    )]
+    NotAVoter(PathBuf),
+    /// The vote key file is damaged.
+    #[error("{0} is not a vote key: expected 64 hexadecimal digits")]
+    NotAKey(PathBuf),
+}
+
+fn io_error(path: &Path) -> impl FnOnce(io::Error) -> DataError + '_ {
+    move |source| DataError::Io { path: path.to_owned(), source }
+}
+
+pub(crate) fn genesis_path(dir: &Path) -> PathBuf {
+    dir.join("genesis.json")
+}
+
+pub(crate) fn vote_key_path(dir: &Path) -> PathBuf {
+    dir.join("vote.key")
+}
+
+pub(crate) fn log_path(dir: &Path) -> PathBuf {
+    dir.join("log")
+}
+
+/// Returns the path of a cluster member's certificate log.
+pub(crate) fn certificates_path(dir: &Path) -> PathBuf {
+    dir.join("certificates")
+}
+
+/// Returns the path of the log that holds a cluster member's block 0.
+pub(crate) fn genesis_log_path(dir: &Path) -> PathBuf {
+    dir.join("genesis-log")
+}
+
+/// Returns the path of a cluster member's Raft metadata.
+pub(crate) fn raft_path(dir: &Path) -> PathBuf {
+    dir.join("engine")
+}
+
+/// Returns the path of a cluster member's transport key.
+pub(crate) fn link_key_path(dir: &Path) -> PathBuf {
+    dir.join("link.key")
+}
+
+pub(crate) fn checkpoints_path(dir: &Path) -> PathBuf {
+    dir.join("checkpoints")
+}
+
+pub(crate) fn index_path(dir: &Path) -> PathBuf {
+    dir.join("index")
+}
+
+/// Creates the data directory of a new single-node ledger.
+///
+/// # Errors
+/// Returns [`DataError`]; an existing ledger is never modified.
+pub fn create(dir: &Path, genesis: &Genesis, vote_secret: [u8; 32]) -> Result<(), DataError> {
+    let path = genesis_path(dir);
+    genesis.check().map_err(|source| DataError::Genesis { path: path.clone(), source })?;
+    if path.exists() || log_path(dir).exists() {
+        return Err(DataError::AlreadyExists(dir.to_owned()));
+    }
+    let key = vote_key(vote_secret);
+    if voter_position(genesis, &key).is_none() {
+        return Err(DataError::NotAVoter(vote_key_path(dir)));
+    }
+    fs::create_dir_all(dir).map_err(io_error(dir))?;
+    let json = serde_json::to_string_pretty(genesis).map_err(|error| DataError::NotAGenesis {
+        path: path.clone(),
+        reason: error.to_string(),
+    })?;
+    write_durably(&vote_key_path(dir), hex::encode(vote_secret).as_bytes(), 0o600)?;
+    // Write the genesis last: without it, the directory does not count as a ledger.
+    write_durably(&path, json.as_bytes(), 0o644)?;
+    let handle = fs::File::open(dir).map_err(io_error(dir))?;
+    handle.sync_all().map_err(io_error(dir))
+}
+
+/// Creates the data directory of a cluster member, with the genesis and its transport key. The vote
+/// key stays with its sentinel.
+///
+/// # Errors
+/// Returns [`DataError`]; an existing ledger is never modified.
+pub fn create_member(dir: &Path, genesis: &Genesis, link: &TransportKey) -> Result<(), DataError> {
+    let path = genesis_path(dir);
+    genesis.check().map_err(|source| DataError::Genesis { path: path.clone(), source })?;
+    if path.exists() || log_path(dir).exists() {
+        return Err(DataError::AlreadyExists(dir.to_owned()));
+    }
+    fs::create_dir_all(dir).map_err(io_error(dir))?;
+    let json = serde_json::to_string_pretty(genesis).map_err(|error| DataError::NotAGenesis {
+        path: path.clone(),
+        reason: error.to_string(),
+    })?;
+    let key_path = link_key_path(dir);
+    link.write_new(&key_path).map_err(|error| DataError::Io {
+        path: key_path.clone(),
+        source: io::Error::other(error),
+    })?;
+    write_durably(&path, json.as_bytes(), 0o644)?;
+    let handle = fs::File::open(dir).map_err(io_error(dir))?;
+    handle.sync_all().map_err(io_error(dir))
+}
+
+fn write_durably(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DataError> {
+    let opened = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(path);
+    let mut file = opened.map_err(io_error(path))?;
+    file.write_all(bytes).map_err(io_error(path))?;
+    file.sync_all().map_err(io_error(path))
+}
+
+/// Reads and validates the genesis of the ledger in `dir`.
+///
+/// # Errors
+/// Returns [`DataError`] if the genesis is missing or invalid.
+pub fn load_genesis(dir: &Path) -> Result<Genesis, DataError> {
+    let path = genesis_path(dir);
+    if !path.exists() {
+        return Err(DataError::NoLedger(dir.to_owned()));
+    }
+    read_genesis(&path)
+}
+
+/// Reads and validates a genesis file.
+///
+/// # Errors
+/// Returns [`DataError`] if the file cannot be read or parsed, or the genesis is invalid.
+pub fn read_genesis(path: &Path) -> Result<Genesis, DataError> {
+    let invalid = |reason: String| DataError::NotAGenesis { path: path.to_owned(), reason };
+    let length = fs::metadata(path).map_err(io_error(path))?.len();
+    if length > GENESIS_BYTES_MAX {
+        return Err(invalid(format!(
+            "the file has {length} bytes; the limit is {GENESIS_BYTES_MAX}"
+        )));
+    }
+    let bytes = fs::read(path).map_err(io_error(path))?;
+    let genesis: Genesis =
+        serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
+    genesis.check().map_err(|source| DataError::Genesis { path: path.to_owned(), source })?;
+    Ok(genesis)
+}
+
+fn vote_key(secret: [u8; 32]) -> SecretKey {
+    let key = SecretKey::from_seed(KeyKind::Ed25519, secret);
+    #[allow(clippy::expect_used)] // Any 32 bytes are an Ed25519 secret key.
+    key.expect("any 32 bytes are an Ed25519 secret key")
+}
+
+fn voter_position(genesis: &Genesis, key: &SecretKey) -> Option<u16> {
+    let public = key.public();
+    let is_mine = |key: &[u8; 32]| kanjo_types::PublicKey::Ed25519(*key) == public;
+    let position = genesis.voters.iter().position(|voter| is_mine(&voter.key))?;
+    u16::try_from(position).ok()
+}
+
+/// Returns the free bytes on the file system of `dir`, or `None` if they cannot be determined.
+pub fn disk_free(dir: &Path) -> Option<u64> {
+    let stats = rustix::fs::statvfs(dir).ok()?;
+    Some(stats.f_bavail.saturating_mul(stats.f_frsize))
+}
+
+/// The node's vote key and its position among the voters.
+pub(crate) struct Voter {
+    pub key: SecretKey,
+    pub position: u16,
+    /// The hash of the node's certificate.
+    pub certificate: kanjo_types::Hash,
+}
+
+pub(crate) fn load_voter(dir: &Path, genesis: &Genesis) -> Result<Voter, DataError> {
+    let path = vote_key_path(dir);
+    let text = fs::read_to_string(&path).map_err(io_error(&path))?;
+    let mut secret = [0u8; 32];
+    hex::decode_to_slice(text.trim(), &mut secret).map_err(|_| DataError::NotAKey(path.clone()))?;
+    let key = vote_key(secret);
+    let position = voter_position(genesis, &key).ok_or(DataError::NotAVoter(path))?;
+    let mine = genesis.voters.get(usize::from(position));
+    let certificate = mine.map(|voter| voter.certificate().hash(genesis.chain_id()));
+    Ok(Voter { key, position, certificate: certificate.unwrap_or_default() })
+}

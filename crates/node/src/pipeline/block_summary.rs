@@ -1,0 +1,177 @@
+//! Block summary: the data extracted from a block's entries when it is sealed.
+//!
+//! Entries are several times larger than their encoding and have left the CPU cache by the time the
+//! block is final. Everything that later stages need is therefore extracted in one pass, and the
+//! entries are kept only for the MVCC store and for streams.
+
+use crate::persist::background::add_index_entries;
+use crate::pipeline::entry_pool::Entries;
+use bytes::Bytes;
+use kanjo_ledger::block::{Roots, roots_with_visitor};
+use kanjo_store::index::IndexEntry;
+use kanjo_types::ChainId;
+use kanjo_types::block::{Certificate, Header};
+use kanjo_types::stored::{
+    BlockComparison, Entry, append_entry, append_head, append_tail, decode_block,
+};
+use std::sync::{Arc, OnceLock};
+
+/// Bytes reserved for the block's head, which is computed last. A longer head costs a copy of the
+/// block.
+const HEAD_RESERVE: usize = 1_024;
+
+/// The data that the stages after the sealer need from a block's entries.
+#[derive(Default)]
+pub(crate) struct SealedSummary {
+    /// The block's index entries.
+    pub index_items: Vec<IndexEntry>,
+    /// Of a block that this member of a cluster made: R of each transaction's last signature.
+    pub rs: Vec<[u8; 32]>,
+}
+
+/// Computes the roots and the summary in one pass, calling `read` on all entries in order.
+fn summarize(
+    entries: &[Entry],
+    with_rs: bool,
+    mut read: impl FnMut(&[Entry]),
+) -> (Roots, SealedSummary) {
+    let rs = Vec::with_capacity(if with_rs { entries.len() } else { 0 });
+    let mut summary = SealedSummary { index_items: Vec::with_capacity(entries.len()), rs };
+    let roots = roots_with_visitor(entries, |chunk| {
+        read(chunk);
+        add_index_entries(chunk, &mut summary.index_items);
+        if with_rs {
+            let signatures = chunk.iter().filter_map(|entry| entry.raw.last_chunk::<64>());
+            summary.rs.extend(signatures.filter_map(|signature| signature.first_chunk::<32>()));
+        }
+    });
+    (roots, summary)
+}
+
+/// An encoded block without its head.
+pub(crate) struct EncodedBody(Vec<u8>);
+
+impl EncodedBody {
+    /// Encodes the entries of a locally produced block.
+    pub(crate) fn encode(entries: &[Entry], with_rs: bool) -> (Self, Roots, SealedSummary) {
+        let mut bytes = Vec::with_capacity(HEAD_RESERVE + 448 * entries.len());
+        bytes.resize(HEAD_RESERVE, 0);
+        let (roots, summary) = summarize(entries, with_rs, |chunk| {
+            chunk.iter().for_each(|entry| append_entry(entry, &mut bytes));
+        });
+        append_tail(&[], &mut bytes);
+        (Self(bytes), roots, summary)
+    }
+
+    /// Prepends the head and returns the complete encoded block.
+    pub(crate) fn with_head(mut self, header: &Header, certificate: &Certificate) -> Bytes {
+        let mut head = Vec::with_capacity(HEAD_RESERVE);
+        append_head(header, certificate, &mut head);
+        let start = HEAD_RESERVE.saturating_sub(head.len());
+        self.0.splice(start..HEAD_RESERVE, head);
+        Bytes::from(self.0).slice(start..)
+    }
+}
+
+/// Checks whether `bytes` encode this header, without votes, and these entries. Also returns the
+/// roots and the summary.
+pub(crate) fn compare(
+    header: &Header,
+    entries: &[Entry],
+    bytes: &[u8],
+    with_rs: bool,
+) -> (bool, Roots, SealedSummary) {
+    let mut comparison = BlockComparison::begin(header, &Certificate::no_votes(), bytes);
+    let (roots, summary) = summarize(entries, with_rs, |chunk| comparison.compare_entries(chunk));
+    (comparison.finish(), roots, summary)
+}
+
+/// The entries of a sealed block, for consumers that need them once it is final.
+pub(crate) struct BlockContent {
+    entries: OnceLock<Arc<Entries>>,
+    /// The encoded block, if the entries were not kept.
+    bytes: Bytes,
+}
+
+impl BlockContent {
+    /// Keeps the decoded entries, for a block that already has consumers.
+    pub(crate) fn from_entries(entries: Entries) -> Self {
+        Self { entries: Arc::new(entries).into(), bytes: Bytes::new() }
+    }
+
+    /// Keeps only the encoding. There is no consumer yet, but a stream may start before the block
+    /// is final.
+    pub(crate) fn from_bytes(bytes: Bytes) -> Self {
+        Self { entries: OnceLock::new(), bytes }
+    }
+
+    /// Returns the entries if they are available without decoding.
+    pub(crate) fn decoded(&self) -> Option<&Arc<Entries>> {
+        self.entries.get()
+    }
+
+    /// Returns the entries, decoding them on first use. The block must be final, which guarantees
+    /// that its bytes are this node's own encoding of them.
+    pub(crate) fn entries(&self, chain: ChainId) -> &Arc<Entries> {
+        self.entries.get_or_init(|| match decode_block(&self.bytes, chain) {
+            Ok(block) => Arc::new(block.entries.into()),
+            Err(error) => unreachable!("a final block always decodes: {error}"),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::persist::background::index_entries;
+    use crate::pipeline::entry_pool::tests::entry;
+    use kanjo_types::codec;
+    use kanjo_types::stored::{Block, encode_block};
+    use kanjo_types::transaction::SignedTransaction;
+
+    fn zeros<T: borsh::BorshDeserialize>() -> T {
+        T::deserialize(&mut &[0; 1_024][..]).expect("a value")
+    }
+
+    /// Returns a block with fees in `fees` tokens, which make its head longer.
+    fn block(transactions: u32, fees: usize) -> Block {
+        let salted = |salt: u32| {
+            let mut transaction: SignedTransaction = zeros();
+            transaction.body.author.0[..4].copy_from_slice(&salt.to_le_bytes());
+            entry(codec::to_bytes(&transaction).into())
+        };
+        let block = Block {
+            header: Header { height: 1, transactions, fees: vec![zeros(); fees], ..zeros() },
+            certificate: Certificate::no_votes(),
+            entries: (0..transactions).map(salted).collect(),
+            genesis_rows: Vec::new(),
+        };
+        decode_block(&encode_block(&block), zeros()).expect("a block, with its hashes")
+    }
+
+    #[test]
+    fn summary_and_encoding_preserve_the_whole_block() {
+        for block in [block(1, 0), block(300, 0), block(2, HEAD_RESERVE)] {
+            let (body, _, summary) = EncodedBody::encode(&block.entries, true);
+            assert_eq!(summary.index_items, index_entries(&block.entries, &[]));
+            assert_eq!(summary.rs.len(), block.entries.len());
+            let bytes = body.with_head(&block.header, &block.certificate);
+            assert_eq!(bytes, encode_block(&block));
+            assert_eq!(compare(&block.header, &block.entries, &bytes, true).2.rs, summary.rs);
+            assert_eq!(BlockContent::from_bytes(bytes).entries(zeros()).as_slice(), block.entries);
+        }
+    }
+
+    #[test]
+    fn a_changed_byte_is_detected_anywhere_in_a_block() {
+        let block = block(300, 0);
+        let is_same = |bytes: &[u8]| compare(&block.header, &block.entries, bytes, false).0;
+        let bytes = encode_block(&block);
+        assert!(is_same(&bytes) && !is_same(&[&bytes[..], &[0]].concat()));
+        for at in (0..bytes.len()).rev().step_by(97) {
+            let mut other = bytes.clone();
+            other[at] ^= 1;
+            assert!(!is_same(&other), "byte {at}");
+        }
+    }
+}

@@ -1,0 +1,13 @@
+//! The transaction pipeline: admission, sequencer, sealer, writer and publisher.
+//!
+//! Stages are threads connected by bounded channels, so a slow stage applies backpressure.
+
+pub(crate) mod admission;
+pub(crate) mod block_summary;
+pub(crate) mod entry_pool;
+pub(crate) mod in_flight;
+pub(crate) mod publish;
+pub(crate) mod sealer;
+pub(crate) mod sequencer;
+pub(crate) mod slow_lane;
+pub(crate) mod writer;

@@ -1,0 +1,599 @@
+//! The sequencer: takes verified transactions in ticket order, executes them and closes blocks. A
+//! block starts with the system transactions that are due at its time; on an idle ledger they get a
+//! block of their own.
+
+use crate::metrics::Stage;
+use crate::persist::background::{self, InFlightToken, PartitionCheckpoint};
+use crate::pipeline::admission::{CheckedJob, Item};
+use crate::pipeline::entry_pool::{Entries, EntryPool};
+use crate::query::proofs::{self, ResolvedQuery};
+use crate::query::reversal_proof;
+use crate::query::tables::TableQuery;
+use crate::shared::{Reply, Shared, ToSequencer, recorded};
+use bytes::Bytes;
+use crossbeam_channel::{Receiver, RecvError, RecvTimeoutError, Sender};
+use kanjo_api::SubmitOutcome;
+use kanjo_ledger::block::chain::CommittedHeader;
+use kanjo_ledger::block::estimated_bytes;
+use kanjo_ledger::block::validate::{CheckedBlock, Reexecution};
+use kanjo_ledger::{BlockContext, BlockEffects, VerifiedTransaction};
+use kanjo_replica::production::{Mode, ProductionState};
+use kanjo_types::membership::{Membership, Notice, NoticeSignature};
+use kanjo_types::outcome::Refusal;
+use kanjo_types::stored::Entry;
+use kanjo_types::transaction::RefusalError;
+use parking_lot::RwLockWriteGuard;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+use tokio::sync::oneshot;
+
+/// Interval at which the clock is checked while a timer is pending.
+const TIMER_POLL: Duration = Duration::from_millis(50);
+
+/// Number of transactions after which the ledger lock is yielded to readers. Otherwise an admission
+/// worker's key lookup would wait for a whole job and leave its core idle.
+const YIELD_INTERVAL: usize = 32;
+/// Budget for verifying one job's signatures again on this thread, in Ed25519 verifications. It
+/// covers a full job with one signature each, but not hundreds of transactions with sixteen P-256
+/// signatures each. The excess is refused as `overloaded`; a retry is verified against the new keys
+/// on all cores.
+const RECHECK_BUDGET: usize = 1_024;
+/// Hard limit on a block's size, enforced even in the middle of a request. Some transactions write
+/// far more than their own size, and a cluster must replicate what they write.
+const BLOCK_BYTES_HARD_MAX: usize = 20 << 20;
+/// Maximum number of transactions waiting for slow-lane jobs of their request. More are refused, or
+/// they would use up the whole in-flight limit.
+const DEFERRED_MAX: usize = 32_768;
+
+/// The sealer's input: a block, if any, and the items that must wait until all earlier blocks are
+/// final.
+#[derive(Default)]
+pub(crate) struct Batch {
+    pub block: Option<UnsealedBlock>,
+    pub replies: Vec<Reply>,
+    pub proofs: Vec<ResolvedQuery>,
+    pub tables: Vec<TableQuery>,
+    pub checkpoints: Vec<PartitionCheckpoint>,
+    /// Barriers to notify once all blocks produced before them are committed.
+    pub barriers: Vec<oneshot::Sender<()>>,
+}
+
+/// An executed block that is not sealed yet.
+pub(crate) struct UnsealedBlock {
+    pub context: BlockContext,
+    pub entries: Entries,
+    pub effects: BlockEffects,
+    pub origin: Origin,
+    /// The membership after the block.
+    pub membership: Arc<Membership>,
+}
+
+/// The origin of a block.
+pub(crate) enum Origin {
+    /// Produced locally.
+    Local,
+    /// Produced by another leader and committed by the cluster, with its encoding.
+    Remote(Box<CommittedHeader>, Bytes),
+    /// A height without a block.
+    Empty(Box<CommittedHeader>),
+}
+
+/// A committed height to execute.
+pub(crate) struct CommittedBlock {
+    pub assigned: CommittedHeader,
+    /// The verified transactions and the encoded block; `None` for an empty height.
+    pub block: Option<(CheckedBlock, Bytes)>,
+    /// Whether this node leads afterwards.
+    pub leads_after: bool,
+}
+
+pub(crate) struct Sequencer {
+    shared: Arc<Shared>,
+    messages: Receiver<ToSequencer>,
+    sealer: Sender<Batch>,
+    next_height: u64,
+    /// Transactions in all blocks below `next_height`.
+    transactions: u64,
+    last_time_ms: u64,
+    /// The time of the earliest timer, as of the last block.
+    due_ms: Option<u64>,
+    next_ticket: u64,
+    /// Jobs that arrived ahead of their ticket.
+    out_of_order: BTreeMap<u64, CheckedJob>,
+    /// Tickets that are next in order but are in the slow lane, or wait for a job that is.
+    deferred: VecDeque<u64>,
+    /// The jobs of those tickets that have arrived.
+    deferred_ready: BTreeMap<u64, CheckedJob>,
+    /// The number of transactions in `deferred_ready`.
+    deferred_transactions: usize,
+    open: OpenBlock,
+    entry_pool: EntryPool,
+    production: ProductionState,
+    /// Jobs that arrived during a pause.
+    stash: VecDeque<CheckedJob>,
+    stopping: bool,
+    /// Whether the sequencer must stop: the ledger has diverged from the cluster, or the sealer is
+    /// gone.
+    must_stop: bool,
+}
+
+/// The block under construction.
+#[derive(Default)]
+struct OpenBlock {
+    context: Option<BlockContext>,
+    entries: Entries,
+    bytes: usize,
+    replies: Vec<Reply>,
+    queries: Vec<proofs::ProofQuery>,
+    tables: Vec<TableQuery>,
+    snapshots: Vec<(u16, InFlightToken)>,
+    barriers: Vec<oneshot::Sender<()>>,
+}
+
+impl OpenBlock {
+    fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+            && self.replies.is_empty()
+            && self.queries.is_empty()
+            && self.tables.is_empty()
+            && self.snapshots.is_empty()
+            && self.barriers.is_empty()
+    }
+
+    /// Adds an execution result to the block and returns the outcome for the client.
+    fn record(&mut self, entry: Result<Entry, RefusalError>) -> SubmitOutcome {
+        match entry {
+            Ok(entry) => {
+                let outcome = recorded(&entry);
+                self.bytes += estimated_bytes(&entry);
+                self.entries.push(entry);
+                outcome
+            }
+            Err(RefusalError { refusal, field }) => SubmitOutcome::Refused { refusal, field },
+        }
+    }
+}
+
+impl Sequencer {
+    /// Creates a sequencer. On a single-node ledger it produces blocks at once; in a cluster it
+    /// starts as a follower.
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        messages: Receiver<ToSequencer>,
+        sealer: Sender<Batch>,
+        is_single_node: bool,
+    ) -> Self {
+        let production = ProductionState { leads: is_single_node, paused: false };
+        let tip = shared.tip();
+        let due_ms = shared.ledger.read().next_due_ms();
+        Self {
+            shared,
+            messages,
+            sealer,
+            next_height: tip.height + 1,
+            transactions: tip.transactions,
+            last_time_ms: tip.time_ms,
+            due_ms,
+            next_ticket: 0,
+            out_of_order: BTreeMap::new(),
+            deferred: VecDeque::new(),
+            deferred_ready: BTreeMap::new(),
+            deferred_transactions: 0,
+            open: OpenBlock::default(),
+            entry_pool: EntryPool::default(),
+            production,
+            stash: VecDeque::new(),
+            stopping: false,
+            must_stop: false,
+        }
+    }
+
+    /// Runs until it is stopped and its queue is empty, or the sealer is gone.
+    pub(crate) fn run(mut self) {
+        let cpu = self.shared.metrics.thread(Stage::Execution);
+        let interval = Duration::from_millis(self.shared.config.block_interval_ms);
+        loop {
+            match self.next_message() {
+                Ok(Some(message)) => self.handle(message),
+                Ok(None) if self.is_due() => {
+                    self.context();
+                }
+                Ok(None) => continue,
+                Err(RecvError) => break,
+            }
+            if self.must_stop {
+                break;
+            }
+            let close_at = Instant::now() + interval;
+            // Anything after a committed height or a mode change goes into another batch.
+            let batch = loop {
+                if self.is_full() || self.open.is_empty() {
+                    break self.close_block();
+                }
+                match self.messages.recv_deadline(close_at) {
+                    Ok(message) => self.handle(message),
+                    // While the sealer is busy, a larger block is better than a queue of small
+                    // ones.
+                    Err(RecvTimeoutError::Timeout) if self.sealer.is_full() => {
+                        self.handle_one_more()
+                    }
+                    Err(_) => break self.close_block(),
+                }
+            };
+            if batch.is_some_and(|batch| self.sealer.send(batch).is_err()) {
+                break;
+            }
+            cpu.lap();
+            if self.must_stop || (self.stopping && self.messages.is_empty()) {
+                break;
+            }
+        }
+    }
+
+    /// Waits for the next message. Returns `None` when it is time to check the timers.
+    fn next_message(&self) -> Result<Option<ToSequencer>, RecvError> {
+        // During shutdown, pending timers are left for the next start.
+        if self.due_ms.is_none() || self.stopping || self.production.mode() != Mode::Leading {
+            return self.messages.recv().map(Some);
+        }
+        let ahead_ms = self.due_ms.map_or(0, |due_ms| due_ms.saturating_sub(self.now_ms()));
+        if ahead_ms == 0 {
+            return Ok(None);
+        }
+        match self.messages.recv_timeout(TIMER_POLL.min(Duration::from_millis(ahead_ms))) {
+            Ok(message) => Ok(Some(message)),
+            Err(RecvTimeoutError::Timeout) => Ok(None),
+            Err(RecvTimeoutError::Disconnected) => Err(RecvError),
+        }
+    }
+
+    /// Returns the timestamp for a block opened now.
+    fn now_ms(&self) -> u64 {
+        self.shared.clock.now_ms().max(self.last_time_ms)
+    }
+
+    fn is_due(&self) -> bool {
+        self.production.mode() == Mode::Leading
+            && self.due_ms.is_some_and(|due_ms| due_ms <= self.now_ms())
+    }
+
+    fn handle_one_more(&mut self) {
+        if let Ok(message) = self.messages.recv_timeout(Duration::from_millis(1)) {
+            self.handle(message);
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        if self.must_stop {
+            return true;
+        }
+        let config = &self.shared.config;
+        self.open.entries.len() >= config.block_transactions_max
+            || self.open.bytes >= config.block_bytes_max
+            // Checkpoint one partition at a time: together they are as large as the state.
+            || !self.open.snapshots.is_empty()
+            || self.stopping
+    }
+
+    fn handle(&mut self, message: ToSequencer) {
+        match message {
+            ToSequencer::Checked(checked) => {
+                self.out_of_order.insert(checked.ticket, checked);
+                while let Some(checked) = self.out_of_order.remove(&self.next_ticket) {
+                    self.next_ticket += 1;
+                    self.handle_next_ticket(checked);
+                }
+            }
+            ToSequencer::SlowLane(checked) => {
+                self.store_deferred(checked);
+                self.drain_deferred();
+            }
+            ToSequencer::Notice(notice, statements) => self.record_notice(notice, statements),
+            ToSequencer::Proof(query) => self.open.queries.push(query),
+            ToSequencer::Tables(query) => self.open.tables.push(query),
+            ToSequencer::Checkpoint(partition, in_flight) => {
+                self.open.snapshots.push((partition, in_flight));
+            }
+            ToSequencer::Committed(replay) => self.execute_committed(*replay),
+            ToSequencer::Barrier(barrier) => self.open.barriers.push(barrier),
+            ToSequencer::Pause => {
+                self.set_production(ProductionState { paused: true, ..self.production })
+            }
+            ToSequencer::Resume => {
+                self.set_production(ProductionState { paused: false, ..self.production })
+            }
+            ToSequencer::Lead => {
+                self.set_production(ProductionState { leads: true, ..self.production })
+            }
+            ToSequencer::Follow => {
+                self.set_production(ProductionState { leads: false, ..self.production })
+            }
+            ToSequencer::Stop => self.stopping = true,
+        }
+    }
+
+    /// Takes the job with the next ticket, or defers it until the slow-lane jobs of its request
+    /// have arrived.
+    fn handle_next_ticket(&mut self, checked: CheckedJob) {
+        let is_placeholder = checked.items.is_none();
+        if is_placeholder {
+            checked.submission.is_deferred.store(true, Ordering::Release);
+        }
+        if !checked.submission.is_deferred.load(Ordering::Acquire) {
+            return self.dispatch_job(checked);
+        }
+        let waits = self.deferred_transactions + checked.items.as_ref().map_or(0, Vec::len);
+        if !is_placeholder && waits > DEFERRED_MAX {
+            return self.refuse(&checked, Refusal::Overloaded);
+        }
+        self.deferred.push_back(checked.ticket);
+        if !is_placeholder {
+            self.store_deferred(checked);
+        }
+        self.drain_deferred();
+    }
+
+    fn store_deferred(&mut self, checked: CheckedJob) {
+        self.deferred_transactions += checked.items.as_ref().map_or(0, Vec::len);
+        self.deferred_ready.insert(checked.ticket, checked);
+    }
+
+    /// Takes the deferred jobs that have arrived, in order.
+    fn drain_deferred(&mut self) {
+        while let Some(ticket) = self.deferred.front() {
+            let Some(checked) = self.deferred_ready.remove(ticket) else { return };
+            self.deferred.pop_front();
+            self.deferred_transactions -= checked.items.as_ref().map_or(0, Vec::len);
+            self.dispatch_job(checked);
+        }
+    }
+
+    fn dispatch_job(&mut self, checked: CheckedJob) {
+        match self.production.mode() {
+            Mode::Leading => self.execute(checked),
+            Mode::Paused => self.stash.push_back(checked),
+            Mode::Following => self.refuse(&checked, Refusal::NoLeader),
+        }
+    }
+
+    /// Closes the open block and sends it to the sealer. Returns `false` if the sealer is gone.
+    fn flush(&mut self) -> bool {
+        let batch = self.close_block();
+        batch.is_none_or(|batch| self.sealer.send(batch).is_ok())
+    }
+
+    fn set_production(&mut self, production: ProductionState) {
+        let (from, to) = (self.production.mode(), production.mode());
+        if from == to {
+            self.production = production;
+            return;
+        }
+        if !self.flush() {
+            self.must_stop = true;
+            return;
+        }
+        self.production = production;
+        tracing::debug!(?from, ?to, next_height = self.next_height, "sequencer");
+        while let Some(checked) = self.stash.pop_front() {
+            if to == Mode::Leading {
+                self.execute(checked);
+            } else {
+                self.refuse(&checked, Refusal::NoLeader);
+            }
+        }
+    }
+
+    /// Refuses a job immediately. The reason must not depend on earlier transactions.
+    fn refuse(&self, checked: &CheckedJob, refusal: Refusal) {
+        let outcome = || SubmitOutcome::Refused { refusal, field: "node".to_owned() };
+        let count = checked.items.as_ref().map_or(0, Vec::len);
+        self.shared.in_flight.fetch_sub(count, Ordering::AcqRel);
+        checked.submission.complete((0..count).map(|offset| (checked.first + offset, outcome())));
+    }
+
+    /// Records a membership notice. A notice is valid for one epoch only, so a stale one is
+    /// ignored.
+    fn record_notice(&mut self, notice: Notice, statements: Vec<NoticeSignature>) {
+        if self.production.mode() != Mode::Leading {
+            return;
+        }
+        let context = self.context();
+        let position = u32::try_from(self.open.entries.len()).unwrap_or(u32::MAX);
+        let mut ledger = self.shared.ledger.write();
+        match ledger.apply_notice(context, position, notice, statements) {
+            Ok(entry) => {
+                self.open.bytes += estimated_bytes(&entry);
+                self.open.entries.push(entry);
+            }
+            Err(error) => tracing::info!(%error, "ignoring a membership notice"),
+        }
+    }
+
+    /// Executes a height that the cluster has committed.
+    fn execute_committed(&mut self, replay: CommittedBlock) {
+        let CommittedBlock { assigned, block, leads_after } = replay;
+        let height = assigned.header.height;
+        if self.production.mode() == Mode::Leading && self.open.entries.is_empty() {
+            self.production.leads = false;
+        }
+        if self.production.mode() == Mode::Leading || height != self.next_height {
+            // This node executed a block at this height that the cluster did not commit.
+            self.must_stop = true;
+            return self.shared.request_rollback("another leader's block was committed", None);
+        }
+        if !self.flush() {
+            self.must_stop = true;
+            return;
+        }
+        let context = BlockContext { height, time_ms: assigned.header.time_ms };
+        let final_height = self.shared.tip().height;
+        let mut entries = Entries::default();
+        let mut effects = BlockEffects::default();
+        let assigned = Box::new(assigned);
+        let origin = match block {
+            None => Origin::Empty(assigned),
+            Some((transactions, content)) => {
+                let mut ledger = self.shared.ledger.write();
+                ledger.prune_undo(final_height);
+                let shared = &self.shared;
+                let mut headers = |verified: &VerifiedTransaction| {
+                    reversal_proof::headers_below(shared, verified, height)
+                };
+                entries.reserve_pooled(transactions.count(), &self.entry_pool);
+                let mut computed =
+                    Reexecution::begin(&mut ledger, context, transactions, &mut entries);
+                while let Ok(work) = &mut computed {
+                    match work.step(&mut ledger, YIELD_INTERVAL, &mut headers) {
+                        Ok(true) => RwLockWriteGuard::bump(&mut ledger),
+                        Ok(false) => break,
+                        Err(difference) => computed = Err(difference),
+                    }
+                }
+                if let Err(difference) = computed {
+                    drop(ledger);
+                    self.must_stop = true;
+                    return self
+                        .shared
+                        .request_rollback(&difference.to_string(), Some((height, assigned.hash)));
+                }
+                effects = ledger.end_block();
+                self.due_ms = ledger.next_due_ms();
+                Origin::Remote(assigned, content)
+            }
+        };
+        self.next_height = height + 1;
+        self.transactions += entries.len() as u64;
+        self.last_time_ms = context.time_ms;
+        let membership = self.shared.ledger.read().membership().clone();
+        let block = Some(UnsealedBlock { context, entries, effects, origin, membership });
+        let batch = Batch { block, ..Batch::default() };
+        if self.sealer.send(batch).is_err() {
+            self.must_stop = true;
+        }
+        if leads_after {
+            self.production.leads = true;
+        }
+    }
+
+    /// Returns the context of the open block. If none is open, opens one and runs the system
+    /// transactions that are due.
+    fn context(&mut self) -> BlockContext {
+        if let Some(context) = self.open.context {
+            return context;
+        }
+        let context = BlockContext { height: self.next_height, time_ms: self.now_ms() };
+        self.open.context = Some(context);
+        if self.due_ms.is_some_and(|due_ms| due_ms <= context.time_ms) {
+            let due = self.shared.ledger.write().run_timers(context);
+            #[allow(clippy::expect_used)]
+            // A failure means that the ledger is corrupt, and nothing more may be built on it.
+            let entries = due.expect("system transactions can always be recorded");
+            assert!(!entries.is_empty(), "a due timer yields a transaction");
+            self.open.bytes += entries.iter().map(estimated_bytes).sum::<usize>();
+            self.open.entries.extend(entries);
+        }
+        context
+    }
+
+    fn execute(&mut self, checked: CheckedJob) {
+        let context = self.context();
+        let mut items = checked.items.unwrap_or_default().into_iter();
+        let mut outcomes = Vec::with_capacity(items.len());
+        let before = self.open.entries.len();
+        self.open.entries.reserve_pooled(items.len(), &self.entry_pool);
+        let mut ledger = self.shared.ledger.write();
+        let (mut recheck_spent, mut since_yield) = (0, 0);
+        while !items.as_slice().is_empty() {
+            if since_yield >= YIELD_INTERVAL {
+                since_yield = 0;
+                RwLockWriteGuard::bump(&mut ledger);
+            }
+            let position = u32::try_from(self.open.entries.len()).unwrap_or(u32::MAX);
+            let is_full = self.open.bytes > BLOCK_BYTES_HARD_MAX;
+            let next = items.as_slice().iter().map_while(Item::verified).take_while(|_| !is_full);
+            let together = ledger.execute_batch(context, position, next);
+            if !together.is_empty() {
+                since_yield += together.len();
+                // Skip the items in place, because they are large.
+                items.nth(together.len() - 1);
+                outcomes.extend(together.into_iter().map(|entry| self.open.record(entry)));
+                continue;
+            }
+            since_yield += 1;
+            let Some(item) = items.next() else { break };
+            let recheck_cost = item.recheck_cost(&ledger);
+            recheck_spent += recheck_cost;
+            let verified = match item {
+                _ if recheck_cost > 0 && recheck_spent > RECHECK_BUDGET => {
+                    Err(RefusalError::new(Refusal::Overloaded, "signatures"))
+                }
+                _ if is_full => Err(RefusalError::new(Refusal::Overloaded, "block")),
+                Item::Verified(verified) => Ok(verified),
+                Item::Refused(refused) => Err(refused),
+                Item::NeedsRecheck(unverified) => unverified.recheck(&ledger),
+            };
+            let entry = verified.and_then(|mut verified| {
+                if !verified.required_header_heights().is_empty() {
+                    // This may block, so let readers in. Only this thread modifies the ledger.
+                    let set =
+                        || reversal_proof::set_headers(&self.shared, &mut verified, context.height);
+                    RwLockWriteGuard::unlocked(&mut ledger, set)?;
+                }
+                ledger.execute(context, position, &verified)
+            });
+            outcomes.push(self.open.record(entry));
+        }
+        let outcomes = (checked.first..).zip(outcomes).collect();
+        drop(ledger);
+        checked.submission.detach(self.open.entries.get_mut(before..).unwrap_or_default());
+        // Refusals also wait until everything before them is final, so that "already used" is true
+        // when it is reported.
+        self.open.replies.push(Reply { submission: checked.submission, outcomes });
+    }
+
+    /// Closes the open block.
+    fn close_block(&mut self) -> Option<Batch> {
+        if self.open.is_empty() {
+            return None;
+        }
+        let open = std::mem::take(&mut self.open);
+        let block = match open.context {
+            Some(context) if !open.entries.is_empty() => {
+                let final_height = self.shared.tip().height;
+                let mut ledger = self.shared.ledger.write();
+                ledger.prune_undo(final_height);
+                // Call this only for a block that is really produced. Ids expired at a time that no
+                // block records could be accepted twice if the clock is set back.
+                ledger.begin_block(context);
+                let effects = ledger.end_block();
+                self.due_ms = ledger.next_due_ms();
+                let membership = ledger.membership().clone();
+                drop(ledger);
+                self.next_height += 1;
+                self.transactions += open.entries.len() as u64;
+                self.last_time_ms = context.time_ms;
+                let (entries, origin) = (open.entries, Origin::Local);
+                Some(UnsealedBlock { context, entries, effects, origin, membership })
+            }
+            _ => None,
+        };
+        let ledger = self.shared.ledger.read();
+        let height = self.next_height - 1;
+        let checkpoints =
+            open.snapshots.into_iter().map(|(partition, in_flight)| PartitionCheckpoint {
+                partition,
+                height,
+                transactions: self.transactions,
+                content: background::capture(&self.shared, &ledger, partition, height),
+                base_levels: Vec::new(),
+                in_flight,
+            });
+        let checkpoints = checkpoints.collect();
+        let proofs = open.queries.into_iter().map(|query| query.resolve(&ledger)).collect();
+        drop(ledger);
+        let (replies, tables, barriers) = (open.replies, open.tables, open.barriers);
+        Some(Batch { block, replies, proofs, tables, checkpoints, barriers })
+    }
+}

@@ -1,0 +1,33 @@
+//! The chain of membership proofs: each membership since the genesis, with proof that the previous
+//! voters certified it. Proof files carry this chain, so that the genesis alone is enough to verify
+//! them.
+//!
+//! A membership is proven against the block that created it, so its proof can be built from the log
+//! at any later time.
+
+use crate::query::history::{HistoryError, read_block};
+use crate::shared::Shared;
+use kanjo_ledger::block::membership_proof;
+use kanjo_proof::proof::MembershipProof;
+use parking_lot::Mutex;
+
+/// The proofs built so far, by epoch, starting at 1.
+#[derive(Default)]
+pub(crate) struct MembershipProofCache(Mutex<Vec<MembershipProof>>);
+
+/// Returns the proofs of the final memberships from epoch 1 to `up_to`. Reads the log for those
+/// that are not cached.
+pub(crate) fn proofs(shared: &Shared, up_to: u64) -> Result<Vec<MembershipProof>, HistoryError> {
+    let tip = shared.tip().height;
+    let mut cached = shared.memberships.0.lock();
+    for epoch in cached.len() as u64 + 1..=up_to {
+        let height = {
+            let ledger = shared.ledger.read();
+            ledger.membership_of(epoch).map(|membership| membership.height)
+        };
+        let Some(height) = height.filter(|height| *height <= tip) else { break };
+        let block = read_block(shared, height)?;
+        cached.push(membership_proof(&block).ok_or(HistoryError::NoSuchVersion { height })?);
+    }
+    Ok(cached.iter().take(usize::try_from(up_to).unwrap_or(usize::MAX)).cloned().collect())
+}

@@ -1,0 +1,8 @@
+//! The read path: current rows, history and proofs. A query never returns data that is not final.
+
+pub(crate) mod history;
+pub(crate) mod memberships;
+pub(crate) mod proofs;
+pub(crate) mod reversal_proof;
+pub(crate) mod rows;
+pub(crate) mod tables;

@@ -1,0 +1,104 @@
+//! Tests of archiving and pruning: a node starts without its old blocks, archived blocks can still
+//! be read and proven, and a missing archive is reported as unavailable rather than as data loss.
+#![allow(missing_docs)]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
+
+use crate::common;
+
+use common::{TestLedger, client, files_in, get, load, wait_until, with_timeout};
+use kanjo_node::RunningNode;
+use kanjo_node::persist::archive::{RetentionPolicy, archive};
+use kanjo_proof::ProofFile;
+use kanjo_store::disk::RealDisk;
+use kanjo_types::TransactionId;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+fn stop(node: RunningNode) {
+    with_timeout("stop", move || node.stop()).expect("a clean stop");
+}
+
+/// Returns a stopped ledger with several log segments, and the id of its first payment.
+fn ledger_with_history(accounts: u64) -> (TestLedger, TransactionId) {
+    let ledger = TestLedger::new(accounts);
+    let node = ledger.start();
+    let model = load(&ledger, &node, 2, 120);
+    wait_until("the node serves blocks", || {
+        get(node.address(), "/v1/blocks?limit=1").status == 200
+    });
+    let first = model.acknowledged.first().expect("a payment").0.body.id();
+    stop(node);
+    // Recovery must be possible from the older of two checkpoints, so both must cover these blocks.
+    let node = ledger.start();
+    load(&ledger, &node, 1, 3);
+    stop(node);
+    assert!(files_in(&ledger.log_dir(), ".seg").len() > 4);
+    (ledger, first)
+}
+
+fn proof_of(node: &RunningNode, id: TransactionId) -> common::HttpResponse {
+    get(node.address(), &format!("/v1/proofs/transactions/{id}"))
+}
+
+#[test]
+fn a_payment_in_the_archive_is_shown_and_proven_as_before() {
+    let (ledger, first) = ledger_with_history(5);
+    let to = ledger.dir.path().join("archive");
+    let old = RetentionPolicy { older_than_ms: 0, to: Some(to.clone()) };
+    let before = archive(&ledger.data(), &old, 0).expect("archived");
+    assert_eq!(before.segments, 0, "nothing is older than 1970");
+    let done = archive(&ledger.data(), &old, u64::MAX).expect("archived");
+    assert!(done.segments > 2 && done.below > 10, "{done:?}");
+    assert_eq!(files_in(&to, ".seg").len(), done.segments);
+    ledger.assert_audit_clean(Arc::new(RealDisk));
+
+    let node = ledger.start();
+    let file = ProofFile::from_json(&proof_of(&node, first).text()).expect("a proof");
+    file.check(&ledger.genesis).expect("the proof holds");
+    let balances = ledger.balances(&client(&node));
+    let moved = ledger.dir.path().join("elsewhere");
+    stop(node);
+    std::fs::rename(&to, &moved).expect("renamed");
+
+    let node = ledger.start();
+    assert_eq!(ledger.balances(&client(&node)), balances);
+    let answer = proof_of(&node, first);
+    assert_eq!((answer.status, answer.code().as_str()), (503, "archive_away"));
+    client(&node).submit(&ledger.pay(0, 1, 1)).expect("payments still work");
+    stop(node);
+    let relocated = RetentionPolicy { older_than_ms: 0, to: Some(moved) };
+    archive(&ledger.data(), &relocated, u64::MAX).expect("the new archive location is recorded");
+    let node = ledger.start();
+    assert_eq!(proof_of(&node, first).status, 200);
+    stop(node);
+    ledger.assert_audit_clean(Arc::new(RealDisk));
+}
+
+#[test]
+fn pruning_removes_only_old_payments() {
+    let (ledger, first) = ledger_with_history(4);
+    let drop = RetentionPolicy { older_than_ms: 0, to: None };
+    let done = archive(&ledger.data(), &drop, u64::MAX).expect("dropped");
+    assert!(done.segments > 2, "{done:?}");
+    let node = ledger.start();
+    let answer = proof_of(&node, first);
+    assert_eq!((answer.status, answer.code().as_str()), (410, "dropped"));
+    let paid = ledger.pay(0, 1, 1);
+    client(&node).submit(&paid).expect("payments still work");
+    let file = ProofFile::from_json(&proof_of(&node, paid.body.id()).text()).expect("a proof");
+    file.check(&ledger.genesis).expect("new payments are proven from the genesis");
+    stop(node);
+}
+
+#[test]
+fn a_running_node_archives_automatically() {
+    let (ledger, first) = ledger_with_history(4);
+    let to: PathBuf = ledger.dir.path().join("archive");
+    let mut config = ledger.config();
+    config.archiving = Some(RetentionPolicy { older_than_ms: 0, to: Some(to.clone()) });
+    let node = kanjo_node::start(config).expect("the node starts");
+    wait_until("segments are in the archive", || to.exists() && !files_in(&to, ".seg").is_empty());
+    assert_eq!(proof_of(&node, first).status, 200);
+    stop(node);
+    ledger.assert_audit_clean(Arc::new(RealDisk));
+}

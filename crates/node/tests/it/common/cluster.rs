@@ -1,0 +1,453 @@
+//! A harness for in-process clusters.
+
+use super::*;
+use kanjo_api::cluster::NodeView;
+use kanjo_node::clock::SystemClock;
+use kanjo_node::{MemberOptions, RetainedState, StopReason, start_member};
+use kanjo_sentinel::client::{LocalParts, LocalSigner, Signer, SignerError};
+use kanjo_sentinel::rules::{ProposalRequest, VoteRequest};
+use kanjo_sentinel::signing::Status;
+use kanjo_store::disk::{DiskFile, DiskLock};
+use kanjo_store::slots::SlotFile;
+use kanjo_transport::keys::TransportKey;
+use kanjo_types::Hash;
+use kanjo_types::block::Vote;
+use kanjo_types::genesis::VoterEndpoint;
+use kanjo_types::membership::{Attestor, MemberKind, MemberStatus, Notice, NoticeSignature};
+use std::collections::BTreeSet;
+use std::num::NonZeroU64;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+const ATTESTOR_SEED: [u8; 32] = [9; 32];
+
+/// Returns the software attestor of the test sentinels.
+fn attestor() -> Attestor {
+    let key = SecretKey::from_seed(KeyKind::Ed25519, ATTESTOR_SEED).expect("a key").public();
+    let PublicKey::Ed25519(key) = key else { unreachable!("an Ed25519 key") };
+    Attestor::Software { key }
+}
+
+/// The real disk with a switch that makes it full. Preallocated space can still be written.
+struct SmallDisk {
+    segment_delay: Duration,
+    is_full: Arc<AtomicBool>,
+}
+
+impl Disk for SmallDisk {
+    fn create(&self, path: &Path) -> std::io::Result<Arc<dyn DiskFile>> {
+        if self.is_full.load(Ordering::Acquire) {
+            return Err(std::io::Error::from(std::io::ErrorKind::StorageFull));
+        }
+        if path.parent().is_some_and(|dir| dir.ends_with("log")) {
+            std::thread::sleep(self.segment_delay);
+        }
+        RealDisk.create(path)
+    }
+
+    fn open(&self, path: &Path) -> std::io::Result<Arc<dyn DiskFile>> {
+        RealDisk.open(path)
+    }
+
+    fn list(&self, dir: &Path) -> std::io::Result<Vec<String>> {
+        RealDisk.list(dir)
+    }
+
+    fn create_dir_all(&self, dir: &Path) -> std::io::Result<()> {
+        RealDisk.create_dir_all(dir)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> std::io::Result<()> {
+        RealDisk.rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> std::io::Result<()> {
+        RealDisk.remove(path)
+    }
+
+    fn sync_dir(&self, dir: &Path) -> std::io::Result<()> {
+        RealDisk.sync_dir(dir)
+    }
+
+    fn lock(&self, path: &Path) -> std::io::Result<Box<dyn DiskLock>> {
+        RealDisk.lock(path)
+    }
+}
+
+/// A member under test.
+pub struct Member {
+    /// Whether its disk refuses to create files.
+    pub is_full: Arc<AtomicBool>,
+    /// Extra time to create each log segment, from its next start on.
+    pub segment_delay: Duration,
+    pub dir: PathBuf,
+    pub vote_seed: [u8; 32],
+    pub link: TransportKey,
+    pub api: SocketAddr,
+    pub node: Option<RunningNode>,
+    pub void: BTreeSet<(u64, Hash)>,
+    /// Whether its sentinel is unreachable.
+    pub is_sentinel_offline: Arc<AtomicBool>,
+}
+
+/// A sentinel that can be made unreachable.
+struct FlakySigner {
+    signer: LocalSigner,
+    is_sentinel_offline: Arc<AtomicBool>,
+}
+
+impl FlakySigner {
+    fn available(&mut self) -> Result<&mut LocalSigner, SignerError> {
+        if self.is_sentinel_offline.load(Ordering::Acquire) {
+            return Err(SignerError::Unreachable {
+                tries: 1,
+                last: "the sentinel is offline".to_owned(),
+            });
+        }
+        Ok(&mut self.signer)
+    }
+}
+
+impl Signer for FlakySigner {
+    fn proposals(&mut self, requests: &[ProposalRequest]) -> Result<Vec<[u8; 64]>, SignerError> {
+        self.available()?.proposals(requests)
+    }
+
+    fn votes(&mut self, member: u16, requests: &[VoteRequest]) -> Result<Vec<Vote>, SignerError> {
+        self.available()?.votes(member, requests)
+    }
+
+    fn notice(
+        &mut self,
+        member: u16,
+        epoch: u64,
+        notice: &Notice,
+    ) -> Result<NoticeSignature, SignerError> {
+        self.available()?.notice(member, epoch, notice)
+    }
+
+    fn evidence(&mut self, nonce: &[u8]) -> Result<Vec<u8>, SignerError> {
+        self.available()?.evidence(nonce)
+    }
+
+    fn status(&mut self) -> Result<Status, SignerError> {
+        self.available()?.status()
+    }
+
+    fn measurement(&self) -> Hash {
+        self.signer.measurement()
+    }
+
+    fn vote_key(&self) -> [u8; 32] {
+        self.signer.vote_key()
+    }
+}
+
+/// A cluster under test.
+pub struct Cluster {
+    pub temp_dir: tempfile::TempDir,
+    pub genesis: Genesis,
+    pub members: Vec<Member>,
+    pub users: Vec<UserId>,
+    pub wallets: Vec<WalletId>,
+    pub options: MemberOptions,
+}
+
+impl Cluster {
+    pub fn new(executors: usize, witnesses: usize, accounts: u64) -> Self {
+        Self::with(executors, witnesses, accounts, |_| {})
+    }
+
+    /// Creates a cluster whose genesis is first modified by `change`.
+    pub fn with(
+        executors: usize,
+        witnesses: usize,
+        accounts: u64,
+        change: impl FnOnce(&mut Genesis),
+    ) -> Self {
+        let _ = tracing_subscriber::fmt()
+            .with_env_filter(std::env::var("KANJO_LOG").unwrap_or_else(|_| "warn".to_owned()))
+            .with_test_writer()
+            .try_init();
+        let temp_dir = tempfile::tempdir().expect("a directory");
+        let mut genesis = genesis("Test cluster", accounts, VOTE_SECRET);
+        genesis.voters.clear();
+        let mut members = Vec::new();
+        for n in 0..executors + witnesses {
+            let vote_seed = [n as u8 + 1; 32];
+            let vote = SecretKey::from_seed(KeyKind::Ed25519, vote_seed).expect("a key").public();
+            let PublicKey::Ed25519(key) = vote else { unreachable!("an Ed25519 key") };
+            let link = TransportKey::generate().expect("a key");
+            let api = SocketAddr::from(([127, 0, 0, 1], kanjo_testing::free_port()));
+            genesis.voters.push(Voter {
+                name: format!("node-{}", n + 1),
+                key,
+                kind: if n < executors { MemberKind::Executor } else { MemberKind::Witness },
+                link: Some(VoterEndpoint {
+                    key: link.public(),
+                    address: format!("127.0.0.1:{}", kanjo_testing::free_port()),
+                    api: format!("http://{api}"),
+                    attestor: Some(attestor()),
+                }),
+            });
+            let dir = temp_dir.path().join(format!("node-{}", n + 1));
+            let (node, void, is_sentinel_offline) = (None, BTreeSet::new(), Arc::default());
+            let is_full = Arc::default();
+            members.push(Member {
+                is_full,
+                segment_delay: Duration::ZERO,
+                dir,
+                vote_seed,
+                link,
+                api,
+                node,
+                void,
+                is_sentinel_offline,
+            });
+        }
+        genesis.cluster.governors = vec!["u0".to_owned()];
+        genesis.cluster.threshold = 1;
+        change(&mut genesis);
+        for member in &members {
+            kanjo_node::persist::data::create_member(&member.dir, &genesis, &member.link)
+                .expect("made");
+        }
+        let name = |n: u64| format!("u{n}");
+        Self {
+            users: (0..accounts).filter_map(|n| genesis.user_id(&name(n))).collect(),
+            wallets: (0..accounts).filter_map(|n| genesis.wallet_id(&name(n), 0)).collect(),
+            temp_dir,
+            genesis,
+            members,
+            options: MemberOptions { eject_after: Duration::from_secs(2), ..Default::default() },
+        }
+    }
+
+    pub fn signer(&self, n: usize) -> LocalSigner {
+        let member = &self.members[n];
+        let dir = member.dir.join("sentinel");
+        std::fs::create_dir_all(&dir).expect("a directory");
+        let slot = |name: &str| {
+            let (file, value) =
+                SlotFile::open(Arc::new(RealDisk), &dir.join(name)).expect("a slot");
+            (Box::new(file) as Box<dyn kanjo_sentinel::double_sign_guard::RecordStore>, value)
+        };
+        let parts = LocalParts {
+            vote_seed: member.vote_seed,
+            attestor_seed: ATTESTOR_SEED,
+            guard: slot("guard"),
+            counter: slot("counter"),
+            unsynced: None,
+            epoch_heights: NonZeroU64::new(64).expect("not zero"),
+        };
+        let certificate = self.genesis.voters[n].certificate();
+        LocalSigner::open(parts, self.genesis.chain_id(), &certificate, Hash([3; 32]))
+            .expect("a signer")
+    }
+
+    pub fn start(&mut self, n: usize) {
+        self.start_with(n, None);
+    }
+
+    /// Starts member `n`, with its retained state after a rollback.
+    fn start_with(&mut self, n: usize, mut retained: Option<RetainedState>) {
+        let member = &self.members[n];
+        let (signer, is_sentinel_offline) = (self.signer(n), member.is_sentinel_offline.clone());
+        let signer = Box::new(FlakySigner { signer, is_sentinel_offline });
+        let mut config = Config::new(&member.dir);
+        config.listen = member.api;
+        config.block_interval_ms = 2;
+        config.segment_bytes = 256 << 10;
+        config.checkpoint_interval_s = 1;
+        config.verify_threads = 1;
+        let node = start_member(
+            config,
+            &self.options,
+            signer,
+            Arc::new(SmallDisk {
+                segment_delay: member.segment_delay,
+                is_full: member.is_full.clone(),
+            }),
+            Arc::new(SystemClock),
+            member.void.clone(),
+            &mut retained,
+        );
+        assert!(retained.is_none(), "the retained state is consumed");
+        self.members[n].node = Some(node.expect("the member starts"));
+    }
+
+    pub fn start_all(&mut self) {
+        (0..self.members.len()).for_each(|n| self.start(n));
+    }
+
+    /// Restarts the members that need a rollback, and panics if one has failed.
+    pub fn supervise(&mut self) {
+        for n in 0..self.members.len() {
+            let reason_to_stop = self.members[n].node.as_ref().and_then(RunningNode::stop_reason);
+            match reason_to_stop {
+                None => {}
+                Some(StopReason::Rollback { void, reason }) => {
+                    eprintln!("node-{} rolls back: {reason}", n + 1);
+                    self.members[n].void.extend(void);
+                    let retained =
+                        self.members[n].node.take().expect("running").stop_for_rollback();
+                    let retained = retained.ok().flatten();
+                    let waits = std::net::TcpStream::connect(self.members[n].api).is_ok();
+                    assert!(
+                        waits || retained.is_none(),
+                        "connections are not refused during a rollback"
+                    );
+                    self.start_with(n, retained);
+                }
+                Some(StopReason::Failed(reason)) => panic!("node-{} failed: {reason}", n + 1),
+            }
+        }
+    }
+
+    pub fn client(&self, n: usize) -> Client {
+        Client::new(&format!("http://{}", self.members[n].api)).expect("a client")
+    }
+
+    /// Waits for a leader that accepts payments, and returns it.
+    pub fn wait_leader(&mut self) -> usize {
+        let deadline = Instant::now() + Duration::from_secs(20);
+        while Instant::now() < deadline {
+            self.supervise();
+            for n in 0..self.members.len() {
+                // Followers forward payments, so also check that it leads.
+                if self.members[n].node.is_some()
+                    && self.leads(n)
+                    && self.try_pay(n, 0, 1, 1) == Some(ResultCode::Ok)
+                {
+                    return n;
+                }
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        panic!("no leader in 20 seconds");
+    }
+
+    /// Returns whether member `n` reports itself as the leader.
+    pub fn leads(&self, n: usize) -> bool {
+        self.client(n).cluster().is_ok_and(|status| status.leader == Some(status.me))
+    }
+
+    pub fn transaction(&self, from: usize, to: usize, amount: u128) -> SignedTransaction {
+        let draft = TransactionBuilder::new(self.genesis.chain_id(), self.users[from]);
+        let operation = transfer(self.wallets[from], self.wallets[to], amount);
+        draft.operations(vec![operation]).sign(&key(from as u64)).expect("a transaction")
+    }
+
+    pub fn try_pay(&self, at: usize, from: usize, to: usize, amount: u128) -> Option<ResultCode> {
+        self.record(at, &self.transaction(from, to, amount))
+    }
+
+    pub fn record(&self, at: usize, signed: &SignedTransaction) -> Option<ResultCode> {
+        match self.client(at).submit(signed) {
+            Ok(SubmitOutcome::Recorded { result, .. }) => Some(result),
+            _ => None,
+        }
+    }
+
+    pub fn pay(&mut self, at: usize, from: usize, to: usize, amount: u128) -> ResultCode {
+        self.try_pay(at, from, to, amount).expect("the payment is recorded")
+    }
+
+    /// Sends payments round-robin and asserts that each succeeds.
+    pub fn pay_rounds(&mut self, at: usize, rounds: usize) {
+        for round in 0..rounds {
+            assert_eq!(self.pay(at, round % 4, (round + 1) % 4, 5), ResultCode::Ok);
+        }
+    }
+
+    pub fn balances(&self, at: usize) -> Vec<u128> {
+        let client = self.client(at);
+        self.wallets.iter().map(|wallet| balance(&client, *wallet, VSM)).collect()
+    }
+
+    /// Performs a planned shutdown of member `n`.
+    pub fn leave_and_stop(&mut self, n: usize) {
+        self.members[n]
+            .node
+            .as_ref()
+            .expect("running")
+            .leave()
+            .expect("the leave notice is accepted");
+        self.stop(n);
+    }
+
+    /// Waits until every running member has `voters` voters in both its ledger and Raft. Until
+    /// then, a failure could break the old quorum.
+    pub fn wait_voters(&mut self, voters: usize) {
+        let deadline = Instant::now() + Duration::from_secs(40);
+        loop {
+            self.supervise();
+            let views: Vec<_> = self.running().iter().map(|n| self.voters(*n)).collect();
+            let is_settled = |(ledger, raft_voters): &(Vec<u16>, Vec<Vec<u16>>)| {
+                ledger.len() == voters && raft_voters.as_slice() == [ledger.clone()]
+            };
+            if views.iter().all(is_settled) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "voters: {views:?}, not {voters}");
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+
+    /// Returns the voters according to a member's ledger and its Raft configuration.
+    fn voters(&self, n: usize) -> (Vec<u16>, Vec<Vec<u16>>) {
+        let Ok(status) = self.client(n).cluster() else { return Default::default() };
+        let is_voter = |node: &&NodeView| node.status == MemberStatus::Voting;
+        let voters = status.nodes.iter().filter(is_voter).map(|node| node.number);
+        (voters.collect(), status.engine_voters)
+    }
+
+    pub fn running(&self) -> Vec<usize> {
+        (0..self.members.len()).filter(|n| self.members[*n].node.is_some()).collect()
+    }
+
+    /// Asserts that all running members converge on the same height and header.
+    pub fn assert_agree(&mut self, within: Duration) {
+        let deadline = Instant::now() + within;
+        loop {
+            self.supervise();
+            let tips: Vec<_> = self.running().iter().map(|n| self.tip(*n)).collect();
+            if tips.windows(2).all(|pair| pair[0] == pair[1]) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "the members differ: {tips:?}");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    pub fn tip(&self, n: usize) -> (u64, Hash) {
+        let status = self.client(n).status().expect("a status");
+        (status.height, status.header_hash)
+    }
+
+    pub fn stop(&mut self, n: usize) {
+        self.members[n].node.take().expect("running").stop().expect("stops cleanly");
+    }
+
+    /// Asserts that every stopped member passes the audit, with the same last header.
+    pub fn assert_audits_clean(&self) {
+        let audited = |member: &Member| {
+            let report = audit::verify(&member.dir, &mut |_| {}).expect("audited");
+            assert!(report.ok, "the audit found {:?}", report.first_error);
+            assert!(report.transactions > 0);
+            report.header_hash
+        };
+        let hashes: Vec<_> = self.members.iter().map(audited).collect();
+        assert!(hashes.windows(2).all(|pair| pair[0] == pair[1]), "{hashes:?}");
+    }
+
+    /// Stops all members, the leader last. Otherwise a new leader would be elected at once, and its
+    /// first entry would be missing on the members already stopped.
+    pub fn stop_all(&mut self) {
+        let mut running = self.running();
+        running.sort_by_cached_key(|n| self.leads(*n));
+        for n in running {
+            self.stop(n);
+        }
+    }
+}

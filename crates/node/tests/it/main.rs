@@ -1,0 +1,22 @@
+//! Integration tests of the node over HTTP: with faulty disks and clocks, as a single node and in
+//! clusters.
+//!
+//! They form one test binary, so that shared code is compiled and linked only once.
+#![allow(missing_docs, dead_code, reason = "tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
+
+mod api;
+mod archive;
+mod audit;
+mod cluster;
+mod cluster_api;
+mod cluster_faults;
+mod cluster_quarantine;
+mod common;
+mod faults;
+mod forward;
+mod integrity;
+mod money;
+mod records;
+mod slow_lane;
+mod timers;

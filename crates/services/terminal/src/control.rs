@@ -1,0 +1,467 @@
+//! The control socket: commands send one line of JSON to the running terminal over a Unix socket in
+//! its directory, and receive one line back. Anyone with access to the directory can control the
+//! terminal.
+//!
+//! Each request includes the roster id under which its amounts and names were interpreted, because
+//! the running terminal may still use an older `arrangement.json`.
+
+use crate::config::PeerInfo;
+use crate::ledger::LedgerError;
+use crate::limits::{PreferenceChange, PreferencesFile};
+use crate::rings::{RingRequest, RingStatus};
+use crate::rounds::{RoundDriver, RoundError};
+use crate::service::{Service, TerminalError};
+use kanjo_netting::round::Phase;
+use kanjo_netting::{Obligation, Party};
+use kanjo_types::{Hash, NettingId, UserId, WalletId};
+use serde::{Deserialize, Serialize};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// Maximum request size in bytes: about 100,000 instructions.
+const LINE_MAX: u64 = 32 << 20;
+/// Timeout for transferring one whole line in either direction.
+const LINE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for a response, which may be queued behind other commands.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Number of worker threads, so that one slow command does not delay the others.
+const WORKERS: usize = 8;
+/// Back-off after `accept` fails, for example for lack of file descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+/// Maximum size of one write, so that a single write cannot overrun the deadline.
+const WRITE_BYTES: usize = 64 << 10;
+
+/// A payment instruction: a new obligation to another bank.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Instruction {
+    /// The payee's name or business identifier code.
+    pub to: String,
+    /// The amount in smallest units.
+    pub amount: u64,
+    /// The payment reference, which must be unique per payee.
+    pub reference: String,
+}
+
+/// A command.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Request {
+    /// Adds these obligations atomically.
+    Owe(Vec<Instruction>),
+    /// Returns the terminal's status.
+    Status,
+    /// Lists all obligations.
+    List,
+    /// Deposits an amount in smallest units from the bank's wallet into the netting. If the flag is
+    /// set, does so even during a round, which excludes the bank from that round.
+    PayIn(u64, bool),
+    /// Withdraws an amount from the netting to the bank's wallet. The flag is the same as for a
+    /// deposit.
+    PayOut(u64, bool),
+    /// Opens a netting round.
+    Net,
+    /// Starts a ring, or configures this terminal for one.
+    Ring(RingRequest),
+    /// Returns the status of the latest ring.
+    RingStatus,
+    /// Changes a limit or priority. If the flag is set, does so even during a round, which the bank
+    /// then leaves.
+    Wish(PreferenceChange, bool),
+}
+
+/// The terminal's status on the ledger.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LedgerStatus {
+    /// The netting's id.
+    pub netting: NettingId,
+    /// The ledger user that acts for the bank.
+    pub user: UserId,
+    /// The bank's wallet.
+    pub wallet: WalletId,
+    /// The bank's balance in the netting, in smallest units.
+    pub balance: i128,
+    /// Number of rounds so far; `None` if the arrangement is not on the ledger yet.
+    pub rounds: Option<u64>,
+    /// The phase of the current round.
+    pub phase: Option<String>,
+    /// The outcome of the last round.
+    pub last: Option<String>,
+    /// The error that is blocking rounds, if any.
+    pub trouble: Option<String>,
+    /// The bank's limits and priorities.
+    pub wishes: PreferencesFile,
+}
+
+/// The position against one other bank. Amounts are in smallest units.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BilateralPosition {
+    /// The other bank's name.
+    pub bank: String,
+    /// Whether its terminal is connected.
+    pub connected: bool,
+    /// The amount that it owes this bank.
+    pub owing: u128,
+    /// The amount that this bank owes it.
+    pub owed: u128,
+    /// The amount that it has not accepted yet.
+    pub waiting: u128,
+    /// The error from the last delivery attempt, if any.
+    pub trouble: Option<String>,
+}
+
+/// An obligation in a listing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedObligation {
+    /// The payer.
+    pub from: String,
+    /// The payee.
+    pub to: String,
+    /// The amount in smallest units.
+    pub amount: u64,
+    /// The payment reference.
+    pub reference: String,
+    /// Whether both banks have signed it.
+    pub signed: bool,
+}
+
+/// The response to a command.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Response {
+    /// Success, with the number of obligations or the ring's id.
+    Done(u64),
+    /// The terminal's status.
+    Status {
+        /// This bank's name.
+        bank: String,
+        /// The net position: receivables minus payables.
+        position: i128,
+        /// The position against each other bank.
+        with: Vec<BilateralPosition>,
+        /// The journal error that halted the terminal, if any.
+        broken: Option<String>,
+        /// The status on the ledger, if the arrangement has one.
+        ledger: Option<Box<LedgerStatus>>,
+    },
+    /// All obligations.
+    List(Vec<ListedObligation>),
+    /// The latest ring, if any.
+    Ring(Option<Box<RingStatus>>),
+    /// The command was rejected for the given reason.
+    Refused(String),
+    /// The outcome is unknown: the command may or may not have taken effect.
+    Unsure(String),
+}
+
+impl From<TerminalError> for Response {
+    fn from(error: TerminalError) -> Self {
+        match error {
+            TerminalError::OutcomeUnknown(_) => Self::Unsure(error.to_string()),
+            _ => Self::Refused(error.to_string()),
+        }
+    }
+}
+
+/// The reason a command received no response.
+#[derive(Debug, thiserror::Error)]
+pub enum ControlError {
+    /// No terminal is listening.
+    #[error("no terminal is running in {0}")]
+    NotRunning(PathBuf),
+    /// The command was not sent and had no effect.
+    #[error("{0}")]
+    NotSent(io::Error),
+    /// The command may or may not have taken effect.
+    #[error("the connection to the terminal failed before it responded: {0}")]
+    NoResponse(#[from] io::Error),
+}
+
+/// A stream with an overall deadline, which a slow peer cannot extend.
+struct DeadlineStream {
+    stream: UnixStream,
+    deadline: Instant,
+}
+
+impl DeadlineStream {
+    fn remaining(&self) -> io::Result<Option<Duration>> {
+        let remaining = self.deadline.saturating_duration_since(Instant::now());
+        if remaining.is_zero() { Err(ErrorKind::TimedOut.into()) } else { Ok(Some(remaining)) }
+    }
+}
+
+/// Maps `WouldBlock`, which Unix returns for an expired socket timeout, to `TimedOut`.
+fn timed_out(error: io::Error) -> io::Error {
+    if error.kind() == ErrorKind::WouldBlock { ErrorKind::TimedOut.into() } else { error }
+}
+
+impl Read for DeadlineStream {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.stream.set_read_timeout(self.remaining()?)?;
+        self.stream.read(buffer).map_err(timed_out)
+    }
+}
+
+impl Write for DeadlineStream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.stream.set_write_timeout(self.remaining()?)?;
+        self.stream.write(bytes.get(..WRITE_BYTES).unwrap_or(bytes)).map_err(timed_out)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.stream.flush()
+    }
+}
+
+fn socket(dir: &Path) -> PathBuf {
+    dir.join("control")
+}
+
+/// Adds a hint to the error for a socket path that is too long (over about 100 bytes).
+fn with_path_hint(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
+    let why = format!(
+        "{} is not a valid socket path: pass a shorter --data path, such as a relative one",
+        path.display()
+    );
+    move |error| match error.kind() {
+        ErrorKind::InvalidInput => io::Error::new(ErrorKind::InvalidInput, why),
+        _ => error,
+    }
+}
+
+/// Sends a command to the terminal running in `dir`. `roster` identifies the arrangement that the
+/// command was built with.
+///
+/// # Errors
+/// [`ControlError`] if no response is received.
+pub fn send_request(
+    dir: &Path,
+    roster: &Hash,
+    request: &Request,
+) -> Result<Response, ControlError> {
+    let line = serde_json::to_string(&(roster, request)).map_err(io::Error::from);
+    let line = line.map_err(ControlError::NotSent)? + "\n";
+    if line.len() as u64 > LINE_MAX {
+        let why = format!("the request is too large ({} bytes): split the file", line.len());
+        return Err(ControlError::NotSent(io::Error::new(ErrorKind::InvalidInput, why)));
+    }
+    let path = socket(dir);
+    let stream = UnixStream::connect(&path).map_err(|error| match error.kind() {
+        ErrorKind::NotFound | ErrorKind::ConnectionRefused => {
+            ControlError::NotRunning(dir.to_path_buf())
+        }
+        _ => ControlError::NotSent(with_path_hint(&path)(error)),
+    })?;
+    let mut stream = DeadlineStream { stream, deadline: Instant::now() + LINE_TIMEOUT };
+    stream.write_all(line.as_bytes())?;
+    stream.deadline = Instant::now() + RESPONSE_TIMEOUT;
+    let mut answer = String::new();
+    BufReader::new(stream).read_line(&mut answer)?;
+    Ok(serde_json::from_str(&answer).map_err(io::Error::from)?)
+}
+
+/// The control socket of a running terminal. Dropping it stops the workers and removes the socket.
+pub struct ControlSocket {
+    path: PathBuf,
+    stop: Arc<AtomicBool>,
+}
+
+impl Drop for ControlSocket {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        // Wake the workers that are blocked in `accept`.
+        for _ in 0..WORKERS {
+            let _ = UnixStream::connect(&self.path);
+        }
+        let _ = std::fs::remove_file(&self.path);
+    }
+}
+
+/// Starts the worker threads that serve commands. The journal's lock guarantees that no other
+/// terminal runs in `dir`, so an existing socket is stale.
+pub(crate) fn listen(dir: &Path, service: &Arc<Service>) -> io::Result<ControlSocket> {
+    let path = socket(dir);
+    if path.exists() {
+        std::fs::remove_file(&path)?;
+    }
+    let listener = Arc::new(UnixListener::bind(&path).map_err(with_path_hint(&path))?);
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
+    let controls = ControlSocket { path, stop: Arc::default() };
+    for _ in 0..WORKERS {
+        let (listener, stop, service) = (listener.clone(), controls.stop.clone(), service.clone());
+        let work = move || serve_all(&listener, &stop, &service);
+        thread::Builder::new().name("control".to_owned()).spawn(work)?;
+    }
+    Ok(controls)
+}
+
+fn serve_all(listener: &UnixListener, stop: &AtomicBool, service: &Arc<Service>) {
+    loop {
+        let accepted = listener.accept();
+        if stop.load(Ordering::Relaxed) {
+            return;
+        }
+        match accepted {
+            Ok((stream, _)) => {
+                if let Err(error) = serve(stream, service) {
+                    tracing::debug!(%error, "control connection failed");
+                }
+            }
+            Err(error) => {
+                tracing::warn!(%error, "could not accept a control connection");
+                thread::sleep(ACCEPT_BACKOFF);
+            }
+        }
+    }
+}
+
+fn serve(stream: UnixStream, service: &Arc<Service>) -> io::Result<()> {
+    let mut stream = DeadlineStream { stream, deadline: Instant::now() + LINE_TIMEOUT };
+    let mut line = String::new();
+    BufReader::new(Read::take(&mut stream, LINE_MAX)).read_line(&mut line)?;
+    let answer = match serde_json::from_str::<(Hash, Request)>(&line) {
+        Ok((roster, _)) if roster != *service.arrangement().roster().id() => {
+            let why = "the terminal is running with a different arrangement than its \
+                arrangement.json: restart it, or restore the old file";
+            Response::Refused(why.to_owned())
+        }
+        Ok((_, request)) => answer(service, request),
+        Err(error) => Response::Refused(format!("invalid command: {error}")),
+    };
+    stream.deadline = Instant::now() + LINE_TIMEOUT;
+    stream.write_all((serde_json::to_string(&answer)? + "\n").as_bytes())
+}
+
+fn answer(service: &Arc<Service>, request: Request) -> Response {
+    match request {
+        Request::Owe(instructions) => owe(service, instructions),
+        Request::Status => status(service),
+        Request::List => list(service),
+        Request::PayIn(amount, force) => on_ledger(service, |rounds| rounds.pay_in(amount, force)),
+        Request::PayOut(amount, force) => {
+            on_ledger(service, |rounds| rounds.pay_out(service, amount, force))
+        }
+        Request::Net => on_ledger(service, RoundDriver::open),
+        Request::Ring(order) => match service.ring(&order) {
+            Ok(id) => Response::Done(id),
+            Err(why) => Response::Refused(why),
+        },
+        Request::RingStatus => Response::Ring(service.ring_status().map(Box::new)),
+        Request::Wish(wish, force) => {
+            on_ledger(service, |rounds| rounds.set_preference(service, &wish, force))
+        }
+    }
+}
+
+fn on_ledger(
+    service: &Service,
+    action: impl FnOnce(&RoundDriver) -> Result<(), RoundError>,
+) -> Response {
+    let Some(rounds) = service.rounds() else {
+        let why = "this arrangement has no ledger: create one that does with 'kanjo terminal \
+                arrange --token'";
+        return Response::Refused(why.to_owned());
+    };
+    match action(rounds) {
+        Ok(()) => Response::Done(1),
+        Err(RoundError::Terminal(error)) => error.into(),
+        // The transaction may or may not have reached the ledger.
+        Err(RoundError::Ledger(LedgerError::Client(error))) if error.is_temporary() => {
+            Response::Unsure(format!(
+                "{error}; the command may have taken effect: check 'kanjo terminal status'"
+            ))
+        }
+        Err(error) => Response::Refused(error.to_string()),
+    }
+}
+
+fn ledger_status(service: &Service) -> Option<Box<LedgerStatus>> {
+    let rounds = service.rounds()?;
+    let (line, status) = (rounds.ledger(), rounds.status());
+    let phase = status.phase.map(|phase| match phase {
+        Phase::Gathering => "gathering obligations",
+        Phase::Proving => "proving that all can pay",
+        Phase::Settled => "settling",
+        Phase::Empty => "over",
+    });
+    Some(Box::new(LedgerStatus {
+        netting: line.netting,
+        user: line.user,
+        wallet: line.wallet,
+        balance: service.balance(),
+        rounds: status.netting.map(|netting| netting.round),
+        phase: phase.map(str::to_owned),
+        last: status.last,
+        trouble: status.error,
+        wishes: service.preferences(),
+    }))
+}
+
+fn owe(service: &Service, instructions: Vec<Instruction>) -> Response {
+    let count = instructions.len() as u64;
+    let read = |(place, one): (usize, Instruction)| {
+        obligation(service, one).map_err(|why| format!("instruction {place}: {why}"))
+    };
+    let all: Result<Vec<Obligation>, String> = (1..).zip(instructions).map(read).collect();
+    match all.map(|all| service.owe(all)) {
+        Ok(Ok(())) => Response::Done(count),
+        Ok(Err(error)) => error.into(),
+        Err(why) => Response::Refused(why),
+    }
+}
+
+fn obligation(service: &Service, one: Instruction) -> Result<Obligation, String> {
+    let Instruction { to, amount, reference } = one;
+    let reference = reference.trim().to_owned();
+    // Checked here rather than in the state machine, since old journals may contain empty
+    // references.
+    if reference.is_empty() {
+        return Err("it has no reference, which is needed to detect duplicates".to_owned());
+    }
+    let all = service.arrangement();
+    let payee = all.find(&to).ok_or_else(|| {
+        let known: Vec<&str> = all.banks.iter().map(|card| card.name.as_str()).collect();
+        format!("there is no bank '{to}'; the banks are {}", known.join(", "))
+    })?;
+    Ok(Obligation { payer: service.me(), payee, amount, reference })
+}
+
+fn status(service: &Service) -> Response {
+    let (all, me) = (service.arrangement(), service.me());
+    let (position, positions) = service.positions();
+    let with = |(party, card): (Party, &PeerInfo)| {
+        let amounts = positions.get(&party).copied().unwrap_or_default();
+        BilateralPosition {
+            bank: card.name.clone(),
+            connected: service.is_connected(party),
+            owing: amounts.receivable,
+            owed: amounts.payable,
+            waiting: amounts.unaccepted,
+            trouble: service.last_error(party),
+        }
+    };
+    let others = (0..).map(Party).zip(&all.banks).filter(|(party, _)| *party != me);
+    let (bank, with) = (all.name_of(me), others.map(with).collect());
+    let (broken, ledger) = (service.halted(), ledger_status(service));
+    Response::Status { bank, position, with, broken, ledger }
+}
+
+fn list(service: &Service) -> Response {
+    let all = service.arrangement();
+    let listed = |(one, signed): (Obligation, bool)| ListedObligation {
+        from: all.name_of(one.payer),
+        to: all.name_of(one.payee),
+        amount: one.amount,
+        reference: one.reference,
+        signed,
+    };
+    match service.obligations() {
+        Ok(found) => Response::List(found.into_iter().map(listed).collect()),
+        Err(error) => error.into(),
+    }
+}

@@ -1,0 +1,356 @@
+//! The terminal's ledger client: reads the bulletin board of netting rounds and submits this bank's
+//! operations.
+//!
+//! Each version of the netting's row is an entry on the board. All readers see the same order and
+//! timestamps.
+
+use crate::config::LedgerConfig;
+use kanjo_client::api::{RecordView, SubmitOutcome};
+use kanjo_client::{BuildError, Client, ClientError, Page, TransactionBuilder};
+use kanjo_netting::settlement::{Books, Payout, SettledPrefix, Settlement};
+use kanjo_netting::{Party, Roster};
+use kanjo_types::netting::{NettingAccount, NettingRecord};
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::signature::SecretKey;
+use kanjo_types::{
+    Access, Amount, NettingId, Operation, ResultCode, TransactionId, UserId, WalletId, codec,
+};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Number of versions of the netting's row to read per request.
+const PAGE: usize = 100;
+
+/// An error in a request to the ledger.
+#[derive(Debug, thiserror::Error)]
+pub enum LedgerError {
+    /// The request to the node failed.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The transaction could not be built.
+    #[error(transparent)]
+    Draft(#[from] BuildError),
+    /// The ledger recorded the transaction as failed.
+    #[error("{0}")]
+    Failed(ResultCode),
+    /// The ledger refused the transaction without recording it.
+    #[error("{0}")]
+    Refused(String),
+    /// The arrangement has not been created on the ledger.
+    #[error(
+        "the arrangement is not on the ledger yet: once every bank's terminal has run, the \
+            token's issuer must run 'kanjo netting create arrangement.json'"
+    )]
+    NettingNotFound,
+    /// The node's response was not of the expected kind.
+    #[error("unexpected response from the node: expected {0}")]
+    UnexpectedResponse(&'static str),
+}
+
+impl LedgerError {
+    /// Returns the result code if the ledger recorded the failure.
+    #[must_use]
+    pub fn failed(&self) -> Option<ResultCode> {
+        match self {
+            Self::Failed(code) => Some(*code),
+            _ => None,
+        }
+    }
+}
+
+/// An event on the bulletin board.
+#[derive(Debug)]
+pub enum BoardEvent {
+    /// A round was opened.
+    Opened,
+    /// A member posted a message in the round.
+    Posted(Vec<u8>),
+    /// A member made a deposit.
+    PaidIn(Amount),
+    /// A member made a withdrawal.
+    PaidOut(Amount),
+    /// A settlement was applied.
+    Settled(Box<Settlement>),
+}
+
+/// An event on the bulletin board, with its author, time and position.
+#[derive(Debug)]
+pub struct BoardEntry {
+    /// The version of the netting's row. One version can contain several events.
+    pub version: u64,
+    /// The ledger time, in milliseconds.
+    pub time_ms: u64,
+    /// The block height and the position within the block.
+    pub at: (u64, u32),
+    /// The member that caused the event.
+    pub author: Party,
+    /// The event.
+    pub event: BoardEvent,
+}
+
+/// A bank's client for the ledger.
+pub struct LedgerClient {
+    client: Client,
+    config: LedgerConfig,
+    key: SecretKey,
+    /// The id of the arrangement's netting.
+    pub netting: NettingId,
+    /// This bank.
+    pub me: Party,
+    /// The ledger user that acts for the bank.
+    pub user: UserId,
+    /// The bank's wallet, which holds its funds outside the netting.
+    pub wallet: WalletId,
+    roster: Arc<Roster>,
+}
+
+impl LedgerClient {
+    /// Creates a ledger client without connecting to the node.
+    #[must_use]
+    pub fn new(
+        client: Client,
+        config: LedgerConfig,
+        key: SecretKey,
+        me: Party,
+        roster: Arc<Roster>,
+    ) -> Self {
+        let user = config.user(&key.public());
+        let wallet = WalletId::derive(config.chain, user, 0);
+        let netting = NettingId::derive(roster.id(), config.token);
+        Self { client, config, key, netting, me, user, wallet, roster }
+    }
+
+    fn submit(&self, operations: Vec<Operation>) -> Result<TransactionId, LedgerError> {
+        let draft = TransactionBuilder::new(self.config.chain, self.user).operations(operations);
+        match self.client.submit_binary(&draft.sign(&self.key)?)? {
+            SubmitOutcome::Recorded { id, result: ResultCode::Ok, .. } => Ok(id),
+            SubmitOutcome::Recorded { result, .. } => Err(LedgerError::Failed(result)),
+            SubmitOutcome::Refused { refusal, field } => {
+                Err(LedgerError::Refused(format!("{refusal} ({field})")))
+            }
+        }
+    }
+
+    /// Creates this bank's user and wallet if they do not exist.
+    ///
+    /// # Errors
+    /// [`LedgerError`], for example if the ledger does not allow open registration.
+    pub fn register(&self) -> Result<(), LedgerError> {
+        let exists = |found: Result<(), ClientError>| match found {
+            Ok(()) => Ok(true),
+            Err(error) if error.is_not_found() => Ok(false),
+            Err(error) => Err(error),
+        };
+        let mut operations = Vec::new();
+        if !exists(self.client.user(self.user).map(drop))? {
+            let access = Access::Single(self.key.public());
+            operations.push(Operation::CreateUser { access, number: 0 });
+        }
+        if !exists(self.client.wallet(self.wallet).map(drop))? {
+            operations.push(Operation::CreateWallet { owner: self.user, number: 0 });
+        }
+        if operations.is_empty() { Ok(()) } else { self.submit(operations).map(drop) }
+    }
+
+    /// Returns the timestamp of the latest final block, in milliseconds.
+    ///
+    /// # Errors
+    /// [`LedgerError::Client`].
+    pub fn time_ms(&self) -> Result<u64, LedgerError> {
+        Ok(self.client.status()?.time_ms)
+    }
+
+    /// Returns the current version of the netting's row.
+    ///
+    /// # Errors
+    /// [`LedgerError::NettingNotFound`] if the netting does not exist.
+    pub fn newest(&self) -> Result<NettingRecord, LedgerError> {
+        let view = self.client.record(Table::Nettings, RowKey::item(self.netting.0));
+        match view {
+            Ok(RecordView { record: Record::Netting(record), .. }) => Ok(*record),
+            Ok(_) => Err(LedgerError::UnexpectedResponse("a netting")),
+            Err(error) if error.is_not_found() => Err(LedgerError::NettingNotFound),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Returns the versions of a row, newest first, up to and including the first one that `wants`
+    /// rejects.
+    fn versions(
+        &self,
+        table: Table,
+        key: RowKey,
+        limit: usize,
+        wants: impl Fn(&RecordView) -> bool,
+    ) -> Result<Vec<RecordView>, LedgerError> {
+        let first = Page { before: None, limit: Some(limit) };
+        let mut page = self.client.record_history(table, key, first)?;
+        let mut all: Vec<RecordView> = Vec::new();
+        loop {
+            for view in page.versions {
+                let is_last = !wants(&view);
+                // Verify the hash links, since a missing version would hide a balance change.
+                let follows = |newer: &RecordView| newer.record.previous() == view.hash;
+                if !all.last().is_none_or(follows) {
+                    return Err(LedgerError::UnexpectedResponse("consecutive versions"));
+                }
+                all.push(view);
+                if is_last {
+                    return Ok(all);
+                }
+            }
+            // A page can be empty if many blocks lie between two versions.
+            let Some(cursor) = page.next_cursor else { return Ok(all) };
+            page = self.client.record_history_from_cursor(table, key, &cursor, limit)?;
+        }
+    }
+
+    /// Returns the events after version `seen` of the netting's row, up to `newest`, oldest first.
+    /// Messages of finished rounds are omitted.
+    ///
+    /// # Errors
+    /// [`LedgerError`].
+    pub fn entries_since(
+        &self,
+        seen: u64,
+        newest: &NettingRecord,
+    ) -> Result<Vec<BoardEntry>, LedgerError> {
+        let upto = newest.links.version;
+        let limit = usize::try_from(upto.saturating_sub(seen)).unwrap_or(PAGE).saturating_add(1);
+        let wants = |view: &RecordView| view.record.version() > seen;
+        let key = RowKey::item(self.netting.0);
+        let versions = self.versions(Table::Nettings, key, limit.min(PAGE), wants)?;
+        let versions: Vec<&RecordView> =
+            versions.iter().filter(|view| view.record.version() <= upto).collect();
+        let mut items = Vec::new();
+        for (index, view) in versions.iter().enumerate().rev().filter(|(_, view)| wants(view)) {
+            let before = versions.get(index + 1).map(|view| &view.record);
+            let is_old = match (&view.record, before) {
+                (Record::Netting(now), Some(Record::Netting(before))) => {
+                    let of = |one: &NettingRecord| (one.round, one.held, one.settled);
+                    of(now) == of(before) && now.round < newest.round
+                }
+                _ => false,
+            };
+            if !is_old {
+                self.items(view, &mut items)?;
+            }
+        }
+        Ok(items)
+    }
+
+    /// Appends the events that a version's transaction caused in this netting.
+    fn items(&self, view: &RecordView, items: &mut Vec<BoardEntry>) -> Result<(), LedgerError> {
+        let transaction = self.client.transaction(view.transaction_id)?;
+        for operation in transaction.transaction.body.operations {
+            let (netting, member, event) = match operation {
+                Operation::OpenNettingRound { netting, member } => {
+                    (netting, member, BoardEvent::Opened)
+                }
+                Operation::PostToNetting { netting, member, message, .. } => {
+                    (netting, member, BoardEvent::Posted(message))
+                }
+                Operation::PayIntoNetting { netting, member, amount, .. } => {
+                    (netting, member, BoardEvent::PaidIn(amount))
+                }
+                Operation::PayOutOfNetting { netting, member, amount, .. } => {
+                    (netting, member, BoardEvent::PaidOut(amount))
+                }
+                Operation::SettleNetting { netting, member, settlement } => {
+                    let settlement = codec::from_bytes::<Settlement>(&settlement);
+                    let settlement =
+                        settlement.map_err(|_| LedgerError::UnexpectedResponse("a settlement"))?;
+                    (netting, member, BoardEvent::Settled(Box::new(settlement)))
+                }
+                _ => continue,
+            };
+            if netting == self.netting {
+                items.push(BoardEntry {
+                    version: view.record.version(),
+                    time_ms: view.time_ms,
+                    at: (view.height, view.position),
+                    author: Party(member),
+                    event,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the public books as of a (height, position) on the ledger.
+    ///
+    /// # Errors
+    /// [`LedgerError`].
+    pub fn books(&self, at: (u64, u32)) -> Result<Arc<Books>, LedgerError> {
+        let (mut balances, mut settled) = (BTreeMap::new(), BTreeMap::new());
+        for party in self.roster.parties() {
+            let account = self.account(party, at)?;
+            balances.insert(party, account.balance);
+            let marks = account.owes.into_iter().map(|owed| {
+                let mark = SettledPrefix { count: owed.count, total: owed.total };
+                ((party, Party(owed.to)), mark)
+            });
+            settled.extend(marks);
+        }
+        Ok(Arc::new(Books::from_parts(self.roster.clone(), balances, settled)))
+    }
+
+    fn account(&self, party: Party, at: (u64, u32)) -> Result<NettingAccount, LedgerError> {
+        let key = RowKey::netting_account(self.netting, party.0);
+        let is_later = |view: &RecordView| (view.height, view.position) > at;
+        let versions = self.versions(Table::NettingAccounts, key, 2, is_later)?;
+        match versions.into_iter().last().filter(|view| !is_later(view)).map(|view| view.record) {
+            Some(Record::NettingAccount(account)) => Ok(*account),
+            _ => Err(LedgerError::UnexpectedResponse("a netting account")),
+        }
+    }
+
+    /// Opens a round.
+    ///
+    /// # Errors
+    /// [`LedgerError`].
+    pub fn open(&self) -> Result<(), LedgerError> {
+        let (netting, member) = (self.netting, self.me.0);
+        self.submit(vec![Operation::OpenNettingRound { netting, member }]).map(drop)
+    }
+
+    /// Posts a message in a round.
+    ///
+    /// # Errors
+    /// [`LedgerError`].
+    pub fn post(&self, round: u64, message: Vec<u8>) -> Result<(), LedgerError> {
+        let (netting, member) = (self.netting, self.me.0);
+        self.submit(vec![Operation::PostToNetting { netting, member, round, message }]).map(drop)
+    }
+
+    /// Submits a settlement.
+    ///
+    /// # Errors
+    /// [`LedgerError`].
+    pub fn settle(&self, settlement: &Settlement) -> Result<(), LedgerError> {
+        let (netting, member) = (self.netting, self.me.0);
+        let settlement = codec::to_bytes(settlement);
+        self.submit(vec![Operation::SettleNetting { netting, member, settlement }]).map(drop)
+    }
+
+    /// Deposits `amount` from this bank's wallet into the netting.
+    ///
+    /// # Errors
+    /// [`LedgerError`].
+    pub fn pay_in(&self, amount: u64) -> Result<(), LedgerError> {
+        let (netting, member, from) = (self.netting, self.me.0, self.wallet);
+        let amount = Amount(amount.into());
+        self.submit(vec![Operation::PayIntoNetting { netting, member, from, amount }]).map(drop)
+    }
+
+    /// Withdraws `amount` from the netting to this bank's wallet.
+    ///
+    /// # Errors
+    /// [`LedgerError`].
+    pub fn pay_out(&self, amount: u64, payout: &Payout) -> Result<(), LedgerError> {
+        let (netting, member, to) = (self.netting, self.me.0, self.wallet);
+        let (amount, proof) = (Amount(amount.into()), codec::to_bytes(payout));
+        let pay = Operation::PayOutOfNetting { netting, member, to, amount, proof };
+        self.submit(vec![pay]).map(drop)
+    }
+}

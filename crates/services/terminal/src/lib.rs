@@ -1,0 +1,39 @@
+//! A bank's netting terminal: agrees bilaterally with other banks on signed, private obligations,
+//! and settles them on a ledger.
+//!
+//! ```text
+//!  kanjo terminal owe, import ──▶ control ──▶ state machine ──▶ journal (one write, one fsync)
+//!                                              │ offer, resent until it is accepted
+//!                                              ▼
+//!                                         the payee's terminal ──▶ its state machine and journal
+//! ```
+//! - [`arrangement`]: the configuration: participants, addresses, keys and currency.
+//! - [`desk`]: a deterministic, event-sourced state machine on top of [`kanjo_netting::terminal`].
+//! - [`journal`]: the write-ahead log of its events.
+//! - [`rounds`]: participation in netting rounds on a [`ledger`], subject to the bank's limits
+//!   ([`wishes`]).
+//! - [`rings`]: the older ring protocol, which needs no ledger.
+//! - [`service`]: the running terminal.
+//! - [`control`]: the local socket for commands.
+//! - [`files`]: import and export of obligations as CSV and ISO 20022.
+//!
+//! # Invariants
+//! - Every event is durable before any resulting message is sent or command is acknowledged. After
+//!   a crash, a terminal therefore repeats the same offers and signatures, never different ones.
+//! - An instruction is rejected if it reuses a reference for the same payee, so importing a file
+//!   twice has no further effect.
+//! - The work and storage that another bank can cause are bounded: one offer at a time, and a
+//!   limited number of unsettled obligations.
+//! - Every signature is bound to the shared arrangement, including its names and keys.
+#![forbid(unsafe_code)]
+
+pub mod config;
+pub mod control;
+pub mod files;
+pub mod journal;
+pub mod ledger;
+pub mod limits;
+pub mod rings;
+pub mod rounds;
+pub mod service;
+pub mod state_machine;

@@ -1,0 +1,420 @@
+//! Participation in netting rounds, with the ledger as the bulletin board: poll for events, post
+//! responses, and submit the settlement.
+//!
+//! ```text
+//!  ledger ──▶ events ──▶ public round state ──▶ response ──▶ post ──▶ ledger
+//!                │                 └─ all proven ──▶ settle ──▶ ledger
+//!                └─ changes to this bank's balance ──▶ state machine, journal
+//! ```
+//! This module has no durable state: after a restart it rebuilds the round from the ledger. A
+//! settlement takes effect only once it is on the ledger.
+
+use crate::ledger::{BoardEntry, BoardEvent, LedgerClient, LedgerError};
+use crate::limits::PreferenceChange;
+use crate::service::{Service, TerminalError};
+use crate::state_machine::BalanceChange;
+use kanjo_netting::Party;
+use kanjo_netting::round::{Message, MessageError, Phase, Round, Timeouts};
+use kanjo_netting::settlement::{Books, SettledChain, Settlement};
+use kanjo_types::netting::NettingRecord;
+use kanjo_types::{Amount, Hash, ResultCode, codec};
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+/// Interval between polls of the ledger.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Delay after a failed poll.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Time after a phase's deadline at which it is considered over, even if no block has confirmed
+/// that.
+const GRACE_MS: u64 = 1_000;
+/// Delay per member before submitting the settlement. One submission is enough, so the first member
+/// submits at once and the others act as staggered fallbacks.
+const SUBMIT_STAGGER: Duration = Duration::from_millis(700);
+/// Time after which a response that has not appeared on the board is posted again.
+const REPOST_AFTER: Duration = Duration::from_secs(3);
+
+/// An error in polling a round or executing a command.
+#[derive(Debug, thiserror::Error)]
+pub enum RoundError {
+    /// A request to the ledger failed.
+    #[error(transparent)]
+    Ledger(#[from] LedgerError),
+    /// The terminal rejected the operation.
+    #[error(transparent)]
+    Terminal(#[from] TerminalError),
+    /// The operation would invalidate the bank's proofs in the current round.
+    #[error(
+        "a round is in progress: retry when it has ended, in at most {0} s, or add --now \
+            to leave the round"
+    )]
+    InProgress(u64),
+    /// The balance does not cover the withdrawal.
+    #[error("this bank's balance in the netting is too low")]
+    InsufficientBalance,
+    /// The operating system's random number generator failed.
+    #[error("the operating system's random number generator failed")]
+    NoRandomness,
+}
+
+/// The status of netting rounds.
+#[derive(Debug, Clone, Default)]
+pub struct RoundStatus {
+    /// The netting's row as last read.
+    pub netting: Option<NettingRecord>,
+    /// The phase of the current round.
+    pub phase: Option<Phase>,
+    /// The outcome of the last round.
+    pub last: Option<String>,
+    /// The error from the last poll, if any.
+    pub error: Option<String>,
+    /// The latest time at which the current round ends.
+    until: Option<Instant>,
+}
+
+/// The driver that takes part in rounds while the terminal runs.
+pub struct RoundDriver {
+    ledger: LedgerClient,
+    status: Mutex<RoundStatus>,
+    stop: AtomicBool,
+}
+
+/// The polling thread's state.
+#[derive(Default)]
+struct State {
+    is_registered: bool,
+    /// The latest processed version of the netting's row, initialised from the state machine.
+    seen: Option<u64>,
+    round: Option<Round>,
+    /// The last ledger time and when it was read, for extrapolating while no blocks are produced.
+    clock: Option<(u64, Instant)>,
+    /// The subject of the last posted message, and when it was posted.
+    posted: Option<(ResponseSubject, Instant)>,
+    /// The time at which all proofs were first seen.
+    proven: Option<Instant>,
+}
+
+/// The subject of a response: the phase, this bank's consent digest, and whether it must defer
+/// everything.
+type ResponseSubject = (Phase, Option<Hash>, bool);
+
+impl State {
+    /// Estimates the current ledger time from the last reading and the elapsed monotonic time,
+    /// since the local wall clock may be wrong.
+    fn now_ms(&mut self, read_ms: u64) -> u64 {
+        let passed = |(at_ms, at): (u64, Instant)| {
+            at_ms.saturating_add(u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX))
+        };
+        let now_ms = self.clock.map_or(0, passed);
+        if read_ms < now_ms {
+            return now_ms;
+        }
+        self.clock = Some((read_ms, Instant::now()));
+        read_ms
+    }
+}
+
+pub(crate) fn random() -> Result<[u8; 32], RoundError> {
+    let mut bytes = [0u8; 32];
+    getrandom::fill(&mut bytes).map_err(|_| RoundError::NoRandomness)?;
+    Ok(bytes)
+}
+
+impl RoundDriver {
+    /// Creates a driver that uses `ledger`.
+    #[must_use]
+    pub fn new(ledger: LedgerClient) -> Self {
+        Self { ledger, status: Mutex::default(), stop: AtomicBool::new(false) }
+    }
+
+    /// Returns the ledger client.
+    #[must_use]
+    pub fn ledger(&self) -> &LedgerClient {
+        &self.ledger
+    }
+
+    /// Returns the current status.
+    #[must_use]
+    pub fn status(&self) -> RoundStatus {
+        self.status.lock().clone()
+    }
+
+    /// Stops the polling thread before its next poll.
+    pub fn stop(&self) {
+        self.stop.store(true, Ordering::Relaxed);
+    }
+
+    /// Polls the ledger until the terminal stops.
+    pub(crate) fn run(&self, service: &Weak<Service>) {
+        let mut state = State::default();
+        while !self.stop.load(Ordering::Relaxed) {
+            let Some(service) = service.upgrade() else { return };
+            let polled = self.poll(&service, &mut state);
+            drop(service);
+            let pause = if polled.is_ok() { POLL_INTERVAL } else { RETRY_DELAY };
+            let trouble = polled.err().map(|error| error.to_string());
+            if let Some(why) = &trouble {
+                tracing::debug!(why, "polling the ledger failed; retrying");
+            }
+            self.status.lock().error = trouble;
+            std::thread::sleep(pause);
+        }
+    }
+
+    fn poll(&self, service: &Service, state: &mut State) -> Result<(), RoundError> {
+        if !state.is_registered {
+            self.ledger.register()?;
+            state.is_registered = true;
+        }
+        // Read the time before the board, so that all events up to that time are included.
+        let time_ms = self.ledger.time_ms()?;
+        let netting = self.ledger.newest()?;
+        let seen = *state.seen.get_or_insert_with(|| service.applied_version());
+        if netting.links.version > seen {
+            let items = self.ledger.entries_since(seen, &netting)?;
+            for items in items.chunk_by(|a, b| a.version == b.version) {
+                self.apply_version(service, state, &netting, items)?;
+            }
+            state.seen = Some(netting.links.version);
+        }
+        if let Some(round) = &mut state.round {
+            round.tick(time_ms);
+        }
+        let now_ms = state.now_ms(time_ms).saturating_sub(GRACE_MS);
+        if let Some(round) = state.round.take_if(|round| round.phase() == Phase::Empty) {
+            self.end(&round, "had nothing to settle");
+        } else if !netting.is_open(time_ms.max(now_ms))
+            && let Some(round) = state.round.take()
+        {
+            self.end(&round, "ended without a settlement");
+        }
+        {
+            let mut status = self.status.lock();
+            status.phase = state.round.as_ref().map(Round::phase);
+            let left = Duration::from_millis(netting.until_ms().saturating_sub(now_ms));
+            status.until = status.phase.and_then(|_| Instant::now().checked_add(left));
+            status.netting = Some(netting);
+        }
+        self.respond(service, state, now_ms)
+    }
+
+    fn end(&self, round: &Round, how: &str) {
+        let out = round.excluded().iter().map(|(party, fault)| format!("; {party} {fault}"));
+        let last = format!("round {} {how}{}", round.number(), out.collect::<String>());
+        self.status.lock().last = Some(last);
+    }
+
+    /// Processes all events of one version of the netting's row. Changes to this bank's balance are
+    /// journaled first, and reprocessing them is idempotent.
+    fn apply_version(
+        &self,
+        service: &Service,
+        state: &mut State,
+        netting: &NettingRecord,
+        items: &[BoardEntry],
+    ) -> Result<(), RoundError> {
+        let Some(version) = items.first().map(|item| item.version) else { return Ok(()) };
+        // Fetch the books before journaling anything: afterwards this version would not be retried.
+        let opened = items.iter().rfind(|item| matches!(item.event, BoardEvent::Opened));
+        // Ignore an earlier round, which has already ended.
+        let opened = opened.filter(|item| item.time_ms == netting.opened_ms);
+        let books = opened.map(|item| self.ledger.books(item.at)).transpose()?;
+        let changes = items.iter().filter_map(|item| self.change(item)).collect();
+        service.apply_ledger_changes(version, changes)?;
+        for item in items {
+            self.apply_entry(state, netting, item, books.as_ref());
+        }
+        state.seen = Some(version);
+        Ok(())
+    }
+
+    /// Returns the effect of an event on this bank's balance.
+    fn change(&self, item: &BoardEntry) -> Option<BalanceChange> {
+        let units = |amount: &Amount| u64::try_from(amount.0).unwrap_or(u64::MAX);
+        match &item.event {
+            BoardEvent::PaidIn(amount) if item.author == self.ledger.me => {
+                Some(BalanceChange::PaidIn(units(amount)))
+            }
+            BoardEvent::PaidOut(amount) if item.author == self.ledger.me => {
+                Some(BalanceChange::PaidOut(units(amount)))
+            }
+            BoardEvent::Settled(all) => {
+                part_of(all, self.ledger.me).map(|own| BalanceChange::Settled(Box::new(own)))
+            }
+            _ => None,
+        }
+    }
+
+    /// Applies an event to the current round.
+    fn apply_entry(
+        &self,
+        state: &mut State,
+        netting: &NettingRecord,
+        item: &BoardEntry,
+        books: Option<&Arc<Books>>,
+    ) {
+        let BoardEntry { time_ms, author: by, .. } = *item;
+        match &item.event {
+            BoardEvent::Opened => {
+                let times = Timeouts {
+                    gathering_ms: netting.times.gathering_ms,
+                    proving_ms: netting.times.proving_ms,
+                };
+                let open =
+                    |books: &Arc<Books>| Round::open(books.clone(), netting.round, times, time_ms);
+                (state.round, state.posted, state.proven) = (books.map(open), None, None);
+            }
+            BoardEvent::Posted(message) => {
+                let message = codec::from_bytes::<Message>(message);
+                if let (Some(round), Ok(message)) = (&mut state.round, message)
+                    && let Err(MessageError::Excluded(party, fault)) =
+                        round.apply(by, message, time_ms)
+                {
+                    tracing::warn!("{party} {fault}");
+                }
+            }
+            BoardEvent::PaidIn(_) | BoardEvent::PaidOut(_) => {
+                if let Some(round) = &mut state.round {
+                    round.changed(by, time_ms);
+                }
+            }
+            BoardEvent::Settled(settlement) => self.settled(state, time_ms, settlement),
+        }
+    }
+
+    fn settled(&self, state: &mut State, time_ms: u64, settlement: &Settlement) {
+        let Some(mut round) = state.round.take() else { return };
+        round.tick(time_ms);
+        let is_whole = round.settlement().is_some_and(|whole| whole.chains == settlement.chains);
+        if is_whole {
+            let debts = settlement.chains.len();
+            let word = if debts == 1 { "debt" } else { "debts" };
+            return self.end(&round, &format!("settled {debts} {word} between banks"));
+        }
+        // A subset settled among themselves, which invalidates their proofs for the others.
+        settlement.parties.iter().for_each(|one| round.changed(one.party, time_ms));
+        state.round = Some(round);
+    }
+
+    /// Posts the message that the round is waiting for, or submits the settlement.
+    fn respond(&self, service: &Service, state: &mut State, now_ms: u64) -> Result<(), RoundError> {
+        let Some(round) = &state.round else { return Ok(()) };
+        // An expired phase ends only with the next block, which this bank's message may have to
+        // trigger. So respond to the state that the round will have then.
+        let mut advanced = round.clone();
+        advanced.tick(now_ms);
+        if let Some(settlement) = advanced.settlement() {
+            return self.submit_settlement(state, &settlement);
+        }
+        state.proven = None;
+        let Some(message) = service.round_message(&advanced, &random()?)? else { return Ok(()) };
+        let me = self.ledger.me;
+        let subject = (advanced.phase(), advanced.consent(me), advanced.must_defer_all(me));
+        let is_posted =
+            |(last, at): (ResponseSubject, Instant)| last == subject && at.elapsed() < REPOST_AFTER;
+        if state.posted.is_some_and(is_posted) {
+            return Ok(());
+        }
+        let posted = self.ledger.post(advanced.number(), codec::to_bytes(&message));
+        state.posted = Some((subject, Instant::now()));
+        match posted {
+            // The round has expired.
+            Err(LedgerError::Failed(ResultCode::NoSuchRound)) => Ok(()),
+            posted => Ok(posted?),
+        }
+    }
+
+    fn submit_settlement(
+        &self,
+        state: &mut State,
+        settlement: &Settlement,
+    ) -> Result<(), RoundError> {
+        let since = *state.proven.get_or_insert_with(Instant::now);
+        let turn = settlement.parties.iter().position(|one| one.party == self.ledger.me);
+        let Some(turn) = turn.and_then(|turn| u32::try_from(turn).ok()) else { return Ok(()) };
+        if since.elapsed() < SUBMIT_STAGGER * turn {
+            return Ok(());
+        }
+        match self.ledger.settle(settlement) {
+            // Another member submitted first, or an account has changed. The next poll will show
+            // which.
+            Err(LedgerError::Failed(_) | LedgerError::Refused(_)) => Ok(()),
+            done => Ok(done?),
+        }
+    }
+
+    /// Fails if a round is in progress.
+    fn must_be_idle(&self) -> Result<(), RoundError> {
+        let Some(until) = self.status().until else { return Ok(()) };
+        let left = until.saturating_duration_since(Instant::now());
+        Err(RoundError::InProgress(left.as_secs() + 1))
+    }
+
+    /// Deposits `amount` from this bank's wallet into the netting. During a round this requires
+    /// `force`.
+    ///
+    /// # Errors
+    /// [`RoundError`] if a round is in progress or the transaction fails.
+    pub fn pay_in(&self, amount: u64, force: bool) -> Result<(), RoundError> {
+        if !force {
+            self.must_be_idle()?;
+        }
+        Ok(self.ledger.pay_in(amount)?)
+    }
+
+    /// Withdraws `amount` from the netting to this bank's wallet. During a round this requires
+    /// `force`.
+    ///
+    /// # Errors
+    /// [`RoundError`] if a round is in progress, the balance is too low or the transaction fails.
+    pub fn pay_out(&self, service: &Service, amount: u64, force: bool) -> Result<(), RoundError> {
+        if !force {
+            self.must_be_idle()?;
+        }
+        let payout = service.payout(amount, &random()?)?.ok_or(RoundError::InsufficientBalance)?;
+        Ok(self.ledger.pay_out(amount, &payout)?)
+    }
+
+    /// Changes a limit or priority. During a round this requires `force`, and a changed limit keeps
+    /// the bank out of that round.
+    ///
+    /// # Errors
+    /// [`RoundError`] if a round is in progress, or the change is invalid or cannot be saved.
+    pub fn set_preference(
+        &self,
+        service: &Service,
+        wish: &PreferenceChange,
+        force: bool,
+    ) -> Result<(), RoundError> {
+        if !force {
+            self.must_be_idle()?;
+        }
+        Ok(service.set_preference(wish)?)
+    }
+
+    /// Opens a round, which all running terminals join.
+    ///
+    /// # Errors
+    /// [`RoundError`] if the transaction fails.
+    pub fn open(&self) -> Result<(), RoundError> {
+        Ok(self.ledger.open()?)
+    }
+}
+
+/// Returns the part of a settlement that concerns `me`, or `None` if there is none.
+fn part_of(settlement: &Settlement, me: Party) -> Option<Settlement> {
+    let concerns = |chain: &&SettledChain| chain.payer == me || chain.payee == me;
+    let chains: Vec<SettledChain> = settlement.chains.iter().filter(concerns).copied().collect();
+    let parties = settlement.parties.iter().filter(|one| one.party == me).cloned().collect();
+    let Settlement { roster, round, .. } = *settlement;
+    (!chains.is_empty()).then_some(Settlement { roster, round, chains, parties })
+}
+
+/// Starts the thread that takes part in rounds.
+pub(crate) fn start(rounds: &Arc<RoundDriver>, service: &Arc<Service>) -> std::io::Result<()> {
+    let (rounds, service) = (rounds.clone(), Arc::downgrade(service));
+    let work = move || rounds.run(&service);
+    std::thread::Builder::new().name("rounds".to_owned()).spawn(work).map(drop)
+}

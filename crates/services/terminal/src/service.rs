@@ -1,0 +1,610 @@
+//! The running terminal: delivers this bank's offers with retries, and responds to those of other
+//! banks.
+//!
+//! ```text
+//!  one task per other bank:  wait for instructions ─▶ offer ─▶ send ─▶ acceptance ─▶ journal ─┐
+//!                              ▲                                                              │
+//!                              └──────────── retry with back-off on failure ◀─────────────────┘
+//! ```
+
+use crate::config::{Arrangement, PeerInfo, SetupError, secret};
+use crate::control::{self, ControlSocket};
+use crate::journal::{Journal, JournalError};
+use crate::ledger::LedgerClient;
+use crate::limits::{PreferenceChange, PreferencesFile};
+use crate::rings::Rings;
+use crate::rounds::{self, RoundDriver};
+use crate::state_machine::{
+    BalanceChange, BilateralAmounts, Event, OFFER_BATCH_MAX, StateMachine, StateMachineError,
+};
+use bytes::Bytes;
+use kanjo_client::Client;
+use kanjo_netting::bilateral::{Acceptance, Offer};
+use kanjo_netting::obligation::REFERENCE_MAX;
+use kanjo_netting::round::{Message, Round};
+use kanjo_netting::settlement::Payout;
+use kanjo_netting::{Obligation, Party};
+use kanjo_transport::mesh::Limits;
+use kanjo_transport::{BoxFuture, Bus, ConnectionError, Handler, Mesh, MeshConfig, Peer, Topic};
+use kanjo_types::codec;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::JoinHandle;
+
+/// Timeout for another terminal's response.
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Initial and maximum delay of the exponential back-off between delivery attempts.
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
+/// Maximum size of an incoming offer, in bytes.
+const OFFER_BYTES_MAX: usize = 512 << 10;
+// Our own offers fit: the overhead is 16 bytes per obligation and 152 bytes per offer.
+const _: () = assert!(OFFER_BATCH_MAX * (REFERENCE_MAX + 16) + 152 <= OFFER_BYTES_MAX);
+/// Maximum number of unsettled obligations stored per payer: about 250 MB.
+const UNSETTLED_MAX: u64 = 1_000_000;
+/// Maximum number of unsettled offers per payer. Each is verified and signed again at start-up,
+/// however small it is.
+const OFFERS_MAX: usize = 100_000;
+/// Maximum length of another bank's error text, in characters.
+const PEER_ERROR_CHARS_MAX: usize = 300;
+/// The generic error sent to other banks for a local fault. It reveals no details, and they retry
+/// anyway.
+const UNAVAILABLE: &str = "this bank's terminal is temporarily unavailable: retry later";
+
+/// The reason a terminal failed to start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The configuration is missing or invalid.
+    #[error(transparent)]
+    Setup(#[from] SetupError),
+    /// The journal could not be opened.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    /// Listening for other terminals failed.
+    #[error("{0}: {1}")]
+    Listen(String, ConnectionError),
+    /// Listening on the control socket failed.
+    #[error("control socket: {0}")]
+    Control(std::io::Error),
+    /// The polling thread could not be spawned.
+    #[error("could not start the thread for rounds: {0}")]
+    Thread(std::io::Error),
+}
+
+/// The reason a terminal operation failed. A rejected operation changes nothing.
+#[derive(Debug, thiserror::Error)]
+pub enum TerminalError {
+    /// The state machine rejected the operation.
+    #[error(transparent)]
+    Rejected(#[from] StateMachineError),
+    /// Writing the journal failed, so the outcome is unknown. The terminal halts.
+    #[error(
+        "{0}. The change may or may not have been saved: fix the cause, restart the \
+            terminal, and check its obligations before you retry"
+    )]
+    OutcomeUnknown(String),
+    /// The terminal has halted after an earlier journal failure.
+    #[error("the terminal has halted ({0}): fix the cause and restart it")]
+    Halted(String),
+    /// The payer has reached its limit of unsettled offers or obligations, which protects memory
+    /// and disk.
+    #[error(
+        "{0} of your offers with {1} obligations are unsettled, and this bank cannot store \
+            more: settle, then resend this offer"
+    )]
+    Full(usize, u64),
+    /// A limit or priority is invalid.
+    #[error("{0}")]
+    InvalidPreference(String),
+    /// A limit or priority could not be saved.
+    #[error("{0}; nothing has changed")]
+    SavePreferences(String),
+    /// The terminal has stopped.
+    #[error("the terminal has stopped: start it with 'kanjo terminal run'")]
+    Stopped,
+}
+
+impl TerminalError {
+    fn peer_message(&self) -> String {
+        match self {
+            Self::Rejected(_) | Self::Full(..) => self.to_string(),
+            Self::OutcomeUnknown(_)
+            | Self::Halted(_)
+            | Self::InvalidPreference(_)
+            | Self::SavePreferences(_)
+            | Self::Stopped => UNAVAILABLE.to_owned(),
+        }
+    }
+}
+
+/// The state machine and its journal, which share one lock.
+struct DurableState {
+    state: StateMachine,
+    /// `None` once the terminal has stopped, even if other references to the service remain.
+    journal: Option<Journal>,
+    halted: Option<String>,
+}
+
+impl DurableState {
+    /// Journals an event. This must happen before its effects become visible.
+    fn persist(&mut self, event: Option<&Event>) -> Result<(), TerminalError> {
+        let Some(event) = event else { return Ok(()) };
+        let journal = self.journal.as_mut().ok_or(TerminalError::Stopped)?;
+        journal.append(event).map_err(|error| {
+            let why = error.to_string();
+            tracing::error!(why, "the terminal has halted and must be restarted");
+            self.halted = Some(why.clone());
+            TerminalError::OutcomeUnknown(why)
+        })
+    }
+
+    fn state(&mut self) -> Result<&mut StateMachine, TerminalError> {
+        match &self.halted {
+            Some(why) => Err(TerminalError::Halted(why.clone())),
+            None if self.journal.is_none() => Err(TerminalError::Stopped),
+            None => Ok(&mut self.state),
+        }
+    }
+}
+
+/// The runtime state for one other bank.
+struct PeerState {
+    /// Signalled when there are new instructions for this bank.
+    instructed: Notify,
+    /// The error from the last delivery attempt.
+    last_error: Mutex<Option<String>>,
+    /// A permit held while one of its offers is processed, which may outlast the request.
+    offer_permit: Arc<Semaphore>,
+}
+
+impl PeerState {
+    fn new() -> Self {
+        let (instructed, last_error) = (Notify::new(), Mutex::default());
+        Self { instructed, last_error, offer_permit: Arc::new(Semaphore::new(1)) }
+    }
+}
+
+/// The state shared by all tasks of a terminal.
+pub struct Service {
+    dir: PathBuf,
+    arrangement: Arrangement,
+    me: Party,
+    durable: Mutex<DurableState>,
+    mesh: OnceLock<Arc<Mesh>>,
+    counterparties: BTreeMap<Party, PeerState>,
+    rounds: Option<Arc<RoundDriver>>,
+    pub(crate) rings: Rings,
+    preferences: Mutex<PreferencesFile>,
+}
+
+impl Service {
+    /// Returns the arrangement.
+    #[must_use]
+    pub fn arrangement(&self) -> &Arrangement {
+        &self.arrangement
+    }
+
+    /// Returns this bank's party index.
+    #[must_use]
+    pub fn me(&self) -> Party {
+        self.me
+    }
+
+    /// Adds instructions atomically. When this returns, they are durable and queued for delivery.
+    ///
+    /// # Errors
+    /// [`TerminalError`] if an instruction is invalid or the journal cannot be written.
+    pub fn owe(&self, all: Vec<Obligation>) -> Result<(), TerminalError> {
+        let payees: Vec<Party> = all.iter().map(|one| one.payee).collect();
+        let mut durable = self.durable.lock();
+        let event = durable.state()?.instruct(all)?;
+        durable.persist(Some(&event))?;
+        drop(durable);
+        for payee in payees {
+            if let Some(other) = self.counterparties.get(&payee) {
+                other.instructed.notify_one();
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the driver of netting rounds, if the arrangement has a ledger.
+    #[must_use]
+    pub fn rounds(&self) -> Option<&RoundDriver> {
+        self.rounds.as_deref()
+    }
+
+    /// Returns the bank's limits and priorities.
+    #[must_use]
+    pub fn preferences(&self) -> PreferencesFile {
+        self.preferences.lock().clone()
+    }
+
+    /// Changes a limit or priority for future rounds. The change is durable when this returns.
+    pub(crate) fn set_preference(&self, wish: &PreferenceChange) -> Result<(), TerminalError> {
+        let mut preferences = self.preferences.lock();
+        let new = preferences.clone().with(wish, &self.arrangement, self.me);
+        let new = new.map_err(TerminalError::InvalidPreference)?;
+        let mut durable = self.durable.lock();
+        let state = durable.state()?;
+        new.write(&self.dir).map_err(|error| TerminalError::SavePreferences(error.to_string()))?;
+        state.set_preferences(new.resolve(&self.arrangement));
+        *preferences = new;
+        Ok(())
+    }
+
+    pub(crate) fn mesh(&self) -> Option<&Arc<Mesh>> {
+        self.mesh.get()
+    }
+
+    /// Returns the net position: receivables minus payables.
+    pub(crate) fn position(&self) -> i128 {
+        self.durable.lock().state.terminal().position()
+    }
+
+    /// Returns the bank's balance in the netting, in smallest units.
+    #[must_use]
+    pub fn balance(&self) -> i128 {
+        self.durable.lock().state.terminal().balance()
+    }
+
+    /// Returns the latest version of the netting's row that changed this bank's balance.
+    pub(crate) fn applied_version(&self) -> u64 {
+        self.durable.lock().state.applied_version()
+    }
+
+    /// Applies and journals balance changes read from the ledger.
+    pub(crate) fn apply_ledger_changes(
+        &self,
+        version: u64,
+        changes: Vec<BalanceChange>,
+    ) -> Result<(), TerminalError> {
+        let mut durable = self.durable.lock();
+        let event = durable.state()?.apply_ledger_changes(version, changes)?;
+        durable.persist(event.as_ref())
+    }
+
+    /// Returns the message that this bank should post in `round` now.
+    pub(crate) fn round_message(
+        &self,
+        round: &Round,
+        random: &[u8; 32],
+    ) -> Result<Option<Message>, TerminalError> {
+        let mut durable = self.durable.lock();
+        let answer = durable.state()?.terminal().answer(round, random);
+        Ok(answer.map_err(StateMachineError::from)?)
+    }
+
+    /// Proves that the balance covers `amount`, or returns `None` if it does not.
+    pub(crate) fn payout(
+        &self,
+        amount: u64,
+        random: &[u8; 32],
+    ) -> Result<Option<Payout>, TerminalError> {
+        let mut durable = self.durable.lock();
+        Ok(durable.state()?.terminal().payout(amount, random))
+    }
+
+    fn offer(&self, payee: Party) -> Result<Option<Offer>, TerminalError> {
+        let mut durable = self.durable.lock();
+        let Some((offer, event)) = durable.state()?.offer(payee)? else { return Ok(None) };
+        durable.persist(event.as_ref())?;
+        Ok(Some(offer))
+    }
+
+    fn record_acceptance(&self, answer: &Acceptance) -> Result<(), TerminalError> {
+        let mut durable = self.durable.lock();
+        let event = durable.state()?.record_acceptance(answer)?;
+        durable.persist(event.as_ref())
+    }
+
+    fn accept_offer(&self, from: Party, offer: &Offer) -> Result<Acceptance, TerminalError> {
+        let mut durable = self.durable.lock();
+        let state = durable.state()?;
+        // Checked here rather than in the state machine, so that journal replay does not depend on
+        // the current limits.
+        let chain = state.terminal().chain((from, self.me));
+        if chain.is_none_or(|chain| chain.signed(offer.tally.count).is_none()) {
+            check_capacity(state.unsettled_offers(from), offer.obligations.len())?;
+        }
+        let (answer, event) = state.accept_offer(from, offer)?;
+        durable.persist(event.as_ref())?;
+        Ok(answer)
+    }
+
+    /// Handles an offer from another bank. An error is sent back to that bank.
+    fn handle_offer(&self, from: Party, body: &[u8]) -> Result<Bytes, String> {
+        let offer: Offer = codec::from_bytes(body).map_err(|error| error.to_string())?;
+        let answer = self.accept_offer(from, &offer).map_err(|error| error.peer_message())?;
+        Ok(Bytes::from(codec::to_bytes(&answer)))
+    }
+
+    /// Returns the net position and the unsettled amounts for each counterparty.
+    #[must_use]
+    pub fn positions(&self) -> (i128, BTreeMap<Party, BilateralAmounts>) {
+        let durable = self.durable.lock();
+        (durable.state.terminal().position(), durable.state.positions())
+    }
+
+    /// Returns the journal error that halted the terminal, if any.
+    #[must_use]
+    pub fn halted(&self) -> Option<String> {
+        self.durable.lock().halted.clone()
+    }
+
+    /// Returns the error from the last attempt to deliver an offer to `party`.
+    #[must_use]
+    pub fn last_error(&self, party: Party) -> Option<String> {
+        self.counterparties.get(&party)?.last_error.lock().clone()
+    }
+
+    /// Returns whether the terminal of `party` is connected.
+    #[must_use]
+    pub fn is_connected(&self, party: Party) -> bool {
+        let peers = self.mesh.get().map(|mesh| mesh.peers()).unwrap_or_default();
+        peers.iter().any(|one| one.peer.number == party.0 && one.connected.iter().all(|is| *is))
+    }
+
+    /// Returns every obligation of this bank, and whether both parties have signed it.
+    ///
+    /// # Errors
+    /// [`TerminalError`] if the terminal has halted or stopped, since the latest obligations may
+    /// not be durable.
+    pub fn obligations(&self) -> Result<Vec<(Obligation, bool)>, TerminalError> {
+        let mut durable = self.durable.lock();
+        let state = durable.state()?;
+        let terminal = state.terminal();
+        let mut all = Vec::new();
+        for (pair, _) in terminal.unsettled_amounts() {
+            let Some(chain) = terminal.chain(pair) else { continue };
+            let signed = (0..).map(|place: u64| place < chain.agreed());
+            all.extend(chain.obligations().iter().cloned().zip(signed));
+        }
+        all.extend(state.waiting().map(|one| (one.clone(), false)));
+        Ok(all)
+    }
+
+    /// Sends offers to one bank for as long as the terminal runs.
+    async fn deliver(self: Arc<Self>, payee: Party) {
+        let Some(other) = self.counterparties.get(&payee) else { return };
+        let mut pause = RETRY_DELAY_MIN;
+        loop {
+            let delivered = self.clone().deliver_next(payee).await;
+            *other.last_error.lock() = delivered.as_ref().err().cloned();
+            match delivered {
+                Ok(true) => pause = RETRY_DELAY_MIN,
+                Ok(false) => other.instructed.notified().await,
+                Err(why) => {
+                    let name = self.arrangement.name_of(payee);
+                    tracing::info!(why, "{name} has not accepted the offer yet; retrying");
+                    tokio::time::sleep(pause).await;
+                    pause = (pause * 2).min(RETRY_DELAY_MAX);
+                }
+            }
+        }
+    }
+
+    /// Delivers the next offer. Returns `false` if there is nothing to deliver.
+    async fn deliver_next(self: Arc<Self>, payee: Party) -> Result<bool, String> {
+        let service = self.clone();
+        let offer = blocking(move || service.offer(payee)).await?;
+        let (Some(offer), Some(mesh)) = (offer, self.mesh.get()) else { return Ok(false) };
+        let body = Bytes::from(codec::to_bytes(&offer));
+        let answer = mesh.call(payee.0, Topic::Netting, body, RESPONSE_TIMEOUT).await;
+        let answer = answer.map_err(|error| sanitize(&error.to_string()))?;
+        let answer: Acceptance = codec::from_bytes(&answer).map_err(|error| error.to_string())?;
+        let asked = (self.me, payee, offer.tally.count);
+        if (answer.payer, answer.payee, answer.count) != asked {
+            return Err("its acceptance does not match the offer".to_owned());
+        }
+        blocking(move || self.record_acceptance(&answer)).await?;
+        Ok(true)
+    }
+}
+
+/// Sanitises another bank's text for display: removes control characters and limits the length.
+pub(crate) fn sanitize(text: &str) -> String {
+    text.chars().filter(|letter| !letter.is_control()).take(PEER_ERROR_CHARS_MAX).collect()
+}
+
+/// Checks that another offer with `more` obligations fits within a payer's limits.
+fn check_capacity((offers, obligations): (usize, u64), more: usize) -> Result<(), TerminalError> {
+    if offers < OFFERS_MAX && obligations.saturating_add(more as u64) <= UNSETTLED_MAX {
+        return Ok(());
+    }
+    Err(TerminalError::Full(offers, obligations))
+}
+
+/// Runs disk I/O on the blocking pool, away from the tasks that serve connections.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, TerminalError> + Send + 'static,
+) -> Result<T, String> {
+    let done = tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?;
+    done.map_err(|error| error.to_string())
+}
+
+/// The handler for requests from other terminals. Its reference is weak because the service owns
+/// the mesh, which owns the handler.
+struct PeerHandler(Weak<Service>);
+
+impl Handler for PeerHandler {
+    fn call(
+        &self,
+        from: u16,
+        topic: Topic,
+        body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, String>> {
+        let service = self.0.clone();
+        Box::pin(async move {
+            if topic == Topic::Ring {
+                let service = service.upgrade().ok_or(UNAVAILABLE)?;
+                let work = move || service.ring_message(Party(from), &body);
+                let done = tokio::task::spawn_blocking(work).await;
+                return done.unwrap_or_else(|_| Err(UNAVAILABLE.to_owned()));
+            }
+            if topic != Topic::Netting {
+                return Err(format!("a terminal does not support the topic {topic}"));
+            }
+            if body.len() > OFFER_BYTES_MAX {
+                let most = format!("an offer can have at most {OFFER_BYTES_MAX} bytes");
+                return Err(format!(
+                    "{most}; this one has {}: send fewer obligations at a time",
+                    body.len()
+                ));
+            }
+            let service = service.upgrade().ok_or(UNAVAILABLE)?;
+            let from = Party(from);
+            let offer_permit = service
+                .counterparties
+                .get(&from)
+                .map(|other| other.offer_permit.clone())
+                .ok_or(UNAVAILABLE)?;
+            // Move the permit into the blocking task, which cannot be cancelled and may outlive the
+            // request.
+            let permit = offer_permit.try_acquire_owned();
+            let permit = permit
+                .map_err(|_| "your previous offer is still being processed: resend this one")?;
+            let work = move || {
+                let _permit = permit;
+                service.handle_offer(from, &body)
+            };
+            tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err(UNAVAILABLE.to_owned()))
+        })
+    }
+
+    fn message(&self, _: u16, _: Topic, _: Bytes) {}
+}
+
+/// A handle to a running terminal. Dropping it stops the terminal without losing data.
+pub struct RunningTerminal {
+    /// The terminal's shared state.
+    pub service: Arc<Service>,
+    mesh: Arc<Mesh>,
+    tasks: Vec<JoinHandle<()>>,
+    controls: Option<ControlSocket>,
+}
+
+impl RunningTerminal {
+    /// Returns the address on which the terminal listens for peers.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.mesh.address()
+    }
+
+    /// Closes all connections and waits until the address is released.
+    pub async fn stop(self) {
+        self.mesh.shut_down().await;
+    }
+}
+
+impl Drop for RunningTerminal {
+    fn drop(&mut self) {
+        // Remove the socket before unlocking the journal, since the next terminal uses the same
+        // path.
+        drop(self.controls.take());
+        if let Some(rounds) = self.service.rounds() {
+            rounds.stop();
+        }
+        // Tasks stop only at their next await point, so release the journal explicitly.
+        self.service.durable.lock().journal = None;
+        self.tasks.iter().for_each(JoinHandle::abort);
+        self.mesh.close();
+    }
+}
+
+/// Starts the terminal in `dir`. Must be called inside a tokio runtime. The terminal listens on
+/// `listen`, or else on the address in its card. If the arrangement has a ledger, it takes part in
+/// rounds through `node`.
+///
+/// # Errors
+/// [`StartError`].
+pub async fn start(
+    dir: &Path,
+    listen: Option<&str>,
+    node: Option<Client>,
+) -> Result<RunningTerminal, StartError> {
+    let secret = secret(dir)?;
+    let arrangement = Arrangement::read(dir)?;
+    let mut state = StateMachine::new(secret.terminal(dir, &arrangement)?);
+    let me = state.terminal().me();
+    let roster = *state.terminal().roster().id();
+    let journal = Journal::open(&dir.join("journal"), &roster, &mut state)?;
+    let preferences = PreferencesFile::read(dir, &arrangement)?;
+    state.set_preferences(preferences.resolve(&arrangement));
+    let counterparties =
+        || (0..).map(Party).zip(&arrangement.banks).filter(|(party, _)| *party != me);
+    let peer = |(party, card): (Party, &PeerInfo)| Peer {
+        number: party.0,
+        key: card.connects,
+        address: card.address.clone(),
+    };
+    let peers = counterparties().map(peer).collect();
+    let counterparties = counterparties().map(|(party, _)| (party, PeerState::new())).collect();
+    let own = arrangement.card(me).map(|card| card.address.clone()).unwrap_or_default();
+    let durable = Mutex::new(DurableState { state, journal: Some(journal), halted: None });
+    let mesh = OnceLock::new();
+    let rounds = match (arrangement.ledger, node) {
+        (Some(ledger_config), Some(node)) => {
+            let roster = Arc::new(arrangement.roster());
+            let ledger_client =
+                LedgerClient::new(node, ledger_config, secret.signing()?, me, roster);
+            Some(Arc::new(RoundDriver::new(ledger_client)))
+        }
+        _ => None,
+    };
+    let (rings, preferences, owned_dir) =
+        (Rings::new(), Mutex::new(preferences), dir.to_path_buf());
+    let service = Arc::new(Service {
+        dir: owned_dir,
+        arrangement,
+        me,
+        durable,
+        mesh,
+        counterparties,
+        rounds,
+        rings,
+        preferences,
+    });
+    let config = MeshConfig {
+        chain: roster.0,
+        me: me.0,
+        key: secret.link()?,
+        listen: listen.map_or(own, str::to_owned),
+        peers,
+        limits: Limits::default(),
+    };
+    let address = config.listen.clone();
+    let mesh = Mesh::start(config, Arc::new(PeerHandler(Arc::downgrade(&service)))).await;
+    let mesh = mesh.map_err(|error| StartError::Listen(address, error))?;
+    let _ = service.mesh.set(mesh.clone());
+    let controls = Some(control::listen(dir, &service).map_err(StartError::Control)?);
+    if let Some(rounds) = &service.rounds {
+        rounds::start(rounds, &service).map_err(StartError::Thread)?;
+    }
+    let deliver = |payee: &Party| tokio::spawn(service.clone().deliver(*payee));
+    let tasks = service.counterparties.keys().map(deliver).collect();
+    Ok(RunningTerminal { service, mesh, tasks, controls })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unsettled_offers_per_payer_are_bounded() {
+        assert!(check_capacity((OFFERS_MAX - 1, UNSETTLED_MAX - 1), 1).is_ok());
+        assert!(check_capacity((OFFERS_MAX, 0), 1).is_err());
+        assert!(check_capacity((1, UNSETTLED_MAX), 1).is_err());
+    }
+
+    #[test]
+    fn peer_text_is_sanitized() {
+        assert_eq!(sanitize("no\u{1b}[2J\nroom"), "no[2Jroom");
+        assert_eq!(sanitize(&"x".repeat(1_000)).len(), PEER_ERROR_CHARS_MAX);
+    }
+}

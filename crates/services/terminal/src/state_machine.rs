@@ -1,0 +1,324 @@
+//! The terminal's state machine, which handles instructions, offers and acceptances.
+//!
+//! It is deterministic and does no I/O, so replaying the journal restores it after a restart.
+
+use borsh::{BorshDeserialize, BorshSerialize};
+use kanjo_netting::bilateral::{Acceptance, ChainError, ObligationChain, Offer};
+use kanjo_netting::obligation::ObligationError;
+use kanjo_netting::settlement::Settlement;
+use kanjo_netting::terminal::{Preferences, StateMismatch, Terminal};
+use kanjo_netting::{Obligation, Party};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+
+/// Maximum number of obligations that a terminal puts in one offer.
+pub const OFFER_BATCH_MAX: usize = 1_000;
+
+/// A state transition, as recorded in the journal.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub enum Event {
+    /// The bank instructed these obligations, atomically.
+    Instructed(Vec<Obligation>),
+    /// The oldest queued instructions for a payee were signed and offered to it.
+    Offered {
+        /// The payee.
+        payee: Party,
+        /// Number of obligations in the offer.
+        count: u32,
+    },
+    /// The payee accepted an offer.
+    Accepted(Acceptance),
+    /// This bank accepted another bank's offer.
+    OfferReceived(Offer),
+    /// This bank's balance in the netting changed on the ledger.
+    LedgerChanged {
+        /// The version of the netting's row.
+        version: u64,
+        /// The changes in that version.
+        changes: Vec<BalanceChange>,
+    },
+}
+
+/// A change to this bank's balance that is recorded on the ledger.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub enum BalanceChange {
+    /// A deposit.
+    PaidIn(u64),
+    /// A withdrawal.
+    PaidOut(u64),
+    /// This bank's part of a settlement.
+    Settled(Box<Settlement>),
+}
+
+/// The reason an input was rejected. The state is unchanged.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum StateMachineError {
+    /// An instruction is invalid.
+    #[error("instruction {0}: {1}")]
+    Instruction(usize, ObligationError),
+    /// An instruction reuses a reference.
+    #[error("instruction {place}: the reference '{reference}' was already used for this bank")]
+    DuplicateReference {
+        /// The instruction's one-based position.
+        place: usize,
+        /// Its reference.
+        reference: String,
+    },
+    /// The journal records an offer of more obligations than were instructed.
+    #[error("{count} obligations were offered to {payee}, but only {waiting} were instructed")]
+    NotInstructed {
+        /// The payee.
+        payee: Party,
+        /// Number of obligations offered.
+        count: usize,
+        /// Number of obligations queued.
+        waiting: usize,
+    },
+    /// An offer was sent by a bank other than its payer.
+    #[error("an offer in the name of {0} was sent by {1}")]
+    WrongSender(Party, Party),
+    /// The obligation chain rejected the input.
+    #[error(transparent)]
+    Chain(#[from] ChainError),
+    /// The local state does not match the ledger.
+    #[error(transparent)]
+    StateMismatch(#[from] StateMismatch),
+}
+
+/// The unsettled amounts between this bank and another, in smallest units.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct BilateralAmounts {
+    /// The amount that this bank owes, signed by both.
+    pub payable: u128,
+    /// The amount that this bank is owed, signed by both.
+    pub receivable: u128,
+    /// The amount that this bank has instructed and the other has not accepted yet.
+    pub unaccepted: u128,
+}
+
+/// A terminal's protocol state, with the instructions that are queued for each payee.
+pub struct StateMachine {
+    terminal: Terminal,
+    waiting: BTreeMap<Party, VecDeque<Obligation>>,
+    references: BTreeSet<(Party, String)>,
+    /// For each payer, the chain index ranges of its unsettled offers, oldest first.
+    unsettled_offers: BTreeMap<Party, VecDeque<Range<u64>>>,
+    /// The latest version of the netting's row that changed this bank's balance.
+    applied_version: u64,
+}
+
+impl StateMachine {
+    /// Creates the initial state.
+    #[must_use]
+    pub fn new(terminal: Terminal) -> Self {
+        let (waiting, references, unsettled_offers) =
+            (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
+        Self { terminal, waiting, references, unsettled_offers, applied_version: 0 }
+    }
+
+    /// Returns the protocol state.
+    #[must_use]
+    pub fn terminal(&self) -> &Terminal {
+        &self.terminal
+    }
+
+    /// Sets the bank's limits and priorities. They are stored in their own file, not as an event.
+    pub fn set_preferences(&mut self, preferences: Preferences) {
+        self.terminal.set_preferences(preferences);
+    }
+
+    /// Queues instructions atomically.
+    ///
+    /// # Errors
+    /// [`StateMachineError`] for the first invalid instruction.
+    pub fn instruct(&mut self, all: Vec<Obligation>) -> Result<Event, StateMachineError> {
+        let mut new = BTreeSet::new();
+        for (place, one) in (1..).zip(&all) {
+            one.check().map_err(|error| StateMachineError::Instruction(place, error))?;
+            if one.payer != self.terminal.me() {
+                return Err(ChainError::OtherPair(one.payer, one.payee).into());
+            }
+            if self.terminal.roster().member(one.payee).is_none() {
+                return Err(ChainError::Unknown(one.payee).into());
+            }
+            let key = (one.payee, one.reference.clone());
+            let is_duplicate = self.references.contains(&key) || !new.insert(key);
+            if !one.reference.is_empty() && is_duplicate {
+                return Err(StateMachineError::DuplicateReference {
+                    place,
+                    reference: one.reference.clone(),
+                });
+            }
+        }
+        self.references.append(&mut new);
+        for one in &all {
+            self.waiting.entry(one.payee).or_default().push_back(one.clone());
+        }
+        Ok(Event::Instructed(all))
+    }
+
+    /// Returns the offer to send to `payee`: the unaccepted one if there is one, or else a new one
+    /// with its event.
+    ///
+    /// # Errors
+    /// [`StateMachineError::Chain`].
+    pub fn offer(
+        &mut self,
+        payee: Party,
+    ) -> Result<Option<(Offer, Option<Event>)>, StateMachineError> {
+        let chain = self.terminal.chain((self.terminal.me(), payee));
+        if let Some(offer) = chain.and_then(ObligationChain::pending_offer) {
+            return Ok(Some((offer, None)));
+        }
+        let count = self.waiting.get(&payee).map_or(0, VecDeque::len).min(OFFER_BATCH_MAX);
+        if count == 0 {
+            return Ok(None);
+        }
+        let offer = self.offer_oldest(payee, count)?;
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
+        Ok(Some((offer, Some(Event::Offered { payee, count }))))
+    }
+
+    fn offer_oldest(&mut self, payee: Party, count: usize) -> Result<Offer, StateMachineError> {
+        let all = self.waiting.entry(payee).or_default();
+        if all.len() < count {
+            return Err(StateMachineError::NotInstructed { payee, count, waiting: all.len() });
+        }
+        let offer = self.terminal.owe(payee, all.iter().take(count).cloned().collect())?;
+        all.drain(..count);
+        Ok(offer)
+    }
+
+    /// Records a payee's acceptance. Returns no event for a duplicate.
+    ///
+    /// # Errors
+    /// [`StateMachineError::Chain`].
+    pub fn record_acceptance(
+        &mut self,
+        acceptance: &Acceptance,
+    ) -> Result<Option<Event>, StateMachineError> {
+        let chain = self.terminal.chain((acceptance.payer, acceptance.payee));
+        let is_duplicate = chain.is_some_and(|chain| !chain.is_waiting());
+        self.terminal.record_acceptance(acceptance)?;
+        Ok((!is_duplicate).then_some(Event::Accepted(*acceptance)))
+    }
+
+    /// Accepts an offer received from bank `from`. Returns no event for a duplicate.
+    ///
+    /// # Errors
+    /// [`StateMachineError`], in which case nothing is signed.
+    pub fn accept_offer(
+        &mut self,
+        from: Party,
+        offer: &Offer,
+    ) -> Result<(Acceptance, Option<Event>), StateMachineError> {
+        let pair = (offer.tally.payer, offer.tally.payee);
+        if pair.0 != from {
+            return Err(StateMachineError::WrongSender(pair.0, from));
+        }
+        let count =
+            |state: &Self| state.terminal.chain(pair).map(|chain| chain.obligations().len());
+        let before = count(self);
+        let acceptance = self.terminal.accept_offer(offer)?;
+        let is_new = count(self) != before;
+        if is_new {
+            let range = offer.tally.previous_count..offer.tally.count;
+            self.unsettled_offers.entry(from).or_default().push_back(range);
+        }
+        Ok((acceptance, is_new.then(|| Event::OfferReceived(offer.clone()))))
+    }
+
+    /// Applies the balance changes from one version of the netting's row. Returns no event if there
+    /// are none or the version was already applied.
+    ///
+    /// # Errors
+    /// [`StateMachineError::StateMismatch`], after which the terminal must not continue.
+    pub fn apply_ledger_changes(
+        &mut self,
+        version: u64,
+        changes: Vec<BalanceChange>,
+    ) -> Result<Option<Event>, StateMachineError> {
+        if version <= self.applied_version || changes.is_empty() {
+            return Ok(None);
+        }
+        for change in &changes {
+            match change {
+                BalanceChange::PaidIn(amount) => self.terminal.paid_in(*amount),
+                BalanceChange::PaidOut(amount) => self.terminal.paid_out(*amount),
+                BalanceChange::Settled(settlement) => self.settle(settlement)?,
+            }
+        }
+        self.applied_version = version;
+        Ok(Some(Event::LedgerChanged { version, changes }))
+    }
+
+    fn settle(&mut self, settlement: &Settlement) -> Result<(), StateMachineError> {
+        self.terminal.settle(settlement)?;
+        let me = self.terminal.me();
+        for (from, offers) in &mut self.unsettled_offers {
+            let settled = self.terminal.chain((*from, me)).map_or(0, ObligationChain::settled);
+            offers.retain(|range| range.end > settled);
+        }
+        Ok(())
+    }
+
+    /// Returns the latest version of the netting's row that changed this bank's balance.
+    #[must_use]
+    pub fn applied_version(&self) -> u64 {
+        self.applied_version
+    }
+
+    /// Returns the number of unsettled offers from a bank, and the number of obligations in them.
+    #[must_use]
+    pub fn unsettled_offers(&self, from: Party) -> (usize, u64) {
+        let Some(all) = self.unsettled_offers.get(&from) else { return (0, 0) };
+        let start = all.front().map_or(0, |range| range.start);
+        (all.len(), all.back().map_or(0, |range| range.end - start))
+    }
+
+    /// Replays an event from the journal.
+    ///
+    /// # Errors
+    /// [`StateMachineError`] if the event is inconsistent with the current state.
+    pub fn replay(&mut self, event: Event) -> Result<(), StateMachineError> {
+        match event {
+            Event::Instructed(all) => self.instruct(all).map(|_| ()),
+            // Use the recorded count, even if this release would put more in one offer.
+            Event::Offered { payee, count } => {
+                self.offer_oldest(payee, usize::try_from(count).unwrap_or(usize::MAX)).map(|_| ())
+            }
+            Event::Accepted(acceptance) => self.record_acceptance(&acceptance).map(|_| ()),
+            Event::OfferReceived(offer) => self.accept_offer(offer.tally.payer, &offer).map(|_| ()),
+            Event::LedgerChanged { version, changes } => {
+                self.apply_ledger_changes(version, changes).map(|_| ())
+            }
+        }
+    }
+
+    /// Returns the unsettled amounts for each counterparty.
+    #[must_use]
+    pub fn positions(&self) -> BTreeMap<Party, BilateralAmounts> {
+        let mut all: BTreeMap<Party, BilateralAmounts> = BTreeMap::new();
+        let me = self.terminal.me();
+        for (pair, open) in self.terminal.unsettled_amounts() {
+            if pair.0 == me {
+                let amounts = all.entry(pair.1).or_default();
+                (amounts.payable, amounts.unaccepted) = (open.signed, open.waiting);
+            } else {
+                all.entry(pair.0).or_default().receivable = open.signed;
+            }
+        }
+        for (payee, waiting) in &self.waiting {
+            let sum: u128 = waiting.iter().map(|one| u128::from(one.amount)).sum();
+            if sum > 0 {
+                all.entry(*payee).or_default().unaccepted += sum;
+            }
+        }
+        all
+    }
+
+    /// Returns the instructions that have not been offered yet, by payee and oldest first.
+    pub fn waiting(&self) -> impl Iterator<Item = &Obligation> {
+        self.waiting.values().flatten()
+    }
+}

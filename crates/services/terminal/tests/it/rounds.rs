@@ -1,0 +1,203 @@
+//! Netting rounds between running terminals on a real ledger node.
+
+use crate::banks::{Banks, NAMES};
+use kanjo_client::{Client, TransactionBuilder};
+use kanjo_node::{Config, RunningNode};
+use kanjo_terminal::config::LedgerConfig;
+use kanjo_terminal::control::{self, Request, Response};
+use kanjo_terminal::limits::PreferenceChange;
+use kanjo_terminal::service::RunningTerminal;
+use kanjo_types::genesis::{
+    Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
+};
+use kanjo_types::netting::NettingTimes;
+use kanjo_types::signature::{KeyKind, SecretKey};
+use kanjo_types::{
+    Access, Amount, Genesis, NettingId, Operation, Policy, PublicKey, TokenId, WalletId,
+};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+
+const EUR: TokenId = TokenId(1);
+const TIMES: NettingTimes =
+    NettingTimes { gathering_ms: 3_000, proving_ms: 3_000, round_ms: 20_000 };
+
+fn issuer() -> SecretKey {
+    SecretKey::from_seed(KeyKind::Ed25519, [1; 32]).expect("any seed is a key")
+}
+
+/// Starts a single-node ledger with open registration.
+fn node(dir: &TempDir) -> (Genesis, RunningNode) {
+    let vote = SecretKey::from_seed(KeyKind::Ed25519, [2; 32]).expect("any seed is a key");
+    let PublicKey::Ed25519(vote) = vote.public() else { panic!("an Ed25519 key") };
+    let issuer = GenesisUser { name: "bank".to_owned(), access: Access::Single(issuer().public()) };
+    let token = GenesisToken {
+        symbol: "EUR".to_owned(),
+        name: "euro".to_owned(),
+        decimals: 2,
+        issuer: "bank".to_owned(),
+        policy: Policy::default(),
+    };
+    let genesis = Genesis {
+        version: GENESIS_VERSION,
+        name: "test".to_owned(),
+        time_ms: 1_700_000_000_000,
+        rules: Rules {
+            replay_window_ms: 86_400_000,
+            open_registration: true,
+            open_tokens: false,
+            operators: vec!["bank".to_owned()],
+        },
+        voters: vec![Voter::standalone("node-1", vote)],
+        cluster: Cluster::default(),
+        users: vec![issuer],
+        tokens: vec![token],
+        wallets: vec![GenesisWallet {
+            owner: "bank".to_owned(),
+            number: 0,
+            balances: BTreeMap::new(),
+        }],
+    };
+    let data = dir.path().join("node");
+    kanjo_node::persist::data::create(&data, &genesis, [2; 32]).expect("a new ledger");
+    let mut config = Config::new(data);
+    config.listen = SocketAddr::from(([127, 0, 0, 1], 0));
+    config.segment_bytes = 4 << 20;
+    (genesis, kanjo_node::start(config).expect("the node starts"))
+}
+
+fn on_ledger(banks: &Banks, name: &str) -> control::LedgerStatus {
+    match banks.request(name, &Request::Status) {
+        Response::Status { ledger: Some(ledger), .. } => *ledger,
+        other => panic!("{other:?}"),
+    }
+}
+
+async fn until(what: &str, is: impl Fn() -> bool) {
+    let start = Instant::now();
+    while !is() {
+        assert!(start.elapsed() < Duration::from_secs(120), "{what}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Waits until this bank reports that `round` ended with an outcome containing `how`.
+async fn ended(banks: &Banks, name: &str, round: u64, how: &str) {
+    let is = || {
+        let last = on_ledger(banks, name).last.unwrap_or_default();
+        last.starts_with(&format!("round {round} ")) && last.contains(how)
+    };
+    let start = Instant::now();
+    while !is() {
+        assert!(start.elapsed() < Duration::from_secs(120), "{:?}", on_ledger(banks, name));
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+fn done(banks: &Banks, name: &str, request: &Request) {
+    assert_eq!(banks.request(name, request), Response::Done(1), "{name}: {request:?}");
+}
+
+fn balance(client: &Client, wallet: WalletId) -> u128 {
+    let view = client.wallet(wallet).expect("a wallet");
+    view.balances.iter().find(|held| held.token == EUR).map_or(0, |held| held.balance.0)
+}
+
+/// Creates the netting on the ledger and issues 1,000 to each bank.
+fn arrange(banks: &Banks, genesis: &Genesis, client: &Client) {
+    let author = genesis.user_id("bank").expect("the issuer");
+    let submit = |operation: Operation| {
+        let signed = TransactionBuilder::new(genesis.chain_id(), author)
+            .operation(operation)
+            .sign(&issuer());
+        let outcome = client.submit(&signed.expect("a transaction")).expect("taken");
+        assert!(format!("{outcome:?}").contains("Ok"), "{outcome:?}");
+    };
+    for name in NAMES {
+        let to = on_ledger(banks, name).wallet;
+        submit(Operation::Issue { token: EUR, to, amount: Amount(1_000) });
+    }
+    let (context, members) = (banks.all.context(), banks.all.members());
+    submit(Operation::CreateNetting { token: EUR, context, members, times: TIMES });
+}
+
+async fn owe(banks: &Banks, owed: &[(&str, &str, u64)]) {
+    for (from, to, amount) in owed {
+        let reference = format!("{from} {to} {amount}");
+        assert_eq!(banks.owe(from, to, *amount, &reference), Response::Done(1));
+    }
+    for name in NAMES {
+        banks.wait_until_signed(name).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn banks_settle_on_the_ledger_even_if_one_is_offline() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (genesis, node) = node(&dir);
+    let client = Client::new(&format!("http://{}", node.address())).expect("an address");
+    let mut banks = Banks::new();
+    banks.node = Some(client.clone());
+    banks.all.ledger = Some(LedgerConfig { chain: genesis.chain_id(), token: EUR, times: TIMES });
+    banks.arrange(&banks.all);
+    let mut running: Vec<RunningTerminal> = Vec::new();
+    for name in NAMES {
+        running.push(banks.run(name).await);
+    }
+    let wallets = NAMES.map(|name| on_ledger(&banks, name).wallet);
+    until("all register", || wallets.iter().all(|wallet| client.wallet(*wallet).is_ok())).await;
+    arrange(&banks, &genesis, &client);
+
+    done(&banks, "Asa", &Request::PayIn(500, false));
+    done(&banks, "Botan", &Request::PayIn(200, false));
+    owe(&banks, &[("Asa", "Botan", 500), ("Botan", "Cha", 600), ("Cha", "Asa", 100)]).await;
+    let has = |name| on_ledger(&banks, name).balance;
+    until("the deposits are applied", || has("Asa") == 500 && has("Botan") == 200).await;
+    done(&banks, "Cha", &Request::Net);
+    for name in NAMES {
+        ended(&banks, name, 1, "settled 3 debts between banks").await;
+    }
+    assert_eq!(NAMES.map(has), [100, 100, 500]);
+    assert!(NAMES.iter().all(|name| banks.status(name).0 == 0), "nothing is owed any more");
+    assert!(matches!(banks.request("Cha", &Request::PayOut(501, false)), Response::Refused(_)));
+    done(&banks, "Cha", &Request::PayOut(500, false));
+    assert_eq!(wallets.map(|wallet| balance(&client, wallet)), [500, 800, 1_500]);
+
+    // Cha goes offline and the others settle without it. It catches up after restarting.
+    owe(&banks, &[("Asa", "Botan", 60), ("Cha", "Asa", 10)]).await;
+    running.pop().expect("Cha").stop().await;
+    let netting = NettingId::derive(banks.all.roster().id(), EUR);
+    until("the next round can open", || banks.request("Asa", &Request::Net) == Response::Done(1))
+        .await;
+    for name in ["Asa", "Botan"] {
+        ended(&banks, name, 2, "participant 3 missed the deadline").await;
+    }
+    assert_eq!(["Asa", "Botan"].map(has), [40, 160]);
+    running.push(banks.run("Cha").await);
+    until("Cha knows the netting", || on_ledger(&banks, "Cha").rounds == Some(2)).await;
+    assert_eq!((has("Cha"), banks.status("Cha").0, banks.status("Asa").0), (0, -10, 10));
+    assert_eq!(on_ledger(&banks, "Cha").netting, netting);
+
+    // A restarted terminal keeps its balance and its limits.
+    done(&banks, "Asa", &Request::Wish(PreferenceChange::Limit(None, Some(5)), true));
+    running.remove(0).stop().await;
+    running.push(banks.run("Asa").await);
+    assert_eq!(has("Asa"), 40);
+    assert_eq!(on_ledger(&banks, "Asa").wishes.to_all, Some(5));
+    owe(&banks, &[("Asa", "Botan", 4)]).await;
+    owe(&banks, &[("Asa", "Botan", 3)]).await;
+    until("the third round can open", || banks.request("Asa", &Request::Net) == Response::Done(1))
+        .await;
+    for name in ["Asa", "Botan"] {
+        ended(&banks, name, 3, "settled 1 debt between banks").await;
+    }
+    assert_eq!((has("Asa"), has("Botan"), banks.status("Asa").0), (36, 164, 7));
+    for one in running {
+        one.stop().await;
+    }
+    node.stop().expect("it stops");
+    let report = kanjo_node::audit::verify(&dir.path().join("node"), &mut |_| {}).expect("audited");
+    assert!(report.ok, "{:?}", report.first_error);
+}

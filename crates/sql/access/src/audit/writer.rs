@@ -1,0 +1,413 @@
+//! Audit log writer: records logins, refused logins and the use of custodial keys.
+//!
+//! ```text
+//!  DIR/000001.jsonl   {"number":0,"time_ms":…,"previous":"00…","event":"start", …}
+//!                     {"number":1,"time_ms":…,"previous":"<SHA-256 of the line above>", …}
+//!  DIR/000002.jsonl   continues the hash chain from the last line of the previous file
+//! ```
+//! Invariants:
+//! - Files are append-only. Each line contains the hash of the previous line, so the reader detects
+//!   a line that was removed or modified.
+//! - Logging an event never blocks on the disk. Events that cannot be written are held in a bounded
+//!   queue and retried. Meanwhile [`AuditLog::write_error`] reports the failure, and roles with a
+//!   signing key cannot log in.
+
+use crate::audit::reader::{self, AuditEntry, AuditError};
+use crate::custody::{Kind, TokenAmount};
+use kanjo_types::{Hash, TransactionId, UserId};
+use sha2::{Digest as _, Sha256};
+use std::collections::BTreeSet;
+use std::fs::{File, OpenOptions};
+use std::io::{self, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// The size at which the log rotates to a new file.
+const FILE_BYTES_MAX: u64 = 64 << 20;
+/// Maximum number of queued events.
+const QUEUE_MAX: usize = 65_536;
+/// Maximum number of lines per write.
+const BATCH_MAX: usize = 1_024;
+/// The interval between fsyncs while there are unsynced lines.
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum length of client-supplied text, in characters.
+const TEXT_MAX: usize = 64;
+
+/// An event for the audit log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AuditEvent {
+    /// The SQL server started.
+    Start,
+    /// A client logged in.
+    Login {
+        /// The role name.
+        role: String,
+        /// The client's address.
+        from: String,
+        /// Whether the login used a password, TLS, both or neither.
+        how: String,
+    },
+    /// A login was refused.
+    Refused {
+        /// The role name.
+        role: String,
+        /// The client's address.
+        from: String,
+        /// The reason.
+        why: String,
+    },
+    /// A custodial key signed a transaction.
+    Signed {
+        /// The role that owns the key.
+        role: String,
+        /// The transaction's author.
+        user: UserId,
+        /// The transaction.
+        transaction: TransactionId,
+        /// The kinds of operation in the transaction.
+        kinds: BTreeSet<Kind>,
+        /// The amounts paid.
+        paid: Vec<TokenAmount>,
+    },
+    /// A signed transaction had no effect.
+    Undone {
+        /// The role that owns the key.
+        role: String,
+        /// The transaction.
+        transaction: TransactionId,
+        /// The amounts that it would have paid.
+        paid: Vec<TokenAmount>,
+    },
+    /// The given number of events were dropped.
+    Lost(u64),
+}
+
+/// Truncates client-supplied text and replaces control characters, which could affect a terminal.
+fn sanitize(text: &str) -> String {
+    text.chars()
+        .take(TEXT_MAX)
+        .map(|letter| if letter.is_control() { '?' } else { letter })
+        .collect()
+}
+
+impl AuditEvent {
+    fn line(self) -> AuditEntry {
+        match self {
+            Self::Start => AuditEntry::new("start"),
+            Self::Login { role, from, how } => AuditEntry {
+                role: Some(sanitize(&role)),
+                address: Some(from),
+                detail: Some(how),
+                ..AuditEntry::new("login")
+            },
+            Self::Refused { role, from, why } => AuditEntry {
+                role: Some(sanitize(&role)),
+                address: Some(from),
+                detail: Some(why),
+                ..AuditEntry::new("refused")
+            },
+            Self::Signed { role, user, transaction, kinds, paid } => AuditEntry {
+                role: Some(role),
+                user: Some(user),
+                transaction: Some(transaction),
+                kinds,
+                paid,
+                ..AuditEntry::new("signed")
+            },
+            Self::Undone { role, transaction, paid } => AuditEntry {
+                role: Some(role),
+                transaction: Some(transaction),
+                paid,
+                ..AuditEntry::new("undone")
+            },
+            Self::Lost(count) => AuditEntry {
+                detail: Some(format!("{count} events could not be written")),
+                ..AuditEntry::new("lost")
+            },
+        }
+    }
+}
+
+/// Returns the milliseconds since the Unix epoch.
+pub(crate) fn now_ms() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[derive(Debug, Default)]
+struct State {
+    lost: AtomicU64,
+    write_error: Mutex<Option<String>>,
+}
+
+impl State {
+    fn set(&self, write_error: Option<String>) {
+        *self.write_error.lock().unwrap_or_else(PoisonError::into_inner) = write_error;
+    }
+}
+
+/// A handle to the audit log's writer thread. Dropping it blocks until the thread has written what
+/// it can.
+#[derive(Debug)]
+pub struct AuditLog {
+    queue: Option<SyncSender<(u64, AuditEvent)>>,
+    state: Arc<State>,
+    directory: PathBuf,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl AuditLog {
+    /// Opens or creates the audit log in a directory. An incomplete last line is truncated; it was
+    /// never acknowledged.
+    ///
+    /// # Errors
+    /// Returns [`AuditError`] if the log cannot be opened or its last line is invalid.
+    pub fn open(directory: &Path) -> Result<Self, AuditError> {
+        Self::open_with(directory, FILE_BYTES_MAX)
+    }
+
+    fn open_with(directory: &Path, file_bytes_max: u64) -> Result<Self, AuditError> {
+        let writer = Writer::open(directory, file_bytes_max)?;
+        let (queue, events) = sync_channel(QUEUE_MAX);
+        let state = Arc::<State>::default();
+        let work = {
+            let state = Arc::clone(&state);
+            move || writer.run(&events, &state)
+        };
+        let thread = std::thread::Builder::new().name("kanjo-access".to_owned()).spawn(work);
+        let thread = thread.map_err(|error| AuditError::io(directory, error))?;
+        let record = Self {
+            queue: Some(queue),
+            state,
+            directory: directory.to_owned(),
+            thread: Some(thread),
+        };
+        record.append(AuditEvent::Start);
+        Ok(record)
+    }
+
+    /// Returns the log's directory.
+    #[must_use]
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Queues an event without blocking. If the queue is full, the event is counted as lost.
+    pub fn append(&self, event: AuditEvent) {
+        let Some(queue) = &self.queue else { return };
+        if let Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) =
+            queue.try_send((now_ms(), event))
+        {
+            if self.state.lost.fetch_add(1, Ordering::Relaxed) == 0 {
+                tracing::error!("the audit log cannot keep up: events are being dropped");
+            }
+            self.state.set(Some("events are being dropped".to_owned()));
+        }
+    }
+
+    /// Returns the error that currently prevents events from being written, if any.
+    #[must_use]
+    pub fn write_error(&self) -> Option<String> {
+        self.state.write_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+impl Drop for AuditLog {
+    fn drop(&mut self) {
+        self.queue = None;
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
+    }
+}
+
+/// Appends to the newest log file.
+struct Writer {
+    directory: PathBuf,
+    file_bytes_max: u64,
+    file: File,
+    number: u32,
+    length: u64,
+    /// Sequence number of the next line, and hash of the last one.
+    next: u64,
+    previous: Hash,
+}
+
+fn open_file(path: &Path) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    options.create(true).truncate(false).read(true).write(true).mode(0o600).open(path)
+}
+
+impl Writer {
+    fn open(directory: &Path, file_bytes_max: u64) -> Result<Self, AuditError> {
+        std::fs::create_dir_all(directory).map_err(|error| AuditError::io(directory, error))?;
+        let end = reader::end(directory)?;
+        let path = reader::path(directory, end.file);
+        let io = |error| AuditError::io(&path, error);
+        let mut file = open_file(&path).map_err(io)?;
+        if file.metadata().map_err(io)?.len() > end.length {
+            tracing::warn!(path = %path.display(), "truncating an incomplete last line of the audit log");
+            file.set_len(end.length).map_err(io)?;
+        }
+        file.seek(SeekFrom::Start(end.length)).map_err(io)?;
+        Ok(Self {
+            directory: directory.to_owned(),
+            file_bytes_max,
+            file,
+            number: end.file,
+            length: end.length,
+            next: end.next,
+            previous: end.previous,
+        })
+    }
+
+    /// Writes events until all senders are dropped.
+    fn run(mut self, events: &Receiver<(u64, AuditEvent)>, state: &State) {
+        let mut pending: Vec<(u64, AuditEvent)> = Vec::new();
+        let mut synced = Instant::now();
+        let mut is_dirty = false;
+        loop {
+            let ended = match events.recv_timeout(SYNC_INTERVAL) {
+                Ok(event) => {
+                    pending.push(event);
+                    let capacity = BATCH_MAX.saturating_sub(pending.len());
+                    pending.extend(events.try_iter().take(capacity));
+                    false
+                }
+                Err(RecvTimeoutError::Timeout) => false,
+                Err(RecvTimeoutError::Disconnected) => true,
+            };
+            is_dirty |= !pending.is_empty();
+            let mut done = self.write_all(&mut pending, state);
+            if done.is_ok() && is_dirty && (ended || synced.elapsed() >= SYNC_INTERVAL) {
+                done = self.file.sync_data();
+                synced = Instant::now();
+                is_dirty = done.is_err();
+            }
+            match done {
+                Ok(()) => state.set(None),
+                Err(error) => {
+                    let path = self.directory.display().to_string();
+                    tracing::error!(%path, %error, "cannot write the audit log");
+                    state.set(Some(error.to_string()));
+                    if !ended {
+                        // Meanwhile, new events wait in the queue or are counted as lost.
+                        std::thread::sleep(SYNC_INTERVAL);
+                    }
+                }
+            }
+            if ended {
+                return;
+            }
+        }
+    }
+
+    /// Writes the pending events. On failure they remain pending.
+    fn write_all(&mut self, pending: &mut Vec<(u64, AuditEvent)>, state: &State) -> io::Result<()> {
+        if pending.is_empty() {
+            return Ok(());
+        }
+        let lost = state.lost.swap(0, Ordering::Relaxed);
+        if lost > 0 {
+            pending.push((now_ms(), AuditEvent::Lost(lost)));
+        }
+        if self.length >= self.file_bytes_max {
+            self.rotate()?;
+        }
+        let (mut bytes, mut next, mut previous) = (Vec::new(), self.next, self.previous);
+        for (time_ms, event) in pending.iter() {
+            let line =
+                AuditEntry { number: next, time_ms: *time_ms, previous, ..event.clone().line() };
+            let line = serde_json::to_vec(&line)?;
+            previous = Hash(Sha256::digest(&line).into());
+            next += 1;
+            bytes.extend_from_slice(&line);
+            bytes.push(b'\n');
+        }
+        if let Err(error) = self.file.write_all(&bytes) {
+            // Remove any partial line, which would corrupt the next one.
+            self.file.set_len(self.length)?;
+            self.file.seek(SeekFrom::Start(self.length))?;
+            return Err(error);
+        }
+        self.length += u64::try_from(bytes.len()).unwrap_or(0);
+        (self.next, self.previous) = (next, previous);
+        pending.clear();
+        Ok(())
+    }
+
+    /// Syncs the current file and starts the next one.
+    fn rotate(&mut self) -> io::Result<()> {
+        self.file.sync_data()?;
+        let number = self.number.saturating_add(1);
+        self.file = open_file(&reader::path(&self.directory, number))?;
+        self.file.set_len(0)?;
+        (self.number, self.length) = (number, 0);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // Tests may unwrap.
+mod tests {
+    use super::*;
+    use crate::audit::reader::AuditReader;
+
+    fn lines(directory: &Path) -> Vec<AuditEntry> {
+        AuditReader::open(directory).unwrap().collect::<Result<_, _>>().unwrap()
+    }
+
+    #[test]
+    fn the_log_continues_across_files_and_restarts() {
+        let dir = tempfile::tempdir().unwrap();
+        for _ in 0..3 {
+            let record = AuditLog::open_with(dir.path(), 100).unwrap();
+            for number in 0..5 {
+                let (role, why) = (format!("role {number}\n"), "no".to_owned());
+                record.append(AuditEvent::Refused { role, from: String::new(), why });
+                // Write each event separately, so that the log rotates.
+                std::thread::sleep(Duration::from_millis(10));
+            }
+            drop(record);
+            let newest = reader::end(dir.path()).unwrap().file;
+            let path = reader::path(dir.path(), newest);
+            // Simulate a torn write.
+            let mut bytes = std::fs::read(&path).unwrap();
+            bytes.extend_from_slice(b"{\"number\":");
+            std::fs::write(&path, bytes).unwrap();
+        }
+        let all = lines(dir.path());
+        assert_eq!(all.len(), 18);
+        assert!(all.iter().zip(0..).all(|(line, number)| line.number == number));
+        assert_eq!(all.get(1).and_then(|line| line.role.as_deref()), Some("role 0?"));
+        assert!(reader::end(dir.path()).unwrap().file > 1, "several files");
+        let today = AuditReader::since(dir.path(), now_ms() / crate::custody::DAY_MS).unwrap();
+        assert_eq!(today.count(), 18);
+    }
+
+    #[test]
+    fn write_errors_are_reported() {
+        let dir = tempfile::tempdir().unwrap();
+        let record = AuditLog::open_with(dir.path(), 1).unwrap();
+        // A directory at the path of the next file makes rotation fail.
+        std::fs::create_dir(reader::path(dir.path(), 2)).unwrap();
+        let deadline = Instant::now() + Duration::from_secs(20);
+        while record.write_error().is_none() && Instant::now() < deadline {
+            record.append(AuditEvent::Start);
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        assert!(record.write_error().is_some());
+        std::fs::remove_dir(reader::path(dir.path(), 2)).unwrap();
+        while record.write_error().is_some() && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        drop(record);
+        let all = lines(dir.path());
+        assert!(all.len() > 1 && all.iter().zip(0..).all(|(line, number)| line.number == number));
+    }
+}

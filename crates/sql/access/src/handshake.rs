@@ -1,0 +1,494 @@
+//! PostgreSQL startup handshake: TLS negotiation and SCRAM authentication.
+//!
+//! ```text
+//!  client ──▶ TLS? ──▶ startup ──▶ throttled? ──▶ remote and unencrypted? ──▶ password correct?
+//!                                      │ yes                │ yes               │ no     │ yes
+//!                                      └────────────────────┴──▶ refused ◀──────┘    Connection
+//! ```
+//! Invariants:
+//! - Bytes received before the TLS handshake are never treated as having arrived over TLS.
+//! - If there is a roles file, every login requires a password. An unknown role gets the same
+//!   responses, with the same timing, as a known one.
+
+use crate::audit::reader::{AuditError, AuditReader};
+use crate::audit::writer::{AuditEvent, AuditLog, now_ms};
+use crate::custody::{DAY_MS, DailySpending, Limits};
+use crate::incoming::{Incoming, MemoryBudget, ReadError, first};
+use crate::message::{BadMessage, FIRST_BYTES_MAX, StartupRequest};
+use crate::outgoing::Outgoing;
+use crate::roles::{RoleFile, RolesError};
+use crate::throttle::Throttle;
+use crate::tls::Tls;
+use bytes::{Buf as _, BytesMut};
+use kanjo_types::UserId;
+use parking_lot::Mutex;
+use pgwire::api::auth::sasl::scram::ScramServerAuth;
+use pgwire::error::{ErrorInfo, PgWireError};
+use pgwire::messages::cancel::CancelRequest;
+use pgwire::messages::startup::{Authentication, PasswordMessageFamily, Startup};
+use pgwire::messages::{PgWireBackendMessage as Answer, PgWireFrontendMessage as Message};
+use std::collections::BTreeSet;
+use std::io;
+use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
+use tokio::net::TcpStream;
+
+const SCRAM: &str = "SCRAM-SHA-256";
+const SCRAM_PLUS: &str = "SCRAM-SHA-256-PLUS";
+/// Maximum number of encryption requests that are answered before the startup message.
+const ENCRYPTION_REQUESTS_MAX: usize = 4;
+
+/// A byte stream, with or without TLS.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
+
+/// An authenticated client connection.
+pub struct Connection {
+    /// The role name from the startup message.
+    pub name: String,
+    /// The client's address.
+    pub address: SocketAddr,
+    /// Whether the connection uses TLS.
+    pub is_encrypted: bool,
+    /// The startup message, with the session parameters.
+    pub startup: Startup,
+    /// The reader for further client messages.
+    pub incoming: Incoming<ReadHalf<Box<dyn Stream>>>,
+    /// The writer for responses.
+    pub outgoing: Outgoing<WriteHalf<Box<dyn Stream>>>,
+}
+
+/// The result of a successful startup handshake.
+pub enum StartupOutcome {
+    /// A new session.
+    Connection(Box<Connection>),
+    /// A request to cancel a statement on another connection.
+    Cancel(CancelRequest),
+}
+
+/// The cached roles file, reloaded whenever it changes.
+#[derive(Debug)]
+struct RoleCache {
+    path: PathBuf,
+    read: Mutex<(FileId, Arc<RoleFile>)>,
+}
+
+/// Inode, modification time and size: detects that a file was replaced.
+type FileId = (u64, i64, i64, u64);
+
+fn file_id(path: &Path) -> io::Result<FileId> {
+    let data = std::fs::metadata(path)?;
+    Ok((data.ino(), data.mtime(), data.mtime_nsec(), data.size()))
+}
+
+impl RoleCache {
+    fn open(path: &Path) -> Result<Option<Self>, RolesError> {
+        let Some(file) = RoleFile::load(path)? else { return Ok(None) };
+        let io = |error| RolesError::Io { path: path.to_owned(), error };
+        let id = file_id(path).map_err(io)?;
+        Ok(Some(Self { path: path.to_owned(), read: Mutex::new((id, Arc::new(file))) }))
+    }
+
+    /// Returns the current roles, reloading the file if it has changed.
+    fn current(&self) -> Result<Arc<RoleFile>, RolesError> {
+        let io = |error| RolesError::Io { path: self.path.clone(), error };
+        let id = file_id(&self.path).map_err(io)?;
+        let mut read = self.read.lock();
+        if read.0 != id {
+            let gone = || io(io::ErrorKind::NotFound.into());
+            *read = (id, Arc::new(RoleFile::load(&self.path)?.ok_or_else(gone)?));
+        }
+        Ok(Arc::clone(&read.1))
+    }
+}
+
+/// Returns the path of the roles file in the directory of an [`Authenticator`].
+#[must_use]
+pub fn roles_path(directory: &Path) -> PathBuf {
+    directory.join("roles.json")
+}
+
+/// The authenticator cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum AuthenticatorError {
+    /// The roles file is unusable.
+    #[error(transparent)]
+    Roles(#[from] RolesError),
+    /// The audit log is unusable.
+    #[error(transparent)]
+    Record(#[from] AuditError),
+}
+
+/// The reason why a login is refused.
+struct Refusal {
+    code: &'static str,
+    message: String,
+    /// Whether it counts as a failed login when throttling the address.
+    is_failure: bool,
+}
+
+impl Refusal {
+    fn new(code: &'static str, message: impl Into<String>) -> Self {
+        Self { code, message: message.into(), is_failure: false }
+    }
+}
+
+impl From<BadMessage> for Refusal {
+    fn from(bad: BadMessage) -> Self {
+        Self::new(bad.code, bad.message)
+    }
+}
+
+/// Time and memory limits for clients.
+#[derive(Debug, Clone)]
+pub struct ClientLimits {
+    /// Timeout for the startup handshake, including authentication.
+    pub login_time_max: Duration,
+    /// Maximum time that a response waits for a client that is not reading.
+    pub response_wait_max: Duration,
+    /// Maximum size of a client message.
+    pub message_bytes_max: usize,
+    /// The memory budget shared by the messages of all clients.
+    pub memory: MemoryBudget,
+}
+
+/// Authenticates clients and owns the audit log. The default admits everyone and logs nothing.
+#[derive(Debug, Default)]
+pub struct Authenticator {
+    tls: Option<Tls>,
+    roles: Option<RoleCache>,
+    audit_log: Option<AuditLog>,
+    throttle: Throttle,
+    /// The amounts that custodial keys have signed for today.
+    pub spent: DailySpending,
+    /// The users who may read the audit log.
+    operators: BTreeSet<UserId>,
+}
+
+impl Authenticator {
+    /// Loads the roles file in `directory`, if there is one, and opens the audit log there for
+    /// appending. Today's spending totals are restored from the log.
+    ///
+    /// # Errors
+    /// Returns [`AuthenticatorError`] if the roles file or the audit log is unusable.
+    pub fn open(directory: &Path, tls: Option<Tls>) -> Result<Self, AuthenticatorError> {
+        let roles = RoleCache::open(&roles_path(directory))?;
+        let spent = DailySpending::default();
+        for line in AuditReader::since(directory, now_ms() / DAY_MS)? {
+            let line = line?;
+            let role = line.role.unwrap_or_default();
+            match line.event.as_str() {
+                "signed" => spent.add(&role, &line.paid, line.time_ms),
+                "undone" => spent.refund(&role, &line.paid, line.time_ms),
+                _ => {}
+            }
+        }
+        let record = Some(AuditLog::open(directory)?);
+        Ok(Self { tls, roles, audit_log: record, spent, ..Self::default() })
+    }
+
+    /// Sets the users who may read the audit log through SQL.
+    #[must_use]
+    pub fn with_operators(self, operators: impl IntoIterator<Item = UserId>) -> Self {
+        Self { operators: operators.into_iter().collect(), ..self }
+    }
+
+    /// Returns whether a user may read the audit log.
+    #[must_use]
+    pub fn is_operator(&self, user: UserId) -> bool {
+        self.operators.contains(&user)
+    }
+
+    /// Returns whether logins require a password.
+    #[must_use]
+    pub fn has_passwords(&self) -> bool {
+        self.roles.is_some()
+    }
+
+    /// Returns whether TLS is configured.
+    #[must_use]
+    pub fn has_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// Returns the audit log, if there is one.
+    #[must_use]
+    pub fn audit_log(&self) -> Option<&AuditLog> {
+        self.audit_log.as_ref()
+    }
+
+    /// Writes an event to the audit log, if there is one.
+    pub fn audit(&self, event: AuditEvent) {
+        if let Some(record) = &self.audit_log {
+            record.append(event);
+        }
+    }
+
+    /// Returns the current signing policy of a role, or `None` if the role has been removed.
+    ///
+    /// # Errors
+    /// Returns [`RolesError`] if the roles file cannot be reloaded.
+    pub fn limits(&self, role: &str) -> Result<Option<Limits>, RolesError> {
+        let Some(roles) = &self.roles else { return Ok(Some(Limits::default())) };
+        Ok(roles.current()?.roles.get(role).map(|role| role.limits.clone()))
+    }
+
+    /// Runs the startup handshake with a client. `has_key` returns whether a role has a custodial
+    /// key.
+    ///
+    /// Returns `None` if the client disconnected, timed out, or was refused and sent an error.
+    pub async fn admit(
+        &self,
+        socket: TcpStream,
+        limits: &ClientLimits,
+        has_key: impl Fn(&str) -> bool,
+    ) -> Option<StartupOutcome> {
+        let admitted = self.handshake(socket, limits, has_key);
+        tokio::time::timeout(limits.login_time_max, admitted).await.ok()?
+    }
+
+    async fn handshake(
+        &self,
+        socket: TcpStream,
+        limits: &ClientLimits,
+        has_key: impl Fn(&str) -> bool,
+    ) -> Option<StartupOutcome> {
+        let address = socket.peer_addr().ok()?;
+        let mut stream: Box<dyn Stream> = Box::new(socket);
+        let mut is_encrypted = false;
+        let begun = self.negotiate(&mut stream, &mut is_encrypted).await;
+        let startup = match begun {
+            Ok(Some(StartupRequest::Start(startup))) => startup,
+            Ok(Some(StartupRequest::Cancel(cancel))) => {
+                return Some(StartupOutcome::Cancel(cancel));
+            }
+            Ok(_) | Err(ReadError::Io(_)) => return None,
+            Err(ReadError::Bad(bad)) => {
+                let _ = send_message(&mut stream, fatal(bad.code, &bad.message)).await;
+                return None;
+            }
+        };
+        let name = startup.parameters.get("user").cloned().unwrap_or_default();
+        let (from, to) = tokio::io::split(stream);
+        let incoming = Incoming::new(from, FIRST_BYTES_MAX, limits.memory.clone());
+        let outgoing = Outgoing::new(to, limits.response_wait_max);
+        let mut client = Connection { name, address, is_encrypted, startup, incoming, outgoing };
+        match self.authenticate(&mut client, has_key).await {
+            Ok(true) => {
+                client.incoming.set_bytes_max(limits.message_bytes_max);
+                Some(StartupOutcome::Connection(Box::new(client)))
+            }
+            Ok(false) => None,
+            Err(refusal) => {
+                self.log_refusal(&client, &refusal);
+                let _ =
+                    send_message(&mut client.outgoing, fatal(refusal.code, &refusal.message)).await;
+                None
+            }
+        }
+    }
+
+    /// Upgrades to TLS if the client requests it, and returns the first other message.
+    async fn negotiate(
+        &self,
+        stream: &mut Box<dyn Stream>,
+        is_encrypted: &mut bool,
+    ) -> Result<Option<StartupRequest>, ReadError> {
+        for _ in 0..ENCRYPTION_REQUESTS_MAX {
+            match (first(stream).await?, &self.tls) {
+                (Some(StartupRequest::Tls), Some(tls)) if !*is_encrypted => {
+                    stream.write_all(b"S").await?;
+                    stream.flush().await?;
+                    let plain = std::mem::replace(stream, Box::new(tokio::io::empty()));
+                    *stream = Box::new(tls.acceptor.accept(plain).await?);
+                    *is_encrypted = true;
+                }
+                (Some(StartupRequest::Tls | StartupRequest::Gssapi), _) => {
+                    stream.write_all(b"N").await?;
+                    stream.flush().await?;
+                }
+                (other, _) => return Ok(other),
+            }
+        }
+        Err(BadMessage::fatal("08P01", "too many encryption requests before the startup packet")
+            .into())
+    }
+
+    /// Authenticates the client. Returns `false` if it disconnected.
+    async fn authenticate(
+        &self,
+        client: &mut Connection,
+        has_key: impl Fn(&str) -> bool,
+    ) -> Result<bool, Refusal> {
+        if client.name.is_empty() {
+            return Err(Refusal::new("28000", "no user name in the startup packet"));
+        }
+        if let Some(wait) = self.throttle.wait(client.address.ip(), Instant::now()) {
+            let seconds = wait.as_secs() + 1;
+            let message =
+                format!("too many failed logins from this address: try again in {seconds} s");
+            return Err(Refusal::new("28000", message));
+        }
+        let is_local = client.address.ip().to_canonical().is_loopback();
+        if self.tls.is_some() && !client.is_encrypted && !is_local {
+            let message = "remote connections must be encrypted: use sslmode=require";
+            return Err(Refusal { is_failure: true, ..Refusal::new("28000", message) });
+        }
+        let audit_error = self.audit_log.as_ref().and_then(AuditLog::write_error);
+        if let Some(audit_error) = audit_error.filter(|_| has_key(&client.name)) {
+            let message = format!(
+                "roles with a signing key cannot log in while the audit log is unwritable: \
+                    {audit_error}"
+            );
+            return Err(Refusal::new("58030", message));
+        }
+        if let Some(roles) = &self.roles {
+            let roles = roles.current().map_err(|error| {
+                tracing::error!(%error, "cannot read the roles file: all SQL logins are refused");
+                Refusal::new("58030", "the node cannot read its roles file")
+            })?;
+            match self.password(client, &roles).await {
+                Ok(()) => {}
+                Err(LoginFailure::Disconnected) => return Ok(false),
+                Err(LoginFailure::Refused(refusal)) => return Err(refusal),
+            }
+        }
+        let how = match (client.is_encrypted, self.roles.is_some()) {
+            (true, true) => "password, TLS",
+            (false, true) => "password",
+            (true, false) => "TLS",
+            (false, false) => "",
+        };
+        let (role, from) = (client.name.clone(), client.address.to_string());
+        self.audit(AuditEvent::Login { role, from, how: how.to_owned() });
+        Ok(true)
+    }
+
+    /// Counts and logs a failed login. Throttled attempts are not logged, because they could fill
+    /// the disk.
+    fn log_refusal(&self, client: &Connection, refusal: &Refusal) {
+        if refusal.is_failure {
+            self.throttle.failed(client.address.ip(), Instant::now());
+            let (role, from) = (client.name.clone(), client.address.to_string());
+            self.audit(AuditEvent::Refused { role, from, why: refusal.message.clone() });
+        }
+    }
+
+    /// Runs password authentication (SCRAM-SHA-256, RFC 7677).
+    async fn password(
+        &self,
+        client: &mut Connection,
+        roles: &RoleFile,
+    ) -> Result<(), LoginFailure> {
+        let scram = match &self.tls {
+            Some(tls) if client.is_encrypted => tls.scram.clone(),
+            _ => ScramServerAuth::new(),
+        };
+        let mut mechanisms = vec![SCRAM.to_owned()];
+        if scram.supports_channel_binding() {
+            mechanisms.insert(0, SCRAM_PLUS.to_owned());
+        }
+        let wrong = |error: PgWireError| {
+            let name = &client.name;
+            let refusal = match error {
+                PgWireError::InvalidPassword(_) => {
+                    let message = format!("password authentication failed for user \"{name}\"");
+                    Refusal::new("28P01", message)
+                }
+                other => Refusal::new("08P01", other.to_string()),
+            };
+            LoginFailure::Refused(Refusal { is_failure: true, ..refusal })
+        };
+        send_message(
+            &mut client.outgoing,
+            Answer::Authentication(Authentication::SASL(mechanisms.clone())),
+        )
+        .await?;
+        let mut answer = password_message(&mut client.incoming).await?;
+        let mechanism = answer.iter().position(|byte| *byte == 0).map(|end| answer.split_to(end));
+        let length = answer.get(1..5).map(|mut length| length.get_i32());
+        let (Some(mechanism), Some(length)) = (mechanism, length) else {
+            return Err(BadMessage::fatal("08P01", "malformed SASL response").into());
+        };
+        answer.advance(5);
+        let known = mechanisms.iter().any(|known| known.as_bytes() == &mechanism[..]);
+        if !known || usize::try_from(length) != Ok(answer.len()) {
+            return Err(BadMessage::fatal("08P01", "malformed SASL response").into());
+        }
+        let binds = answer.starts_with(b"p=");
+        if binds != (&mechanism[..] == SCRAM_PLUS.as_bytes()) {
+            return Err(BadMessage::fatal("08P01", "malformed SASL channel binding").into());
+        }
+        let begun = scram.on_client_first_message_with_secret(&answer, roles.secret(&client.name));
+        let (challenge, waiting) = begun.map_err(&wrong)?;
+        let challenge = Authentication::SASLContinue(challenge.into());
+        send_message(&mut client.outgoing, Answer::Authentication(challenge)).await?;
+        let proof = password_message(&mut client.incoming).await?;
+        let proven = waiting.on_client_final_message(&proof).map_err(&wrong)?;
+        let proven = Authentication::SASLFinal(proven.into());
+        send_message(&mut client.outgoing, Answer::Authentication(proven)).await?;
+        Ok(())
+    }
+}
+
+/// The reason why password authentication did not succeed.
+enum LoginFailure {
+    /// The client disconnected, as many do in order to prompt for a password.
+    Disconnected,
+    Refused(Refusal),
+}
+
+impl From<io::Error> for LoginFailure {
+    fn from(_: io::Error) -> Self {
+        Self::Disconnected
+    }
+}
+
+impl From<BadMessage> for LoginFailure {
+    fn from(bad: BadMessage) -> Self {
+        Self::Refused(Refusal { is_failure: true, ..bad.into() })
+    }
+}
+
+impl From<ReadError> for LoginFailure {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Io(_) => Self::Disconnected,
+            ReadError::Bad(bad) => bad.into(),
+        }
+    }
+}
+
+async fn password_message<R>(incoming: &mut Incoming<R>) -> Result<BytesMut, LoginFailure>
+where
+    R: AsyncRead + Unpin,
+{
+    match incoming.next().await? {
+        Some(Message::PasswordMessageFamily(PasswordMessageFamily::Raw(bytes))) => Ok(bytes),
+        None | Some(Message::Terminate(_)) => Err(LoginFailure::Disconnected),
+        Some(_) => Err(BadMessage::fatal("08P01", "expected a SASL response").into()),
+    }
+}
+
+/// Builds a `FATAL` error response, which ends the connection.
+#[must_use]
+pub fn fatal(code: &str, message: &str) -> Answer {
+    let mut info = ErrorInfo::new("FATAL".to_owned(), code.to_owned(), message.to_owned());
+    info.severity_nonlocalized = Some("FATAL".to_owned());
+    Answer::ErrorResponse(info.into())
+}
+
+/// Sends and flushes one message.
+///
+/// # Errors
+/// Returns [`io::Error`] if encoding or writing fails.
+pub async fn send_message(to: &mut (impl AsyncWrite + Unpin), answer: Answer) -> io::Result<()> {
+    let mut bytes = BytesMut::new();
+    answer.encode(&mut bytes).map_err(io::Error::other)?;
+    to.write_all(&bytes).await?;
+    to.flush().await
+}

@@ -1,0 +1,23 @@
+//! Authentication, key custody policy and audit logging for the SQL port of a Kanjo node.
+//!
+//! ```text
+//!  client ──▶ handshake ──▶ incoming ──▶ SQL ──▶ outgoing ──▶ client
+//!               │ tls, roles, throttle    │
+//!               └──────▶ audit log ◀──────┴── custody: signing policy
+//! ```
+//! This crate knows the PostgreSQL wire protocol but nothing about SQL. [`message`] and
+//! [`incoming`] decode client messages within size limits and without panicking, `handshake`
+//! authenticates clients, and [`custody`] restricts what the node's custodial keys may sign. Logins
+//! and signatures are written to a hash-chained audit log.
+#![forbid(unsafe_code)]
+
+pub mod audit;
+pub mod client;
+pub mod custody;
+pub mod handshake;
+pub mod incoming;
+pub mod message;
+pub mod outgoing;
+pub mod roles;
+mod throttle;
+pub mod tls;

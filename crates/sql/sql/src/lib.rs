@@ -1,0 +1,38 @@
+//! SQL over the rows and the block log of a Kanjo ledger, served over the PostgreSQL wire protocol.
+//!
+//! ```text
+//!  client ──▶ wire ──▶ statement ──▶ engine ──▶ tables ──▶ MVCC snapshot at a height
+//!         ◀── encode ◀───────────────────────────────┘ └─▶ final blocks up to that height
+//! ```
+//! A query reads a snapshot at the newest final block and never blocks writers. Writes are planned
+//! here into one ledger transaction, which is signed with the role's key and submitted like any
+//! client's. It is final when the statement (or COMMIT) returns. Replicas do not execute SQL. See
+//! `docs/sql.md`.
+//!
+//! Invariants:
+//! - Transactions are serializable: everything that an SQL transaction reads from user tables
+//!   becomes a precondition of its ledger transaction.
+//! - Queries have no side effects, and writes are atomic.
+
+mod ddl;
+mod dialect;
+mod dml;
+mod error;
+mod limits;
+mod opaque;
+mod pg_catalog;
+mod proofs;
+mod protocol;
+mod providers;
+mod query;
+mod session;
+mod temporal;
+mod walk;
+
+pub use error::SqlError;
+pub use limits::Limits;
+pub use proofs::{Range, Recheck, RecheckError, RecheckResult, Rows};
+pub use protocol::server::{ServeError, Service, SqlServer, serve, serve_with_auth};
+pub use session::planner::{Plan, Planner};
+pub use session::roles::{Role, Roles};
+pub use session::summary::{MissingRecord, summarize};

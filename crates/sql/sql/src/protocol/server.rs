@@ -1,0 +1,175 @@
+//! The SQL server: its runtime and accept loop.
+
+use crate::error::SqlError;
+use crate::limits::Limits;
+use crate::protocol::connection::{refusal, serve_connection};
+use crate::protocol::handler::Handler;
+use crate::query::engine::{Engine, EngineConfig};
+use crate::session::planner::Planner;
+use crate::session::roles::Roles;
+use kanjo_access::handshake::Authenticator;
+use kanjo_client::Client;
+use kanjo_mvcc::{LogSource, MvccStore};
+use kanjo_types::ChainId;
+use socket2::{SockRef, TcpKeepalive};
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+use tokio::runtime::Runtime;
+use tokio::sync::Semaphore;
+
+/// Stack size of the worker threads. Planning recurses as deeply as expressions nest.
+const STACK_BYTES: usize = 32 << 20;
+/// The idle time after which TCP keepalive probes start.
+const KEEPALIVE_IDLE: Duration = Duration::from_mins(1);
+/// The time that running statements get to finish at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The SQL server failed to start.
+#[derive(Debug, thiserror::Error)]
+pub enum ServeError {
+    /// Setting up the runtime or the listener failed.
+    #[error("cannot start the SQL server: {0}")]
+    Io(#[from] io::Error),
+    /// Setting up the query engine failed.
+    #[error("cannot set up the SQL engine: {0}")]
+    Engine(#[from] SqlError),
+}
+
+/// A running SQL service.
+pub struct SqlServer {
+    address: SocketAddr,
+    runtime: Runtime,
+    planner: Planner,
+}
+
+impl std::fmt::Debug for SqlServer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SqlServer").field("address", &self.address).finish_non_exhaustive()
+    }
+}
+
+impl SqlServer {
+    /// Returns the listening address.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Returns a planner for clients that sign their own transactions.
+    #[must_use]
+    pub fn planner(&self) -> Planner {
+        self.planner.clone()
+    }
+
+    /// Stops the server and closes all connections.
+    pub fn stop(self) {
+        // Use a separate thread, because the caller may be inside an async runtime, which must not
+        // block.
+        let _ = std::thread::spawn(move || self.runtime.shutdown_timeout(SHUTDOWN_TIMEOUT)).join();
+    }
+}
+
+/// The data sources and configuration of an SQL service.
+pub struct Service {
+    /// The MVCC store of rows.
+    pub store: Arc<MvccStore>,
+    /// The log of final blocks.
+    pub log: Arc<dyn LogSource>,
+    /// The ledger's chain id.
+    pub chain: ChainId,
+    /// The client that submits transactions. Without one, the service is read-only.
+    pub client: Option<Arc<Client>>,
+    /// The roles, with their ledger users and keys.
+    pub roles: Roles,
+    /// The resource limits.
+    pub limits: Limits,
+}
+
+/// Serves SQL on `listener` without authentication. Anyone who can connect may read the ledger and
+/// act as any role.
+///
+/// # Errors
+/// Returns [`ServeError`] if the server cannot start. Nothing is left running.
+pub fn serve(listener: TcpListener, service: Service) -> Result<SqlServer, ServeError> {
+    serve_with_auth(listener, service, Arc::default())
+}
+
+/// Like [`serve`], but only for the clients that `authenticator` admits.
+///
+/// # Errors
+/// Returns [`ServeError`] if the server cannot start. Nothing is left running.
+pub fn serve_with_auth(
+    listener: TcpListener,
+    service: Service,
+    authenticator: Arc<Authenticator>,
+) -> Result<SqlServer, ServeError> {
+    let Service { store, log, chain, client, roles, limits } = service;
+    let address = listener.local_addr()?;
+    listener.set_nonblocking(true)?;
+    let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(threads)
+        .thread_stack_size(STACK_BYTES)
+        .thread_name("kanjo-sql")
+        .enable_all()
+        .build()?;
+    let connections = Arc::new(Semaphore::new(limits.connections_max));
+    let with_passwords = authenticator.has_passwords();
+    let config = EngineConfig { store, log, client, chain, roles, limits, authenticator };
+    let engine = Arc::new(Engine::new(config)?);
+    let listener = {
+        let _inside = runtime.enter();
+        tokio::net::TcpListener::from_std(listener)?
+    };
+    let planner = Planner::new(Arc::clone(&engine), runtime.handle().clone());
+    runtime.spawn(accept(listener, engine, connections));
+    match with_passwords {
+        true => tracing::info!(%address, "serving SQL with password authentication"),
+        false => {
+            tracing::info!(%address, "serving SQL without authentication: keep it on loopback")
+        }
+    }
+    Ok(SqlServer { address, runtime, planner })
+}
+
+async fn accept(
+    listener: tokio::net::TcpListener,
+    engine: Arc<Engine>,
+    connections: Arc<Semaphore>,
+) {
+    let handler = Handler::new(engine);
+    loop {
+        let socket = match listener.accept().await {
+            Ok((socket, _)) => socket,
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a SQL connection");
+                tokio::time::sleep(Duration::from_millis(50)).await;
+                continue;
+            }
+        };
+        let Ok(permit) = Arc::clone(&connections).try_acquire_owned() else {
+            tokio::spawn(refuse(socket));
+            continue;
+        };
+        let _ = socket.set_nodelay(true);
+        // Keepalive frees the connection slot of a client that vanished without closing.
+        let _ = SockRef::from(&socket)
+            .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE));
+        let handler = handler.clone();
+        tokio::spawn(async move {
+            serve_connection(socket, &handler).await;
+            drop(permit);
+        });
+    }
+}
+
+/// Refuses a connection with PostgreSQL's "too many clients" error.
+async fn refuse(mut socket: TcpStream) {
+    let message = refusal("53300", "sorry, too many clients already");
+    let _ = socket.write_all(&message).await;
+    let _ = socket.shutdown().await;
+}

@@ -1,0 +1,19 @@
+//! Integration tests of SQL over the PostgreSQL wire protocol, against real nodes.
+//!
+//! They form one test binary, because separate ones would each compile the same code again.
+#![allow(missing_docs, dead_code, reason = "tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
+
+mod common;
+mod dialect;
+mod edges;
+#[path = "common/histories.rs"]
+mod histories;
+mod proofs;
+mod protocol;
+mod serializable;
+mod sqllogictest;
+mod temporal;
+mod tpcc;
+mod wire;
+mod writes;

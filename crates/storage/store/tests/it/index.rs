@@ -1,0 +1,306 @@
+//! The secondary index: lookups return what was recorded, and a damaged index can always be
+//! rebuilt.
+
+use kanjo_store::faults::SeededRng;
+use kanjo_store::index::{Index, IndexEntry, IndexError, RowLocation};
+use std::path::{Path, PathBuf};
+
+fn id(n: u64) -> [u8; 32] {
+    let mut rng = SeededRng::new(n);
+    let mut id = [0; 32];
+    id.chunks_mut(8).for_each(|chunk| chunk.copy_from_slice(&rng.next_u64().to_le_bytes()));
+    id
+}
+
+fn transactions(height: u64, count: u32) -> Vec<IndexEntry> {
+    let entry =
+        |position| IndexEntry::Transaction { id: id(height << 32 | u64::from(position)), position };
+    (0..count).map(entry).collect()
+}
+
+fn assert_finds(index: &Index, heights: std::ops::Range<u64>, count: u32) {
+    for height in heights {
+        for position in 0..count {
+            let found = index.find_transaction(&id(height << 32 | u64::from(position))).unwrap();
+            assert_eq!(found, Some((height, position)));
+        }
+        let absent = id(height << 32 | 1 << 31);
+        assert_eq!(index.find_transaction(&absent).unwrap(), None);
+    }
+}
+
+#[test]
+fn entries_are_found_before_and_after_they_reach_the_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("index");
+    {
+        let index = Index::open(&path).unwrap();
+        assert_eq!(index.indexed_height(), None);
+        for height in 5..25 {
+            index.record(height, &transactions(height, 10)).unwrap();
+            if height % 7 == 0 {
+                index.flush().unwrap();
+            }
+        }
+        assert_eq!(index.indexed_height(), Some(24));
+        assert_finds(&index, 5..25, 10);
+        // Drop without a flush, as if the process were killed.
+    }
+    let index = Index::open(&path).unwrap();
+    assert_eq!(index.next_height(), Some(22), "what was flushed at 21 is there");
+    assert_finds(&index, 5..22, 10);
+    for height in 20..25 {
+        index.record(height, &transactions(height, 10)).unwrap();
+    }
+    assert_finds(&index, 5..25, 10);
+}
+
+#[test]
+fn closing_during_a_compaction_loses_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    // Compaction starts at 32 runs, so the index is closed while one is in flight.
+    for round in 0..3 {
+        let index = Index::open(dir.path()).unwrap();
+        assert_finds(&index, 0..round * 33, 100);
+        for height in round * 33..(round + 1) * 33 {
+            index.record(height, &transactions(height, 100)).unwrap();
+            index.flush().unwrap();
+        }
+    }
+    assert_finds(&Index::open(dir.path()).unwrap(), 0..99, 100);
+}
+
+#[test]
+fn a_gap_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let index = Index::open(dir.path()).unwrap();
+    index.record(3, &[]).unwrap();
+    let error = index.record(5, &[]).unwrap_err();
+    assert!(matches!(error, IndexError::Gap { next: 4, found: 5 }), "{error}");
+    index.record(4, &[]).unwrap();
+}
+
+#[test]
+fn ids_with_a_common_prefix_are_distinguished() {
+    let dir = tempfile::tempdir().unwrap();
+    let index = Index::open(dir.path()).unwrap();
+    let with_end = |end: u8| {
+        let mut id = [1; 32];
+        id[31] = end;
+        id
+    };
+    for end in 0..5 {
+        let entry = IndexEntry::Transaction { id: with_end(end), position: end.into() };
+        index.record(end.into(), &[entry]).unwrap();
+    }
+    index.flush().unwrap();
+    for end in 0..5 {
+        let found = index.find_transaction(&with_end(end)).unwrap();
+        assert_eq!(found, Some((end.into(), end.into())));
+    }
+    assert_eq!(index.find_transaction(&with_end(9)).unwrap(), None);
+}
+
+#[test]
+fn wallets_are_listed_page_by_page_from_memory_and_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let index = Index::open(dir.path()).unwrap();
+    for n in 0..30u8 {
+        // The wallets of adjacent user ids must not appear.
+        let entries = [4, 5, 6].map(|user| IndexEntry::WalletOfUser {
+            user: [user; 16],
+            wallet: [n.wrapping_mul(97); 16],
+        });
+        index.record(n.into(), &entries).unwrap();
+        if n == 12 {
+            index.flush().unwrap();
+        }
+    }
+    let mut expected: Vec<[u8; 16]> = (0..30u8).map(|n| [n.wrapping_mul(97); 16]).collect();
+    expected.sort_unstable();
+    let mut listed = Vec::new();
+    loop {
+        let page = index.wallets_of(&[5; 16], 7, listed.last().copied()).unwrap();
+        assert!(page.len() <= 7);
+        if page.is_empty() {
+            break;
+        }
+        listed.extend(page);
+    }
+    assert_eq!(listed, expected);
+    assert!(index.wallets_of(&[7; 16], 10, None).unwrap().is_empty());
+}
+
+#[test]
+fn a_rebuilt_index_starts_from_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("index");
+    let index = Index::open(&path).unwrap();
+    index.record(0, &transactions(0, 3)).unwrap();
+    index.flush().unwrap();
+    drop(index);
+    let index = Index::rebuild(&path).unwrap();
+    assert_eq!(index.next_height(), None);
+    assert_eq!(index.find_transaction(&id(0)).unwrap(), None);
+    index.record(0, &transactions(0, 3)).unwrap();
+    assert_finds(&index, 0..1, 3);
+}
+
+#[test]
+fn a_corrupt_index_never_panics_and_can_be_rebuilt() {
+    // A one-off run with 150 seeds found no panic. Each seed costs many fsyncs, so only a few run
+    // here.
+    for seed in 0..8 {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("index");
+        let index = Index::open(&path).unwrap();
+        for height in 0..3 {
+            index.record(height, &transactions(height, 300)).unwrap();
+            index.flush().unwrap();
+        }
+        drop(index);
+        damage_one_file(&path, seed);
+        drop(Index::open(&path));
+        let index = Index::rebuild(&path).unwrap();
+        index.record(0, &transactions(0, 3)).unwrap();
+        assert_finds(&index, 0..1, 3);
+    }
+}
+
+fn damage_one_file(dir: &Path, seed: u64) {
+    let mut files = Vec::new();
+    collect(dir, &mut files);
+    files.sort();
+    let mut rng = SeededRng::new(seed);
+    let victim = &files[rng.below(files.len() as u64) as usize];
+    let mut bytes = std::fs::read(victim).unwrap();
+    if bytes.is_empty() {
+        bytes.push(7);
+    } else if rng.below(3) == 0 {
+        bytes.truncate(rng.below(bytes.len() as u64) as usize);
+    } else {
+        let at = rng.below(bytes.len() as u64) as usize;
+        bytes[at] ^= 1 << rng.below(8);
+    }
+    std::fs::write(victim, bytes).unwrap();
+}
+
+fn collect(dir: &Path, files: &mut Vec<PathBuf>) {
+    for entry in std::fs::read_dir(dir).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            collect(&path, files);
+        } else {
+            files.push(path);
+        }
+    }
+}
+
+fn row(subject: u8, table: u8, key: u8, position: u32, number: u32) -> IndexEntry {
+    IndexEntry::RowOfSubject {
+        subject: [subject; 17],
+        table,
+        key: [key; 32],
+        position,
+        row: number,
+        may_repeat: table == 7,
+    }
+}
+
+/// Collects (key, height) of all of a subject's rows in a table, in pages of `limit`.
+fn pages(index: &Index, subject: u8, table: u8, limit: usize) -> Vec<(u8, u64)> {
+    let mut found = Vec::new();
+    let mut after: Option<RowLocation> = None;
+    loop {
+        let page = index.rows_of(&[subject; 17], table, limit, after).unwrap();
+        assert!(page.len() <= limit);
+        found.extend(page.iter().map(|(location, key)| (key[0], location.height)));
+        match page.last() {
+            Some((location, _)) => after = Some(*location),
+            None => return found,
+        }
+    }
+}
+
+#[test]
+fn rows_of_a_subject_come_newest_first_page_by_page() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("index");
+    let blocks = [
+        vec![row(1, 4, 10, 0, 0), row(1, 4, 11, 0, 1), row(2, 4, 11, 0, 1)],
+        vec![row(1, 5, 12, 0, 0), row(1, 4, 13, 0, 1)],
+        vec![row(1, 4, 14, 0, 0), row(1, 4, 15, 3, 0)],
+    ];
+    let check = |index: &Index| {
+        for limit in [1, 2, 3, 100] {
+            assert_eq!(pages(index, 1, 4, limit), [(15, 2), (14, 2), (13, 1), (11, 0), (10, 0)]);
+            assert_eq!(pages(index, 2, 4, limit), [(11, 0)]);
+            assert_eq!(pages(index, 1, 5, limit), [(12, 1)]);
+            assert_eq!(pages(index, 2, 5, limit), []);
+        }
+    };
+    {
+        let index = Index::open(&path).unwrap();
+        for (height, block) in (0..).zip(&blocks) {
+            index.record(height, block).unwrap();
+            if height == 1 {
+                index.flush().unwrap();
+            }
+        }
+        check(&index);
+    }
+    // The last block was never flushed, as after a kill. Recording blocks again is idempotent.
+    let index = Index::open(&path).unwrap();
+    assert_eq!(pages(&index, 1, 4, 9).len(), 3);
+    for (height, block) in (0..).zip(&blocks) {
+        index.record(height, block).unwrap();
+    }
+    check(&index);
+    index.flush().unwrap();
+    check(&index);
+}
+
+#[test]
+fn a_recurring_subject_keeps_its_first_location() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("index");
+    let blocks = [
+        vec![row(1, 7, 20, 0, 0)],
+        vec![row(1, 7, 20, 0, 0), row(2, 7, 20, 0, 0)],
+        vec![row(1, 7, 20, 0, 0), row(2, 7, 20, 0, 0), row(1, 7, 21, 0, 1)],
+    ];
+    for flush_at in 0..4 {
+        let index = Index::rebuild(&path).unwrap();
+        for (height, block) in (0..).zip(&blocks) {
+            index.record(height, block).unwrap();
+            index.record(height, block).unwrap();
+            if height == flush_at {
+                index.flush().unwrap();
+            }
+        }
+        assert_eq!(pages(&index, 1, 7, 1), [(21, 2), (20, 0)], "flushed at {flush_at}");
+        assert_eq!(pages(&index, 2, 7, 1), [(20, 1)]);
+    }
+}
+
+#[test]
+fn an_index_in_another_format_is_rejected_and_can_be_rebuilt() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("index");
+    {
+        // The previous format: progress without a format version.
+        let database = fjall::Database::builder(&path).open().unwrap();
+        let options = fjall::KeyspaceCreateOptions::default;
+        let progress = database.keyspace("progress", options).unwrap();
+        progress.insert("next_height", 5u64.to_be_bytes()).unwrap();
+        database.persist(fjall::PersistMode::SyncAll).unwrap();
+    }
+    let error = Index::open(&path).err().expect("refused");
+    assert!(matches!(error, IndexError::OtherFormat { .. }), "{error}");
+    let index = Index::rebuild(&path).unwrap();
+    assert_eq!(index.next_height(), None);
+    index.record(0, &[]).unwrap();
+    index.flush().unwrap();
+    drop(index);
+    assert_eq!(Index::open(&path).unwrap().next_height(), Some(1));
+}

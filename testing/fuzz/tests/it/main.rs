@@ -1,0 +1,6 @@
+//! Integration tests of `kanjo-fuzz`.
+#![allow(missing_docs, dead_code, reason = "tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
+
+mod bounded;
+mod corpus;

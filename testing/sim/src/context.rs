@@ -1,0 +1,144 @@
+//! State shared by all parts of a run: the genesis, the network, the invariant checker and the
+//! trace.
+
+use crate::byzantine::{Adversary, ByzantineBehaviour};
+use crate::checker::InvariantChecker;
+use crate::net::Net;
+use crate::rng::SimRng;
+use crate::time::since_start;
+use crate::trace::Trace;
+use kanjo_types::membership::MemberKind;
+use kanjo_types::{ChainId, Genesis};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// A deliberate bug that the simulator must detect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InjectedBug {
+    /// The sentinel of an equivocating leader signs anything.
+    GuardOff,
+    /// A node's own vote makes a height final.
+    QuorumOfOne,
+    /// Clients get their response as soon as a block is produced, before it is final.
+    AcknowledgeEarly,
+    /// A node that executed uncommitted blocks continues without rolling back.
+    NoRollback,
+}
+
+impl InjectedBug {
+    /// All bugs, with their command-line names.
+    pub const ALL: [(Self, &str); 4] = [
+        (Self::GuardOff, "guard-off"),
+        (Self::QuorumOfOne, "quorum-of-one"),
+        (Self::AcknowledgeEarly, "acknowledge-early"),
+        (Self::NoRollback, "no-rewind"),
+    ];
+}
+
+/// A node's settings, which persist across restarts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NodeSettings {
+    /// Executor or witness.
+    pub kind: MemberKind,
+    /// Clock skew in milliseconds.
+    pub skew_ms: i64,
+    /// The node's Byzantine behaviour, if any.
+    pub byzantine: Option<ByzantineBehaviour>,
+}
+
+/// The shared state of a run.
+pub struct SimContext {
+    /// The ledger's genesis.
+    pub genesis: Genesis,
+    /// The chain id, which is the digest of the genesis.
+    pub chain: ChainId,
+    /// The injected bug, if any.
+    pub injected_bug: Option<InjectedBug>,
+    /// The shared random stream.
+    pub rng: SimRng,
+    /// The simulated network.
+    pub net: Arc<Net>,
+    /// The event trace.
+    pub trace: Arc<Trace>,
+    /// The invariant checker.
+    pub checker: InvariantChecker,
+    /// The state of the Byzantine adversary.
+    pub adversary: Adversary,
+    /// Maximum write latency of each slow disk, in microseconds.
+    slow_disks: Mutex<BTreeMap<u16, u64>>,
+    /// The end of the outage of each unavailable sentinel.
+    sentinel_outages: Mutex<BTreeMap<u16, Duration>>,
+    is_adversary_active: AtomicBool,
+}
+
+impl SimContext {
+    /// Creates the shared state, with no members or faults yet.
+    #[must_use]
+    pub fn new(
+        genesis: Genesis,
+        checker: InvariantChecker,
+        rng: &SimRng,
+        injected_bug: Option<InjectedBug>,
+    ) -> Self {
+        Self {
+            chain: genesis.chain_id(),
+            genesis,
+            injected_bug,
+            rng: rng.fork(),
+            net: Arc::new(Net::new(rng.fork())),
+            trace: checker.trace(),
+            checker,
+            adversary: Adversary::default(),
+            slow_disks: Mutex::default(),
+            sentinel_outages: Mutex::default(),
+            is_adversary_active: AtomicBool::new(true),
+        }
+    }
+
+    /// Returns the latency of a node's next write.
+    #[must_use]
+    pub fn disk_latency(&self, number: u16) -> Duration {
+        let slow = self.slow_disks.lock().get(&number).copied();
+        self.rng.micros(50, slow.unwrap_or(400))
+    }
+
+    /// Makes a disk slow, or with `None` restores its normal speed.
+    pub fn set_disk(&self, number: u16, slow_max_us: Option<u64>) {
+        let mut slow = self.slow_disks.lock();
+        match slow_max_us {
+            Some(max_us) => slow.insert(number, max_us),
+            None => slow.remove(&number),
+        };
+    }
+
+    /// Makes a node's sentinel unavailable until `until`.
+    pub fn suspend_sentinel(&self, number: u16, until: Duration) {
+        self.sentinel_outages.lock().insert(number, until);
+    }
+
+    /// Returns whether a node's sentinel is currently unavailable.
+    #[must_use]
+    pub fn is_sentinel_unavailable(&self, number: u16) -> bool {
+        self.sentinel_outages.lock().get(&number).is_some_and(|until| *until > since_start())
+    }
+
+    /// Restores the speed of all disks and ends all sentinel outages.
+    pub fn clear_machine_faults(&self) {
+        self.slow_disks.lock().clear();
+        self.sentinel_outages.lock().clear();
+    }
+
+    /// Returns whether Byzantine members are still misbehaving.
+    #[must_use]
+    pub fn is_adversary_active(&self) -> bool {
+        self.is_adversary_active.load(Ordering::Acquire)
+    }
+
+    /// Makes Byzantine members behave correctly from now on.
+    pub fn stop_adversary(&self) {
+        self.is_adversary_active.store(false, Ordering::Release);
+    }
+}

@@ -1,0 +1,359 @@
+//! Recovers a member's state from its disk and starts its tasks. Models the node's crash recovery
+//! and `cluster/member.rs`.
+
+use super::block_verifier::BlockVerifier;
+use super::certificate_writer::CertificateWriter;
+use super::finality::{FinalityTask, Proposal};
+use super::manager::Manager;
+use super::sealer::Sealer;
+use super::sequencer::Sequencer;
+use super::signer::{Sentinel, SigningTask};
+use super::{Event, ExitReason, Inboxes, Member, Replica, SealedState};
+use crate::byzantine::{ByzantineBehaviour, MemberBus};
+use crate::context::{InjectedBug, NodeSettings, SimContext};
+use crate::fixtures;
+use crate::time::{Rt, spawn};
+use bytes::Bytes;
+use kanjo_consensus::entry::{Content, Entry, EntryHead};
+use kanjo_consensus::log::{LogParts, WriteMode};
+use kanjo_consensus::raft::{RaftConfig, RaftNode, RaftParts, Role};
+use kanjo_consensus::traits::{CommittedEntry, ProposalCheck, Sink};
+use kanjo_ledger::Ledger;
+use kanjo_ledger::block::{build_trees, genesis_block};
+use kanjo_proof::light_client::SignedHeader;
+use kanjo_proof::merkle::Frontier;
+use kanjo_replica::finality::{Finality, InitialState};
+use kanjo_store::disk::Disk;
+use kanjo_store::faults::FaultyDisk;
+use kanjo_store::log::{BlockLog, LogOptions};
+use kanjo_transport::bus::BoxFuture;
+use kanjo_types::membership::MemberKind;
+use kanjo_types::signature::verify;
+use kanjo_types::stored::{Block, decode_block};
+use kanjo_types::{Hash, PublicKey, codec};
+use openraft::async_runtime::watch::WatchReceiver as _;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tokio::sync::Semaphore;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+/// Maximum number of committed entries in flight to finality.
+const COMMITTED_MAX: usize = 256;
+/// Maximum number of locally proposed blocks in flight.
+pub(super) const IN_FLIGHT_BLOCKS_MAX: usize = 8;
+const SEGMENT_BYTES: u64 = 1 << 18;
+
+/// The state recovered from a member's disk.
+struct RecoveredState {
+    log: BlockLog,
+    certificates: BlockLog,
+    ledger: Ledger,
+    last: SignedHeader,
+    /// Hashes of all headers.
+    history: Vec<Hash>,
+}
+
+fn text(error: impl std::fmt::Display) -> String {
+    error.to_string()
+}
+
+fn open_log(disk: &FaultyDisk, sim: &SimContext, name: &str) -> Result<BlockLog, String> {
+    let options = LogOptions { segment_bytes: SEGMENT_BYTES, first_height: 0 };
+    let path = Path::new("/node").join(name);
+    let disk: Arc<dyn Disk> = Arc::new(disk.clone());
+    let opened = BlockLog::open(disk, &path, sim.chain.0.0, options);
+    opened.map(|(log, _)| log).map_err(|error| format!("{name}: {error}"))
+}
+
+/// Recovers the state up to the last certificate on disk.
+fn open(disk: &FaultyDisk, sim: &SimContext) -> Result<RecoveredState, String> {
+    let log = open_log(disk, sim, "log")?;
+    let certificates = open_log(disk, sim, "certificates")?;
+    let (entries, end) = (log.next_height(), certificates.next_height());
+    if entries < end {
+        return Err(format!(
+            "the log ends below height {entries}, but certificates go up to {end}"
+        ));
+    }
+    let (genesis, mut ledger, _) = genesis_block(&sim.genesis);
+    let certificate = kanjo_types::Certificate::no_votes();
+    let mut last = SignedHeader { header: genesis.header, certificate };
+    let mut history = vec![last.header.hash()];
+    for height in 0..end {
+        let bytes = certificates.read(height).map_err(text)?.unwrap_or_default();
+        let signed: SignedHeader = codec::from_bytes(&bytes).map_err(text)?;
+        if height > 0 {
+            history.push(signed.header.hash());
+            ledger.redo(&stored_block(&log, sim, &signed)?, |_| true);
+        }
+        last = signed;
+    }
+    Ok(RecoveredState { log, certificates, ledger, last, history })
+}
+
+/// Reads a final block from the Raft log.
+fn stored_block(log: &BlockLog, sim: &SimContext, signed: &SignedHeader) -> Result<Block, String> {
+    let SignedHeader { header, certificate } = signed.clone();
+    let height = header.height;
+    let bytes = log.read(height).map_err(text)?.unwrap_or_default();
+    let entry = Entry::decode(height, Bytes::from(bytes)).map_err(text)?;
+    if let Content::Block(content) = entry.content()
+        && header.transactions > 0
+    {
+        let block = decode_block(content, sim.chain).map_err(text)?;
+        if block.header == header {
+            return Ok(Block { certificate, ..block });
+        }
+        return Err(format!("the log holds a different block at height {height}"));
+    }
+    Ok(Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new() })
+}
+
+/// Starts the member whose data is on `disk`. `void` lists the blocks, from before a rollback,
+/// whose re-execution differed from the leader's result.
+///
+/// # Errors
+/// Returns a description of why the member cannot start.
+#[allow(clippy::too_many_lines)] // Splitting this would hide the start-up order.
+pub async fn start(
+    sim: &Arc<SimContext>,
+    me: u16,
+    disk: &FaultyDisk,
+    settings: NodeSettings,
+    void: BTreeSet<(u64, Hash)>,
+) -> Result<Arc<Member>, String> {
+    let RecoveredState { log, certificates, ledger, last, history } = open(disk, sim)?;
+    let membership = ledger.membership().clone();
+    let is_witness = settings.kind == MemberKind::Witness;
+    let trees = build_trees(&ledger);
+    // Recovery must reproduce the certified state root.
+    if trees.root() != last.header.state_root {
+        let (height, found) = (last.header.height, trees.root());
+        sim.checker.report_violation(format!(
+            "n{me} recovered height {height} with state root {found}, but its header has {}",
+            last.header.state_root
+        ));
+    }
+    let sentinel = Sentinel::open(sim, me, disk, settings)?;
+    let (finality_in, finality_out) = unbounded_channel();
+    let (sequencer_in, sequencer_out) = unbounded_channel();
+    let (verifier_in, verifier_out) = unbounded_channel();
+    let (signer_in, signer_out) = unbounded_channel();
+    let (manager_in, manager_out) = unbounded_channel();
+    let (writer_in, writer_out) = unbounded_channel();
+    let (batches_in, batches_out) = unbounded_channel();
+    let (proposals_in, proposals_out) = unbounded_channel();
+    let is_certified = !last.certificate.votes.is_empty();
+    let released = is_certified.then(|| last.clone());
+    let next_height = released.as_ref().map_or(0, |signed| signed.header.height + 1);
+    let mut frontier = Frontier::default();
+    history.iter().for_each(|hash| frontier.push(*hash));
+    let (height, next_due) = (last.header.height, ledger.next_due_ms());
+    let member = Arc::new(Member {
+        me,
+        sim: sim.clone(),
+        rng: sim.rng.fork(),
+        byzantine: settings.byzantine,
+        is_witness,
+        skew_ms: settings.skew_ms,
+        disk: disk.clone(),
+        inboxes: Inboxes {
+            finality: finality_in,
+            sequencer: sequencer_in,
+            verifier: verifier_in,
+            signer: signer_in,
+            manager: manager_in,
+            certificate_writer: writer_in,
+        },
+        replica: Mutex::new(Replica { ledger, height, is_open: false }),
+        sealed: Mutex::new(SealedState { trees, last: last.header.clone() }),
+        leading_term: AtomicU64::new(0),
+        next_release: AtomicU64::new(next_height),
+        persisted_to: AtomicU64::new(certificates.next_height()),
+        oldest_proposal: Mutex::default(),
+        is_sentinel_unavailable: AtomicBool::new(false),
+        is_signing_blocked: AtomicBool::new(false),
+        certificates: certificates.reader(),
+        recent: Mutex::default(),
+        membership: Mutex::new(membership.clone()),
+        effective_membership: Mutex::default(),
+        last_heard: Mutex::default(),
+        votes: Mutex::default(),
+        raft: Mutex::default(),
+        in_flight: Arc::new(tokio::sync::Semaphore::new(IN_FLIGHT_BLOCKS_MAX)),
+        alive: AtomicBool::new(true),
+        ended: Mutex::default(),
+    });
+    member.log(format!("starts above height {:?}", next_height.checked_sub(1)));
+    let (next_block, time_ms) = (height + 1, last.header.time_ms);
+    let rules = Finality::new(InitialState {
+        me,
+        is_witness,
+        binary_hash: fixtures::BINARY_HASH,
+        last,
+        history: frontier.clone(),
+        membership,
+        void,
+    });
+    let finality = FinalityTask::new(member.clone(), proposals_in, rules);
+    let sequencer = Sequencer::new(member.clone(), batches_in, next_block, time_ms, next_due);
+    let sealer = Sealer { member: member.clone(), history: frontier };
+    spawn(finality.run(finality_out));
+    spawn(sequencer.run(sequencer_out));
+    spawn(sealer.run(batches_out));
+    spawn(BlockVerifier { member: member.clone() }.run(verifier_out));
+    spawn(SigningTask { member: member.clone(), sentinel }.run(signer_out));
+    spawn(CertificateWriter { member: member.clone(), log: certificates }.run(writer_out));
+    let genesis_voters = u16::try_from(sim.genesis.voters.len()).unwrap_or(u16::MAX);
+    let parts = RaftParts {
+        id: me,
+        genesis_voters,
+        applied: next_height.checked_sub(1),
+        log: LogParts {
+            log,
+            dir: Path::new("/node/engine").to_owned(),
+            disk: Arc::new(disk.clone()),
+        },
+        bus: Arc::new(MemberBus { member: member.clone() }),
+        signer: Arc::new(super::signer::SentinelProposalSigner { member: member.clone() }),
+        check: Arc::new(ProposalSignatureCheck { member: member.clone() }),
+        sink: Arc::new(FinalitySink {
+            member: member.clone(),
+            permits: Arc::new(Semaphore::new(COMMITTED_MAX)),
+        }),
+    };
+    let raft = RaftNode::<Rt>::start(raft_config(is_witness), parts).await.map_err(|error| {
+        member.kill();
+        text(error)
+    })?;
+    *member.raft.lock() = Some(raft.clone());
+    spawn(propose(member.clone(), raft.clone(), proposals_out));
+    spawn(watch_role(member.clone(), raft.clone()));
+    spawn(Manager::new(member.clone(), raft).run(manager_out));
+    sim.net.join(member.clone());
+    if let Some(crime) = settings.byzantine {
+        spawn(crate::byzantine::run(member.clone(), crime));
+    }
+    Ok(member)
+}
+
+/// Returns the Raft timing configuration for simulations.
+fn raft_config(is_witness: bool) -> RaftConfig {
+    let config = RaftConfig {
+        heartbeat_ms: 40,
+        election_min_ms: 150,
+        election_max_ms: 300,
+        append_timeout_ms: 500,
+        entries_per_append: 64,
+        write_mode: WriteMode::Inline,
+    };
+    if is_witness { config.for_witness() } else { config }
+}
+
+/// Passes committed entries to the finality task, with backpressure from execution.
+struct FinalitySink {
+    member: Arc<Member>,
+    permits: Arc<Semaphore>,
+}
+
+impl Sink for FinalitySink {
+    fn committed(&self, entry: CommittedEntry) -> BoxFuture<'static, ()> {
+        let (member, permits) = (self.member.clone(), self.permits.clone());
+        Box::pin(async move {
+            // The semaphore is never closed.
+            if let Ok(permit) = permits.acquire_owned().await
+                && member.is_alive()
+            {
+                let _ = member.inboxes.finality.send(Event::Committed(Box::new(entry), permit));
+            }
+        })
+    }
+}
+
+struct ProposalSignatureCheck {
+    member: Arc<Member>,
+}
+
+impl ProposalCheck for ProposalSignatureCheck {
+    fn check(&self, _from: u16, entry: &EntryHead) -> Result<(), String> {
+        if entry.index == 0 {
+            return Ok(());
+        }
+        let known = self.member.known_members();
+        let proposer = known
+            .member(entry.proposer)
+            .ok_or_else(|| format!("{} is not a known member", entry.proposer))?;
+        let key = PublicKey::Ed25519(proposer.certificate.vote_key);
+        if verify(&key, &entry.proposal(self.member.sim.chain), &entry.signature) {
+            return Ok(());
+        }
+        let (index, by) = (entry.index, entry.proposer);
+        self.member.log(format!("rejects entry {index}: not signed by the sentinel of n{by}"));
+        self.member.sim.adversary.count_refused_entry();
+        Err(format!("entry {index} is not signed by the sentinel of {by}"))
+    }
+}
+
+/// Proposes blocks to Raft in order, in this node's current leadership term.
+async fn propose(
+    member: Arc<Member>,
+    raft: RaftNode<Rt>,
+    mut proposals: UnboundedReceiver<Proposal>,
+) {
+    while let Some(proposal) = proposals.recv().await {
+        if !member.is_alive() {
+            return;
+        }
+        let Proposal { height, header, bytes } = proposal;
+        let term = member.leading_term.load(Ordering::Acquire);
+        let proposal = kanjo_consensus::entry::Proposal { header, bytes };
+        if let Err(error) = raft.propose(term, height, proposal).await {
+            member.log(format!("height {height} was not proposed: {error}"));
+            let _ = member.inboxes.finality.send(Event::Role { term: None });
+        }
+    }
+}
+
+/// Tracks the term in which this node leads, and notifies the finality task of changes.
+async fn watch_role(member: Arc<Member>, raft: RaftNode<Rt>) {
+    let mut state = raft.subscribe();
+    loop {
+        let (leads, term, stopped) = {
+            let state = state.borrow_and_update();
+            (state.role == Role::Leader, state.term, state.stopped.clone())
+        };
+        if !member.is_alive() {
+            return;
+        }
+        if let Some(reason) = stopped {
+            return member.end(ExitReason::Crashed(format!("Raft stopped: {reason}")));
+        }
+        let leading = if leads { term } else { 0 };
+        let before = member.leading_term.swap(leading, Ordering::AcqRel);
+        if before != leading {
+            member.log(if leads { format!("leads term {term}") } else { "follows".to_owned() });
+            if before != 0 {
+                let _ = member.inboxes.finality.send(Event::Role { term: None });
+            }
+            if leads {
+                let _ = member.inboxes.finality.send(Event::Role { term: Some(term) });
+            }
+        }
+        if state.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Returns whether the given bug is injected in this run.
+pub(super) fn has_bug(member: &Member, bug: InjectedBug) -> bool {
+    member.sim.injected_bug == Some(bug)
+}
+
+/// Returns whether this member currently reports wrong state roots.
+pub(super) fn lies(member: &Member) -> bool {
+    member.behaves_as(ByzantineBehaviour::Liar)
+}

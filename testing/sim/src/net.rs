@@ -1,0 +1,215 @@
+//! The simulated network between members, and between clients and members: loss, delay, reordering,
+//! duplication, and one-way or two-way partitions.
+//!
+//! ```text
+//!  from ──▶ partitioned? lost? ──▶ delay ──▶ (duplicated?) ──▶ the member's handler
+//!                                                                   │ response
+//!  from ◀── delay ◀── partitioned? lost? ◀──────────────────────────┘
+//! ```
+//! Messages are reordered because each has its own delay.
+
+use crate::member::Member;
+use crate::rng::SimRng;
+use crate::time::{sleep, spawn, timeout};
+use bytes::Bytes;
+use kanjo_transport::bus::{BusError, Topic};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Loss, duplication and delay rates of the network.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NetworkConditions {
+    /// Share of messages lost, in parts per million.
+    pub loss_ppm: u32,
+    /// Share of messages delivered twice, in parts per million.
+    pub duplicate_ppm: u32,
+    /// Share of messages that are slow, in parts per million.
+    pub slow_ppm: u32,
+    /// Maximum delay of a slow message, in microseconds.
+    pub slow_max_us: u64,
+}
+
+#[derive(Default)]
+struct State {
+    members: BTreeMap<u16, Arc<Member>>,
+    /// Blocked directions, as (sender, receiver).
+    blocked: BTreeSet<(u16, u16)>,
+    conditions: NetworkConditions,
+    delivered: u64,
+    lost: u64,
+}
+
+impl State {
+    /// Returns whether both ends accept each other as members, which a connection requires.
+    fn know_each_other(&self, one: u16, other: u16) -> bool {
+        let knows =
+            |one: u16, other: u16| self.members.get(&one).is_none_or(|member| member.knows(other));
+        knows(one, other) && knows(other, one)
+    }
+}
+
+/// The simulated network.
+pub struct Net {
+    rng: SimRng,
+    state: Mutex<State>,
+}
+
+impl Net {
+    /// Creates a network without faults.
+    #[must_use]
+    pub fn new(rng: SimRng) -> Self {
+        Self { rng, state: Mutex::default() }
+    }
+
+    /// Attaches a member, so that it receives the messages for its number.
+    pub fn join(&self, member: Arc<Member>) {
+        self.state.lock().members.insert(member.me, member);
+    }
+
+    /// Detaches the member with this number.
+    pub fn leave(&self, number: u16) {
+        self.state.lock().members.remove(&number);
+    }
+
+    /// Returns the attached member with this number.
+    #[must_use]
+    pub fn member(&self, number: u16) -> Option<Arc<Member>> {
+        self.state.lock().members.get(&number).cloned()
+    }
+
+    /// Returns all attached members, ordered by number.
+    #[must_use]
+    pub fn members(&self) -> Vec<Arc<Member>> {
+        self.state.lock().members.values().cloned().collect()
+    }
+
+    /// Sets the loss, duplication and delay rates.
+    pub fn set_conditions(&self, conditions: NetworkConditions) {
+        self.state.lock().conditions = conditions;
+    }
+
+    /// Blocks all traffic from `from` to `to`.
+    pub fn block(&self, from: u16, to: u16) {
+        self.state.lock().blocked.insert((from, to));
+    }
+
+    /// Removes all partitions.
+    pub fn heal(&self) {
+        self.state.lock().blocked.clear();
+    }
+
+    /// Returns the numbers of messages delivered and lost so far.
+    #[must_use]
+    pub fn counts(&self) -> (u64, u64) {
+        let state = self.state.lock();
+        (state.delivered, state.lost)
+    }
+
+    /// Returns the members that `me` is connected to. A partition in either direction breaks a
+    /// connection.
+    #[must_use]
+    pub fn reachable(&self, me: u16) -> BTreeSet<u16> {
+        let state = self.state.lock();
+        let others = state.members.keys().copied().filter(|other| *other != me);
+        let is_connected = |other: &u16| {
+            !state.blocked.contains(&(me, *other))
+                && !state.blocked.contains(&(*other, me))
+                && state.know_each_other(me, *other)
+        };
+        others.filter(is_connected).collect()
+    }
+
+    /// Returns a message's delay, or `None` if it is lost.
+    fn delay(&self, from: u16, to: u16) -> Option<Duration> {
+        let mut state = self.state.lock();
+        let conditions = state.conditions;
+        if !state.know_each_other(from, to)
+            || state.blocked.contains(&(from, to))
+            || self.rng.chance_ppm(conditions.loss_ppm)
+        {
+            state.lost += 1;
+            return None;
+        }
+        state.delivered += 1;
+        let slow = self.rng.chance_ppm(conditions.slow_ppm);
+        let max_us = if slow { conditions.slow_max_us.max(600) } else { 600 };
+        Some(self.rng.micros(100, max_us))
+    }
+
+    fn is_duplicated(&self) -> bool {
+        let ppm = self.state.lock().conditions.duplicate_ppm;
+        self.rng.chance_ppm(ppm)
+    }
+
+    /// Delivers a request and returns its response.
+    ///
+    /// # Errors
+    /// Fails like [`kanjo_transport::bus::Bus::call`].
+    pub async fn call(
+        self: Arc<Self>,
+        (from, to): (u16, u16),
+        topic: Topic,
+        body: Bytes,
+        ttl: Duration,
+    ) -> Result<Bytes, BusError> {
+        let call = async {
+            if !self.state.lock().know_each_other(from, to) {
+                return Err(BusError::Unreachable { to, why: "not a member".to_owned() });
+            }
+            let Some(delay) = self.delay(from, to) else { return std::future::pending().await };
+            sleep(delay).await;
+            let Some(member) = self.member(to) else {
+                return Err(BusError::Unreachable { to, why: "down".to_owned() });
+            };
+            if self.is_duplicated() {
+                let (again, member, body) =
+                    (self.rng.micros(10, 5_000), member.clone(), body.clone());
+                spawn(async move {
+                    sleep(again).await;
+                    // The response to the duplicate is discarded.
+                    let _ = member.handle_request(from, topic, body).await;
+                });
+            }
+            let answer = member.handle_request(from, topic, body).await;
+            let Some(delay) = self.delay(to, from) else { return std::future::pending().await };
+            sleep(delay).await;
+            answer.map_err(BusError::Refused)
+        };
+        timeout(ttl, call).await.unwrap_or(Err(BusError::Timeout))
+    }
+
+    /// Delivers a one-way message.
+    pub fn send(self: &Arc<Self>, from: u16, to: u16, topic: Topic, body: Bytes) {
+        let times = if self.is_duplicated() { 2 } else { 1 };
+        for _ in 0..times {
+            let Some(delay) = self.delay(from, to) else { continue };
+            let (net, body) = (self.clone(), body.clone());
+            spawn(async move {
+                sleep(delay).await;
+                if let Some(member) = net.member(to) {
+                    member.handle_message(from, topic, body);
+                }
+            });
+        }
+    }
+
+    /// Returns the numbers of all attached members except `me`.
+    #[must_use]
+    pub fn others(&self, me: u16) -> Vec<u16> {
+        self.state.lock().members.keys().copied().filter(|other| *other != me).collect()
+    }
+
+    /// Simulates one hop between a client and a member. Returns `false` if the message is lost.
+    pub async fn client_hop(&self) -> bool {
+        // Partitions never affect clients.
+        match self.delay(u16::MAX, u16::MAX) {
+            Some(delay) => {
+                sleep(delay).await;
+                true
+            }
+            None => false,
+        }
+    }
+}

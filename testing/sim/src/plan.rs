@@ -1,0 +1,137 @@
+//! The scenario of a run (cluster size, faults and Byzantine behaviour), generated from its seed.
+
+use crate::byzantine::ByzantineBehaviour;
+use crate::context::{InjectedBug, NodeSettings};
+use crate::net::NetworkConditions;
+use crate::rng::SimRng;
+use kanjo_types::membership::MemberKind;
+
+/// A kind of fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// A node loses power and restarts soon.
+    Crash,
+    /// A node loses power in the middle of a write.
+    TornCrash,
+    /// A node loses power for long enough to be ejected.
+    LongCrash,
+    /// All nodes lose power at once.
+    PowerCut,
+    /// The network splits into two groups.
+    Partition,
+    /// A node can only send, or only receive.
+    OneWay,
+    /// A disk becomes slow.
+    SlowDisk,
+    /// A disk becomes full.
+    FullDisk,
+    /// A node leaves the quorum, stops and rejoins.
+    Leave,
+    /// A sentinel is temporarily unavailable.
+    SentinelOutage,
+    /// The leader is asked to transfer leadership.
+    TransferLeadership,
+    /// Governors admit a node.
+    Admit,
+}
+
+impl Fault {
+    const ALL: [Self; 12] = [
+        Self::Crash,
+        Self::TornCrash,
+        Self::LongCrash,
+        Self::PowerCut,
+        Self::Partition,
+        Self::OneWay,
+        Self::SlowDisk,
+        Self::FullDisk,
+        Self::Leave,
+        Self::SentinelOutage,
+        Self::TransferLeadership,
+        Self::Admit,
+    ];
+}
+
+/// The scenario of a run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// Number of executors in the genesis.
+    pub executors: u16,
+    /// Number of witnesses in the genesis.
+    pub witnesses: u16,
+    /// Number of accounts, each with one paying client.
+    pub accounts: u64,
+    /// The Byzantine node and its behaviour, if any.
+    pub byzantine_node: Option<(u16, ByzantineBehaviour)>,
+    /// Network conditions during the fault phase.
+    pub network: NetworkConditions,
+    /// Kinds of fault to inject.
+    pub faults: Vec<Fault>,
+    /// Typical time between two faults, in milliseconds.
+    pub pause_ms: u64,
+    /// Duration of the fault phase, in milliseconds.
+    pub faults_ms: u64,
+    /// Maximum clock skew, in milliseconds.
+    pub skew_ms: u64,
+}
+
+impl Plan {
+    /// Generates the plan for a seed. With an injected bug, every plan includes the conditions that
+    /// expose it.
+    #[must_use]
+    pub fn generate(rng: &SimRng, bug: Option<InjectedBug>, faults_ms: Option<u64>) -> Self {
+        let executors = rng.pick(&[3, 3, 3, 4, 5]).unwrap_or(3);
+        let witnesses = rng.pick(&[0, 0, 1]).unwrap_or(0);
+        let random_behaviour = rng.pick(&ByzantineBehaviour::ALL);
+        let byzantine = if rng.below(3) == 0 { random_behaviour } else { None };
+        let byzantine = match bug {
+            Some(InjectedBug::GuardOff) => Some(ByzantineBehaviour::Equivocator),
+            Some(_) => None,
+            None => byzantine,
+        };
+        let number = u16::try_from(rng.below(3)).unwrap_or(0);
+        let severity = rng.below(3);
+        let network = NetworkConditions {
+            loss_ppm: u32::try_from(rng.below(30_000 * severity + 1)).unwrap_or(0),
+            duplicate_ppm: u32::try_from(rng.below(30_000 * severity + 1)).unwrap_or(0),
+            slow_ppm: u32::try_from(rng.below(100_000 * severity + 1)).unwrap_or(0),
+            slow_max_us: rng.between(2_000, 60_000),
+        };
+        let mut faults: Vec<Fault> = Fault::ALL.into_iter().filter(|_| rng.below(2) == 0).collect();
+        if faults.is_empty() || bug == Some(InjectedBug::NoRollback) {
+            faults.extend([Fault::Crash, Fault::Partition]);
+        }
+        let plan = Self {
+            executors,
+            witnesses,
+            accounts: rng.between(3, 6),
+            byzantine_node: byzantine.map(|byzantine| (number, byzantine)),
+            network,
+            faults,
+            pause_ms: rng.between(100, 800),
+            faults_ms: faults_ms.unwrap_or_else(|| rng.between(2_000, 6_000)),
+            skew_ms: rng.pick(&[0, 5, 200]).unwrap_or(0),
+        };
+        if bug != Some(InjectedBug::GuardOff) {
+            return plan;
+        }
+        // Two conflicting blocks can both reach a quorum only if the Byzantine vote is decisive,
+        // which needs exactly three voters.
+        let (faults, network) = (vec![Fault::TransferLeadership], NetworkConditions::default());
+        Self { executors: 3, witnesses: 0, faults, network, pause_ms: 300, ..plan }
+    }
+
+    /// Generates the settings of node `number`.
+    #[must_use]
+    pub fn settings(&self, number: u16, rng: &SimRng) -> NodeSettings {
+        let is_witness = number >= self.executors && number < self.executors + self.witnesses;
+        let kind = if is_witness { MemberKind::Witness } else { MemberKind::Executor };
+        let byzantine = self
+            .byzantine_node
+            .filter(|(byzantine_node, _)| *byzantine_node == number)
+            .map(|(_, byzantine)| byzantine);
+        let ahead = i64::try_from(rng.below(self.skew_ms * 2 + 1)).unwrap_or(0);
+        let skew_ms = ahead - i64::try_from(self.skew_ms).unwrap_or(0);
+        NodeSettings { kind, skew_ms, byzantine }
+    }
+}

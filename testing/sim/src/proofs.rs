@@ -1,0 +1,77 @@
+//! Builds wallet proofs from a replica as a node does, and verifies them as a client does.
+
+use crate::fixtures;
+use kanjo_ledger::Ledger;
+use kanjo_ledger::state::table::{Row, Slot, Table};
+use kanjo_proof::light_client::SignedHeader;
+use kanjo_proof::proof::{MembershipProof, Proof, ProofBundle, ProvenLeaf, ProvenRow, WalletProof};
+use kanjo_proof::state::StateTree;
+use kanjo_types::record::RowKey;
+use kanjo_types::{Genesis, Hash, Record, TokenId, codec, record};
+use std::collections::BTreeMap;
+
+struct ProofBuilder<'a> {
+    trees: &'a StateTree,
+    records: &'a BTreeMap<Hash, Record>,
+}
+
+impl ProofBuilder<'_> {
+    fn leaf<R: Row>(
+        &self,
+        kind: record::Table,
+        table: &Table<R>,
+        slot: Slot,
+    ) -> Result<ProvenLeaf, String> {
+        let leaf = table.leaf(slot).ok_or("a slot without a leaf")?;
+        let path = self.trees.path(kind, slot.partition, slot.slot, &table.leaf_group(slot));
+        let path = path.ok_or("a leaf without a path")?;
+        Ok(ProvenLeaf { leaf, path })
+    }
+
+    fn row<R: Row>(
+        &self,
+        kind: record::Table,
+        table: &Table<R>,
+        slot: Slot,
+    ) -> Result<ProvenRow, String> {
+        let ProvenLeaf { leaf, path } = self.leaf(kind, table, slot)?;
+        let record =
+            self.records.get(&leaf.row).ok_or("a row version that no final block created")?;
+        Ok(ProvenRow { record: record.clone(), next: leaf.next, path })
+    }
+}
+
+/// Builds the proof of an account's wallet and verifies it from the genesis.
+///
+/// # Errors
+/// Returns a description of why the proof could not be built or verified.
+pub fn check_wallet(
+    genesis: &Genesis,
+    (ledger, trees): (&Ledger, &StateTree),
+    at: &SignedHeader,
+    memberships: &[MembershipProof],
+    records: &BTreeMap<Hash, Record>,
+    account: u64,
+) -> Result<(), String> {
+    use record::Table::{WalletStates, Wallets};
+    let builder = ProofBuilder { trees, records };
+    let id = fixtures::wallet(genesis, account).ok_or("no such account")?;
+    let slot = ledger.wallets().find(&id).ok_or("the wallet is not in the ledger")?;
+    let table = ledger.states();
+    let low = table.floor(RowKey::wallet_state(id, TokenId(0)).partition(), &(id, TokenId(0)));
+    let mut states = Vec::new();
+    let mut next = table.successor(low);
+    while let Some(slot) = next.filter(|slot| table.at(*slot).is_some_and(|row| row.wallet == id)) {
+        states.push(builder.row(WalletStates, table, slot)?);
+        next = table.successor(slot);
+    }
+    let proof = WalletProof {
+        at: at.clone(),
+        wallet: builder.row(Wallets, ledger.wallets(), slot)?,
+        low: builder.leaf(WalletStates, table, low)?,
+        states,
+    };
+    let bundle = ProofBundle { memberships: memberships.to_vec(), proof: Proof::Wallet(proof) };
+    let bytes = codec::to_bytes(&bundle);
+    kanjo_proof::check_bytes(&bytes, genesis).map(drop).map_err(|error| error.to_string())
+}

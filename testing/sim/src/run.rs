@@ -1,0 +1,229 @@
+//! Runs one simulation from a seed and reports its invariant violations.
+
+use crate::byzantine::ByzantineCounts;
+use crate::checker::InvariantChecker;
+use crate::clients::Clients;
+use crate::cluster::Cluster;
+use crate::context::{InjectedBug, SimContext};
+use crate::fixtures;
+use crate::panics;
+use crate::plan::Plan;
+use crate::rng::SimRng;
+use crate::time::{Rt, ms, since_start, sleep};
+use crate::trace::Trace;
+use kanjo_types::Hash;
+use openraft::AsyncRuntime;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Default number of recent events retained for the report.
+const LINES_RETAINED: usize = 120;
+/// Interval at which nodes are supervised.
+const TICK: Duration = ms(5);
+/// Deadline for the cluster to recover after the faults end.
+const RECOVERY_TIMEOUT: Duration = ms(20_000);
+/// Number of payments that must be acknowledged after the faults end.
+const PAYMENTS_AFTER: u64 = 10;
+
+/// Options of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Options {
+    /// The deliberate bug to inject, if any.
+    pub injected_bug: Option<InjectedBug>,
+    /// Duration of the fault phase in simulated milliseconds. Derived from the seed if `None`.
+    pub faults_ms: Option<u64>,
+    /// Number of recent events to retain for the report.
+    pub lines: Option<usize>,
+    /// Whether to print events to stderr as they happen, to debug a run that does not finish.
+    pub live: bool,
+    /// Whether to run the bug's scenario without injecting the bug, as a control.
+    pub is_control: bool,
+}
+
+impl Options {
+    fn plan(&self, rng: &SimRng) -> Plan {
+        Plan::generate(rng, self.injected_bug, self.faults_ms)
+    }
+}
+
+/// The result of a run.
+#[derive(Clone, Debug)]
+pub struct Report {
+    /// The seed.
+    pub seed: u64,
+    /// Invariant violations. Empty if the run passed.
+    pub violations: Vec<String>,
+    /// The scenario generated from the seed.
+    pub plan: Plan,
+    /// Number of events.
+    pub events: u64,
+    /// Hash over all events.
+    pub hash: Hash,
+    /// Number of final heights.
+    pub heights: u64,
+    /// Number of acknowledged transactions.
+    pub acknowledged: u64,
+    /// Number of wallet proofs verified.
+    pub proofs: u64,
+    /// The final membership epoch.
+    pub epoch: u64,
+    /// Total simulated time.
+    pub simulated: Duration,
+    /// Time the cluster took to recover, or `None` if it did not.
+    pub recovery: Option<Duration>,
+    /// Counts of Byzantine attempts by result.
+    pub byzantine: ByzantineCounts,
+    /// Numbers of messages delivered and lost.
+    pub messages: (u64, u64),
+    /// The most recent events.
+    pub tail: Vec<String>,
+}
+
+impl Report {
+    /// Returns the report of a run that panicked.
+    fn unfinished(seed: u64, options: Options) -> Self {
+        Self {
+            seed,
+            violations: vec!["the run did not finish".to_owned()],
+            plan: options.plan(&SimRng::new(seed)),
+            events: 0,
+            hash: Hash::ZERO,
+            heights: 0,
+            acknowledged: 0,
+            proofs: 0,
+            epoch: 0,
+            simulated: Duration::ZERO,
+            recovery: None,
+            byzantine: ByzantineCounts::default(),
+            messages: (0, 0),
+            tail: Vec::new(),
+        }
+    }
+}
+
+/// Runs the simulation for `seed`.
+#[must_use]
+pub fn simulate(seed: u64, options: Options) -> Report {
+    panics::start_capture();
+    let mut runtime = Rt::with_seed(seed);
+    let result = catch_unwind(AssertUnwindSafe(|| runtime.block_on(run_scenario(seed, options))));
+    let mut report = result.unwrap_or_else(|_| Report::unfinished(seed, options));
+    drop(runtime);
+    let panics = panics::take();
+    report.violations.extend(panics.into_iter().map(|text| format!("panic: {text}")));
+    report
+}
+
+async fn run_scenario(seed: u64, options: Options) -> Report {
+    let rng = SimRng::new(seed);
+    let plan = options.plan(&rng);
+    let genesis = fixtures::genesis(plan.executors, plan.witnesses, plan.accounts);
+    let trace = Arc::new(Trace::new(options.lines.unwrap_or(LINES_RETAINED), options.live));
+    let checker = InvariantChecker::new(genesis.clone(), trace);
+    let broken = options.injected_bug.filter(|_| !options.is_control);
+    let sim = Arc::new(SimContext::new(genesis, checker, &rng, broken));
+    sim.trace.record(format!("{plan:?}"));
+    let mut cluster = Cluster::new(sim.clone(), plan.clone());
+    let clients = Clients::start(&sim, plan.accounts, plan.accounts);
+    cluster.set_clients(clients.clone());
+    run_fault_phase(&sim, &plan, &mut cluster).await;
+    cluster.end_faults();
+    let recovery = recover(&sim, &plan, &mut cluster, &clients).await;
+    clients.stop();
+    sim.checker.finish();
+    let simulated = since_start();
+    cluster.stop().await;
+    let (acknowledged, proofs) = sim.checker.counts();
+    Report {
+        seed,
+        violations: sim.checker.violations(),
+        events: sim.trace.count(),
+        hash: sim.trace.hash(),
+        heights: sim.checker.next_final(),
+        acknowledged,
+        proofs,
+        epoch: sim.checker.membership().map_or(0, |membership| membership.epoch),
+        simulated,
+        recovery,
+        byzantine: sim.adversary.counts(),
+        messages: sim.net.counts(),
+        tail: sim.trace.tail(),
+        plan,
+    }
+}
+
+fn audit_members(sim: &SimContext, plan: &Plan, cluster: &Cluster) {
+    for member in cluster.running() {
+        let account = sim.rng.below(plan.accounts);
+        sim.checker.audit_member(member, account, plan.accounts);
+    }
+}
+
+async fn run_fault_phase(sim: &Arc<SimContext>, plan: &Plan, cluster: &mut Cluster) {
+    let end = since_start() + ms(plan.faults_ms);
+    // Start with a fault-free period.
+    let mut next = since_start() + ms(700);
+    while since_start() < end && sim.checker.violations().is_empty() {
+        cluster.supervise().await;
+        sleep(TICK).await;
+        if since_start() >= next {
+            sim.net.set_conditions(plan.network);
+            cluster.inject_fault();
+            audit_members(sim, plan, cluster);
+            next = since_start() + ms(sim.rng.between(plan.pause_ms / 2, plan.pause_ms * 2));
+        }
+    }
+}
+
+/// Waits until payments are acknowledged again and all replicas have converged. Returns the time
+/// taken, or `None` after a violation.
+async fn recover(
+    sim: &Arc<SimContext>,
+    plan: &Plan,
+    cluster: &mut Cluster,
+    clients: &Clients,
+) -> Option<Duration> {
+    let begin = since_start();
+    let acknowledged = sim.checker.counts().0;
+    let mut stopped_at = None;
+    loop {
+        if !sim.checker.violations().is_empty() {
+            return None;
+        }
+        cluster.supervise().await;
+        sleep(TICK).await;
+        let passed = since_start() - begin;
+        let paid = sim.checker.counts().0 - acknowledged;
+        let missing = match cluster.recovery_blocker() {
+            None if paid < PAYMENTS_AFTER => Some(format!("only {paid} payments acknowledged")),
+            missing => missing,
+        };
+        match (&missing, stopped_at) {
+            // Stop the load: once the cluster is idle, every replica is at its last final height.
+            (None, None) => {
+                clients.stop();
+                stopped_at = Some(since_start());
+            }
+            (None, Some(at)) if since_start() - at > ms(1_500) => {
+                let before = sim.checker.counts().1;
+                audit_members(sim, plan, cluster);
+                if sim.checker.counts().1 > before {
+                    return Some(passed);
+                }
+                // Allow extra time, since a member that has just rejoined causes one more block.
+                if since_start() - at > ms(4_000) {
+                    sim.checker
+                        .report_violation("no proof could be built on the idle cluster".to_owned());
+                }
+            }
+            _ => {}
+        }
+        if passed > RECOVERY_TIMEOUT {
+            let status = cluster.status_lines().join("\n      ");
+            let what = missing.unwrap_or_else(|| "rest".to_owned());
+            sim.checker.report_violation(format!("no recovery: {what}\n      {status}"));
+            return None;
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Simulator tests: correct builds satisfy the invariants, injected bugs are detected, and seeds
+//! replay deterministically.
+
+use kanjo_sim::{InjectedBug, Options, Report, simulate};
+
+/// Default number of seeds, starting at 0. `KANJO_SIM_SEEDS` overrides it, as in `cargo xtask
+/// test`.
+const SEEDS: u64 = 36;
+
+fn seeds() -> u64 {
+    let configured = std::env::var("KANJO_SIM_SEEDS").ok();
+    configured.and_then(|seeds| seeds.parse().ok()).unwrap_or(SEEDS)
+}
+
+fn show(report: &Report) -> String {
+    let tail = report.tail.join("\n  ");
+    format!("seed {}: {:?}\n  {:?}\n  {tail}", report.seed, report.violations, report.plan)
+}
+
+#[test]
+fn invariants_hold_for_all_seeds() {
+    let options = Options { faults_ms: Some(2_000), ..Options::default() };
+    let mut acknowledged = 0;
+    let seeds = seeds();
+    for seed in 0..seeds {
+        let report = simulate(seed, options);
+        assert!(report.violations.is_empty(), "{}", show(&report));
+        assert!(report.proofs > 0, "seed {seed}: no proof was checked");
+        acknowledged += report.acknowledged;
+    }
+    assert!(acknowledged > seeds * 20, "{acknowledged}");
+}
+
+#[test]
+fn a_seed_replays_event_by_event() {
+    let options = Options { faults_ms: Some(1_500), ..Options::default() };
+    for seed in [3, 11] {
+        let (first, second) = (simulate(seed, options), simulate(seed, options));
+        assert_eq!((first.hash, first.events), (second.hash, second.events), "seed {seed}");
+        assert_ne!(first.hash, simulate(seed + 1, options).hash);
+    }
+}
+
+/// Asserts that `bug` causes a violation containing `wanted` within `seeds` seeds.
+fn assert_detected(bug: InjectedBug, seeds: u64, wanted: &str) {
+    let options = Options { injected_bug: Some(bug), faults_ms: Some(4_000), ..Options::default() };
+    for seed in 0..seeds {
+        let report = simulate(seed, options);
+        if report.violations.iter().any(|violation| violation.contains(wanted)) {
+            return;
+        }
+    }
+    panic!("{bug:?} was not detected within {seeds} seeds");
+}
+
+#[test]
+fn a_fork_is_detected_when_an_equivocating_leader_has_no_guard() {
+    assert_detected(InjectedBug::GuardOff, 4, "two final headers at height");
+    assert_detected(InjectedBug::GuardOff, 4, "votes for two certificates at height");
+}
+
+#[test]
+fn an_equivocating_leader_is_harmless_with_a_working_guard() {
+    let (bug, faults_ms) = (Some(InjectedBug::GuardOff), Some(2_000));
+    let options = Options { injected_bug: bug, faults_ms, is_control: true, ..Options::default() };
+    let mut tried = 0;
+    for seed in 0..6 {
+        let report = simulate(seed, options);
+        assert!(report.violations.is_empty(), "{}", show(&report));
+        assert_eq!(report.byzantine.signed, 0, "seed {seed}: a sentinel signed two proposals");
+        tried += report.byzantine.unsigned.min(report.byzantine.entries_refused);
+    }
+    assert!(tried > 6, "victims received only {tried} conflicting entries");
+}
+
+#[test]
+fn a_quorum_of_one_is_detected() {
+    assert_detected(InjectedBug::QuorumOfOne, 2, "does not count: 1 votes");
+}
+
+#[test]
+fn acknowledging_before_the_certificate_is_detected() {
+    assert_detected(InjectedBug::AcknowledgeEarly, 2, "the certified position is None");
+}
+
+#[test]
+fn a_missing_rollback_is_detected() {
+    assert_detected(InjectedBug::NoRollback, 20, "state differs from the header it released");
+}
