@@ -153,6 +153,7 @@ pub enum Command {
     /// Measure payments per second on this machine.
     #[command(subcommand)]
     Bench(BenchCommand),
+    /// Rehearse node failures, tampering and attacks on a local cluster.
     #[command(subcommand)]
     Drill(DrillCommand),
 }

@@ -1,8 +1,8 @@
 //! `kanjo netting`: demonstrates decentralised netting and creates netting arrangements on the
 //! ledger.
 
-pub(crate) mod terminal_ring;
 pub(crate) mod terminal;
+pub(crate) mod terminal_ring;
 
 use crate::context::{Context, print_json};
 use crate::demo::netting::Banks;

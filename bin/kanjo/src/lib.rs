@@ -1,0 +1,124 @@
+//! The `kanjo` command line: client commands, and the servers for a node or gateway.
+//!
+//! Every command prints human-readable text or, with `--json`, one JSON object. The exit code is 0
+//! on success, 1 if the operation was refused or failed, and 2 for a usage error.
+//!
+//! # Role in the system
+//! This is the top-level crate. It parses arguments (`cli`), signs with keys from the home
+//! directory (`submit`, `home`), talks to nodes through `kanjo-client` and runs nodes through
+//! `kanjo-node`.
+
+mod approvals;
+mod args;
+mod attestor;
+mod attributes;
+mod bench;
+pub mod cli;
+mod commands;
+pub mod context;
+mod demo;
+mod discovery;
+mod drill;
+pub mod error;
+pub mod external;
+mod home;
+mod interrupt;
+mod load;
+mod member;
+pub mod output;
+mod processes;
+mod sql;
+mod submit;
+
+use clap::Parser;
+use cli::{Cli, Command, Global};
+use context::Context;
+use error::{CliError, CliResult};
+use std::process::ExitCode;
+
+/// Runs the `kanjo` binary.
+#[must_use]
+pub fn main() -> ExitCode {
+    let cli = Cli::parse();
+    run_command(cli.global, |ctx| run(ctx, cli.command))
+}
+
+/// Runs `command` with the global options, reports its error, and returns the exit code.
+///
+/// The binaries behind external subcommands use this too, so they behave like `kanjo` itself.
+pub fn run_command(global: Global, command: impl FnOnce(&Context) -> CliResult) -> ExitCode {
+    let json = global.json;
+    let result = Context::new(global).and_then(|ctx| {
+        // Make hints pasteable by using this invocation's binary path and home directory.
+        let prefix = ctx.program_with_home();
+        command(&ctx).map_err(|error| error.with_command_prefix(&prefix))
+    });
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            report(&error, json);
+            ExitCode::from(error.exit)
+        }
+    }
+}
+
+fn run(ctx: &Context, command: Command) -> CliResult {
+    match command {
+        Command::Demo(args) => demo::run(ctx, &args),
+        Command::Dev(args) => commands::dev(ctx, &args),
+        Command::Init(args) => commands::init(ctx, &args),
+        Command::Node(args) => commands::node(ctx, &args),
+        Command::Gateway(args) => commands::gateway(ctx, &args),
+        Command::Cluster(command) => commands::cluster(ctx, &command),
+        Command::Status => commands::status(ctx),
+        Command::Genesis(args) => commands::genesis(ctx, &args),
+        Command::Key(command) => commands::key(ctx, command),
+        Command::User(command) => commands::user(ctx, command),
+        Command::Wallet(command) => commands::wallet(ctx, command),
+        Command::Token(command) => commands::token(ctx, command),
+        Command::Pay(args) => commands::pay(ctx, &args),
+        Command::Pending(command) => commands::pending(ctx, command),
+        Command::Bundle(command) => commands::bundle(ctx, command),
+        Command::Schedule(command) => commands::schedule(ctx, command),
+        Command::Act(command) => commands::act(ctx, command),
+        Command::Freeze(args) => commands::freeze(ctx, &args),
+        Command::Unfreeze(args) => commands::unfreeze(ctx, &args),
+        Command::Terms(command) => commands::terms(ctx, command),
+        Command::Interest(command) => commands::interest(ctx, &command),
+        Command::Reverse(args) => commands::reverse(ctx, &args),
+        Command::Claim(command) => commands::claim(ctx, command),
+        Command::Attribute(command) => commands::attribute(ctx, command),
+        Command::Recovery(command) => commands::recovery(ctx, command),
+        Command::Tx(command) => commands::tx(ctx, command),
+        Command::Block(command) => commands::block(ctx, &command),
+        Command::Proof(command) => commands::proof(ctx, &command),
+        Command::Netting(command) => commands::netting(ctx, &command),
+        Command::Terminal(command) => commands::terminal(ctx, &command),
+        Command::Verify(args) => commands::verify(ctx, &args),
+        Command::Archive(args) => commands::archive(ctx, &args),
+        #[cfg(feature = "sql")]
+        Command::Sql(args) => commands::sql(ctx, &args),
+        #[cfg(feature = "sql")]
+        Command::Access(command) => commands::access(ctx, &command),
+        Command::Bench(command) => bench::run(ctx, &command),
+        Command::Drill(command) => drill::run(ctx, &command),
+    }
+}
+
+fn report(error: &CliError, json: bool) {
+    if error.code == error::ALREADY_REPORTED {
+        return;
+    }
+    if json {
+        context::print_json(&error.to_json());
+        return;
+    }
+    let field = error.field.as_ref().map_or_else(String::new, |field| format!(" (field: {field})"));
+    // Omit the code for usage errors: the message already says what to type.
+    let is_usage = error.exit == error::EXIT_USAGE;
+    let code = if is_usage { String::new() } else { format!("{}: ", error.code) };
+    output::text::note(&format!("error: {code}{}{field}", error.message));
+    if let Some(next) = &error.hint {
+        output::text::note(&format!("  next: {next}"));
+    }
+}

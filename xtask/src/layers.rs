@@ -1,0 +1,162 @@
+//! The dependency direction lint.
+//!
+//! A crate's layer is the directory that it lives in. Normal and build dependencies may point only
+//! to the layers listed in [`LAYERS`]; dev-dependencies are free, because they do not ship.
+
+use crate::process::{cargo, output};
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+use std::path::PathBuf;
+
+/// Each layer, and the other layers that it may depend on.
+const LAYERS: &[(&str, &[&str])] = &[
+    ("crypto", &[]),
+    ("core", &["crypto"]),
+    ("storage", &["crypto", "core"]),
+    ("api", &["crypto", "core"]),
+    ("cluster", &["crypto", "core", "storage", "api"]),
+    ("node", &["crypto", "core", "storage", "api", "cluster"]),
+    ("sql", &["crypto", "core", "storage", "api"]),
+    ("services", &["crypto", "core", "storage", "api", "cluster"]),
+    ("bin", &["crypto", "core", "storage", "api", "cluster", "node", "sql", "services"]),
+    ("testing", &["crypto", "core", "storage", "api", "cluster", "node", "services", "bin"]),
+    ("xtask", &[]),
+];
+
+/// Packages that must not depend on another one, not even transitively, and the reason.
+const FORBIDDEN: &[(&str, &str, &str)] = &[
+    ("kanjo", "datafusion", "SQL runs in a process of its own"),
+    ("kanjo-client", "kanjo-ledger", "a client does not execute transactions"),
+    ("kanjo-gateway", "kanjo-ledger", "a gateway does not execute transactions"),
+];
+
+#[derive(Deserialize)]
+struct Workspace {
+    packages: Vec<Package>,
+    workspace_root: PathBuf,
+}
+
+#[derive(Deserialize)]
+struct Package {
+    name: String,
+    manifest_path: PathBuf,
+    dependencies: Vec<Dependency>,
+}
+
+#[derive(Deserialize)]
+struct Dependency {
+    name: String,
+    /// `dev`, `build`, or none for a normal dependency.
+    kind: Option<String>,
+}
+
+impl Package {
+    fn shipped_dependencies(&self) -> impl Iterator<Item = &str> {
+        let shipped = self.dependencies.iter().filter(|it| it.kind.as_deref() != Some("dev"));
+        shipped.map(|it| it.name.as_str())
+    }
+}
+
+impl Workspace {
+    fn load() -> Result<Self> {
+        let json = output(&mut cargo(&["metadata", "--no-deps", "--format-version", "1"]))?;
+        serde_json::from_str(&json).context("cannot parse the output of cargo metadata")
+    }
+
+    fn package(&self, name: &str) -> Option<&Package> {
+        self.packages.iter().find(|package| package.name == name)
+    }
+
+    fn layer<'a>(&self, package: &'a Package) -> &'a str {
+        let path = package.manifest_path.strip_prefix(&self.workspace_root).ok();
+        let mut directories = path.into_iter().flatten().filter_map(|name| name.to_str());
+        directories.find(|name| *name != "crates").unwrap_or("")
+    }
+
+    /// Returns whether `from` depends on `to`, directly or through workspace crates.
+    fn reaches(&self, from: &str, to: &str) -> bool {
+        let mut direct = self.package(from).into_iter().flat_map(Package::shipped_dependencies);
+        direct.any(|name| name == to || self.reaches(name, to))
+    }
+
+    fn violations(&self) -> Vec<String> {
+        let mut violations = Vec::new();
+        for package in &self.packages {
+            let (name, layer) = (&package.name, self.layer(package));
+            let Some((_, allowed)) = LAYERS.iter().find(|(known, _)| *known == layer) else {
+                violations.push(format!("{name} is in '{layer}', which is not a layer"));
+                continue;
+            };
+            for dependency in package.shipped_dependencies().filter_map(|it| self.package(it)) {
+                let (other, target) = (&dependency.name, self.layer(dependency));
+                if target != layer && !allowed.contains(&target) {
+                    violations.push(format!("{name} ({layer}) must not use {other} ({target})"));
+                }
+            }
+        }
+        for (from, to, reason) in FORBIDDEN {
+            if self.reaches(from, to) {
+                violations.push(format!("{from} must not use {to}: {reason}"));
+            }
+        }
+        violations
+    }
+}
+
+/// Fails if a dependency points the wrong way.
+pub fn check() -> Result<()> {
+    let violations = Workspace::load()?.violations();
+    ensure!(violations.is_empty(), "{}\n(see xtask/src/layers.rs)", violations.join("\n"));
+    Ok(())
+}
+
+/// Resolves `ledger` or `kanjo-ledger` to the name of a workspace package.
+pub fn package_name(name: &str) -> Result<String> {
+    let workspace = Workspace::load()?;
+    let package = workspace.package(name).or_else(|| workspace.package(&format!("kanjo-{name}")));
+    package.map(|package| package.name.clone()).with_context(|| {
+        let names: Vec<&str> = workspace.packages.iter().map(|it| it.name.as_str()).collect();
+        format!("there is no crate '{name}'; choose one of {}", names.join(", "))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn violations(packages: &[(&str, &str, &str, Option<&str>)]) -> Vec<String> {
+        let packages = packages.iter().map(|&(name, dir, dependency, kind)| Package {
+            name: name.into(),
+            manifest_path: format!("/w/{dir}/Cargo.toml").into(),
+            dependencies: vec![Dependency { name: dependency.into(), kind: kind.map(Into::into) }],
+        });
+        Workspace { packages: packages.collect(), workspace_root: "/w".into() }.violations()
+    }
+
+    #[test]
+    fn only_dev_dependencies_may_point_upwards() {
+        let node = ("node", "crates/node", "tokio", None);
+        assert!(violations(&[node, ("sql", "crates/sql/sql", "node", Some("dev"))]).is_empty());
+        assert_eq!(
+            violations(&[node, ("sql", "crates/sql/sql", "node", None)]),
+            ["sql (sql) must not use node (node)"]
+        );
+    }
+
+    #[test]
+    fn datafusion_cannot_reach_the_node_binary_indirectly() {
+        let sql = ("sql", "crates/sql/sql", "datafusion", None);
+        assert_eq!(
+            violations(&[sql, ("kanjo", "bin/kanjo", "sql", None)]),
+            ["kanjo must not use datafusion: SQL runs in a process of its own"]
+        );
+    }
+
+    #[test]
+    fn a_crate_outside_the_layers_is_reported() {
+        assert_eq!(
+            violations(&[("misc", "crates/misc", "tokio", None)]),
+            ["misc is in 'misc', which is not a layer"]
+        );
+    }
+}

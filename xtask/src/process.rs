@@ -1,0 +1,61 @@
+//! Child processes, and the paths of the workspace and its binaries.
+
+use anyhow::{Context, Result, ensure};
+use std::env;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Instant;
+
+/// Returns a cargo command with the environment that a call from the shell would have.
+pub fn cargo(args: &[&str]) -> Command {
+    let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    command.args(args);
+    // Cargo sets these for xtask itself. Some build scripts watch them, so passing them on would
+    // rebuild those crates whenever xtask and plain cargo calls alternate.
+    for (name, _) in env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            command.env_remove(&name);
+        }
+    }
+    command
+}
+
+fn describe(command: &Command) -> String {
+    let program = Path::new(command.get_program()).file_name().unwrap_or_default();
+    let words = std::iter::once(program).chain(command.get_args());
+    words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ")
+}
+
+/// Prints a command, runs it and prints how long it took. Fails unless it exits with status 0.
+pub fn run(command: &mut Command) -> Result<()> {
+    let shown = describe(command);
+    eprintln!("\n▸ {shown}");
+    let started = Instant::now();
+    let status = command.status().with_context(|| format!("cannot start `{shown}`"))?;
+    ensure!(status.success(), "`{shown}` failed: {status}");
+    eprintln!("  done in {} s", started.elapsed().as_secs());
+    Ok(())
+}
+
+/// Runs a command and returns its standard output. On failure the error holds all of its output.
+pub fn output(command: &mut Command) -> Result<String> {
+    let shown = describe(command);
+    let output = command.output().with_context(|| format!("cannot start `{shown}`"))?;
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "`{shown}` failed: {}\n{stdout}{stderr}", output.status);
+    Ok(stdout.trim().to_owned())
+}
+
+/// Returns the root directory of the workspace.
+pub fn workspace_root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+/// Returns the path of a binary in the directory of a build profile (`debug` or `release`).
+pub fn binary(profile_dir: &str, name: &str) -> Result<PathBuf> {
+    let xtask = env::current_exe()?;
+    let target = xtask.ancestors().nth(2).context("xtask is not in a target directory")?;
+    Ok(target.join(profile_dir).join(name))
+}
