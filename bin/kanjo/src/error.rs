@@ -2,6 +2,8 @@
 
 use kanjo_client::keys::KeyError;
 use kanjo_client::{BuildError, ClientError, CosignError};
+use kanjo_node::StartError;
+use kanjo_node::member::MemberError;
 use serde_json::{Value, json};
 use std::fmt::Display;
 use std::path::Path;
@@ -184,6 +186,47 @@ fn hint_for_policy_code(code: &str) -> Option<&'static str> {
         }
         _ => return None,
     })
+}
+
+impl From<MemberError> for CliError {
+    fn from(error: MemberError) -> Self {
+        let message = error.to_string();
+        let new = |code| Self::new(code, &message);
+        let admit = |dir: &Path| {
+            let file = dir.join("certificate.json");
+            format!("have a governor admit it: kanjo cluster add {}", file.display())
+        };
+        match error {
+            MemberError::Io { .. } | MemberError::Json { .. } => new("file"),
+            MemberError::SocketPathTooLong { .. } => {
+                new("file").hint("choose a directory with a shorter path")
+            }
+            MemberError::SentinelDirectory(_) => new("sentinel"),
+            MemberError::Sentinel { command, .. } => {
+                new("sentinel").hint(format!("start it: {command}"))
+            }
+            MemberError::TransportKey(_) => new("key"),
+            MemberError::Data(_) => new("data"),
+            MemberError::Genesis(_) => new("genesis"),
+            MemberError::Contact(error) => error.into(),
+            MemberError::InvalidProof(_) => new("memberships"),
+            MemberError::StaleProofs => new("bad_answer"),
+            MemberError::NotAdmitted { dir, .. } => new("not_admitted").hint(admit(&dir)),
+            MemberError::Start { dir, source } => match *source {
+                StartError::NoMember(_) => new("start").hint(admit(&dir)),
+                _ => new("start")
+                    .hint("check whether another node is using the addresses in member.json"),
+            },
+            MemberError::Removed { .. } => new("removed").hint(
+                "its member number and keys cannot be reused; join as a new node: kanjo node \
+                join --help",
+            ),
+            MemberError::Failed(_) => new("node_stopped")
+                .hint("no acknowledged data was lost; check the disk, then restart the node"),
+            MemberError::TooManyRollbacks(_) => new("rewinds")
+                .hint("no acknowledged data was lost; compare the nodes: kanjo cluster compare"),
+        }
+    }
 }
 
 impl From<KeyError> for CliError {

@@ -2,12 +2,12 @@
 //! input is a pipe from this process, so the children exit however this process ends.
 
 use crate::error::{CliError, CliResult};
-use crate::member::MemberFile;
+use kanjo_node::member::MemberFile;
 use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
@@ -123,4 +123,18 @@ impl Drop for Process {
             self.wait(|| Duration::from_secs(5));
         }
     }
+}
+
+/// Returns the path of the sentinel binary: `given`, or else the one next to this binary.
+pub fn sentinel_binary(given: Option<&PathBuf>) -> CliResult<PathBuf> {
+    if let Some(given) = given {
+        return Ok(given.clone());
+    }
+    let own = std::env::current_exe().map_err(|error| CliError::new("program", error))?;
+    let sibling = own.with_file_name("kanjo-sentinel");
+    if sibling.is_file() {
+        return Ok(sibling);
+    }
+    Err(CliError::new("no_sentinel", format!("{} does not exist", sibling.display()))
+        .hint("build it with 'cargo build --release -p kanjo-sentinel', or pass --sentinel FILE"))
 }

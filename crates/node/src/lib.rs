@@ -26,6 +26,7 @@ pub mod clock;
 mod cluster;
 mod config;
 mod http;
+pub mod member;
 mod metrics;
 mod node;
 mod parallel;
@@ -36,12 +37,9 @@ mod priority;
 mod query;
 mod shared;
 
-pub use cluster::{MemberOptions, start_member};
+pub use cluster::MemberOptions;
 pub use config::Config;
 pub use kanjo_consensus::raft::RaftConfig;
-pub use node::{
-    MembershipHandle, RetainedState, RunningNode, StartError, StopError, StopReason, start,
-    start_with,
-};
+pub use node::{RunningNode, StartError, StopError, StopReason, start, start_with};
 pub use persist::spill::wait_for_cleanup;
 pub use planner::{PlanFuture, PlanningError, SqlPlanner};

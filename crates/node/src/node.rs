@@ -33,12 +33,12 @@ use kanjo_store::index::Index;
 use kanjo_store::log::Preparer;
 use kanjo_types::membership::Membership;
 use kanjo_types::record::PARTITIONS;
-use kanjo_types::{ChainId, Hash};
+use kanjo_types::{ChainId, Genesis, Hash};
 use parking_lot::{Mutex, RwLock};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::{broadcast, watch};
@@ -100,35 +100,13 @@ pub struct RunningNode {
     member: Option<MemberThreads>,
 }
 
-/// A handle for giving a member membership updates out of band. A node that was offline while
-/// unknown members joined, or that was removed, cannot learn of it from its peers, because
-/// connections are authenticated against the membership.
-#[derive(Clone)]
-pub struct MembershipHandle(Weak<ClusterState>);
-
-impl MembershipHandle {
-    /// Returns whether the node has a live leader, or `None` once the node has stopped.
-    #[must_use]
-    pub fn has_live_leader(&self) -> Option<bool> {
-        Some(self.0.upgrade()?.live_leader().is_some())
-    }
-
-    /// Installs the current membership, whose proof the caller has verified. It applies at once to
-    /// connections and accepted proposals; the ledger alone decides which votes count.
-    pub fn learn(&self, membership: Arc<Membership>) {
-        if let Some(cluster) = self.0.upgrade() {
-            cluster.learn(membership);
-        }
-    }
-}
-
 /// The reason why a node stopped on its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StopReason {
     /// A failure that needs an operator's attention.
     Failed(String),
-    /// The in-memory ledger diverged from the committed log. Stop the node and restart it with its
-    /// [retained state](RunningNode::stop_for_rollback), marking the given block, if any, as void.
+    /// The in-memory ledger diverged from the committed log. A
+    /// [`Supervisor`](crate::member::Supervisor) restarts the node from the last final block.
     Rollback {
         /// A description of the divergence.
         reason: String,
@@ -150,7 +128,7 @@ impl std::fmt::Display for StopReason {
 
 /// The in-memory state that a member retains across a rollback. Blocks that are not final still
 /// have to be undone.
-pub struct RetainedState {
+pub(crate) struct RetainedState {
     pub(crate) ledger: Ledger,
     pub(crate) trees: StateTree,
     pub(crate) tip: Tip,
@@ -574,10 +552,13 @@ impl RunningNode {
         self.shared.cluster.as_ref().map(|cluster| cluster.membership())
     }
 
-    /// Returns a handle for out-of-band membership updates, or `None` on a single-node ledger.
-    #[must_use]
-    pub fn membership_handle(&self) -> Option<MembershipHandle> {
-        self.shared.cluster.as_ref().map(|cluster| MembershipHandle(Arc::downgrade(cluster)))
+    /// Returns the cluster state, or `None` on a single-node ledger.
+    pub(crate) fn cluster(&self) -> Option<&Arc<ClusterState>> {
+        self.shared.cluster.as_ref()
+    }
+
+    pub(crate) fn genesis(&self) -> &Genesis {
+        &self.shared.genesis
     }
 
     /// Leaves the quorum before a planned shutdown. The other members continue with a smaller
@@ -596,7 +577,7 @@ impl RunningNode {
     ///
     /// # Errors
     /// See [`RunningNode::stop`].
-    pub fn stop_for_rollback(mut self) -> Result<Option<RetainedState>, StopError> {
+    pub(crate) fn stop_for_rollback(mut self) -> Result<Option<RetainedState>, StopError> {
         let shared = self.shared.clone();
         let listener = self.listener.take().filter(|_| shared.is_rolling_back());
         self.stop()?;

@@ -6,11 +6,11 @@ use crate::commands::{
     ClusterPlan, GenesisPlan, NodePlan, free_endpoints, own_measurement, wait_ready,
 };
 use crate::error::{CliError, CliResult};
-use crate::member::{self, MemberFile};
 use crate::output::text::grouped;
 use crate::processes::Process;
 use kanjo_api::cluster::{TableRoots, TablesResponse};
 use kanjo_client::{Client, Limits};
+use kanjo_node::member::{self, MemberFile};
 use kanjo_types::Genesis;
 use kanjo_types::membership::MemberKind;
 use std::path::{Path, PathBuf};
@@ -113,7 +113,7 @@ impl TestCluster {
         sentinel: Option<&PathBuf>,
         limits: Limits,
     ) -> CliResult<(Self, Genesis)> {
-        let binary = member::sentinel_binary(sentinel)?;
+        let binary = crate::processes::sentinel_binary(sentinel)?;
         let executors = (1..=nodes).map(|n| (format!("node-{n}"), MemberKind::Executor));
         let witnesses = (1..=witnesses).map(|n| (format!("witness-{n}"), MemberKind::Witness));
         let all: Vec<(String, MemberKind)> = executors.chain(witnesses).collect();

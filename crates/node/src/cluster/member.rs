@@ -216,7 +216,7 @@ fn runtime(name: &'static str, threads: usize) -> Result<Runtime, StartError> {
 /// # Errors
 /// Returns [`StartError`]; nothing is left running.
 #[allow(clippy::too_many_lines)] // One wiring sequence; splitting it would hide the order.
-pub fn start_member(
+pub(crate) fn start_member(
     config: Config,
     options: &MemberOptions,
     mut signer: Box<dyn Signer>,

@@ -22,6 +22,6 @@ pub(crate) mod status;
 #[cfg(test)]
 mod testing;
 
-pub(crate) use member::MemberThreads;
-pub use member::{MemberOptions, start_member};
+pub use member::MemberOptions;
+pub(crate) use member::{MemberThreads, start_member};
 pub(crate) use state::{ClusterState, SentinelState};

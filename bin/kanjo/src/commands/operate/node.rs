@@ -128,7 +128,7 @@ pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
         .as_ref()
         .ok_or_else(|| CliError::usage("no data directory specified; pass --data DIR"))?;
     log_to_stderr();
-    if crate::member::is_member(data) {
+    if kanjo_node::member::is_member(data) {
         return node_member::run(ctx, data, args);
     }
     let mut sql = args.sql.listen(ctx, data)?;

@@ -1,51 +1,33 @@
-//! Lifecycle of a cluster member: running, joining and leaving.
+//! The commands of a cluster member: running, joining and leaving. The life cycle itself is in
+//! [`kanjo_node::member`].
 //!
-//! ```text
-//!  start ──▶ running ── shutdown requested ──▶ leave the quorum ──▶ stop
-//!    ▲        └── rollback needed ──▶ stop, mark the block as void ─┐
-//!    └──────────────────────────────────────────────────────────────┘
-//! ```
 //! The SQL server, if enabled, stops before the node does, and restarts on the same address after a
 //! rollback.
 
-use super::node::{NodeArgs, ShutdownSignal, announce, unexpected_stop, wait, with_sql};
+use super::node::{NodeArgs, ShutdownSignal, announce, wait, with_sql};
 use crate::attestor::{AttestorArgs, AttestorChoice};
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
-use crate::member::{self, Endpoints, MemberFile};
 use crate::output::text::{bold, dim, note};
 use crate::say;
-use crate::sql::Sql;
 use clap::Args;
 use kanjo_client::Client;
-use kanjo_node::clock::SystemClock;
-use kanjo_node::{Config, MemberOptions, RetainedState, RunningNode, StartError, StopReason};
+use kanjo_node::RunningNode;
+use kanjo_node::member::{self, Endpoints, Supervisor};
 use kanjo_proof::LightClient;
-use kanjo_store::disk::RealDisk;
-use kanjo_types::membership::{MemberKind, MemberStatus};
-use kanjo_types::{Genesis, Hash};
+use kanjo_types::membership::MemberKind;
 use serde_json::json;
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 /// Timeout for leaving the quorum.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(12);
-/// Maximum number of rollbacks within [`ROLLBACK_WINDOW`]. More indicate a persistent fault.
-const ROLLBACKS_MAX: usize = 20;
-/// Sliding window for [`ROLLBACKS_MAX`].
-const ROLLBACK_WINDOW: Duration = Duration::from_secs(60);
-/// How long to retry a restart after a rollback, since the listen addresses may still be in use.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the member whose directory is `data`.
 pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     let file = member::read(data)?;
-    let genesis = kanjo_node::persist::data::load_genesis(data)
-        .map_err(|error| CliError::new("data", error))?;
     let mut sql = args.sql(ctx, data)?;
     if sql.is_wanted() && file.certificate.kind == MemberKind::Witness {
         return Err(CliError::usage("a witness stores no state, so it cannot serve SQL")
@@ -53,20 +35,19 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     }
     let mut config = args.config(data, args.member_listen(file.listen)?)?;
     config.mvcc = sql.is_wanted();
-    let supervisor = Supervisor {
-        config,
-        options: MemberOptions {
-            link_via: args.link_via(),
-            ..file.options(file.membership(data, &genesis)?)
-        },
-        genesis: &genesis,
-        data,
-        file: &file,
-    };
+    let mut supervisor = Supervisor::open(config)?;
+    supervisor.options.link_via = args.link_via();
     let shutdown = ShutdownSignal::listen(args.stops_with_stdin())?;
-    let node = with_sql(supervisor.start(&BTreeSet::new(), &mut None)?, &mut sql)?;
+    let mut node = with_sql(supervisor.start()?, &mut sql)?;
     announce(ctx, &node, data, &sql);
-    let node = supervisor.supervise(node, &mut sql, &shutdown)?;
+    while wait(&node, &shutdown).is_some() {
+        sql.pause();
+        node = supervisor.recover(node)?;
+        // Keep running without SQL: the member's vote matters more.
+        if let Err(fail) = sql.open(&node) {
+            note(&format!("SQL is no longer being served: {}", fail.message));
+        }
+    }
     sql.end();
     // Standard input is closed to stop a whole cluster at once, so no quorum remains to leave.
     if !shutdown.stdin_ended() {
@@ -78,117 +59,6 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
         say!("Stopped. Everything acknowledged is on disk.");
     }
     Ok(())
-}
-
-/// Starts a member's node, and restarts it after a rollback.
-struct Supervisor<'a> {
-    config: Config,
-    options: MemberOptions,
-    genesis: &'a Genesis,
-    data: &'a Path,
-    file: &'a MemberFile,
-}
-
-impl Supervisor<'_> {
-    fn start(
-        &self,
-        void: &BTreeSet<(u64, Hash)>,
-        left: &mut Option<RetainedState>,
-    ) -> CliResult<RunningNode> {
-        let signer = self.file.signer(self.data, self.genesis.chain_id())?;
-        let (disk, clock) = (Arc::new(RealDisk), Arc::new(SystemClock));
-        let (config, void) = (self.config.clone(), void.clone());
-        let node = kanjo_node::start_member(config, &self.options, signer, disk, clock, void, left)
-            .map_err(|error| self.start_error(&error))?;
-        let discovery = self.file.discovery(self.data, self.genesis);
-        if let (Some(discovery), Some(bearings)) = (discovery, node.membership_handle()) {
-            discovery.watch(bearings);
-        }
-        Ok(node)
-    }
-
-    /// Returns the error for a node that stopped by itself, because it failed or governors removed
-    /// it.
-    fn ended(&self, ended: &StopReason, node: &RunningNode) -> CliError {
-        let name = &self.file.certificate.name;
-        let membership = node.membership();
-        let me = membership.as_ref().and_then(|all| all.member(all.number_of(name)?));
-        match me {
-            Some(me) if me.status == MemberStatus::Removed => {
-                CliError::new("removed", format!("{name} stopped: {ended}")).hint(
-                    "its member number and keys cannot be reused; join as a new node: kanjo \
-                    node join --help",
-                )
-            }
-            _ => unexpected_stop(ended),
-        }
-    }
-
-    fn start_error(&self, error: &StartError) -> CliError {
-        let fail = CliError::new("start", error);
-        match error {
-            StartError::NoMember(_) => fail.hint(format!(
-                "have a governor admit it: kanjo cluster add {}",
-                self.data.join("certificate.json").display()
-            )),
-            _ => fail.hint("check whether another node is using the addresses in member.json"),
-        }
-    }
-
-    fn restart(
-        &self,
-        void: &BTreeSet<(u64, Hash)>,
-        mut left: Option<RetainedState>,
-    ) -> CliResult<RunningNode> {
-        let deadline = Instant::now() + RESTART_TIMEOUT;
-        loop {
-            match self.start(void, &mut left) {
-                Err(_) if Instant::now() < deadline => {
-                    std::thread::sleep(Duration::from_millis(100));
-                }
-                started => return started,
-            }
-        }
-    }
-
-    /// Keeps the node running until shutdown is requested, restarting it after each rollback.
-    fn supervise(
-        &self,
-        mut node: RunningNode,
-        sql: &mut Sql,
-        shutdown: &ShutdownSignal,
-    ) -> CliResult<RunningNode> {
-        let mut void = BTreeSet::new();
-        let mut rollbacks: Vec<Instant> = Vec::new();
-        loop {
-            let Some(ended) = wait(&node, shutdown) else { return Ok(node) };
-            let fail = self.ended(&ended, &node);
-            sql.pause();
-            let stopped = node.stop_for_rollback();
-            let StopReason::Rollback { reason, void: block } = ended else { return Err(fail) };
-            let left = stopped.unwrap_or_else(|error| {
-                note(&format!("while stopping: {error}"));
-                None
-            });
-            rollbacks.retain(|at| at.elapsed() < ROLLBACK_WINDOW);
-            rollbacks.push(Instant::now());
-            if rollbacks.len() > ROLLBACKS_MAX {
-                let what = format!(
-                    "the ledger was rolled back {ROLLBACKS_MAX} times within a minute: {reason}"
-                );
-                return Err(CliError::new("rewinds", what).hint(
-                    "no acknowledged data was lost; compare the nodes: kanjo cluster compare",
-                ));
-            }
-            note(&format!("rolling back to the last final block: {reason}"));
-            void.extend(block);
-            node = self.restart(&void, left)?;
-            // Keep running without SQL: the member's vote matters more.
-            if let Err(fail) = sql.open(&node) {
-                note(&format!("SQL is no longer being served: {}", fail.message));
-            }
-        }
-    }
 }
 
 /// Leaves the quorum. Exits the process if that times out or another signal arrives.
@@ -303,7 +173,7 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
     let kind = if args.witness { MemberKind::Witness } else { MemberKind::Executor };
     let attestor = args.attestors.choices(&[&args.name])?.pop();
     let attestor = attestor.unwrap_or(AttestorChoice::SOFTWARE);
-    let mut new = member::new(dir, &args.name, kind, &endpoints, &attestor)?;
+    let mut new = member::new(dir, &args.name, kind, &endpoints, |dir| attestor.settings(dir))?;
     new.file.contact = Some(args.contact.clone());
     let certificate = &new.file.certificate;
     certificate.check().map_err(|(refusal, field)| CliError {
@@ -331,19 +201,9 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
         say!("{}", dim("Next, have a governor run:"));
         say!("  {}--node {} cluster add {}", ctx.program_with_home(), args.contact, file.display());
         say!("{}", dim("Then start the sentinel and the node on this machine:"));
-        say!("  {}", sentinel_command(dir, &new.file));
+        say!("  {}", new.file.sentinel_command(dir));
         say!("  {} node --data {}", ctx.program(), dir.display());
     })
-}
-
-/// Returns the shell command that starts a member's sentinel.
-pub fn sentinel_command(dir: &Path, file: &MemberFile) -> String {
-    format!(
-        "kanjo-sentinel run --dir {} --socket {} --node-key {}",
-        dir.join(&file.sentinel.dir).display(),
-        dir.join(&file.sentinel.socket).display(),
-        hex::encode(file.certificate.link_key)
-    )
 }
 
 /// Options of `kanjo node leave`.

@@ -15,9 +15,9 @@ use super::tally::{StopSignal, Tally};
 use crate::bench::members::TestCluster;
 use crate::commands::own_measurement;
 use crate::error::{CliError, CliResult};
-use crate::member::{self, MemberFile};
 use crate::processes::Process;
 use kanjo_consensus::entry::{ENTRY_FORMAT, ENTRY_HEAD_BYTES};
+use kanjo_node::member::{self, MemberFile};
 use kanjo_sentinel::{ProposalRequest, Refusal, Signer, SignerError, VoteRequest};
 use kanjo_store::disk::RealDisk;
 use kanjo_store::log::{BlockLog, LogOptions};
@@ -66,7 +66,7 @@ impl CompromisedMember {
         let dir = dirs
             .get(place)
             .ok_or_else(|| CliError::new("attack", "the member has no data directory"))?;
-        let program = member::sentinel_binary(program)?;
+        let program = crate::processes::sentinel_binary(program)?;
         members.halt(place, false)?;
         let taken = Self::impersonate(scene, place, dir, &program);
         if taken.is_err() {

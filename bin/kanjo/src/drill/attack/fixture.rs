@@ -8,9 +8,9 @@ use crate::bench::members::TestCluster;
 use crate::drill::common::retrying_limits;
 use crate::error::{CliError, CliResult};
 use crate::load::{PreparedRequest, on_all_cores};
-use crate::member;
 use kanjo_api::{SubmitOutcome, frames};
 use kanjo_client::{Client, TransactionBuilder};
+use kanjo_node::member;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::transaction::OPERATIONS_MAX;
 use kanjo_types::{

@@ -2,8 +2,9 @@
 
 use super::*;
 use kanjo_api::cluster::NodeView;
+use kanjo_node::MemberOptions;
 use kanjo_node::clock::SystemClock;
-use kanjo_node::{MemberOptions, RetainedState, StopReason, start_member};
+use kanjo_node::member::{Environment, Supervisor};
 use kanjo_sentinel::client::{LocalParts, LocalSigner, Signer, SignerError};
 use kanjo_sentinel::rules::{ProposalRequest, VoteRequest};
 use kanjo_sentinel::signing::Status;
@@ -14,7 +15,6 @@ use kanjo_types::Hash;
 use kanjo_types::block::Vote;
 use kanjo_types::genesis::VoterEndpoint;
 use kanjo_types::membership::{Attestor, MemberKind, MemberStatus, Notice, NoticeSignature};
-use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -85,7 +85,7 @@ pub struct Member {
     pub link: TransportKey,
     pub api: SocketAddr,
     pub node: Option<RunningNode>,
-    pub void: BTreeSet<(u64, Hash)>,
+    supervisor: Option<Supervisor>,
     /// Whether its sentinel is unreachable.
     pub is_sentinel_offline: Arc<AtomicBool>,
 }
@@ -143,6 +143,26 @@ impl Signer for FlakySigner {
     }
 }
 
+/// Opens the in-process sentinel of voter `n`, whose data directory is `dir`.
+fn open_signer(dir: &Path, vote_seed: [u8; 32], genesis: &Genesis, n: usize) -> LocalSigner {
+    let dir = dir.join("sentinel");
+    std::fs::create_dir_all(&dir).expect("a directory");
+    let slot = |name: &str| {
+        let (file, value) = SlotFile::open(Arc::new(RealDisk), &dir.join(name)).expect("a slot");
+        (Box::new(file) as Box<dyn kanjo_sentinel::double_sign_guard::RecordStore>, value)
+    };
+    let parts = LocalParts {
+        vote_seed,
+        attestor_seed: ATTESTOR_SEED,
+        guard: slot("guard"),
+        counter: slot("counter"),
+        unsynced: None,
+        epoch_heights: NonZeroU64::new(64).expect("not zero"),
+    };
+    let certificate = genesis.voters[n].certificate();
+    LocalSigner::open(parts, genesis.chain_id(), &certificate, Hash([3; 32])).expect("a signer")
+}
+
 /// A cluster under test.
 pub struct Cluster {
     pub temp_dir: tempfile::TempDir,
@@ -191,7 +211,7 @@ impl Cluster {
                 }),
             });
             let dir = temp_dir.path().join(format!("node-{}", n + 1));
-            let (node, void, is_sentinel_offline) = (None, BTreeSet::new(), Arc::default());
+            let (node, supervisor, is_sentinel_offline) = (None, None, Arc::default());
             let is_full = Arc::default();
             members.push(Member {
                 is_full,
@@ -201,7 +221,7 @@ impl Cluster {
                 link,
                 api,
                 node,
-                void,
+                supervisor,
                 is_sentinel_offline,
             });
         }
@@ -225,55 +245,41 @@ impl Cluster {
 
     pub fn signer(&self, n: usize) -> LocalSigner {
         let member = &self.members[n];
-        let dir = member.dir.join("sentinel");
-        std::fs::create_dir_all(&dir).expect("a directory");
-        let slot = |name: &str| {
-            let (file, value) =
-                SlotFile::open(Arc::new(RealDisk), &dir.join(name)).expect("a slot");
-            (Box::new(file) as Box<dyn kanjo_sentinel::double_sign_guard::RecordStore>, value)
-        };
-        let parts = LocalParts {
-            vote_seed: member.vote_seed,
-            attestor_seed: ATTESTOR_SEED,
-            guard: slot("guard"),
-            counter: slot("counter"),
-            unsynced: None,
-            epoch_heights: NonZeroU64::new(64).expect("not zero"),
-        };
-        let certificate = self.genesis.voters[n].certificate();
-        LocalSigner::open(parts, self.genesis.chain_id(), &certificate, Hash([3; 32]))
-            .expect("a signer")
+        open_signer(&member.dir, member.vote_seed, &self.genesis, n)
     }
 
     pub fn start(&mut self, n: usize) {
-        self.start_with(n, None);
-    }
-
-    /// Starts member `n`, with its retained state after a rollback.
-    fn start_with(&mut self, n: usize, mut retained: Option<RetainedState>) {
-        let member = &self.members[n];
-        let (signer, is_sentinel_offline) = (self.signer(n), member.is_sentinel_offline.clone());
-        let signer = Box::new(FlakySigner { signer, is_sentinel_offline });
+        let member = &mut self.members[n];
+        let (dir, vote_seed, api) = (member.dir.clone(), member.vote_seed, member.api);
+        let (genesis, offline) = (self.genesis.clone(), member.is_sentinel_offline.clone());
+        let mut is_restart = false;
+        // The supervisor calls this before each start, so after a rollback while the node is down.
+        let signer = move || {
+            if std::mem::replace(&mut is_restart, true) {
+                let connected = std::net::TcpStream::connect(api);
+                assert!(connected.is_ok(), "connections are not refused during a rollback");
+            }
+            let signer = open_signer(&dir, vote_seed, &genesis, n);
+            let signer = FlakySigner { signer, is_sentinel_offline: offline.clone() };
+            Ok(Box::new(signer) as Box<dyn Signer>)
+        };
         let mut config = Config::new(&member.dir);
         config.listen = member.api;
         config.block_interval_ms = 2;
         config.segment_bytes = 256 << 10;
         config.checkpoint_interval_s = 1;
         config.verify_threads = 1;
-        let node = start_member(
-            config,
-            &self.options,
-            signer,
-            Arc::new(SmallDisk {
-                segment_delay: member.segment_delay,
-                is_full: member.is_full.clone(),
-            }),
-            Arc::new(SystemClock),
-            member.void.clone(),
-            &mut retained,
-        );
-        assert!(retained.is_none(), "the retained state is consumed");
-        self.members[n].node = Some(node.expect("the member starts"));
+        let disk =
+            SmallDisk { segment_delay: member.segment_delay, is_full: member.is_full.clone() };
+        let environment = Environment {
+            signer: Box::new(signer),
+            disk: Arc::new(disk),
+            clock: Arc::new(SystemClock),
+            contact: None,
+        };
+        let supervisor = Supervisor::new(config, self.options.clone(), environment);
+        member.node =
+            Some(member.supervisor.insert(supervisor).start().expect("the member starts"));
     }
 
     pub fn start_all(&mut self) {
@@ -282,24 +288,10 @@ impl Cluster {
 
     /// Restarts the members that need a rollback, and panics if one has failed.
     pub fn supervise(&mut self) {
-        for n in 0..self.members.len() {
-            let reason_to_stop = self.members[n].node.as_ref().and_then(RunningNode::stop_reason);
-            match reason_to_stop {
-                None => {}
-                Some(StopReason::Rollback { void, reason }) => {
-                    eprintln!("node-{} rolls back: {reason}", n + 1);
-                    self.members[n].void.extend(void);
-                    let retained =
-                        self.members[n].node.take().expect("running").stop_for_rollback();
-                    let retained = retained.ok().flatten();
-                    let waits = std::net::TcpStream::connect(self.members[n].api).is_ok();
-                    assert!(
-                        waits || retained.is_none(),
-                        "connections are not refused during a rollback"
-                    );
-                    self.start_with(n, retained);
-                }
-                Some(StopReason::Failed(reason)) => panic!("node-{} failed: {reason}", n + 1),
+        for (n, member) in (1..).zip(&mut self.members) {
+            if let (Some(supervisor), Some(node)) = (&mut member.supervisor, member.node.take()) {
+                let node = supervisor.recover(node);
+                member.node = Some(node.unwrap_or_else(|error| panic!("node-{n}: {error}")));
             }
         }
     }

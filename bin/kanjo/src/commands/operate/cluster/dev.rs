@@ -15,12 +15,12 @@ use crate::commands::operate::node::ShutdownSignal;
 use crate::context::{Context, NODE_DEFAULT};
 use crate::error::{CliError, CliResult};
 use crate::home::Home;
-use crate::member::{self, MemberFile};
 use crate::output::text::{bold, dim, note};
 use crate::processes::Process;
 use crate::say;
 use crate::sql::ClusterServeArgs;
 use clap::Args;
+use kanjo_node::member::{self, MemberFile};
 use kanjo_types::Genesis;
 use kanjo_types::membership::MemberKind;
 use serde_json::json;
@@ -98,7 +98,7 @@ impl RunningNode {
 
 /// Runs `kanjo cluster dev`.
 pub fn run(ctx: &Context, args: &DevArgs) -> CliResult {
-    let sentinel_binary = member::sentinel_binary(args.sentinel.as_ref())?;
+    let sentinel_binary = crate::processes::sentinel_binary(args.sentinel.as_ref())?;
     let home = if ctx.home_given { ctx.home.clone() } else { Home::new(args.dir.join("home")) };
     let ctx = &ctx.with_home(home);
     let told = ShutdownSignal::listen(args.stop_with_stdin)?;

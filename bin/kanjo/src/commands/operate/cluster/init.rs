@@ -5,13 +5,12 @@ use crate::commands::operate::init::{
     GenesisPlan, OPERATOR, VSM_DECIMALS, operators, save_genesis_names, vsm_and_jpy,
     wallet_with_vsm,
 };
-use crate::commands::operate::node_member::sentinel_command;
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
-use crate::member::{self, Endpoints, NewMember};
 use crate::output::text::{bold, dim};
 use crate::say;
 use clap::Args;
+use kanjo_node::member::{self, Endpoints, NewMember};
 use kanjo_sentinel::measure::hash_binary;
 use kanjo_types::genesis::{Cluster, Voter, VoterEndpoint};
 use kanjo_types::membership::{Measurement, MemberKind};
@@ -93,7 +92,7 @@ impl ClusterPlan {
         for node in &self.nodes {
             let node_dir = dir.join(&node.name);
             let NodePlan { name, kind, endpoints, attestor } = node;
-            let new = member::new(&node_dir, name, *kind, endpoints, attestor)?;
+            let new = member::new(&node_dir, name, *kind, endpoints, |dir| attestor.settings(dir))?;
             created.push((node_dir, new));
         }
         genesis.voters = created.iter().map(|(_, new)| voter(new)).collect();
@@ -230,7 +229,7 @@ fn print_summary(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesi
             dim("Move each directory to its machine, then start the sentinel and the node there:")
         );
         for (dir, file) in &files {
-            say!("  {}", sentinel_command(dir, file));
+            say!("  {}", file.sentinel_command(dir));
             say!("  {} node --data {}", ctx.program(), dir.display());
         }
     })

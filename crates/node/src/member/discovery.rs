@@ -9,14 +9,14 @@
 //! offline while the current leader was admitted therefore cannot learn of the change over its peer
 //! connections, and neither can a node that was removed in the meantime.
 
-use crate::member;
+use crate::cluster::ClusterState;
+use crate::member::MemberError;
 use kanjo_client::{Client, Limits};
-use kanjo_node::MembershipHandle;
 use kanjo_proof::LightClient;
 use kanjo_proof::proof::MembershipProof;
 use kanjo_types::Genesis;
 use kanjo_types::membership::Membership;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 /// Interval between checks for leader contact.
@@ -31,7 +31,7 @@ fn limits() -> Limits {
 }
 
 /// The verified membership history and the addresses to query for newer epochs.
-pub struct MembershipDiscovery {
+pub(super) struct MembershipDiscovery {
     light_client: LightClient,
     own_vote_key: [u8; 32],
     contact: Option<String>,
@@ -40,27 +40,30 @@ pub struct MembershipDiscovery {
 impl MembershipDiscovery {
     /// Starts from the genesis and, for a node that joined later, the membership proofs it received
     /// when joining. Returns `None` if they do not verify.
-    pub fn new(
+    pub(super) fn new(
         genesis: &Genesis,
         proofs: &[MembershipProof],
         own_vote_key: [u8; 32],
         contact: Option<String>,
     ) -> Option<Self> {
         let mut light_client = LightClient::new(genesis).ok()?;
-        proofs.iter().try_for_each(|proof| light_client.advance(proof)).ok()?;
+        verify_proofs(&mut light_client, proofs).ok()?;
         Some(Self { light_client, own_vote_key, contact })
     }
 
-    /// Spawns a thread that monitors `node` and exits when the node stops.
-    pub fn watch(mut self, node: MembershipHandle) {
+    /// Spawns a thread that monitors `cluster` and exits when the node stops. A learned membership
+    /// applies at once to connections and proposals; the ledger alone decides which votes count.
+    pub(super) fn watch(mut self, cluster: Weak<ClusterState>) {
         std::thread::spawn(move || {
             let mut silent_since = Instant::now();
-            while let Some(has_leader) = node.has_live_leader() {
+            while let Some(has_leader) = cluster.upgrade().map(|it| it.live_leader().is_some()) {
                 if has_leader {
                     silent_since = Instant::now();
                 } else if silent_since.elapsed() >= LEADER_TIMEOUT {
-                    if let Some(newest) = self.query_peers() {
-                        node.learn(newest);
+                    if let Some(newest) = self.query_peers()
+                        && let Some(cluster) = cluster.upgrade()
+                    {
+                        cluster.learn(newest);
                     }
                     silent_since = Instant::now();
                 }
@@ -83,11 +86,45 @@ impl MembershipDiscovery {
         for api in apis {
             let Ok(client) = Client::with_limits(&api, limits()) else { continue };
             // Ignore errors: the proofs verified before the error still count.
-            let _ = member::fetch_proofs(&client, &mut self.light_client, Vec::new());
+            let _ = fetch_proofs(&client, &mut self.light_client, Vec::new());
             if self.light_client.epoch() > before {
                 return self.newest().cloned();
             }
         }
         None
+    }
+}
+
+pub(super) fn verify_proofs(
+    light_client: &mut LightClient,
+    proofs: &[MembershipProof],
+) -> Result<(), MemberError> {
+    proofs
+        .iter()
+        .try_for_each(|proof| light_client.advance(proof))
+        .map_err(MemberError::InvalidProof)
+}
+
+/// Fetches and verifies the membership proofs after the light client's current epoch, and returns
+/// them appended to `proofs`.
+///
+/// # Errors
+/// Returns [`MemberError`] if the node does not answer or its proofs are invalid or stale.
+pub fn fetch_proofs(
+    client: &Client,
+    light_client: &mut LightClient,
+    mut proofs: Vec<MembershipProof>,
+) -> Result<Vec<MembershipProof>, MemberError> {
+    loop {
+        let more: Vec<MembershipProof> = client.membership_proofs(light_client.epoch())?;
+        if more.is_empty() {
+            return Ok(proofs);
+        }
+        let before = light_client.epoch();
+        verify_proofs(light_client, &more)?;
+        if light_client.epoch() == before {
+            return Err(MemberError::StaleProofs);
+        }
+        proofs.extend(more);
     }
 }

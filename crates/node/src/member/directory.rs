@@ -10,19 +10,19 @@
 //! The sentinel is a separate process whose directory can be anywhere. By default it is inside the
 //! node's data directory.
 
-use crate::attestor::AttestorChoice;
-use crate::discovery::MembershipDiscovery;
-use crate::error::{CliError, CliResult};
+use crate::cluster::MemberOptions;
+use crate::member::MemberError;
+use crate::member::discovery::{fetch_proofs, verify_proofs};
+use crate::persist::data;
 use kanjo_api::cluster::NodeRole;
 use kanjo_client::Client;
-use kanjo_node::MemberOptions;
 use kanjo_proof::LightClient;
 use kanjo_proof::proof::MembershipProof;
 use kanjo_sentinel::client::{Signer, SignerError};
-use kanjo_sentinel::directory;
+use kanjo_sentinel::directory::{self, Settings};
 use kanjo_sentinel::{RemoteSigner, RemoteSignerConfig};
 use kanjo_transport::keys::TransportKey;
-use kanjo_types::membership::{Membership, NodeCertificate};
+use kanjo_types::membership::{MemberKind, Membership, NodeCertificate};
 use kanjo_types::{ChainId, Genesis};
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -32,7 +32,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Maximum length of a Unix socket path, in bytes.
-const SOCKET_PATH_MAX: usize = 107;
+pub(super) const SOCKET_PATH_MAX: usize = 107;
 /// How long a starting node waits for its sentinel.
 const SENTINEL_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -64,7 +64,7 @@ pub struct MemberFile {
 }
 
 fn eject_after_ms() -> u64 {
-    u64::try_from(MemberOptions::default().eject_after.as_millis()).unwrap_or(5_000)
+    u64::try_from(MemberOptions::default().eject_after.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The location and identity of a node's sentinel.
@@ -101,6 +101,14 @@ pub struct NewMember {
     pub link: TransportKey,
 }
 
+fn io_error(path: &Path) -> impl FnOnce(std::io::Error) -> MemberError + '_ {
+    move |source| MemberError::Io { path: path.to_owned(), source }
+}
+
+fn json_error(path: &Path) -> impl FnOnce(serde_json::Error) -> MemberError + '_ {
+    move |source| MemberError::Json { path: path.to_owned(), source }
+}
+
 fn path(dir: &Path) -> PathBuf {
     dir.join("member.json")
 }
@@ -110,33 +118,34 @@ fn memberships_path(dir: &Path) -> PathBuf {
 }
 
 /// Returns whether `dir` is the data directory of a cluster member.
+#[must_use]
 pub fn is_member(dir: &Path) -> bool {
     path(dir).exists()
 }
 
 /// Generates a new member's keys: the sentinel's, which are written to `dir/sentinel`, and the
-/// transport key.
+/// transport key. `sentinel_settings` is given the absolute path of the sentinel's directory.
+///
+/// # Errors
+/// Returns [`MemberError`] if the directory or the keys cannot be created.
 pub fn new(
     dir: &Path,
     name: &str,
-    kind: kanjo_types::membership::MemberKind,
+    kind: MemberKind,
     endpoints: &Endpoints,
-    attestor: &AttestorChoice,
-) -> CliResult<NewMember> {
-    fs::create_dir_all(dir).map_err(|error| CliError::file(dir, error))?;
+    sentinel_settings: impl FnOnce(&Path) -> Settings,
+) -> Result<NewMember, MemberError> {
+    fs::create_dir_all(dir).map_err(io_error(dir))?;
     let sentinel_dir = PathBuf::from("sentinel");
     let socket = sentinel_dir.join("node.sock");
-    let absolute_dir = std::path::absolute(dir).map_err(|error| CliError::file(dir, error))?;
+    let absolute_dir = std::path::absolute(dir).map_err(io_error(dir))?;
     let length = absolute_dir.join(&socket).as_os_str().len();
     if length > SOCKET_PATH_MAX {
-        let what =
-            format!("the path of its socket would be {length} bytes long, but the limit is 107");
-        return Err(CliError::file(dir, what).hint("choose a directory with a shorter path"));
+        return Err(MemberError::SocketPathTooLong { dir: dir.to_owned(), length });
     }
     let made = absolute_dir.join(&sentinel_dir);
-    let made = directory::init(&made, &attestor.settings(&made))
-        .map_err(|error| CliError::new("sentinel", error))?;
-    let link = TransportKey::generate().map_err(|error| CliError::new("key", error))?;
+    let made = directory::init(&made, &sentinel_settings(&made))?;
+    let link = TransportKey::generate()?;
     let certificate = NodeCertificate {
         name: name.to_owned(),
         kind,
@@ -162,34 +171,39 @@ pub fn new(
 
 impl NewMember {
     /// Writes the remaining files, after which the node can be started.
-    pub fn create(&self, dir: &Path, genesis: &Genesis) -> CliResult {
+    ///
+    /// # Errors
+    /// Returns [`MemberError`] if a file cannot be written.
+    pub fn create(&self, dir: &Path, genesis: &Genesis) -> Result<(), MemberError> {
         write(&path(dir), &self.file)?;
-        kanjo_node::persist::data::create_member(dir, genesis, &self.link)
-            .map_err(|error| CliError::new("data", error))
+        Ok(data::create_member(dir, genesis, &self.link)?)
     }
 }
 
-fn write(path: &Path, content: &impl Serialize) -> CliResult {
-    let text =
-        serde_json::to_string_pretty(content).map_err(|error| CliError::file(path, error))?;
+fn write(path: &Path, content: &impl Serialize) -> Result<(), MemberError> {
+    let text = serde_json::to_string_pretty(content).map_err(json_error(path))?;
     let temporary = path.with_extension("json.tmp");
-    fs::write(&temporary, format!("{text}\n"))
-        .map_err(|error| CliError::file(&temporary, error))?;
-    fs::rename(&temporary, path).map_err(|error| CliError::file(path, error))
+    fs::write(&temporary, format!("{text}\n")).map_err(io_error(&temporary))?;
+    fs::rename(&temporary, path).map_err(io_error(path))
 }
 
 /// Reads `member.json` from `dir`.
-pub fn read(dir: &Path) -> CliResult<MemberFile> {
+///
+/// # Errors
+/// Returns [`MemberError`] if the file is missing or malformed.
+pub fn read(dir: &Path) -> Result<MemberFile, MemberError> {
     let path = path(dir);
-    let text = fs::read_to_string(&path).map_err(|error| CliError::file(&path, error))?;
-    serde_json::from_str(&text).map_err(|error| CliError::file(&path, error))
+    let text = fs::read_to_string(&path).map_err(io_error(&path))?;
+    serde_json::from_str(&text).map_err(json_error(&path))
 }
 
 impl MemberFile {
     /// Connects to the sentinel, retrying for a while in case it is still starting.
-    pub fn signer(&self, dir: &Path, chain: ChainId) -> CliResult<Box<dyn Signer>> {
-        let link = TransportKey::read(&dir.join("link.key"))
-            .map_err(|error| CliError::new("key", error))?;
+    ///
+    /// # Errors
+    /// Returns [`MemberError`] if the transport key is unreadable or the sentinel does not answer.
+    pub fn signer(&self, dir: &Path, chain: ChainId) -> Result<Box<dyn Signer>, MemberError> {
+        let link = TransportKey::read(&data::link_key_path(dir))?;
         let socket = dir.join(&self.sentinel.socket);
         let deadline = Instant::now() + SENTINEL_TIMEOUT;
         loop {
@@ -208,22 +222,29 @@ impl MemberFile {
                 Err(SignerError::Unreachable { .. }) if Instant::now() < deadline => {
                     std::thread::sleep(Duration::from_millis(50));
                 }
-                Err(error) => return Err(self.no_sentinel(dir, &socket, &error)),
+                Err(source) => {
+                    return Err(MemberError::Sentinel {
+                        source,
+                        command: self.sentinel_command(dir),
+                    });
+                }
             }
         }
     }
 
-    fn no_sentinel(&self, dir: &Path, socket: &Path, error: &SignerError) -> CliError {
-        let next = format!(
-            "start it: kanjo-sentinel run --dir {} --socket {} --node-key {}",
+    /// Returns the shell command that starts the sentinel of the member in `dir`.
+    #[must_use]
+    pub fn sentinel_command(&self, dir: &Path) -> String {
+        format!(
+            "kanjo-sentinel run --dir {} --socket {} --node-key {}",
             dir.join(&self.sentinel.dir).display(),
-            socket.display(),
+            dir.join(&self.sentinel.socket).display(),
             hex::encode(self.certificate.link_key)
-        );
-        CliError::new("sentinel", error).hint(next)
+        )
     }
 
     /// Returns the node's cluster options.
+    #[must_use]
     pub fn options(&self, membership: Option<Arc<Membership>>) -> MemberOptions {
         MemberOptions {
             link_listen: self.link_listen,
@@ -237,8 +258,15 @@ impl MemberFile {
 
     /// Returns the latest proven membership for a node that joined after the genesis, and `None`
     /// for a genesis member. Uses the stored proofs, and fetches newer ones from the contact if
-    /// those do not include this node. Fails if the node has not been admitted.
-    pub fn membership(&self, dir: &Path, genesis: &Genesis) -> CliResult<Option<Arc<Membership>>> {
+    /// those do not include this node.
+    ///
+    /// # Errors
+    /// Returns [`MemberError`] if the proofs cannot be obtained or the node is not admitted.
+    pub fn membership(
+        &self,
+        dir: &Path,
+        genesis: &Genesis,
+    ) -> Result<Option<Arc<Membership>>, MemberError> {
         let includes_self = |membership: &Membership| {
             let mut members = membership.members.iter();
             members.any(|member| member.certificate.vote_key == self.certificate.vote_key)
@@ -248,8 +276,7 @@ impl MemberFile {
             return Ok(None);
         };
         let stored_proofs = stored_proofs(dir)?;
-        let mut light_client =
-            LightClient::new(genesis).map_err(|error| CliError::new("genesis", error))?;
+        let mut light_client = LightClient::new(genesis).map_err(MemberError::Genesis)?;
         verify_proofs(&mut light_client, &stored_proofs)?;
         let newest =
             |light_client: &LightClient| light_client.membership(light_client.epoch()).cloned();
@@ -260,80 +287,28 @@ impl MemberFile {
         store_proofs(dir, &proofs)?;
         match newest(&light_client).filter(|known| includes_self(known)) {
             Some(known) => Ok(Some(known)),
-            None => Err(not_admitted(&self.certificate.name, dir)),
+            None => Err(MemberError::NotAdmitted {
+                name: self.certificate.name.clone(),
+                dir: dir.to_owned(),
+            }),
         }
-    }
-}
-
-impl MemberFile {
-    /// Returns the membership discovery to use when this node cannot reach a leader.
-    pub fn discovery(&self, dir: &Path, genesis: &Genesis) -> Option<MembershipDiscovery> {
-        let proofs = stored_proofs(dir).unwrap_or_default();
-        MembershipDiscovery::new(genesis, &proofs, self.certificate.vote_key, self.contact.clone())
-    }
-}
-
-fn not_admitted(name: &str, dir: &Path) -> CliError {
-    let file = dir.join("certificate.json");
-    CliError::new("not_admitted", format!("{name} is not a member of the cluster yet"))
-        .hint(format!("have a governor admit it: kanjo cluster add {}", file.display()))
-}
-
-fn verify_proofs(light_client: &mut LightClient, proofs: &[MembershipProof]) -> CliResult {
-    let verified = proofs.iter().try_for_each(|proof| light_client.advance(proof));
-    verified
-        .map_err(|error| CliError::new("memberships", format!("invalid membership proof: {error}")))
-}
-
-/// Fetches and verifies the membership proofs after the light client's current epoch, and returns
-/// them appended to `proofs`.
-pub fn fetch_proofs(
-    client: &Client,
-    light_client: &mut LightClient,
-    mut proofs: Vec<MembershipProof>,
-) -> CliResult<Vec<MembershipProof>> {
-    loop {
-        let more: Vec<MembershipProof> = client.membership_proofs(light_client.epoch())?;
-        if more.is_empty() {
-            return Ok(proofs);
-        }
-        let before = light_client.epoch();
-        verify_proofs(light_client, &more)?;
-        if light_client.epoch() == before {
-            return Err(CliError::new(
-                "bad_answer",
-                "the node returned no newer membership proofs than the known ones",
-            ));
-        }
-        proofs.extend(more);
     }
 }
 
 /// Reads the membership proofs stored in a member's directory. A missing or unreadable file counts
 /// as empty.
-fn stored_proofs(dir: &Path) -> CliResult<Vec<MembershipProof>> {
+pub(super) fn stored_proofs(dir: &Path) -> Result<Vec<MembershipProof>, MemberError> {
     let path = memberships_path(dir);
     match fs::read_to_string(&path) {
-        Ok(text) => serde_json::from_str(&text).map_err(|error| CliError::file(&path, error)),
+        Ok(text) => serde_json::from_str(&text).map_err(json_error(&path)),
         Err(_) => Ok(Vec::new()),
     }
 }
 
 /// Stores membership proofs in a member's directory.
-pub fn store_proofs(dir: &Path, proofs: &[MembershipProof]) -> CliResult {
+///
+/// # Errors
+/// Returns [`MemberError`] if the file cannot be written.
+pub fn store_proofs(dir: &Path, proofs: &[MembershipProof]) -> Result<(), MemberError> {
     write(&memberships_path(dir), &proofs)
-}
-
-/// Returns the path of the sentinel binary: `given`, or else the one next to this binary.
-pub fn sentinel_binary(given: Option<&PathBuf>) -> CliResult<PathBuf> {
-    if let Some(given) = given {
-        return Ok(given.clone());
-    }
-    let own = std::env::current_exe().map_err(|error| CliError::new("program", error))?;
-    let sibling = own.with_file_name("kanjo-sentinel");
-    if sibling.is_file() {
-        return Ok(sibling);
-    }
-    Err(CliError::new("no_sentinel", format!("{} does not exist", sibling.display()))
-        .hint("build it with 'cargo build --release -p kanjo-sentinel', or pass --sentinel FILE"))
 }

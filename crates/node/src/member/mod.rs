@@ -1,0 +1,30 @@
+//! The life cycle of a cluster member: its data directory, membership discovery, and the
+//! [`Supervisor`] that starts the node and restarts it after a rollback.
+//!
+//! ```no_run
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let shutdown_requested = || true;
+//! use kanjo_node::{Config, member};
+//!
+//! let dir = std::path::Path::new("bank-1");
+//! let config = Config { listen: member::read(dir)?.listen, ..Config::new(dir) };
+//! let mut supervisor = member::Supervisor::open(config)?;
+//! let node = supervisor.start()?;
+//! let node = supervisor.supervise(node, shutdown_requested)?;
+//! node.leave()?;
+//! node.stop()?;
+//! # Ok(())
+//! # }
+//! ```
+
+mod directory;
+mod discovery;
+mod error;
+mod supervisor;
+
+pub use directory::{
+    Endpoints, MemberFile, NewMember, SentinelLocation, is_member, new, read, store_proofs,
+};
+pub use discovery::fetch_proofs;
+pub use error::MemberError;
+pub use supervisor::{Environment, SignerFactory, Supervisor};

@@ -1,0 +1,213 @@
+//! Supervisor: starts a member's node and restarts it after a rollback.
+//!
+//! ```text
+//!  start ──▶ running ── failed or removed ──▶ stop, report the error
+//!    ▲          └── rollback needed ──▶ stop, mark the block as void ─┐
+//!    └────────────────────────────────────────────────────────────────┘
+//! ```
+//! # Invariants
+//! - A block that was marked as void stays void in every later run under the same supervisor.
+//! - The API's address stays bound during a restart, so clients wait instead of being refused.
+
+use crate::clock::{Clock, SystemClock};
+use crate::cluster::{MemberOptions, start_member};
+use crate::config::Config;
+use crate::member::discovery::MembershipDiscovery;
+use crate::member::{MemberError, directory};
+use crate::node::{RetainedState, RunningNode, StopReason};
+use crate::persist::data;
+use kanjo_sentinel::client::Signer;
+use kanjo_store::disk::{Disk, RealDisk};
+use kanjo_types::Hash;
+use kanjo_types::membership::MemberStatus;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Maximum number of rollbacks within [`ROLLBACK_WINDOW`]. More indicate a persistent fault.
+pub(super) const ROLLBACKS_MAX: usize = 20;
+/// Sliding window for [`ROLLBACKS_MAX`].
+const ROLLBACK_WINDOW: Duration = Duration::from_secs(60);
+/// How long to retry a restart after a rollback, since the listen addresses may still be in use.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay between those retries.
+const RESTART_RETRY: Duration = Duration::from_millis(100);
+/// Interval at which a running node is polled for a rollback, a failure or a shutdown request.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Connects to the member's sentinel. It is called before each start.
+pub type SignerFactory = Box<dyn FnMut() -> Result<Box<dyn Signer>, MemberError> + Send + Sync>;
+
+/// The outside world of a member, which fault-injection tests replace.
+pub struct Environment {
+    /// The source of connections to the sentinel.
+    pub signer: SignerFactory,
+    /// The disk that holds the data directory.
+    pub disk: Arc<dyn Disk>,
+    /// The wall clock.
+    pub clock: Arc<dyn Clock>,
+    /// The API of a node that membership discovery queries in addition to the known members.
+    pub contact: Option<String>,
+}
+
+/// Starts a member's node, and restarts it after a rollback.
+pub struct Supervisor {
+    /// The cluster settings. Changes apply from the next start on.
+    pub options: MemberOptions,
+    config: Config,
+    environment: Environment,
+    /// Heights and header hashes of blocks whose local execution differed from the leader's.
+    void: BTreeSet<(u64, Hash)>,
+    rollbacks: RollbackLimiter,
+}
+
+impl Supervisor {
+    /// Creates the supervisor of the member in `config.data`, with the settings and the sentinel
+    /// that its `member.json` names.
+    ///
+    /// # Errors
+    /// Returns [`MemberError`] if the directory is unusable or the node has not been admitted.
+    pub fn open(config: Config) -> Result<Self, MemberError> {
+        let dir = config.data.clone();
+        let (file, genesis) = (directory::read(&dir)?, data::load_genesis(&dir)?);
+        let options = file.options(file.membership(&dir, &genesis)?);
+        let (chain, contact) = (genesis.chain_id(), file.contact.clone());
+        let environment = Environment {
+            signer: Box::new(move || file.signer(&dir, chain)),
+            disk: Arc::new(RealDisk),
+            clock: Arc::new(SystemClock),
+            contact,
+        };
+        Ok(Self::new(config, options, environment))
+    }
+
+    /// Creates a supervisor with the given signer, disk and clock.
+    #[must_use]
+    pub fn new(config: Config, options: MemberOptions, environment: Environment) -> Self {
+        let (void, rollbacks) = Default::default();
+        Self { options, config, environment, void, rollbacks }
+    }
+
+    /// Starts the node. Pass it to [`Self::supervise`], or it stays stopped after a rollback.
+    ///
+    /// # Errors
+    /// Returns [`MemberError`]; nothing is left running.
+    pub fn start(&mut self) -> Result<RunningNode, MemberError> {
+        self.start_from(&mut None)
+    }
+
+    /// Keeps the node running until `should_stop` returns `true`, then returns it still running.
+    ///
+    /// # Errors
+    /// See [`Self::recover`].
+    pub fn supervise(
+        &mut self,
+        mut node: RunningNode,
+        mut should_stop: impl FnMut() -> bool,
+    ) -> Result<RunningNode, MemberError> {
+        while !should_stop() {
+            node = self.recover(node)?;
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        Ok(node)
+    }
+
+    /// Restarts the node if it needs a rollback, and otherwise returns it as it is. This is one
+    /// step of [`Self::supervise`], for callers that have a loop of their own.
+    ///
+    /// # Errors
+    /// Returns [`MemberError`] if the node has failed or was removed, rolls back too often or
+    /// cannot be restarted. It is stopped then.
+    pub fn recover(&mut self, node: RunningNode) -> Result<RunningNode, MemberError> {
+        let (reason, block) = match node.stop_reason() {
+            None => return Ok(node),
+            Some(StopReason::Rollback { reason, void }) => (reason, void),
+            Some(StopReason::Failed(reason)) => {
+                let error = failure(&node, reason);
+                // Stopping a failed node only reports the same failure again.
+                let _ = node.stop();
+                return Err(error);
+            }
+        };
+        let mut retained = node.stop_for_rollback().unwrap_or_else(|error| {
+            tracing::warn!(%error, "the node did not stop cleanly for the rollback");
+            None
+        });
+        if !self.rollbacks.admit(Instant::now()) {
+            return Err(MemberError::TooManyRollbacks(reason));
+        }
+        self.void.extend(block);
+        let deadline = Instant::now() + RESTART_TIMEOUT;
+        loop {
+            match self.start_from(&mut retained) {
+                Err(_) if Instant::now() < deadline => std::thread::sleep(RESTART_RETRY),
+                started => return started,
+            }
+        }
+    }
+
+    fn start_from(
+        &mut self,
+        retained: &mut Option<RetainedState>,
+    ) -> Result<RunningNode, MemberError> {
+        let Environment { signer, disk, clock, contact } = &mut self.environment;
+        let (signer, dir) = (signer()?, &self.config.data);
+        let vote_key = signer.vote_key();
+        let (config, void) = (self.config.clone(), self.void.clone());
+        let node = start_member(
+            config,
+            &self.options,
+            signer,
+            disk.clone(),
+            clock.clone(),
+            void,
+            retained,
+        )
+        .map_err(|source| MemberError::Start { dir: dir.clone(), source: Box::new(source) })?;
+        assert!(retained.is_none(), "a successful start consumes the retained state");
+        let proofs = directory::stored_proofs(dir).unwrap_or_default();
+        let discovery =
+            MembershipDiscovery::new(node.genesis(), &proofs, vote_key, contact.clone());
+        if let (Some(discovery), Some(cluster)) = (discovery, node.cluster()) {
+            discovery.watch(Arc::downgrade(cluster));
+        }
+        Ok(node)
+    }
+}
+
+/// Returns the error for a node that stopped by itself, because it failed or governors removed it.
+fn failure(node: &RunningNode, reason: String) -> MemberError {
+    let me = node.cluster().and_then(|cluster| cluster.membership().member(cluster.me).cloned());
+    match me {
+        Some(me) if me.status == MemberStatus::Removed => {
+            MemberError::Removed { name: me.certificate.name, reason }
+        }
+        _ => MemberError::Failed(reason),
+    }
+}
+
+/// The times of the rollbacks within the last [`ROLLBACK_WINDOW`].
+#[derive(Default)]
+struct RollbackLimiter(Vec<Instant>);
+
+impl RollbackLimiter {
+    /// Records a rollback and returns whether it is within the limit.
+    fn admit(&mut self, now: Instant) -> bool {
+        self.0.retain(|at| now.duration_since(*at) < ROLLBACK_WINDOW);
+        self.0.push(now);
+        self.0.len() <= ROLLBACKS_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rollbacks_are_limited_within_a_sliding_window() {
+        let (mut limiter, start) = (RollbackLimiter::default(), Instant::now());
+        assert!((0..ROLLBACKS_MAX).all(|_| limiter.admit(start)));
+        assert!(!limiter.admit(start + ROLLBACK_WINDOW / 2));
+        assert!(limiter.admit(start + ROLLBACK_WINDOW));
+    }
+}
