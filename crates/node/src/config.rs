@@ -24,9 +24,6 @@ pub struct Config {
     /// Number of signature verification threads; 0 for one per core. Half as many hash the state
     /// trees of a large block.
     pub verify_threads: usize,
-    /// A member that comes back checks every signature it missed, also those that more than half of
-    /// the executors have checked.
-    pub check_all_signatures: bool,
     /// Size of a block log segment, in bytes.
     pub segment_bytes: u64,
     /// Whether to keep a second copy of all rows in the MVCC store, for SQL.
@@ -51,7 +48,6 @@ impl Config {
             block_bytes_max: 8 << 20,
             checkpoint_interval_s: 60,
             verify_threads: 0,
-            check_all_signatures: false,
             segment_bytes: 64 << 20,
             mvcc: false,
             in_flight_max: 262_144,

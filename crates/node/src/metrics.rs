@@ -45,8 +45,6 @@ pub(crate) struct Metrics {
     pub log_bytes: AtomicU64,
     pub groups: AtomicU64,
     pub requests: AtomicU64,
-    /// Transactions whose signatures others have checked.
-    pub taken: AtomicU64,
     /// The height up to which checkpoints cover every partition.
     pub checkpointed: AtomicU64,
 }
@@ -119,12 +117,6 @@ impl Metrics {
             load(&self.groups),
         );
         count(&mut registry, "requests", "HTTP requests", load(&self.requests));
-        count(
-            &mut registry,
-            "checked_by_others",
-            "Missed transactions whose signatures more than half of the executors had checked",
-            load(&self.taken),
-        );
         self.render_cpu(&mut registry);
         let set = |registry: &mut Registry, name: &str, help: &str, value: u64| {
             let gauge: Gauge = Gauge::default();

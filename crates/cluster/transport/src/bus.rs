@@ -55,17 +55,13 @@ pub enum Topic {
     Netting = 10,
     /// The ring protocol between netting terminals.
     Ring = 11,
-    /// Point-decompression hints that make verifying an entry's signatures cheaper.
-    Roots = 12,
-    /// Requests for the point-decompression hints of earlier entries.
-    PastRoots = 13,
-    /// Requests for the blocks whose signatures a member has verified.
-    Checked = 14,
+    /// Liveness probe: an empty request that gets an empty response at once.
+    Ping = 12,
 }
 
 impl Topic {
     /// All topics, indexed by number.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 13] = [
         Self::Append,
         Self::Elect,
         Self::Transfer,
@@ -78,9 +74,7 @@ impl Topic {
         Self::Evidence,
         Self::Netting,
         Self::Ring,
-        Self::Roots,
-        Self::PastRoots,
-        Self::Checked,
+        Self::Ping,
     ];
 
     /// Returns the topic's name, as used in metrics and broker topics.
@@ -99,9 +93,7 @@ impl Topic {
             Self::Evidence => "evidence",
             Self::Netting => "netting",
             Self::Ring => "ring",
-            Self::Roots => "roots",
-            Self::PastRoots => "past-roots",
-            Self::Checked => "checked",
+            Self::Ping => "ping",
         }
     }
 
@@ -193,6 +185,6 @@ mod tests {
             assert_eq!(Topic::from_number(number), Some(topic));
             assert_eq!(Topic::ALL.iter().filter(|other| other.name() == topic.name()).count(), 1);
         }
-        assert_eq!(Topic::from_number(15), None);
+        assert_eq!(Topic::from_number(13), None);
     }
 }

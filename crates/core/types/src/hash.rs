@@ -109,8 +109,6 @@ pub const TAG_NETTING: Tag = Tag(b"kanjo/net-id/1\0\0");
 pub const TAG_ATTRIBUTE: Tag = Tag(b"kanjo/attrib/1\0\0");
 /// The user records of all signers of a multi-party transaction.
 pub const TAG_SIGNERS: Tag = Tag(b"kanjo/signers/1\0");
-/// A block's signatures and their signers, which members report to each other as verified.
-pub const TAG_CHECKED: Tag = Tag(b"kanjo/checked/1\0");
 /// The digest suffix of a row key in a user-defined table.
 pub const TAG_ROW_KEY: Tag = Tag(b"kanjo/row-key/1\0");
 /// A range of rows of a user-defined table, as used in a condition.

@@ -124,10 +124,6 @@ pub fn is_key(key: &PublicKey) -> bool {
     }
 }
 
-/// Point-decompression hints that cluster members exchange, so that each signature's R is
-/// decompressed only once.
-pub use kanjo_ed25519::{Root, keep_roots, learn_roots, roots_of};
-
 /// Decompresses and caches Ed25519 keys in a batch, which makes [`is_key`] fast for each of them.
 pub fn cache_keys<'a>(keys: impl Iterator<Item = &'a PublicKey>) {
     let encodings = keys.filter_map(|key| match key {

@@ -17,12 +17,8 @@
 //! - Coefficients are derived from a hash of the whole batch (Fiat–Shamir), so results are
 //!   deterministic. A false accept has probability 2⁻¹²⁷, and there are no false rejects.
 //! - All inputs are public, so the code is not constant-time.
-//! - Decompressed keys are cached, here (`known.rs`) and by callers ([`cached_key_x`]), as are
-//!   recent R points (`roots.rs`). Caching affects only speed, never results.
-
-mod roots;
-
-pub use roots::{Root, keep_roots, learn_roots, roots_of};
+//! - Decompressed keys are cached, here (`key_cache.rs`) and by callers ([`cached_key_x`]). Caching
+//!   affects only speed, never results.
 
 use ed25519_zebra::{Signature, VerificationKey, VerificationKeyBytes, batch};
 use rand_chacha::rand_core::SeedableRng as _;

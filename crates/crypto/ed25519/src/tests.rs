@@ -213,25 +213,6 @@ fn negated(x: &[u8]) -> [u8; 32] {
 }
 
 #[test]
-fn r_hints_are_exported_and_wrong_ones_change_no_result() {
-    keep_roots();
-    let items: Vec<Signed> = (5_000..5_064).map(signed).collect();
-    let rs = || items.iter().map(|signed| signed.signature.as_chunks().0[0]);
-    assert!(roots_of(rs()).is_empty());
-    assert!(results(&items).iter().all(|good| *good));
-    let found = roots_of(rs());
-    // Empty on CPUs without a SIMD backend.
-    assert!([0, items.len()].contains(&found.len()));
-    let opposite = found.iter().map(|root| negated(&root[32..])).collect();
-    let others = [[5; 32], [0; 32], [0xff; 32]].map(|x| vec![x; items.len()]);
-    for xs in others.into_iter().chain([opposite]) {
-        let roots = rs().zip(&xs).filter_map(|(r, x)| [r, *x].as_flattened().try_into().ok());
-        learn_roots(&roots.collect::<Vec<Root>>());
-        assert!(results(&items).iter().all(|good| *good));
-    }
-}
-
-#[test]
 fn key_hints_never_change_a_result() {
     let mut items: Vec<Signed> = (6_000..6_067).map(signed).collect();
     items[7].message[0] ^= 1;
@@ -248,14 +229,14 @@ fn key_hints_never_change_a_result() {
     }
 }
 
-/// Returns a signature that would be valid if R (if `of_r`) or else the key were negated.
-fn valid_if_negated(of_r: bool) -> Signed {
-    let (a, r) = (Scalar::from(70_001u32), Scalar::from(70_002u32 + u32::from(of_r)));
+/// Returns a signature that would be valid if the key were negated.
+fn valid_if_negated() -> Signed {
+    let (a, r) = (Scalar::from(70_001u32), Scalar::from(70_002u32));
     let [key, point] = [a, r].map(|number| EdwardsPoint::mul_base(&number).compress().0);
     let message = [3; 32];
     let k = Sha512::digest([point, key, message].as_flattened());
     let k = Scalar::from_bytes_mod_order_wide(&k.into());
-    let s = if of_r { k * a - r } else { r - k * a };
+    let s = r - k * a;
     let mut signature = [0; 64];
     signature.copy_from_slice([point, s.to_bytes()].as_flattened());
     Signed { key, message, signature }
@@ -263,24 +244,13 @@ fn valid_if_negated(of_r: bool) -> Signed {
 
 #[test]
 fn a_negated_hint_does_not_validate_a_forgery() {
-    keep_roots();
-    for (of_r, start) in [(true, 7_000), (false, 7_100)] {
-        let mut items: Vec<Signed> = (start..start + 64).map(signed).collect();
-        items[9] = valid_if_negated(of_r);
-        let expected: Vec<bool> = (0..items.len()).map(|at| at != 9).collect();
-        assert_eq!(results(&items), expected);
-        // Keep all other hints correct, or the whole register's hints would be discarded.
-        let mut roots = roots_of(items.iter().map(|signed| signed.signature.as_chunks().0[0]));
-        let mut xs: Vec<Option<X>> = items.iter().map(|signed| cached_key_x(&signed.key)).collect();
-        if !of_r {
-            xs[9] = xs[9].map(|x| negated(&x));
-        } else if let Some(root) = roots.get_mut(9) {
-            let x = negated(&root[32..]);
-            root[32..].copy_from_slice(&x);
-        }
-        learn_roots(&roots);
-        assert_eq!(verify_batch_with_hints(&items, &xs), expected);
-    }
+    let mut items: Vec<Signed> = (7_100..7_164).map(signed).collect();
+    items[9] = valid_if_negated();
+    let expected: Vec<bool> = (0..items.len()).map(|at| at != 9).collect();
+    assert_eq!(results(&items), expected);
+    let mut xs: Vec<Option<X>> = items.iter().map(|signed| cached_key_x(&signed.key)).collect();
+    xs[9] = xs[9].map(|x| negated(&x));
+    assert_eq!(verify_batch_with_hints(&items, &xs), expected);
 }
 
 proptest! {

@@ -128,16 +128,7 @@ impl Handler for Router {
                     None => Err(starting()),
                 })
             }
-            Topic::PastRoots => {
-                let cluster = routes.cluster.clone();
-                routes.read(move || cluster.past_roots.answer(&body))
-            }
-            Topic::Checked => {
-                let shared = routes.shared.upgrade();
-                let comes_back = shared.is_some_and(|shared| shared.is_catching_up());
-                let answer = routes.cluster.checks.answer(&body, comes_back);
-                Box::pin(async move { answer })
-            }
+            Topic::Ping => Box::pin(async { Ok(Bytes::new()) }),
             Topic::Notices => {
                 let (reply, answer) = oneshot::channel();
                 let sent = routes.manager.send(ToManager::Request { from, body, reply });
@@ -150,12 +141,7 @@ impl Handler for Router {
                 let (cluster, signer) = (routes.cluster.clone(), routes.signer.clone());
                 Box::pin(attestation::answer(cluster, signer, from, body))
             }
-            Topic::Votes
-            | Topic::Final
-            | Topic::Measures
-            | Topic::Netting
-            | Topic::Ring
-            | Topic::Roots => {
+            Topic::Votes | Topic::Final | Topic::Measures | Topic::Netting | Topic::Ring => {
                 Box::pin(async move { Err(format!("topic {topic} does not accept requests")) })
             }
         }
@@ -180,7 +166,6 @@ impl Handler for Router {
                 let _ = routes.manager.send(ToManager::Telemetry { from, body });
             }
             Topic::Final => routes.on_announcement(from, &body),
-            Topic::Roots => routes.cluster.hear_roots(from, &body),
             _ => {}
         }
     }

@@ -2,7 +2,6 @@
 
 use crate::clock::Clock;
 use crate::cluster::ClusterState;
-use crate::cluster::checks::{ChecksOfOthers, Patience};
 use crate::cluster::commit::block_verifier::BlockVerifier;
 use crate::cluster::commit::certificate_writer::CertificateWriter;
 use crate::cluster::commit::finality::{Event, FinalityThread, Proposal};
@@ -13,7 +12,6 @@ use crate::cluster::control::attestation::Appraiser;
 use crate::cluster::control::manager::{Manager, ManagerState, ToManager};
 use crate::cluster::control::telemetry;
 use crate::cluster::handler::{Router, Routes};
-use crate::cluster::past_roots::{KeptRoots, RootsOfOthers};
 use crate::cluster::state::{LocalInfo, peers, reachable};
 use crate::config::Config;
 use crate::node::{NodeBuilder, RetainedState, RunningNode, StartError, Thread, join, spawn};
@@ -36,12 +34,11 @@ use kanjo_transport::bus::{BoxFuture, Bus};
 use kanjo_transport::keys::TransportKey;
 use kanjo_transport::mesh::{Limits as MeshLimits, Mesh, MeshConfig};
 use kanjo_types::membership::{Member, Membership};
-use kanjo_types::signature::{keep_roots, verify};
+use kanjo_types::signature::verify;
 use kanjo_types::{ChainId, Genesis, Hash, PublicKey};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::RwLock;
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
@@ -272,9 +269,7 @@ pub(crate) fn start_member(
         .map_err(|error| StartError::Member(format!("transport: {error}")))?;
     let bus: Arc<dyn Bus> = mesh.clone();
     let (notice_sender, notices) = mpsc::unbounded_channel();
-    let past_roots = KeptRoots::within(disk.clone(), dir.clone());
-    let (unpersisted_, bus_) = (Arc::clone(&unpersisted), bus.clone());
-    let cluster = ClusterState::new(me, newest, unpersisted_, bus_, notice_sender, past_roots);
+    let cluster = ClusterState::new(me, newest, unpersisted.clone(), bus.clone(), notice_sender);
     let cluster = Arc::new(cluster);
     cluster.set_transport(mesh.clone());
     cluster.set_local(LocalInfo {
@@ -292,9 +287,6 @@ pub(crate) fn start_member(
             "the data directory was opened as a single-node ledger".to_owned(),
         ));
     };
-    if !cluster.is_witness {
-        keep_roots();
-    }
     let limiter = Arc::new(InFlightLimiter::default());
     let genesis_voters = u16::try_from(opened.genesis.voters.len()).unwrap_or(u16::MAX);
     let last = opened.last.clone();
@@ -331,21 +323,7 @@ pub(crate) fn start_member(
         finality: events.clone(),
         signer,
     };
-    let verifier = BlockVerifier {
-        shared: shared.clone(),
-        heights,
-        sequencer: sequencer.clone(),
-        roots: RootsOfOthers {
-            cluster: cluster.clone(),
-            runtime: transport_runtime.handle().clone(),
-            silent_until: Cell::default(),
-        },
-        others: ChecksOfOthers {
-            cluster: cluster.clone(),
-            runtime: transport_runtime.handle().clone(),
-            patience: Patience::default(),
-        },
-    };
+    let verifier = BlockVerifier { shared: shared.clone(), heights, sequencer: sequencer.clone() };
     let (index, checkpoints) = builder.start_write_behind()?;
     cluster.persisted_to.store(certificates.next_height(), Ordering::Release);
     let certificate_writer = CertificateWriter {

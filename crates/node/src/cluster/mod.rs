@@ -10,13 +10,10 @@
 //! Leader and followers run the same threads; leadership only determines where blocks come from. A
 //! witness uses only Raft and finality.
 
-mod catching_up;
-mod checks;
 pub(crate) mod commit;
 pub(crate) mod control;
 mod handler;
 mod member;
-mod past_roots;
 mod state;
 pub(crate) mod status;
 #[cfg(test)]

@@ -1,20 +1,16 @@
 //! Cluster state shared between a member's threads.
 
-use crate::cluster::checks::Checks;
 use crate::cluster::commit::finality_gossip::Announcements;
 use crate::cluster::control::attestation::Attestations;
 use crate::cluster::control::manager::ToManager;
 use crate::cluster::control::telemetry::Telemetry;
-use crate::cluster::past_roots::{KeptRoots, ROOTS_MIN};
 use crate::persist::blocks::UnpersistedCertificates;
-use bytes::Bytes;
 use kanjo_consensus::raft::RaftNode;
 use kanjo_consensus::vote::{SignedVote, encode_votes};
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_transport::bus::{Bus, Topic};
 use kanjo_transport::mesh::{Mesh, Peer};
 use kanjo_types::membership::{Member, MemberStatus, Membership, Notice};
-use kanjo_types::signature::{learn_roots, roots_of};
 use kanjo_types::{Certificate, Hash};
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::{Mutex, RwLock};
@@ -36,9 +32,6 @@ const LEADER_SILENT_MAX: Duration = Duration::from_secs(2);
 const SILENT_AFTER: Duration = Duration::from_millis(300);
 /// Maximum number of suspicions kept for the status page.
 const SUSPICIONS_MAX: usize = 64;
-
-/// Most roots in a message, which is 1 MiB then.
-pub(crate) const ROOTS_MAX: usize = 1 << 14;
 
 /// The last observed state of the sentinel.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -151,9 +144,6 @@ pub(crate) struct ClusterState {
     pub attestations: Attestations,
     /// The final heights that other members have announced.
     pub announcements: Announcements,
-    /// For members that are away.
-    pub past_roots: KeptRoots,
-    pub checks: Checks,
 }
 
 impl ClusterState {
@@ -163,7 +153,6 @@ impl ClusterState {
         unpersisted: UnpersistedCertificates,
         bus: Arc<dyn Bus>,
         notices: mpsc::UnboundedSender<Notice>,
-        past_roots: KeptRoots,
     ) -> Self {
         let is_witness = membership.member(me).is_some_and(|me| !me.executes());
         Self {
@@ -194,8 +183,6 @@ impl ClusterState {
             telemetry: Telemetry::default(),
             attestations: Attestations::default(),
             announcements: Announcements::default(),
-            past_roots,
-            checks: Checks::default(),
         }
     }
 
@@ -352,11 +339,6 @@ impl ClusterState {
         }
     }
 
-    /// Returns whether any executor has left or was ejected.
-    pub(crate) fn is_somebody_away(&self) -> bool {
-        self.membership().members.iter().any(is_inactive_executor)
-    }
-
     /// Returns whether another executor is catching up: it is connected but not yet a voter again.
     pub(crate) fn has_recovering_peer(&self) -> bool {
         let connected = self.transport().map(|transport| reachable(transport)).unwrap_or_default();
@@ -410,35 +392,6 @@ impl ClusterState {
     pub(crate) fn update_certificate(&self, height: u64, certificate: Certificate) {
         if let Some(signed) = self.unpersisted.write().get_mut(&height) {
             signed.certificate = certificate;
-        }
-    }
-
-    /// Tells the other executors what was found when the signatures of a block were checked, which
-    /// spares them a quarter of the work. Of a transaction with several it is the last.
-    pub(crate) fn tell_roots(&self, rs: &[[u8; 32]]) {
-        let roots = roots_of(rs.iter().copied());
-        let known = self.effective_membership();
-        for roots in roots.chunks(ROOTS_MAX) {
-            let body = Bytes::copy_from_slice(roots.as_flattened());
-            let others = known.numbered().filter(|(to, other)| *to != self.me && other.executes());
-            others.for_each(|(to, _)| self.bus.send(to, Topic::Roots, body.clone()));
-        }
-    }
-
-    /// Keeps for others what was found for a block made here, as long as an executor is away.
-    pub(crate) fn keep_roots(&self, height: u64, rs: &[[u8; 32]]) {
-        if !self.is_somebody_away() {
-            self.past_roots.forget();
-        } else if rs.len() >= ROOTS_MIN {
-            self.past_roots.keep(height, &roots_of(rs.iter().copied()));
-        }
-    }
-
-    /// Takes what a member [tells](Self::tell_roots).
-    pub(crate) fn hear_roots(&self, from: u16, body: &[u8]) {
-        match body.as_chunks() {
-            (roots, []) if roots.len() <= ROOTS_MAX => learn_roots(roots),
-            _ => self.record_suspicion(from, format!("sent roots of {} bytes", body.len())),
         }
     }
 
@@ -534,11 +487,8 @@ mod tests {
         for (status, expected) in [(Voting, 0), (Left, 900), (Ejected, 900), (Standby, 900)] {
             let members = Arc::new(membership([member("a", MemberKind::Executor, status)]));
             let bus = Arc::new(MockBus::new(|_, _, body| Ok(body)));
-            let disk = Arc::new(kanjo_store::disk::RealDisk);
-            let dir = tempfile::tempdir().expect("a directory");
-            let roots = KeptRoots::within(disk, dir.path().to_owned());
             let (notices, _) = mpsc::unbounded_channel();
-            let cluster = ClusterState::new(0, members, Arc::default(), bus, notices, roots);
+            let cluster = ClusterState::new(0, members, Arc::default(), bus, notices);
             cluster.committed.store(900, Ordering::Relaxed);
             assert_eq!(cluster.catch_up_target(), expected, "{status:?}");
         }

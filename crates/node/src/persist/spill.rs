@@ -61,7 +61,7 @@ pub fn wait_for_cleanup() {
 
 /// Removes the file that a killed process left at `path`. The name is unlinked by the time this
 /// returns.
-pub(crate) fn remove_stale(disk: &dyn Disk, path: &Path) {
+fn remove_stale(disk: &dyn Disk, path: &Path) {
     let Ok(file) = disk.open(path) else { return };
     // After a rollback, the file belongs to this process and is still in use.
     let Ok(_unused) = disk.lock(path) else { return };

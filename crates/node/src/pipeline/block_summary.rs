@@ -25,25 +25,14 @@ const HEAD_RESERVE: usize = 1_024;
 pub(crate) struct SealedSummary {
     /// The block's index entries.
     pub index_items: Vec<IndexEntry>,
-    /// Of a block that this member of a cluster made: R of each transaction's last signature.
-    pub rs: Vec<[u8; 32]>,
 }
 
 /// Computes the roots and the summary in one pass, calling `read` on all entries in order.
-fn summarize(
-    entries: &[Entry],
-    with_rs: bool,
-    mut read: impl FnMut(&[Entry]),
-) -> (Roots, SealedSummary) {
-    let rs = Vec::with_capacity(if with_rs { entries.len() } else { 0 });
-    let mut summary = SealedSummary { index_items: Vec::with_capacity(entries.len()), rs };
+fn summarize(entries: &[Entry], mut read: impl FnMut(&[Entry])) -> (Roots, SealedSummary) {
+    let mut summary = SealedSummary { index_items: Vec::with_capacity(entries.len()) };
     let roots = roots_with_visitor(entries, |chunk| {
         read(chunk);
         add_index_entries(chunk, &mut summary.index_items);
-        if with_rs {
-            let signatures = chunk.iter().filter_map(|entry| entry.raw.last_chunk::<64>());
-            summary.rs.extend(signatures.filter_map(|signature| signature.first_chunk::<32>()));
-        }
     });
     (roots, summary)
 }
@@ -53,10 +42,10 @@ pub(crate) struct EncodedBody(Vec<u8>);
 
 impl EncodedBody {
     /// Encodes the entries of a locally produced block.
-    pub(crate) fn encode(entries: &[Entry], with_rs: bool) -> (Self, Roots, SealedSummary) {
+    pub(crate) fn encode(entries: &[Entry]) -> (Self, Roots, SealedSummary) {
         let mut bytes = Vec::with_capacity(HEAD_RESERVE + 448 * entries.len());
         bytes.resize(HEAD_RESERVE, 0);
-        let (roots, summary) = summarize(entries, with_rs, |chunk| {
+        let (roots, summary) = summarize(entries, |chunk| {
             chunk.iter().for_each(|entry| append_entry(entry, &mut bytes));
         });
         append_tail(&[], &mut bytes);
@@ -79,10 +68,9 @@ pub(crate) fn compare(
     header: &Header,
     entries: &[Entry],
     bytes: &[u8],
-    with_rs: bool,
 ) -> (bool, Roots, SealedSummary) {
     let mut comparison = BlockComparison::begin(header, &Certificate::no_votes(), bytes);
-    let (roots, summary) = summarize(entries, with_rs, |chunk| comparison.compare_entries(chunk));
+    let (roots, summary) = summarize(entries, |chunk| comparison.compare_entries(chunk));
     (comparison.finish(), roots, summary)
 }
 
@@ -152,12 +140,13 @@ mod tests {
     #[test]
     fn summary_and_encoding_preserve_the_whole_block() {
         for block in [block(1, 0), block(300, 0), block(2, HEAD_RESERVE)] {
-            let (body, _, summary) = EncodedBody::encode(&block.entries, true);
+            let (body, _, summary) = EncodedBody::encode(&block.entries);
             assert_eq!(summary.index_items, index_entries(&block.entries, &[]));
-            assert_eq!(summary.rs.len(), block.entries.len());
             let bytes = body.with_head(&block.header, &block.certificate);
             assert_eq!(bytes, encode_block(&block));
-            assert_eq!(compare(&block.header, &block.entries, &bytes, true).2.rs, summary.rs);
+            let (is_same, _, compared) = compare(&block.header, &block.entries, &bytes);
+            assert!(is_same);
+            assert_eq!(compared.index_items, summary.index_items);
             assert_eq!(BlockContent::from_bytes(bytes).entries(zeros()).as_slice(), block.entries);
         }
     }
@@ -165,7 +154,7 @@ mod tests {
     #[test]
     fn a_changed_byte_is_detected_anywhere_in_a_block() {
         let block = block(300, 0);
-        let is_same = |bytes: &[u8]| compare(&block.header, &block.entries, bytes, false).0;
+        let is_same = |bytes: &[u8]| compare(&block.header, &block.entries, bytes).0;
         let bytes = encode_block(&block);
         assert!(is_same(&bytes) && !is_same(&[&bytes[..], &[0]].concat()));
         for at in (0..bytes.len()).rev().step_by(97) {

@@ -156,8 +156,7 @@ impl Sealer {
         let UnsealedBlock { context, entries, effects, origin, membership } = block;
         let (header, certificate, bytes, summary, difference) = match &origin {
             Origin::Local => {
-                let (body, roots, summary) =
-                    EncodedBody::encode(&entries, self.shared.cluster.is_some());
+                let (body, roots, summary) = EncodedBody::encode(&entries);
                 let header = self.header(context, &entries, roots, effects, self.me());
                 let certificate = self.certificate(&header);
                 let bytes = body.with_head(&header, &certificate);
@@ -171,9 +170,8 @@ impl Sealer {
                 None,
             ),
             Origin::Remote(assigned, bytes) => {
-                let is_own = assigned.header.producer == self.me();
                 let (is_same, roots, summary) =
-                    block_summary::compare(&assigned.header, &entries, bytes, is_own);
+                    block_summary::compare(&assigned.header, &entries, bytes);
                 let header =
                     self.header(context, &entries, roots, effects, assigned.header.producer);
                 let difference = difference(&assigned.header, &header, is_same);

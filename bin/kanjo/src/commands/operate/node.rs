@@ -53,10 +53,6 @@ pub struct NodeArgs {
     /// tunnel or NAT. Can be repeated.
     #[arg(long = "link-via", value_name = "NAME=HOST:PORT", value_parser = parse_peer_override)]
     link_via: Vec<(String, String)>,
-    /// Verify every signature during catch-up, including those that a majority of executors have
-    /// already verified.
-    #[arg(long)]
-    check_all_signatures: bool,
     /// Size of a block log segment, in bytes. For tests.
     #[arg(long, hide = true)]
     segment_bytes: Option<u64>,
@@ -199,7 +195,6 @@ impl NodeArgs {
         if let Some(threads) = args.verify_threads {
             config.verify_threads = threads;
         }
-        config.check_all_signatures |= args.check_all_signatures;
         if let Some(bytes) = args.segment_bytes {
             config.segment_bytes = bytes;
         }

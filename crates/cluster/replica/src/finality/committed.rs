@@ -69,8 +69,7 @@ impl<B: Batch, P> Finality<B, P> {
         }
         let (header, hash) = (self.chain.last().clone(), self.chain.last_hash());
         let challenge = challenge(&Hash::ZERO, &entry.signature);
-        let assigned =
-            CommittedHeader { header, hash, challenge, proposer: entry.proposer, void: None };
+        let assigned = CommittedHeader { header, hash, challenge, void: None };
         let empty = self.is_witness.then_some(hash);
         let pending = PendingHeight { assigned, is_computed: true, permit: Some(permit), empty };
         self.pending.insert(0, pending);

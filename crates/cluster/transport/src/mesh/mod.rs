@@ -72,11 +72,8 @@ impl TrafficClass {
     #[must_use]
     pub const fn of(topic: Topic) -> Self {
         match topic {
-            // Decompression hints must arrive before the entry they belong to.
-            Topic::Append | Topic::Roots => Self::Append,
-            Topic::Snapshot | Topic::Fetch | Topic::Netting | Topic::Ring | Topic::PastRoots => {
-                Self::Bulk
-            }
+            Topic::Append => Self::Append,
+            Topic::Snapshot | Topic::Fetch | Topic::Netting | Topic::Ring => Self::Bulk,
             Topic::Elect
             | Topic::Transfer
             | Topic::Votes
@@ -84,7 +81,7 @@ impl TrafficClass {
             | Topic::Final
             | Topic::Measures
             | Topic::Evidence
-            | Topic::Checked => Self::Control,
+            | Topic::Ping => Self::Control,
         }
     }
 

@@ -492,15 +492,7 @@ pub fn verify(
 pub fn verify_lists(
     lists: Vec<VerificationBatch>,
 ) -> impl Iterator<Item = Result<VerifiedTransaction, Box<SignatureMismatch>>> {
-    VerificationResults::new(lists, signature::verify_batch_with_hints)
-}
-
-/// Like [`verify`], but trusts that peers have verified these signatures against these keys. Checks
-/// only their number and order.
-pub(crate) fn taken(
-    lists: Vec<VerificationBatch>,
-) -> impl Iterator<Item = Result<VerifiedTransaction, Box<SignatureMismatch>>> {
-    VerificationResults::new(lists, |checks, _| vec![true; checks.len()])
+    VerificationResults::new(lists)
 }
 
 /// Iterator that pairs the transactions, still in their input lists, with their verification
@@ -514,10 +506,7 @@ struct VerificationResults {
 }
 
 impl VerificationResults {
-    fn new(
-        lists: Vec<VerificationBatch>,
-        verify_batch: fn(&[SignatureCheck], &[KeyHint]) -> Vec<bool>,
-    ) -> Self {
+    fn new(lists: Vec<VerificationBatch>) -> Self {
         let count = lists.iter().map(Vec::len).sum();
         let (mut checks, mut hints) = (Vec::with_capacity(count), Vec::with_capacity(count));
         let list = |(prepared, keys): &(PreparedTransaction, Option<AuthorKeys>)| {
@@ -534,7 +523,7 @@ impl VerificationResults {
         };
         let mut ranges = Vec::with_capacity(count);
         ranges.extend(lists.iter().flatten().map(list));
-        let valid = verify_batch(&checks, &hints);
+        let valid = signature::verify_batch_with_hints(&checks, &hints);
         assert_eq!(valid.len(), checks.len(), "every signature has a result");
         Self {
             list: IntoIter::default(),

@@ -23,9 +23,6 @@ pub struct CommittedHeader {
     pub hash: Hash,
     /// The challenge that sentinels must answer at this height.
     pub challenge: Hash,
-    /// The member that proposed the entry, authenticated by its signature. The header's `producer`
-    /// field, by contrast, is only what the proposer wrote.
-    pub proposer: u16,
     /// The reason why the entry's block is void, if it is.
     pub void: Option<&'static str>,
 }
@@ -103,7 +100,7 @@ impl Chain {
         self.last = header.clone();
         self.last_hash = hash;
         let challenge = challenge(&parent, entry.signature);
-        CommittedHeader { header, hash, challenge, proposer: entry.proposer, void }
+        CommittedHeader { header, hash, challenge, void }
     }
 
     /// Returns the reason why `block` does not extend the chain, or `None` if it does.

@@ -6,12 +6,11 @@
 
 use crate::admission::{
     AuthorKeys, DecodedTransaction, PreparedTransaction, SignatureMismatch, VerificationBatch,
-    VerifiedTransaction, decode_all, signers_record, taken, verify_lists, verify_one,
+    VerifiedTransaction, decode_all, verify_lists, verify_one,
 };
 use crate::ledger::{BlockContext, Ledger};
 use bytes::Bytes;
 use kanjo_types::Hash;
-use kanjo_types::hash::{TAG_CHECKED, digest};
 use kanjo_types::membership::{Notice, NoticeSignature};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::{LEDGER, Operation, SignedTransaction};
@@ -155,31 +154,6 @@ impl DecodedBlock {
         }
         Ok(Self { system, submitted })
     }
-
-    /// Returns the number of transactions.
-    #[must_use]
-    pub fn count(&self) -> usize {
-        self.system.len()
-    }
-
-    /// Returns a digest of the verification work: the signed bodies, the signatures, and the
-    /// signers' records. Replicas with the same digest would verify the same signatures against the
-    /// same keys. Returns `None` while any signer is unknown.
-    #[must_use]
-    pub fn digest(&self) -> Option<Hash> {
-        let submitted = self.submitted.iter().flatten();
-        digest_of(submitted.map(|(prepared, keys)| Some((prepared, keys.as_ref()?.record()))))
-    }
-
-    /// Skips signature verification, trusting peers that have verified a block with the same
-    /// [digest](Self::digest).
-    ///
-    /// # Errors
-    /// See [`check_all`].
-    pub fn assume_valid(self) -> Result<CheckedBlock, BlockMismatch> {
-        let Self { system, submitted } = self;
-        merge_in_block_order(&system, &mut taken(submitted))
-    }
 }
 
 /// Verifies the signatures of several blocks as one batch, against the keys that were looked up. It
@@ -192,28 +166,6 @@ pub fn check_all(blocks: Vec<DecodedBlock>) -> Result<Vec<CheckedBlock>, BlockMi
         blocks.into_iter().map(|it| (it.system, it.submitted)).unzip();
     let mut verified = verify_lists(submitted.into_iter().flatten().collect());
     systems.into_iter().map(|system| merge_in_block_order(&system, &mut verified)).collect()
-}
-
-/// Returns the [`DecodedBlock::digest`] of a verified block, or `None` if one of its transactions
-/// needs a recheck.
-#[must_use]
-pub fn digest_of_checked(block: &CheckedBlock) -> Option<Hash> {
-    let submitted = block.iter().filter(|it| !matches!(it, CheckedTransaction::System(_)));
-    digest_of(
-        submitted
-            .map(|it| it.as_verified().map(|it| (it.prepared(), signers_record(it.signers())))),
-    )
-}
-
-fn digest_of<'a>(
-    signed: impl Iterator<Item = Option<(&'a PreparedTransaction, Hash)>>,
-) -> Option<Hash> {
-    let mut bytes = Vec::with_capacity(signed.size_hint().0 * 96);
-    for signed in signed {
-        let (prepared, record) = signed?;
-        [prepared.id().0, prepared.witness(), record].iter().for_each(|hash| bytes.extend(hash.0));
-    }
-    Some(digest(TAG_CHECKED, &[&bytes]))
 }
 
 /// Runs [`DecodedBlock::new`] and [`check_all`] for one block.

@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 mod batch;
+mod block_validation;
 pub mod common;
 mod language;
 mod membership;
@@ -14,4 +15,3 @@ mod random;
 mod rules;
 mod scenarios;
 mod tables;
-mod taken;

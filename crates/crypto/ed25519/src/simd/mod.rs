@@ -133,11 +133,7 @@ macro_rules! batches {
                 let mut random = random.iter().zip(challenges(items));
                 let keys: Vec<[u8; 32]> = items.iter().map(|signed| signed.key).collect();
                 let rs = items.iter().map(|signed| signed.signature.as_chunks().0[0]);
-                let rs: Vec<[u8; 32]> = rs.collect();
-                let rs = match roots::recall(&rs) {
-                    Some(xs) => decode_told(&rs, &xs),
-                    None => decode_all(&rs),
-                };
+                let rs = decode_all(&rs.collect::<Vec<_>>());
                 let xs = x_of(&keys, xs);
                 for (number, (chunk, (rs, good_rs))) in items.chunks(LANES).zip(rs).enumerate() {
                     let xs = &xs[number * LANES..][..chunk.len()];
@@ -209,7 +205,7 @@ macro_rules! kind {
             use super::$lanes::{LANES, Lanes, Words, read_rows, write_rows};
             use super::{BITS_LONG, BITS_SHORT, Numbers, number};
             use crate::key_cache;
-            use crate::{PIECE, Root, Signed, X, coefficients, roots, settle};
+            use crate::{PIECE, Signed, X, coefficients, settle};
             use curve25519_dalek::constants::ED25519_BASEPOINT_COMPRESSED;
 
             points!($vector);

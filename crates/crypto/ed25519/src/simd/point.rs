@@ -278,39 +278,6 @@ macro_rules! points {
             (Plain { x, y }, difference.are_zero() & !(x.are_odd() ^ signs))
         }
 
-        /// Decompresses R points like [`decode_all`], using hints. A register whose hints are all
-        /// correct takes only a few multiplications. The others are decompressed, and their
-        /// x-coordinates are cached.
-        #[$vector]
-        fn decode_told(rs: &[[u8; 32]], xs: &[Option<[u8; 32]>]) -> Vec<(Plain, u8)> {
-            let look = |(rs, xs): (&[[u8; 32]], &[Option<[u8; 32]>])| {
-                let mut both = [[[0; 32]; LANES]; 2];
-                for (lane, (r, x)) in rs.iter().zip(xs).enumerate() {
-                    (both[0][lane], both[1][lane]) = (*r, (*x)?);
-                }
-                let (points, are_right) = told(&both[0], &both[1]);
-                (are_right.trailing_ones() as usize >= rs.len()).then_some((points, are_right))
-            };
-            let known: Vec<Option<(Plain, u8)>> =
-                rs.chunks(LANES).zip(xs.chunks(LANES)).map(look).collect();
-            let open = rs.chunks(LANES).zip(&known).filter(|(_, known)| known.is_none());
-            // Only the last register can be partial, so concatenating preserves the register
-            // boundaries.
-            let open: Vec<[u8; 32]> = open.flat_map(|(some, _)| some).copied().collect();
-            let decoded = decode_all(&open);
-            let mut found: Vec<Root> = Vec::with_capacity(open.len());
-            for (some, (points, are_points)) in open.chunks(LANES).zip(&decoded) {
-                for (lane, (r, x)) in some.iter().zip(write(&points.x.limbs())).enumerate() {
-                    if are_points & (1 << lane) != 0 {
-                        found.extend([*r, x].as_flattened().first_chunk());
-                    }
-                }
-            }
-            roots::learn_roots(&found);
-            let mut decoded = decoded.into_iter();
-            known.into_iter().filter_map(|known| known.or_else(|| decoded.next())).collect()
-        }
-
         /// Filters the hints in `xs`, keeping those that are correct for their keys.
         #[$vector]
         fn right(keys: &[[u8; 32]], xs: &[Option<X>]) -> Vec<Option<X>> {

@@ -1,7 +1,7 @@
 //! Block verifier: decodes committed blocks and verifies their signatures ahead of execution.
+//!
+//! Every executor verifies every signature itself, also during catch-up.
 
-use crate::cluster::checks::{ChecksOfOthers, Progress, TRANSACTIONS_MIN};
-use crate::cluster::past_roots::{BLOCK_MIN, RootsOfOthers};
 use crate::metrics::Stage;
 use crate::pipeline::sequencer::CommittedBlock;
 use crate::priority::run_at_low_priority;
@@ -9,15 +9,13 @@ use crate::shared::{Shared, ToSequencer};
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use kanjo_ledger::block::chain::CommittedHeader;
-use kanjo_ledger::block::validate::{
-    BlockMismatch, CheckedBlock, DecodedBlock, check_all, digest_of_checked,
-};
+use kanjo_ledger::block::validate::{BlockMismatch, CheckedBlock, DecodedBlock, check_all};
 use kanjo_types::stored::decode_transactions;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Minimum number of signatures in one thread's chunk.
-pub(crate) const CHUNK_MIN: usize = 1_024;
+const CHUNK_MIN: usize = 1_024;
 /// Approximate size of that many payments, in bytes.
 const CHUNK_BYTES: usize = 200 << 10;
 /// Maximum size of the queued blocks that are verified together: several thousand payments. Larger
@@ -38,16 +36,6 @@ pub(crate) enum ToVerifier {
 }
 
 impl ToVerifier {
-    /// Of a large block, its height and who made it.
-    pub(crate) fn made_by(&self) -> Option<(u64, u16)> {
-        match self {
-            Self::Height { placed, .. } if self.bytes() >= BLOCK_MIN => {
-                Some((placed.header.height, placed.proposer))
-            }
-            _ => None,
-        }
-    }
-
     fn bytes(&self) -> usize {
         match self {
             Self::Height { block: Some(content), .. } => content.len(),
@@ -61,22 +49,20 @@ pub(crate) struct BlockVerifier {
     pub shared: Arc<Shared>,
     pub heights: Receiver<ToVerifier>,
     pub sequencer: Sender<ToSequencer>,
-    pub roots: RootsOfOthers,
-    pub others: ChecksOfOthers,
 }
 
 /// A task for the worker pool.
 type Job = Box<dyn FnOnce() + Send>;
 
 /// Both ends of the worker pool's queue.
-pub(crate) struct WorkerPool {
+struct WorkerPool {
     sender: Sender<Job>,
     receiver: Receiver<Job>,
 }
 
 impl WorkerPool {
     /// Applies `work` to each part in parallel and returns the results in order.
-    pub(crate) fn map_parallel<T: Send + 'static, R: Send + 'static>(
+    fn map_parallel<T: Send + 'static, R: Send + 'static>(
         &self,
         parts: Vec<T>,
         work: impl Fn(T) -> R + Clone + Send + 'static,
@@ -209,16 +195,7 @@ impl BlockVerifier {
                 _ => Vec::new(),
             });
         }
-        let is_behind = self.shared.is_catching_up();
-        let checked = if is_behind && !self.shared.config.check_all_signatures {
-            self.check_with_others(group, blocks, jobs)
-        } else {
-            if is_behind {
-                self.roots.learn(group.iter().filter_map(ToVerifier::made_by));
-            }
-            self.check(blocks, jobs)
-        };
-        checked.map_err(|error| error.to_string())
+        self.check(blocks, jobs).map_err(|error| error.to_string())
     }
 
     /// Verifies all signatures on all cores.
@@ -242,14 +219,6 @@ impl BlockVerifier {
                 let Some(block) = verified.get_mut(number) else { unreachable!("one of these") };
                 block.append(some);
             }
-        }
-        let cluster = &self.others.cluster;
-        if cluster.is_somebody_away() {
-            let large = verified.iter().filter(|block| block.count() >= TRANSACTIONS_MIN);
-            let digests = large.filter_map(digest_of_checked);
-            digests.for_each(|digest| cluster.checks.note(digest, Progress::Checked));
-        } else {
-            cluster.checks.forget();
         }
         Ok(verified)
     }

@@ -55,12 +55,6 @@ impl CertificateWriter {
                 if let Some(signed) = &kept.signed {
                     self.unpersisted.write().remove(&signed.header.height);
                 }
-                if let (Some(cluster), Some(signed), Some((height, notes))) =
-                    (&self.shared.cluster, &kept.signed, &kept.index)
-                    && signed.header.producer == cluster.me
-                {
-                    cluster.keep_roots(*height, &notes.rs);
-                }
                 dispatch_write_behind(&self.shared, kept, &self.index, &self.checkpoints);
             }
             cpu.lap();

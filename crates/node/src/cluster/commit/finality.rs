@@ -120,12 +120,7 @@ impl FinalityThread {
         let cpu = self.shared.metrics.thread(Stage::Certificate);
         while let Some(event) = self.next_event() {
             let input = match event {
-                Event::Sealed(sealed) => {
-                    if let Some(block) = sealed.block.as_ref().filter(|block| block.is_local) {
-                        self.cluster.tell_roots(&block.summary.rs);
-                    }
-                    Input::Sealed(sealed)
-                }
+                Event::Sealed(sealed) => Input::Sealed(sealed),
                 Event::Committed(entry, permit) => Input::Committed(entry, permit),
                 Event::Signed(votes) | Event::PeerVotes(votes) => Input::Votes(votes),
                 Event::Fetched(signed) => Input::Fetched(signed),

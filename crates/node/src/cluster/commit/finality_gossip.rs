@@ -178,7 +178,6 @@ impl CertificateFetcher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::past_roots::KeptRoots;
     use crate::cluster::testing::{MockBus, member, membership};
     use kanjo_consensus::vote::SignedVote;
     use kanjo_types::block::{Header, Vote};
@@ -266,11 +265,8 @@ mod tests {
             Ok(Bytes::from(codec::to_bytes(&vec![signed(5)])))
         }));
         let (notices, _kept) = tokio::sync::mpsc::unbounded_channel();
-        let disk = Arc::new(kanjo_store::disk::RealDisk);
-        let dir = tempfile::tempdir().expect("a directory");
-        let roots = KeptRoots::within(disk, dir.path().to_owned());
         let (recent, bus) = (Arc::default(), others.clone());
-        let cluster = Arc::new(ClusterState::new(0, three(), recent, bus, notices, roots));
+        let cluster = Arc::new(ClusterState::new(0, three(), recent, bus, notices));
         let (finality, events) = crossbeam_channel::unbounded();
         let next = Arc::new(std::sync::atomic::AtomicU64::new(5));
         let fetcher = CertificateFetcher {

@@ -63,8 +63,7 @@ async fn is_unresponsive(bus: &dyn Bus, member: u16, wait: Duration) -> bool {
     let until = Instant::now() + wait;
     while Instant::now() < until {
         let left = until.saturating_duration_since(Instant::now());
-        // An empty request, which every member answers immediately.
-        match bus.call(member, Topic::Checked, Bytes::new(), left).await {
+        match bus.call(member, Topic::Ping, Bytes::new(), left).await {
             Err(BusError::Unreachable { .. } | BusError::Timeout) => {}
             Ok(_) | Err(BusError::Refused(_) | BusError::TooLarge | BusError::Closed) => {
                 return false;

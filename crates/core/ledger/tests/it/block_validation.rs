@@ -1,19 +1,15 @@
-//! Signatures that others have checked: what a member may take their word for, and what it looks at
-//! all the same.
+//! Signature verification of a replicated block, which runs ahead of its execution.
 
 use crate::common::{self, Chain, KeySet, START_MS};
 use bytes::Bytes;
-use kanjo_ledger::block::chain::{Chain as Headers, ProposedEntry};
 use kanjo_ledger::block::genesis_block;
 use kanjo_ledger::block::validate::{
-    BlockMismatch, CheckedBlock, DecodedBlock, check_all, digest_of_checked, reexecute,
+    BlockMismatch, CheckedBlock, DecodedBlock, check_all, reexecute,
 };
 use kanjo_ledger::{BlockContext, Ledger};
-use kanjo_proof::merkle::Frontier;
-use kanjo_types::block::Header;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::stored::Entry;
-use kanjo_types::{Amount, Hash, Operation, SignedTransaction, TokenId, UserId, WalletId, codec};
+use kanjo_types::{Amount, Operation, SignedTransaction, TokenId, UserId, WalletId, codec};
 
 const BLOCK: BlockContext = BlockContext { height: 1, time_ms: START_MS + 1 };
 
@@ -51,7 +47,7 @@ impl World {
         self.signed(by, salt, Operation::Transfer { token, from, to, amount, reference })
     }
 
-    fn look(&self, ledger: &Ledger, transactions: &[SignedTransaction]) -> DecodedBlock {
+    fn decode(&self, ledger: &Ledger, transactions: &[SignedTransaction]) -> DecodedBlock {
         let raws = transactions.iter().map(|it| Bytes::from(codec::to_bytes(it))).collect();
         DecodedBlock::new(self.chain.chain(), raws, |batch| ledger.look_up(batch))
             .expect("well formed")
@@ -63,30 +59,12 @@ fn execute(ledger: &mut Ledger, ready: CheckedBlock) -> Result<Vec<Entry>, Block
 }
 
 #[test]
-fn a_word_is_about_these_signatures_and_these_keys() {
-    let world = World::new();
-    let ledger = world.ledger();
-    let digest = |of: &[SignedTransaction]| world.look(&ledger, of).digest().expect("known");
-    let (first, second) = (world.payment(&world.keys, 1), world.payment(&world.keys, 2));
-    let both = digest(&[first.clone(), second.clone()]);
-    let checked = check_all(vec![world.look(&ledger, &[first.clone(), second.clone()])]);
-    assert_eq!(digest_of_checked(&checked.expect("good")[0]), Some(both), "before and after");
-    assert_ne!(digest(&[second.clone(), first.clone()]), both, "the order counts");
-    // The same body, signed with another key.
-    let forged = world.payment(&KeySet::single("thief"), 2);
-    assert_eq!(forged.body.id(), second.body.id());
-    assert_ne!(digest(&[first.clone(), forged.clone()]), both);
-    let checked = check_all(vec![world.look(&ledger, &[first, forged])]).expect("for later");
-    assert_eq!(digest_of_checked(&checked[0]), None, "nobody is told that they are right");
-}
-
-#[test]
-fn long_blocks_that_are_checked_together_keep_their_order_and_a_forgery_its_place() {
+fn batch_verification_preserves_the_order_and_the_position_of_a_forgery() {
     let world = World::new();
     let mut all: Vec<_> = (0..1_200).map(|salt| world.payment(&world.keys, salt)).collect();
     let joined = |all: &[SignedTransaction]| {
         let mut ledger = world.ledger();
-        let parts = [0..768, 768..768, 768..1_200].map(|part| world.look(&ledger, &all[part]));
+        let parts = [0..768, 768..768, 768..1_200].map(|part| world.decode(&ledger, &all[part]));
         let mut block = CheckedBlock::default();
         check_all(parts.into()).expect("well formed").into_iter().for_each(|it| block.append(it));
         assert_eq!(block.count(), all.len());
@@ -104,34 +82,19 @@ fn long_blocks_that_are_checked_together_keep_their_order_and_a_forgery_its_plac
 }
 
 #[test]
-fn a_word_about_old_keys_counts_for_nothing_once_they_were_replaced() {
+fn a_signature_is_verified_again_if_the_key_was_rotated_after_the_look_up() {
     let world = World::new();
     let new = KeySet::single("new key");
     let user = UserId::derive(world.chain.chain(), &world.keys.access, 0);
     let access = new.access.clone();
     let rotate = world.signed(&world.keys, 1, Operation::RotateKeys { user, access });
-    // With the key that is not good any more after the transaction before.
-    let late = world.payment(&world.keys, 2);
+    let with_old_key = world.payment(&world.keys, 2);
     let mut ledger = world.ledger();
-    let before = world.look(&ledger, std::slice::from_ref(&late));
-    let word: Hash = before.digest().expect("the author is known");
-    let ready = world.look(&ledger, &[rotate]).assume_valid().expect("its word is taken");
-    let done = execute(&mut ledger, ready).expect("it is in the block");
+    let decoded = [rotate, with_old_key].map(|it| world.decode(&ledger, &[it]));
+    // Both signatures are valid for the keys as of the look-up.
+    let mut checked = check_all(decoded.into()).expect("well formed").into_iter();
+    let done = execute(&mut ledger, checked.next().expect("the rotation")).expect("it is valid");
     assert_eq!(done[0].result, ResultCode::Ok);
-    assert_ne!(world.look(&ledger, &[late]).digest(), Some(word), "other keys, another question");
-    // Looked up before the keys changed, executed after: the signature is checked at its turn.
-    let refused = execute(&mut ledger, before.assume_valid().expect("taken too early"));
+    let refused = execute(&mut ledger, checked.next().expect("the payment"));
     assert!(matches!(refused, Err(BlockMismatch::Transaction { .. })), "{:?}", refused.err());
-}
-
-#[test]
-fn who_made_a_block_is_who_signed_its_proposal_whatever_the_header_says() {
-    let genesis = genesis_block(&World::new().chain.genesis).0.header;
-    let mut history = Frontier::default();
-    history.push(genesis.hash());
-    let forged = Header::empty(&genesis, genesis.hash(), history.root(), 2);
-    let offered =
-        ProposedEntry { proposer: 1, signature: &[1; 64], block: Some(&forged), known_void: None };
-    let placed = Headers::new(genesis, history).append(offered);
-    assert_eq!((placed.void, placed.header.producer, placed.proposer), (None, 2, 1));
 }
