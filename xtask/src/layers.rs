@@ -26,6 +26,7 @@ const LAYERS: &[(&str, &[&str])] = &[
 /// Packages that must not depend on another one, not even transitively, and the reason.
 const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("kanjo", "datafusion", "SQL runs in a process of its own"),
+    ("kanjo-lab", "datafusion", "the lab talks to the SQL server like any client"),
     ("kanjo-client", "kanjo-ledger", "a client does not execute transactions"),
     ("kanjo-gateway", "kanjo-ledger", "a gateway does not execute transactions"),
 ];

@@ -102,7 +102,7 @@ fn test() -> Result<()> {
     lint::without_clippy()?;
     tools::install_test_tools()?;
     // Also builds every binary, since each package with a binary has integration tests.
-    run(&mut cargo_with_clippy(&["test", "--workspace", "--no-fail-fast"]))?;
+    run(cargo_with_clippy(&["test", "--workspace", "--no-fail-fast"]).env("KANJO_PREBUILT", "1"))?;
     demo(Command::new(binary("debug", "kanjo")?))
 }
 

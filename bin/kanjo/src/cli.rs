@@ -1,6 +1,5 @@
 //! The top-level command-line definition: global options and subcommands.
 
-use crate::bench::BenchCommand;
 #[cfg(feature = "sql")]
 use crate::commands::{AccessCommand, SqlArgs};
 use crate::commands::{
@@ -11,7 +10,7 @@ use crate::commands::{
     UnfreezeArgs, UserCommand, VerifyArgs, WalletCommand,
 };
 use crate::demo::DemoArgs;
-use crate::drill::DrillCommand;
+use crate::external::ExternalArgs;
 use clap::{Args, Parser, Subcommand};
 use std::path::PathBuf;
 
@@ -151,11 +150,11 @@ pub enum Command {
     /// Move old blocks of a stopped node to an archive.
     Archive(ArchiveArgs),
     /// Measure payments per second on this machine.
-    #[command(subcommand)]
-    Bench(BenchCommand),
+    #[command(after_help = "Example:\n  kanjo bench --help\n  kanjo bench emoney")]
+    Bench(ExternalArgs),
     /// Rehearse node failures, tampering and attacks on a local cluster.
-    #[command(subcommand)]
-    Drill(DrillCommand),
+    #[command(after_help = "Example:\n  kanjo drill --help\n  kanjo drill tamper")]
+    Drill(ExternalArgs),
 }
 
 #[cfg(test)]

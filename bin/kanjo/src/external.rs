@@ -63,7 +63,10 @@ impl Binary {
     /// Returns only if the binary is missing or cannot be executed.
     pub fn exec(self) -> CliResult {
         let path = self.path()?;
-        let error = Command::new(&path).args(std::env::args_os().skip(1)).exec();
+        let mut args = std::env::args_os();
+        // Keep `argv[0]`, from which the other binary builds commands that the user can paste.
+        let invoked_as = args.next().unwrap_or_else(|| Self::Kanjo.name().into());
+        let error = Command::new(&path).arg0(invoked_as).args(args).exec();
         Err(CliError::file(&path, error))
     }
 }

@@ -8,25 +8,28 @@
 //! directory (`submit`, `home`), talks to nodes through `kanjo-client` and runs nodes through
 //! `kanjo-node`.
 
+pub mod allocator;
 mod approvals;
 mod args;
-mod attestor;
+pub mod attestor;
 mod attributes;
-mod bench;
 pub mod cli;
 mod commands;
 pub mod context;
-mod demo;
-mod drill;
+pub mod demo;
 pub mod error;
 pub mod external;
 mod home;
-mod interrupt;
-mod load;
+pub mod interrupt;
+pub mod load;
 pub mod output;
-mod processes;
+pub mod processes;
 mod sql;
 mod submit;
+
+pub use commands::{
+    ClusterPlan, GenesisPlan, NodePlan, free_endpoints, measure, vsm_and_jpy, wait_ready,
+};
 
 use clap::Parser;
 use cli::{Cli, Command, Global};
@@ -98,8 +101,7 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Sql(args) => commands::sql(ctx, &args),
         #[cfg(feature = "sql")]
         Command::Access(command) => commands::access(ctx, &command),
-        Command::Bench(command) => bench::run(ctx, &command),
-        Command::Drill(command) => drill::run(ctx, &command),
+        Command::Bench(_) | Command::Drill(_) => external::Binary::Lab.exec(),
     }
 }
 

@@ -1,8 +1,11 @@
 //! The `kanjo` binary: the command line, the node and the gateway.
 
-mod memory;
+use kanjo::allocator::{self, Allocator};
+
+#[global_allocator]
+static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> std::process::ExitCode {
-    memory::keep();
+    allocator::configure();
     kanjo::main()
 }

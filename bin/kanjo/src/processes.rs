@@ -48,9 +48,13 @@ impl Process {
         Self::spawn(name, &mut command, &dir.join("sentinel.log"))
     }
 
-    /// Starts the node in `dir` by running this binary as `kanjo node` with `extra_args`.
-    pub fn node(dir: &Path, file: &MemberFile, extra_args: &[&str]) -> CliResult<Self> {
-        let program = std::env::current_exe().map_err(|error| CliError::new("program", error))?;
+    /// Starts the node in `dir` by running `program` as `kanjo node` with `extra_args`.
+    pub fn node(
+        program: &Path,
+        dir: &Path,
+        file: &MemberFile,
+        extra_args: &[&str],
+    ) -> CliResult<Self> {
         let mut command = Command::new(program);
         command.args(["node", "--json", "--stop-with-stdin", "--data"]).arg(dir).args(extra_args);
         Self::spawn(file.certificate.name.clone(), &mut command, &dir.join("node.log"))

@@ -1,10 +1,10 @@
-//! Test support shared by several crates: free ports and a TPM simulator. Apart from tests, only
-//! the chaos harness uses it.
+//! Test support shared by several crates: the workspace's binaries, free ports and a TPM simulator.
 //!
 //! # Invariants
 //! - Everything listens on loopback and ends with the test.
 #![forbid(unsafe_code)]
 
+pub mod binaries;
 mod swtpm;
 
 pub use swtpm::Swtpm;

@@ -37,7 +37,7 @@ pub use netting::{NettingCommand, netting};
 pub use operate::access::{AccessCommand, access, key_and_user};
 pub use operate::archive::{ArchiveArgs, archive};
 pub use operate::cluster::{
-    ClusterCommand, ClusterPlan, NodePlan, cluster, free_endpoints, own_measurement, wait_ready,
+    ClusterCommand, ClusterPlan, NodePlan, cluster, free_endpoints, measure, wait_ready,
 };
 pub use operate::dev::{DevArgs, dev};
 pub use operate::gateway::{GatewayArgs, gateway};

@@ -3,7 +3,7 @@
 
 mod checks;
 mod money;
-pub(crate) mod netting;
+pub mod netting;
 mod scenario;
 mod screen;
 

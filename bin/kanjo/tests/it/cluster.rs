@@ -2,7 +2,6 @@
 //! command line: payments through every node, state comparison, leader failover, catch-up, leaving,
 //! proofs and shutdown.
 
-use crate::common;
 use crate::common::{Harness, RunningProcess, find, is_alive, signal, wait};
 use serde_json::Value;
 
@@ -82,18 +81,4 @@ fn three_nodes_as_processes() {
     restarted.stop();
     dev.stop();
     assert!(!pids.iter().any(|pid| is_alive(*pid)), "a node outlived the cluster");
-}
-
-#[test]
-fn batched_benchmark_on_a_cluster_conserves_money() {
-    let temporary = tempfile::tempdir().expect("a directory");
-    let arguments = ["bench", "emoney", "--nodes", "2", "--accounts", "3000", "--batch", "700"];
-    let mut command = Harness::new(temporary.path()).command(&arguments);
-    let output = command.arg("--sentinel").arg(common::sentinel()).output().expect("it runs");
-    let stdout = String::from_utf8_lossy(&output.stdout);
-    let json: Value =
-        serde_json::from_str(&stdout).unwrap_or_else(|_| panic!("not JSON: {stdout}"));
-    assert!(output.status.success(), "{json:#}");
-    assert_eq!(json["received"], serde_json::json!(["4501500", "4501500"]), "{json:#}");
-    assert_eq!(json.pointer("/phases/0/payments"), Some(&serde_json::json!(3_000)), "{json:#}");
 }

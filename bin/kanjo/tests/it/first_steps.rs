@@ -112,22 +112,6 @@ fn the_demo_exits_and_prints_one_json_object() {
 }
 
 #[test]
-fn the_emoney_benchmark_conserves_money() {
-    let directory = tempfile::tempdir().expect("temp dir");
-    for extra in [&["--file", "payments"][..], &["--file", "payments"], &["--batch", "700"]] {
-        let mut args =
-            vec!["bench", "emoney", "--accounts", "3000", "--payments", "2900", "--json"];
-        args.extend(extra);
-        let output = run(directory.path(), &args);
-        assert!(output.status.success(), "{}", text(&output.stdout));
-        let json: Value = serde_json::from_slice(&output.stdout).expect("one JSON object");
-        assert_eq!(json["sum_ok"], true);
-        assert_eq!(json["payments"], 2_900);
-        assert!(json.pointer("/cpu_us_per_payment/signature").is_some_and(Value::is_number));
-    }
-}
-
-#[test]
 fn a_multisig_user_pays_only_with_enough_signatures() {
     let directory = tempfile::tempdir().expect("temp dir");
     let at = directory.path();
@@ -211,9 +195,6 @@ fn the_netting_demo_matches_the_patent_example() {
     let demo = json(&["netting", "demo", "--json"]);
     assert_eq!(demo["ring"], serde_json::json!(["-40", "40", "-20"]));
     assert_eq!(demo["after"], serde_json::json!(["40", "0", "60", "0"]));
-    let bench = json(&["bench", "netting", "--banks", "5", "--obligations", "60", "--json"]);
-    let ways = bench["netting"][0]["ways"].as_array().expect("ways");
-    assert_eq!(ways.last().expect("one")["way"], "hidden round");
 }
 
 #[test]

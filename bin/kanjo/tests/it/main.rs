@@ -12,9 +12,6 @@ mod cluster_sql;
 mod cluster_upgrade;
 mod common;
 mod crash;
-mod drill_attack;
-mod drill_sakura;
-mod drill_tamper;
 mod first_steps;
 #[path = "../../../../crates/sql/sql/tests/it/common/histories.rs"]
 mod histories;

@@ -3,6 +3,8 @@
 
 pub mod load;
 
+pub use kanjo_testing::binaries::{kanjo as program, sentinel};
+
 use kanjo_api::cluster::ClusterStatus;
 use kanjo_types::membership::MemberStatus;
 use serde_json::Value;
@@ -14,27 +16,6 @@ use std::time::{Duration, Instant};
 
 /// Default timeout for every wait.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Returns the path of the `kanjo` binary under test.
-pub fn program() -> PathBuf {
-    PathBuf::from(env!("CARGO_BIN_EXE_kanjo"))
-}
-
-/// Returns the path of the sentinel binary next to `kanjo`, building it if needed: building this
-/// package alone does not.
-pub fn sentinel() -> PathBuf {
-    let sibling = program().with_file_name("kanjo-sentinel");
-    if !sibling.is_file() {
-        let target = sibling.ancestors().nth(2).expect("a target directory");
-        let mut build = Command::new(env!("CARGO"));
-        build.args(["build", "-p", "kanjo-sentinel", "--target-dir"]).arg(target);
-        if target.join("release") == sibling.parent().expect("a directory") {
-            build.arg("--release");
-        }
-        assert!(build.status().expect("cargo runs").success(), "the sentinel is built");
-    }
-    sibling
-}
 
 /// A child process whose standard input is closed on drop.
 pub struct RunningProcess {

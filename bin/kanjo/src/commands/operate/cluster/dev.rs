@@ -80,7 +80,8 @@ struct RunningNode {
 impl RunningNode {
     fn start(dir: PathBuf, file: MemberFile, sql: &[&str]) -> CliResult<Self> {
         let executes = file.certificate.kind == MemberKind::Executor;
-        let node = Process::node(&dir, &file, if executes { sql } else { &[] })?;
+        let own = std::env::current_exe().map_err(|error| CliError::new("binary", error))?;
+        let node = Process::node(&own, &dir, &file, if executes { sql } else { &[] })?;
         Ok(Self { dir, file, node, sql: None })
     }
 

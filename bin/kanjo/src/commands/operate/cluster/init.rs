@@ -46,8 +46,12 @@ pub struct ClusterPlan {
 
 /// Returns the measurement (hash) of the running binary, for the allow list.
 pub fn own_measurement() -> CliResult<Measurement> {
-    let fail = |error: std::io::Error| CliError::new("program", error);
-    let program = hash_binary(&std::env::current_exe().map_err(fail)?).map_err(fail)?;
+    measure(&std::env::current_exe().map_err(|error| CliError::new("binary", error))?)
+}
+
+/// Returns the measurement (hash) of the `kanjo` binary at `path`, for the allow list.
+pub fn measure(path: &Path) -> CliResult<Measurement> {
+    let program = hash_binary(path).map_err(|error| CliError::file(path, error))?;
     Ok(Measurement { program, note: format!("kanjo {}", env!("CARGO_PKG_VERSION")) })
 }
 

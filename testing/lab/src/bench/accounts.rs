@@ -1,0 +1,380 @@
+//! Workload generator for the benchmarks: accounts, receivers and payments.
+//!
+//! Everything derives from fixed seeds (same genesis, chain id and wallet ids), so signed payments
+//! cached in a file remain valid for the next run.
+
+use kanjo::error::{CliError, CliResult};
+use kanjo::load::PreparedRequest;
+use kanjo::output::text::grouped;
+use kanjo::{GenesisPlan, vsm_and_jpy};
+use kanjo_api::frames;
+use kanjo_client::TransactionBuilder;
+use kanjo_types::signature::{KeyKind, SecretKey};
+use kanjo_types::transaction::OPERATIONS_MAX;
+use kanjo_types::{Access, Amount, ChainId, Genesis, Operation, TokenId, UserId, WalletId, codec};
+use std::time::Duration;
+use zeroize::Zeroizing;
+
+/// The token that is transferred: VSM, the first token of the genesis.
+const TOKEN: TokenId = TokenId(1);
+/// The ledger's deduplication window for transaction ids.
+const WINDOW: Duration = Duration::from_secs(7 * 86_400);
+/// Validity period of signed payments.
+pub const VALID_FOR: Duration = Duration::from_secs(6 * 86_400);
+/// Genesis time: 2026-01-01.
+const GENESIS_MS: u64 = 1_767_225_600_000;
+// Creating an account takes two or three operations, which must not straddle two transactions.
+const _: () = assert!(OPERATIONS_MAX.is_multiple_of(2) && OPERATIONS_MAX.is_multiple_of(3));
+/// With `--batch`, the operator's wallets from this number up are accounts. Lower numbers are
+/// receivers.
+const FIRST_ACCOUNT_NUMBER: u64 = 1_000_000;
+/// Domain separators for key seeds.
+const SEED_OPERATOR: u8 = 1;
+const SEED_ACCOUNT: u8 = 2;
+const SEED_VOTE: u8 = 3;
+
+/// Parameters of a benchmark workload.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WorkloadConfig {
+    /// Number of accounts.
+    pub accounts: u64,
+    /// Number of accounts that pay.
+    pub payments: u64,
+    /// Payments per paying account. The initial balance is multiplied by the same factor.
+    pub times: u64,
+    /// Payments per transaction (one signature), if payments are batched.
+    pub batch_size: Option<u64>,
+    /// Approximate number of payments per request.
+    pub payments_per_request: u64,
+    /// Number of receiving wallets.
+    pub receivers: u64,
+}
+
+impl WorkloadConfig {
+    /// Returns the number of accounts that are created, and whose payments are signed, as one unit:
+    /// as many as one transaction can create or, with batching, as many whole batches as fit in
+    /// `OPERATIONS_MAX`.
+    pub fn chunk_size(&self) -> u64 {
+        let operations = OPERATIONS_MAX as u64;
+        match self.batch_size {
+            None => operations / 3,
+            Some(legs) => operations / legs.clamp(1, operations) * legs.clamp(1, operations),
+        }
+    }
+
+    /// Returns the number of chunks.
+    pub fn chunk_count(&self) -> u64 {
+        self.accounts.div_ceil(self.chunk_size())
+    }
+
+    /// Returns the total number of payments.
+    pub fn total_payments(&self) -> u64 {
+        self.payments * self.times
+    }
+
+    /// Returns the total amount paid: (1 + 2 + … + paying accounts) × payments per account.
+    pub fn sum(&self) -> u128 {
+        let n = u128::from(self.payments);
+        n * (n + 1) / 2 * u128::from(self.times)
+    }
+
+    /// Formats [`WorkloadConfig::sum`] as an equation for the report.
+    pub fn sum_equation(&self) -> String {
+        let (last, sum) = (grouped(self.payments), grouped(self.sum()));
+        match self.times {
+            1 => format!("1 + 2 + … + {last} = {sum}"),
+            times => format!("{times} × (1 + 2 + … + {last}) = {sum}"),
+        }
+    }
+}
+
+fn seed(kind: u8, number: u64) -> [u8; 32] {
+    let mut seed = [kind; 32];
+    seed.iter_mut().zip(number.to_le_bytes()).for_each(|(to, from)| *to = from);
+    seed
+}
+
+fn key(kind: u8, number: u64) -> CliResult<SecretKey> {
+    let key = SecretKey::from_seed(KeyKind::Ed25519, seed(kind, number));
+    key.map_err(|error| CliError::new("key", error))
+}
+
+/// Returns the operator's key.
+pub fn operator() -> CliResult<SecretKey> {
+    key(SEED_OPERATOR, 0)
+}
+
+/// Returns the seed of the operator's key, for a node that holds it as a custodial key.
+pub fn operator_seed() -> Zeroizing<[u8; 32]> {
+    Zeroizing::new(seed(SEED_OPERATOR, 0))
+}
+
+/// Returns the genesis plan of the benchmark ledger. Its keys are public, so use it only for
+/// benchmarks.
+pub fn plan(operator: &SecretKey) -> CliResult<GenesisPlan> {
+    let access = Access::Single(operator.public());
+    let mut plan = GenesisPlan::new("Kanjo bench", vec![("operator".to_owned(), access)])?;
+    plan.replay_window = WINDOW;
+    plan.time_ms = GENESIS_MS;
+    plan.vote_secret = Zeroizing::new([SEED_VOTE; 32]);
+    plan.tokens = vsm_and_jpy("operator");
+    Ok(plan)
+}
+
+/// Generates the transactions of a benchmark.
+pub struct Workload {
+    /// Chain id of the ledger.
+    pub chain: ChainId,
+    /// Workload parameters.
+    pub config: WorkloadConfig,
+    /// Number of completed rounds. After the first, accounts already exist and setup refunds them
+    /// from the receivers.
+    pub round: u64,
+    operator: SecretKey,
+    operator_id: UserId,
+}
+
+/// The transactions for one chunk of accounts.
+pub struct Chunk {
+    /// Frames that create and fund the accounts.
+    pub setup: Vec<u8>,
+    /// Signed payments, grouped into requests. Empty unless requested.
+    pub payments: Vec<PreparedRequest>,
+    /// Number of accounts in the chunk.
+    pub accounts: u64,
+}
+
+impl Workload {
+    /// Creates the generator for the ledger defined by `genesis`.
+    pub fn new(genesis: &Genesis, operator: SecretKey, config: &WorkloadConfig) -> CliResult<Self> {
+        let operator_id =
+            genesis.user_id("operator").ok_or_else(|| CliError::new("genesis", "no operator"))?;
+        let config = config.clone();
+        Ok(Self { chain: genesis.chain_id(), config, round: 0, operator, operator_id })
+    }
+
+    /// Returns the id of receiving wallet `number`, modulo the number of receivers.
+    pub fn receiver(&self, number: u64) -> WalletId {
+        WalletId::derive(self.chain, self.operator_id, number % self.config.receivers)
+    }
+
+    /// Returns the wallet id of an account in batch mode, where the operator owns all accounts.
+    pub fn account(&self, number: u64) -> WalletId {
+        WalletId::derive(self.chain, self.operator_id, FIRST_ACCOUNT_NUMBER + number)
+    }
+
+    /// Returns one frame that creates all receiving wallets.
+    pub fn receivers(&self) -> Vec<u8> {
+        let open = |number| Operation::CreateWallet { owner: self.operator_id, number };
+        let operations: Vec<Operation> = (0..self.config.receivers).map(open).collect();
+        self.setup(&operations, u64::MAX)
+    }
+
+    /// Packs `operations` into as many framed operator transactions as needed. An account is never
+    /// split: its two or three operations divide `OPERATIONS_MAX`.
+    fn setup(&self, operations: &[Operation], salt: u64) -> Vec<u8> {
+        let mut out = Vec::new();
+        for part in operations.chunks(OPERATIONS_MAX) {
+            let draft = TransactionBuilder::new(self.chain, self.operator_id)
+                .operations(part.iter().cloned());
+            let body = draft.valid_for(VALID_FOR).body_with_salt(salt);
+            frames::append(&codec::to_bytes(&body.sign(&self.operator)), &mut out);
+        }
+        out
+    }
+
+    /// Generates the chunk at `position`. Account n (counted from 1) is funded with n base units
+    /// per payment, and pays n to receiver n mod `receivers`.
+    pub fn chunk(&self, position: u64, with_payments: bool) -> CliResult<Chunk> {
+        let size = self.config.chunk_size();
+        let first = position * size + 1;
+        let last = (first + size - 1).min(self.config.accounts);
+        if self.config.batch_size.is_some() {
+            return Ok(self.batch_chunk(position, first, last, with_payments));
+        }
+        let accounts = last + 1 - first;
+        let mut operations = Vec::with_capacity(3 * size as usize);
+        let paying = (self.config.payments + 1).saturating_sub(first).min(accounts);
+        // Split into requests of roughly equal size.
+        let paying = paying * self.config.times;
+        let requests = paying.div_ceil(self.config.payments_per_request).max(1);
+        let per_request = paying.div_ceil(requests).max(1);
+        let mut payments: Vec<PreparedRequest> = Vec::new();
+        let mut payers = Vec::new();
+        for number in first..=last {
+            let key = key(SEED_ACCOUNT, number)?;
+            let access = Access::Single(key.public());
+            let user = UserId::derive(self.chain, &access, 0);
+            let wallet = WalletId::derive(self.chain, user, 0);
+            let amount = self.balance(number);
+            if self.round == 0 {
+                operations.push(Operation::CreateUser { access, number: 0 });
+                operations.push(Operation::CreateWallet { owner: user, number: 0 });
+                operations.push(Operation::Issue { token: TOKEN, to: wallet, amount });
+            } else {
+                operations.push(self.refund(wallet, number));
+            }
+            if with_payments && number <= self.config.payments {
+                payers.push((number, key, user, wallet));
+            }
+        }
+        for time in 0..self.config.times {
+            for (number, key, user, wallet) in &payers {
+                let operation = self.payment(*wallet, *number);
+                let draft = TransactionBuilder::new(self.chain, *user)
+                    .operation(operation)
+                    .valid_for(VALID_FOR);
+                let salt = (self.round << 48) + time * self.config.accounts + number;
+                let signed = draft.body_with_salt(salt).sign(key);
+                append(&mut payments, &codec::to_bytes(&signed), 1, per_request);
+            }
+        }
+        let setup = self.setup(&operations, (self.round << 48) + position);
+        Ok(Chunk { setup, payments, accounts })
+    }
+
+    /// Returns the initial balance of an account.
+    fn balance(&self, number: u64) -> Amount {
+        Amount(u128::from(number) * u128::from(self.config.times))
+    }
+
+    /// Returns one payment of an account: its balance divided by `times`.
+    fn payment(&self, account: WalletId, number: u64) -> Operation {
+        self.transfer(account, self.receiver(number), Amount(u128::from(number)))
+    }
+
+    /// Returns the transfer that refunds everything an account paid.
+    fn refund(&self, account: WalletId, number: u64) -> Operation {
+        self.transfer(self.receiver(number), account, self.balance(number))
+    }
+
+    fn transfer(&self, from: WalletId, to: WalletId, amount: Amount) -> Operation {
+        let reference = String::new();
+        Operation::Transfer { token: TOKEN, from, to, amount, reference }
+    }
+
+    /// Generates a chunk in batch mode, where accounts are wallets of the operator.
+    fn batch_chunk(&self, position: u64, first: u64, last: u64, with_payments: bool) -> Chunk {
+        let legs = self.config.batch_size.unwrap_or(1).max(1);
+        let mut operations = Vec::new();
+        let mut batch = Vec::new();
+        let mut payments: Vec<PreparedRequest> = Vec::new();
+        for number in first..=last {
+            let wallet_number = FIRST_ACCOUNT_NUMBER + number;
+            let wallet = self.account(number);
+            let (owner, amount) = (self.operator_id, self.balance(number));
+            if self.round == 0 {
+                operations.push(Operation::CreateWallet { owner, number: wallet_number });
+                operations.push(Operation::Issue { token: TOKEN, to: wallet, amount });
+            } else {
+                operations.push(self.refund(wallet, number));
+            }
+            let pays = with_payments && number <= self.config.payments;
+            if pays {
+                batch.push(self.payment(wallet, number));
+            }
+            let full = batch.len() as u64 >= legs || number == last;
+            if full && !batch.is_empty() {
+                let count = batch.len() as u64;
+                let draft = TransactionBuilder::new(self.chain, self.operator_id)
+                    .operations(std::mem::take(&mut batch))
+                    .valid_for(VALID_FOR);
+                for time in 0..self.config.times {
+                    let salt = (1 << 40) + time * self.config.accounts + number;
+                    let draft = draft.clone();
+                    let signed = draft.body_with_salt((self.round << 48) + salt);
+                    let signed = codec::to_bytes(&signed.sign(&self.operator));
+                    append(&mut payments, &signed, count, self.config.payments_per_request);
+                }
+            }
+        }
+        let setup = self.setup(&operations, (self.round << 48) + position);
+        Chunk { setup, payments, accounts: last + 1 - first }
+    }
+}
+
+/// Appends a transaction to the last request, or starts a new request if that would exceed
+/// `max_payments`.
+fn append(
+    requests: &mut Vec<PreparedRequest>,
+    transaction: &[u8],
+    payments: u64,
+    max_payments: u64,
+) {
+    let fits = requests.last().is_some_and(|last| last.payments + payments <= max_payments.max(1));
+    if !fits {
+        requests.push(PreparedRequest { bytes: Vec::new(), transactions: 0, payments: 0 });
+    }
+    if let Some(last) = requests.last_mut() {
+        frames::append(transaction, &mut last.bytes);
+        last.transactions += 1;
+        last.payments += payments;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn bench(config: &WorkloadConfig) -> Workload {
+        let operator = operator().expect("key");
+        let genesis = plan(&operator).expect("plan").genesis().expect("genesis");
+        genesis.check().expect("valid");
+        Workload::new(&genesis, operator, config).expect("bench")
+    }
+
+    #[test]
+    fn every_account_pays_its_whole_balance_in_equal_parts() {
+        for (legs, times) in [(None, 1), (None, 3), (Some(7), 1), (Some(7), 2), (Some(8_190), 1)] {
+            let (accounts, payments) = (5_000, 4_500);
+            let config = WorkloadConfig {
+                accounts,
+                payments,
+                times,
+                batch_size: legs,
+                payments_per_request: 1_000,
+                receivers: 9,
+            };
+            let bench = bench(&config);
+            let mut sum = 0u128;
+            let mut counted = 0u64;
+            let mut ids = std::collections::BTreeSet::new();
+            for position in 0..config.chunk_count() {
+                let chunk = bench.chunk(position, true).expect("made");
+                for request in chunk.payments {
+                    let ranges = frames::split(&request.bytes).expect("frames");
+                    assert_eq!(ranges.len(), request.transactions);
+                    counted += request.payments;
+                    for range in ranges {
+                        let raw = &request.bytes[range];
+                        let (signed, _) =
+                            kanjo_types::stored::decode_signed(raw).expect("canonical");
+                        signed.body.validate().expect("valid");
+                        assert!(ids.insert(signed.body.id()), "transaction ids must be unique");
+                        for operation in &signed.body.operations {
+                            let Operation::Transfer { amount, .. } = operation else {
+                                panic!("not a payment");
+                            };
+                            sum += amount.0;
+                        }
+                    }
+                }
+            }
+            assert_eq!((counted, sum), (4_500 * times, config.sum()), "{legs:?}");
+        }
+    }
+
+    #[test]
+    fn the_ledger_is_the_same_on_every_run() {
+        let (accounts, payments, times) = (1, 1, 1);
+        let config = WorkloadConfig {
+            accounts,
+            payments,
+            times,
+            batch_size: None,
+            payments_per_request: 1,
+            receivers: 1,
+        };
+        assert_eq!(bench(&config).chain, bench(&config).chain);
+    }
+}

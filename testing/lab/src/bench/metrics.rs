@@ -1,0 +1,121 @@
+//! Resource usage scraped from a node's metrics: CPU time per stage, log bytes and memory.
+
+use super::node_process::NodeProcess;
+use kanjo::error::{CliError, CliResult};
+use kanjo::output::format;
+use kanjo_client::Client;
+use std::collections::BTreeMap;
+
+/// A node's metrics at one point in time.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct MetricsSample {
+    /// CPU seconds of the whole process.
+    pub cpu: f64,
+    /// CPU seconds per pipeline stage.
+    pub stages: BTreeMap<String, f64>,
+    /// Bytes appended to the block log.
+    pub log_bytes: f64,
+    /// Number of final blocks.
+    pub blocks: f64,
+    /// Resident memory in bytes.
+    pub rss_bytes: u64,
+    /// Height up to which checkpoints cover all state.
+    pub checkpointed: u64,
+}
+
+impl MetricsSample {
+    /// Fetches the metrics of the node behind `client`.
+    pub fn fetch(client: &Client) -> CliResult<Self> {
+        Ok(parse(&client.metrics()?))
+    }
+
+    /// Fetches the metrics of a child node, falling back to `/proc` for its total CPU time. Fails
+    /// if the node reports no per-stage CPU time.
+    pub fn fetch_from_child(client: &Client, node: &NodeProcess) -> CliResult<Self> {
+        let mut measure = Self::fetch(client)?;
+        if measure.cpu == 0.0 {
+            measure.cpu = process_cpu(node.id());
+        }
+        if measure.stages.is_empty() {
+            return Err(CliError::new("metrics", "the node does not report CPU time per stage"));
+        }
+        Ok(measure)
+    }
+
+    /// Returns the CPU seconds each stage used since `before`, in pipeline order.
+    pub fn stages_since(&self, before: &Self) -> Vec<(String, f64)> {
+        const ORDER: [&str; 6] = ["network", "signature", "execution", "tree", "log", "background"];
+        let rank =
+            |name: &str| ORDER.iter().position(|known| *known == name).unwrap_or(ORDER.len());
+        let mut used: Vec<(String, f64)> = self
+            .stages
+            .iter()
+            .map(|(name, after)| {
+                let earlier = before.stages.get(name).copied().unwrap_or_default();
+                (name.clone(), format::increase(earlier, *after))
+            })
+            .collect();
+        used.sort_by_key(|(name, _)| rank(name));
+        used
+    }
+}
+
+fn parse(text: &str) -> MetricsSample {
+    let mut measure = MetricsSample::default();
+    for line in text.lines().filter(|line| !line.starts_with('#')) {
+        let Some((name, value)) = line.rsplit_once(' ') else { continue };
+        let Ok(value) = value.parse::<f64>() else { continue };
+        match name {
+            "kanjo_cpu_seconds_total" | "process_cpu_seconds_total" => measure.cpu = value,
+            "kanjo_log_bytes_total" => measure.log_bytes = value,
+            "kanjo_blocks_total" => measure.blocks = value,
+            "kanjo_checkpointed_height" => measure.checkpointed = value as u64,
+            "process_resident_memory_bytes" => measure.rss_bytes = value as u64,
+            _ => {
+                let stage = name
+                    .strip_prefix("kanjo_stage_cpu_seconds_total{stage=\"")
+                    .and_then(|rest| rest.strip_suffix("\"}"));
+                if let Some(stage) = stage {
+                    measure.stages.insert(stage.to_owned(), value);
+                }
+            }
+        }
+    }
+    measure
+}
+
+/// Returns the CPU seconds this process has used.
+pub fn own_cpu() -> f64 {
+    process_cpu(std::process::id())
+}
+
+/// Returns the user plus system CPU seconds of process `id`, read from `/proc`.
+pub fn process_cpu(id: u32) -> f64 {
+    let stat = std::fs::read_to_string(format!("/proc/{id}/stat")).unwrap_or_default();
+    let after_name = stat.rsplit_once(") ").map_or("", |(_, rest)| rest);
+    let ticks = after_name.split(' ').skip(11).take(2).filter_map(|text| text.parse::<u64>().ok());
+    format::ticks_to_seconds(ticks.sum())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn metrics_are_read() {
+        let text = "# HELP x\nkanjo_stage_cpu_seconds_total{stage=\"tree\"} 1.5\n\
+            kanjo_stage_cpu_seconds_total{stage=\"network\"} 0.5\nkanjo_log_bytes_total 1234\n\
+            process_resident_memory_bytes 4096\nkanjo_cpu_seconds_total 2.25\n# EOF\n";
+        let measure = parse(text);
+        assert_eq!(measure.rss_bytes, 4096);
+        assert!((measure.cpu - 2.25).abs() < 1e-9);
+        let since = measure.stages_since(&MetricsSample::default());
+        let names: Vec<&str> = since.iter().map(|(name, _)| name.as_str()).collect();
+        assert_eq!(names, ["network", "tree"]);
+    }
+
+    #[test]
+    fn own_cpu_time_is_readable() {
+        assert!(own_cpu() >= 0.0);
+    }
+}

@@ -1,0 +1,234 @@
+//! `kanjo bench`: benchmarks of this machine.
+//!
+//! ```text
+//!  this process                                          node (child process, `kanjo`)
+//!  1 accounts 1 … N with balances 1 … N ──── batches ──▶ creates, issues
+//!  2 sign every payment                                  idle
+//!  3 start the clock ── signed frames, keep-alive HTTP ▶ verify, execute, link, tree, fsync
+//!  4 stop the clock; query every receiver ─────────────▶ balances sum to 1 + 2 + … + N ?
+//! ```
+
+pub mod accounts;
+mod cluster;
+mod cluster_report;
+mod energy;
+pub mod growth;
+pub mod members;
+pub mod metrics;
+mod netting;
+mod node_process;
+mod paced;
+mod payment_file;
+pub mod prepare;
+mod report;
+mod sql;
+
+use accounts::WorkloadConfig;
+use clap::{Args, Subcommand};
+use indicatif::{ProgressBar, ProgressStyle};
+use kanjo::GenesisPlan;
+use kanjo::context::Context;
+use kanjo::error::{CliError, CliResult};
+use kanjo::load::{self, LoadOptions};
+use kanjo_client::{Client, Limits};
+use metrics::MetricsSample;
+use node_process::NodeProcess;
+use prepare::PreparedPayments;
+use report::NodeResults;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+/// Benchmark payments and SQL on this machine.
+#[derive(Debug, Subcommand)]
+pub enum BenchCommand {
+    /// Run the e-money benchmark: N accounts with balances 1 … N each pay their whole balance.
+    #[command(after_help = "Example:\n  kanjo bench emoney --accounts 1000000\n  \
+        kanjo bench emoney --accounts 1000000 --batch 8190 --json\n  \
+        kanjo bench emoney --nodes 3\n\n\
+        The node runs as a separate process. Payments are signed before timing starts and sent\n\
+        over loopback HTTP. Afterwards the total received must equal 1 + 2 + … + N.")]
+    Emoney(EmoneyArgs),
+    /// Measure payment cost and restart time as accounts and history grow.
+    #[command(after_help = "Example:\n  kanjo bench growth\n  \
+        kanjo bench growth --accounts 10000,1000000 --payments 10000000,50000000 --json\n\n\
+        Each account count gets a new ledger in which all accounts pay. The largest ledger\n\
+        continues until it holds the requested numbers of payments. The node is restarted\n\
+        after each measurement.")]
+    Growth(growth::GrowthArgs),
+    /// Compare decentralised netting (ring, masked ring, hidden round) with a central solver.
+    #[command(after_help = "Example:\n  kanjo bench netting\n  \
+        kanjo bench netting --banks 32 --obligations 40000 --lost 3 --json\n\n\
+        All banks are simulated on this machine's cores, without a network.\n\
+        Obligations are signed by both banks before a round begins.")]
+    Netting(netting::NettingArgs),
+    /// Benchmark SQL over the PostgreSQL wire protocol, side by side with a PostgreSQL server.
+    #[command(after_help = "Example:\n  kanjo bench sql\n  \
+        kanjo bench sql --rows 100000 --seconds 1 --json\n\n\
+        Starts a node and a temporary instance of the installed PostgreSQL with default\n\
+        settings, and runs the same statements on both through the same client, in interleaved\n\
+        rounds. Both are removed afterwards. Takes about three minutes.")]
+    Sql(sql::SqlArgs),
+}
+
+/// Options of `kanjo bench emoney`.
+#[derive(Debug, Args)]
+pub struct EmoneyArgs {
+    /// Number of accounts, with balances of 1 … N base units.
+    #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = to(100_000_000))]
+    accounts: u64,
+    /// Number of accounts that pay, lowest balance first (default: all).
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    payments: Option<u64>,
+    /// Payments per account; initial balances are multiplied by the same factor.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = to(100_000))]
+    times: u64,
+    /// Send batches of this many payments, signed once by the operator, who then owns all accounts.
+    #[arg(long, value_name = "LEGS", value_parser = clap::value_parser!(u16).range(1..=8190))]
+    batch: Option<u16>,
+    /// Store signed payments in FILE instead of in memory, and reuse them in matching runs.
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Approximate number of payments per request.
+    #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = to(65_536))]
+    frame: u64,
+    /// Connections, each with one request in flight.
+    #[arg(long, value_name = "N", default_value_t = 4, value_parser = to(256))]
+    connections: u64,
+    /// Number of receiving wallets.
+    #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = to(8_000))]
+    receivers: u64,
+    /// Data directory of the node, kept afterwards (default: a temporary directory).
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// Benchmark a cluster with this many executors, at several rates.
+    #[arg(long, value_name = "N", value_parser = to(64))]
+    nodes: Option<u64>,
+    /// Number of witnesses in the cluster.
+    #[arg(long, value_name = "N", default_value_t = 0, requires = "nodes",
+        value_parser = clap::value_parser!(u64).range(0..=64))]
+    witnesses: u64,
+    /// Send all payments to the first node instead of spreading them over all nodes.
+    #[arg(long, requires = "nodes")]
+    all_to_one: bool,
+    /// Payments per second; repeat for several rates (default: 1000, 5000, 10000). The remaining
+    /// payments, and all batches, are sent at maximum speed.
+    #[arg(long = "rate", value_name = "N", requires = "nodes", value_parser = to(1_000_000))]
+    rates: Vec<u64>,
+    /// Path of the sentinel binary (default: next to this binary).
+    #[arg(long, value_name = "FILE", requires = "nodes")]
+    sentinel: Option<PathBuf>,
+}
+
+/// Returns a parser for integers from 1 to `max`.
+fn to(max: u64) -> clap::builder::RangedU64ValueParser<u64> {
+    clap::value_parser!(u64).range(1..=max)
+}
+
+/// Runs `kanjo bench`.
+pub fn run(ctx: &Context, command: &BenchCommand) -> CliResult {
+    match command {
+        BenchCommand::Emoney(args) => emoney(ctx, args),
+        BenchCommand::Growth(args) => growth::run(ctx, args),
+        BenchCommand::Netting(args) => netting::run(ctx, args),
+        BenchCommand::Sql(args) => sql::run(ctx, args),
+    }
+}
+
+fn emoney(ctx: &Context, args: &EmoneyArgs) -> CliResult {
+    let shape = WorkloadConfig {
+        accounts: args.accounts,
+        payments: args.payments.unwrap_or(args.accounts),
+        times: args.times,
+        batch_size: args.batch.map(u64::from),
+        payments_per_request: args.frame,
+        receivers: args.receivers,
+    };
+    if shape.payments > shape.accounts {
+        return Err(CliError::usage(format!(
+            "--payments {} exceeds --accounts {}: use --times to make accounts pay more than once",
+            shape.payments, shape.accounts
+        )));
+    }
+    let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
+    kanjo::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
+    let data = args.data.clone().unwrap_or_else(|| temporary.path().join("node"));
+    if let Some(nodes) = args.nodes {
+        return cluster::run(ctx, args, &shape, &data, nodes);
+    }
+    let figures = measure(ctx, args, &shape, &data)?;
+    figures.show(ctx, &shape, args.connections, args.data.as_deref())
+}
+
+fn measure(
+    ctx: &Context,
+    args: &EmoneyArgs,
+    shape: &WorkloadConfig,
+    data: &std::path::Path,
+) -> CliResult<NodeResults> {
+    let operator = accounts::operator()?;
+    let plan = accounts::plan(&operator)?;
+    let genesis = GenesisPlan::create(&plan, data)?;
+    let node = NodeProcess::start(data)?;
+    // Requests may queue behind many others, and responses to batches are large.
+    let limits = Limits { submit: Duration::from_secs(600), ..Limits::default() };
+    let client = Client::with_limits(node.api(), limits)?;
+    let bench = accounts::Workload::new(&genesis, operator, shape)?;
+
+    let start = Instant::now();
+    let bar = bar(ctx, "Accounts", shape.accounts);
+    let prepared = prepare::run(&bench, &client, args.file.as_deref(), &bar);
+    bar.finish_and_clear();
+    let PreparedPayments { requests, reused } = prepared?;
+    let setup = start.elapsed();
+
+    let before = MetricsSample::fetch_from_child(&client, &node)?;
+    let load_before = metrics::own_cpu();
+    let bar = self::bar(ctx, "Payments", shape.total_payments());
+    let connections = usize::try_from(args.connections).unwrap_or(1);
+    let sending = LoadOptions { clients: std::slice::from_ref(&client), connections, pace: None };
+    let outcome = load::run(&sending, &*requests, &|answered| bar.set_position(answered.total));
+    bar.finish_and_clear();
+    let outcome = outcome?;
+    let load_cpu = kanjo::output::format::increase(load_before, metrics::own_cpu());
+    let after = MetricsSample::fetch_from_child(&client, &node)?;
+    let received = prepare::received(&bench, &client)?;
+    let stop = Instant::now();
+    node.stop()?;
+    Ok(NodeResults {
+        setup,
+        reused,
+        outcome,
+        load_cpu,
+        before,
+        after,
+        received,
+        stop: stop.elapsed(),
+    })
+}
+
+/// Prints a message above a progress bar. If the bar is hidden, prints it to stderr, except in JSON
+/// mode.
+pub fn print_above_bar(ctx: &Context, bar: &ProgressBar, message: &str) {
+    if !bar.is_hidden() {
+        bar.println(message);
+    } else if !ctx.json {
+        eprintln!("{message}");
+    }
+}
+
+/// Returns a progress bar that shows count and rate. It is hidden in JSON mode.
+pub fn bar(ctx: &Context, title: &'static str, length: u64) -> ProgressBar {
+    if ctx.json {
+        return ProgressBar::hidden();
+    }
+    let template =
+        format!("  {title:<9} {{bar:40}} {{human_pos}} of {{human_len}}  {{rate}}  {{msg}}");
+    let style = ProgressStyle::with_template(&template)
+        .unwrap_or_else(|_| ProgressStyle::default_bar())
+        .with_key("rate", |state: &indicatif::ProgressState, out: &mut dyn std::fmt::Write| {
+            let rate = kanjo::output::format::per_second(state.pos(), state.elapsed());
+            // A failure to draw the progress bar must not stop the benchmark.
+            let _ = write!(out, "{}/s", kanjo::output::text::grouped(rate));
+        });
+    ProgressBar::new(length).with_style(style.progress_chars("━╸─"))
+}

@@ -1,0 +1,224 @@
+//! `kanjo bench sql`: benchmarks SQL over the PostgreSQL wire protocol against a PostgreSQL server.
+//!
+//! ```text
+//!  this process                              node (child process)       temporary PostgreSQL
+//!  1 N wallets with 1 … N, some tables ────▶ ledger transactions ─────▶ the same rows
+//!  2 each case, in interleaved rounds ─────▶ the same statements ─────▶ through the same client
+//!  3 total balance = 1 + 2 + … + N ? ──────▶ wallet_states ───────────▶ wallet_states
+//! ```
+
+mod client;
+mod postgres;
+mod report;
+mod rounds;
+mod target;
+mod workload;
+
+use super::accounts::{self, Workload, WorkloadConfig};
+use super::node_process::NodeProcess;
+use super::{bar, prepare, to};
+use clap::Args;
+use client::{Session, to_cli_error};
+use futures_util::SinkExt as _;
+use indicatif::{ProgressBar, ProgressStyle};
+use kanjo::GenesisPlan;
+use kanjo::context::{Context, print_json};
+use kanjo::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo_client::keys::{KeyFile, KeyStore, Protection};
+use kanjo_client::{Client, Limits};
+use kanjo_types::signature::KeyKind;
+use postgres::{Binaries, Postgres};
+use report::{CaseResult, Report};
+use rounds::Rounds;
+use std::fs::Permissions;
+use std::io::Cursor;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::time::Duration;
+use target::Target;
+use workload::{CASES, WorkKind};
+
+/// The SQL role of the operator, who owns all wallets.
+const ROLE: &str = "bench";
+/// Operations per account-creation transaction.
+const BATCH_SIZE: u64 = 8_190;
+/// Wallets per `COPY` when loading PostgreSQL.
+const WALLETS_PER_COPY: u64 = 50_000;
+
+/// Options of `kanjo bench sql`.
+#[derive(Debug, Args)]
+pub struct SqlArgs {
+    /// Number of funded wallets, which is the input size of the GROUP BY case.
+    #[arg(long, value_name = "N", default_value_t = 1_000_000,
+        value_parser = clap::value_parser!(u64).range(1_000..=20_000_000))]
+    rows: u64,
+    /// Duration of each round, in seconds.
+    #[arg(long, value_name = "S", default_value_t = 2, value_parser = to(600))]
+    seconds: u64,
+    /// Rounds per case; medians are reported.
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = to(99))]
+    rounds: u64,
+    /// Benchmark only the node, even if PostgreSQL is installed.
+    #[arg(long)]
+    alone: bool,
+}
+
+/// Runs `kanjo bench sql`.
+pub fn run(ctx: &Context, args: &SqlArgs) -> CliResult {
+    let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
+    let dir = temporary.path();
+    kanjo::interrupt::remove_on_interrupt(dir.to_path_buf());
+    // PostgreSQL may run as another user, who must be able to traverse to its directory.
+    std::fs::set_permissions(dir, Permissions::from_mode(0o711))
+        .map_err(|error| CliError::file(dir, error))?;
+    let (accounts, times, legs) = (args.rows, 1, Some(BATCH_SIZE));
+    let shape = WorkloadConfig {
+        accounts,
+        payments: accounts,
+        times,
+        batch_size: legs,
+        payments_per_request: 1_000,
+        receivers: 1,
+    };
+    let operator = accounts::operator()?;
+    let plan = accounts::plan(&operator)?;
+    let genesis = GenesisPlan::create(&plan, &dir.join("node"))?;
+    let bench = Workload::new(&genesis, operator, &shape)?;
+    let node = start_node(dir)?;
+
+    let start = bar(ctx, "Accounts", args.rows);
+    let limits = Limits { submit: Duration::from_secs(600), ..Limits::default() };
+    let created = prepare::accounts(&bench, &Client::with_limits(node.api(), limits)?, &start);
+    start.finish_and_clear();
+    created?;
+
+    let wallet = |number: u64| bench.account(number).to_string();
+    let mut kanjo = Target::new("Kanjo", config(&node)?, args.rows, &wallet);
+    let session = Session::open(&kanjo.config)?;
+    kanjo.fill(&session)?;
+    kanjo.update_items(&session)?;
+    let binaries = if args.alone { None } else { Binaries::find() };
+    let server = binaries.map(|binaries| Postgres::start(&binaries, &dir.join("postgresql")));
+    let server = server.transpose()?;
+    let other = match &server {
+        None => None,
+        Some(server) => {
+            let side = Target::new(&server.name, server.config(), args.rows, &wallet);
+            load_postgres(ctx, &side)?;
+            Some(side)
+        }
+    };
+
+    let cases = measure(ctx, args, &kanjo, other.as_ref())?;
+    let sides = std::iter::once(&kanjo).chain(other.as_ref());
+    let sums =
+        sides.map(|side| is_total_conserved(side, &shape)).collect::<CliResult<Vec<bool>>>()?;
+    let repeated = |side: &Target<'_>| side.retries.load(std::sync::atomic::Ordering::Relaxed);
+    let report = Report {
+        cases,
+        postgresql: server.as_ref().map(|server| server.name.clone()),
+        wallets: args.rows,
+        rounds: args.rounds,
+        seconds: args.seconds,
+        retries: (repeated(&kanjo), other.as_ref().map_or(0, repeated)),
+        sum_ok: sums.iter().all(|ok| *ok),
+    };
+    drop(session);
+    node.stop()?;
+    if ctx.json {
+        print_json(&report.to_json())
+    } else {
+        report.print()
+    }
+    if report.sum_ok {
+        return Ok(());
+    }
+    let code = if ctx.json { ALREADY_REPORTED } else { "bench" };
+    Err(CliError::new(code, "the total balance of all wallets does not equal the amount issued"))
+}
+
+/// Starts a node that serves SQL and holds the operator's key as a custodial key.
+fn start_node(dir: &Path) -> CliResult<NodeProcess> {
+    let seed = accounts::operator_seed();
+    let key = KeyFile::from_seed(ROLE, KeyKind::Ed25519, &seed, Protection::Plain)?;
+    let key = KeyStore::new(dir.join("keys")).save(&key)?;
+    let role = format!("{ROLE}={}", key.display());
+    NodeProcess::start_with(&dir.join("node"), &["--sql", "127.0.0.1:0", "--sql-role", &role])
+}
+
+fn config(node: &NodeProcess) -> CliResult<tokio_postgres::Config> {
+    let url = node.sql().ok_or_else(|| CliError::new("sql", "the node does not serve SQL"))?;
+    let config = url.parse::<tokio_postgres::Config>();
+    let mut config = config.map_err(|error| CliError::new("sql", error))?;
+    config.user(ROLE);
+    Ok(config)
+}
+
+/// Loads PostgreSQL with equivalents of the ledger's built-in tables and with the application
+/// tables.
+fn load_postgres(ctx: &Context, side: &Target<'_>) -> CliResult {
+    let session = Session::open(&side.config)?;
+    session.run(target::LEDGER_SCHEMA)?;
+    let bar = bar(ctx, "Wallets", side.wallets);
+    let each = usize::try_from(WALLETS_PER_COPY).unwrap_or(1);
+    for from in (1..=side.wallets).step_by(each) {
+        let to = (from + WALLETS_PER_COPY - 1).min(side.wallets);
+        let rows = (from..=to).map(|number| format!("{}\t1\t{number}\n", (side.wallet)(number)));
+        let rows = Cursor::new(rows.collect::<String>().into_bytes());
+        let copied = session.wait(async {
+            let sink = session.client.copy_in("COPY wallet_states FROM STDIN").await?;
+            let mut sink = std::pin::pin!(sink);
+            sink.send(rows).await?;
+            sink.finish().await
+        });
+        bar.inc(copied.map_err(|error| to_cli_error(&error))?);
+    }
+    bar.finish_and_clear();
+    side.fill(&session)?;
+    // Autovacuum would do this eventually.
+    session.run("VACUUM ANALYZE")
+}
+
+/// Runs all cases, interleaving the two servers round by round.
+fn measure(
+    ctx: &Context,
+    args: &SqlArgs,
+    kanjo: &Target<'_>,
+    other: Option<&Target<'_>>,
+) -> CliResult<Vec<CaseResult>> {
+    let time = Duration::from_secs(args.seconds);
+    let progress = progress(ctx, args.rounds * CASES.len() as u64);
+    let mut cases = Vec::new();
+    for case in CASES {
+        let (mut ours, mut theirs) = (Rounds::default(), Rounds::default());
+        for _ in 0..args.rounds {
+            progress.set_message(case.work.title("all"));
+            if case.work != WorkKind::SelectAsOf || kanjo.as_of_height.is_some() {
+                ours.add(kanjo, case, time)?;
+            }
+            if let Some(other) = other.filter(|_| case.work != WorkKind::SelectAsOf) {
+                theirs.add(other, case, time)?;
+            }
+            progress.inc(1);
+        }
+        cases.push(CaseResult { case, kanjo: ours, postgresql: theirs });
+    }
+    progress.finish_and_clear();
+    Ok(cases)
+}
+
+fn progress(ctx: &Context, length: u64) -> ProgressBar {
+    if ctx.json {
+        return ProgressBar::hidden();
+    }
+    let style = ProgressStyle::with_template("  Rounds    {bar:40} {pos} of {len}  {msg}");
+    let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());
+    ProgressBar::new(length).with_style(style.progress_chars("━╸─"))
+}
+
+/// Returns whether the total balance still equals the amount issued.
+fn is_total_conserved(side: &Target<'_>, shape: &WorkloadConfig) -> CliResult<bool> {
+    let session = Session::open(&side.config)?;
+    let sum = session.value("SELECT sum(balance) AS total FROM wallet_states WHERE token = 1")?;
+    Ok(sum == shape.sum().to_string())
+}

@@ -1,0 +1,172 @@
+//! The catalogue of attacks, in execution order, with the defence against each.
+
+use super::cluster_port;
+use super::expensive;
+use super::fixture::Fixture;
+use super::tally::{StopSignal, Tally};
+use super::{flood, forge, replay, slow};
+use kanjo::error::{CliError, CliResult};
+
+/// The attacker's level of access.
+pub enum AttackVector {
+    /// An outsider with network access to the nodes.
+    External(fn(&Fixture, &StopSignal) -> CliResult<Tally>),
+    /// An attacker who has compromised a cluster member.
+    CompromisedMember,
+}
+
+/// An attack.
+pub struct Attack {
+    /// Name used with `--only`.
+    pub name: &'static str,
+    /// Human-readable title.
+    pub title: &'static str,
+    /// Description of the defence and its limits.
+    pub defence: &'static str,
+    /// How the attack is carried out.
+    pub vector: AttackVector,
+}
+
+/// Name of the attack whose connections are monitored throughout the drill.
+pub const SLOW: &str = "slow";
+
+/// All attacks. The last one takes a node offline temporarily.
+pub static ALL: [Attack; 12] = [
+    Attack {
+        name: "forge",
+        title: "Forged payments",
+        defence: "Every node verifies every signature, over all bytes of the payment, against the \
+            author's keys in the ledger. Signatures are not malleable, and weak keys that \
+            anyone could sign for are rejected. A validly signed payment from someone else's \
+            wallet is recorded as failed and moves no money.",
+        vector: AttackVector::External(forge::run),
+    },
+    Attack {
+        name: "replay",
+        title: "Replayed payments",
+        defence: "The signed body includes the chain id, an expiry time and a salt, and its digest \
+            is the transaction id. Every node remembers each id until it expires, so an id can \
+            be used only once.",
+        vector: AttackVector::External(replay::replay),
+    },
+    Attack {
+        name: "reorder",
+        title: "Reordered payments",
+        defence: "The order of operations within a transaction is signed. The order of separate \
+            transactions is not: a relay can make one fail by delivering it before the one \
+            that funds it. That failure is permanent, and the payment must be signed again. \
+            Put operations whose order matters in one transaction. Once transactions are in a \
+            block, its header commits to their order.",
+        vector: AttackVector::External(replay::reorder),
+    },
+    Attack {
+        name: "double-spend",
+        title: "Double spending",
+        defence: "The leader orders all payments, whichever node receives them, and debits the \
+            funds as soon as the first payment executes. The second is recorded as failed.",
+        vector: AttackVector::External(replay::double_spend),
+    },
+    Attack {
+        name: "oversized",
+        title: "Oversized requests",
+        defence: "A request is limited to 32 MiB and 65,536 transactions, and a transaction to 2 \
+            MiB. An excessive Content-Length is refused before the body is read; a body \
+            without one is counted as it arrives. All in-flight requests at a node share a \
+            budget of 512 MiB.",
+        vector: AttackVector::External(flood::oversized),
+    },
+    Attack {
+        name: "malformed",
+        title: "Malformed requests",
+        defence: "A transaction has one canonical encoding, and the decoder bounds every length and \
+            the nesting depth. Anything else is refused before any further processing.",
+        vector: AttackVector::External(flood::malformed),
+    },
+    Attack {
+        name: SLOW,
+        title: "Slow senders (Slowloris)",
+        defence: "A slow connection costs the node some memory but no thread. The connection is \
+            closed if the header takes more than 60 seconds or the body more than 30. The \
+            notes on this attack show the observed timeouts.",
+        vector: AttackVector::External(slow::senders),
+    },
+    Attack {
+        name: "silent",
+        title: "Hundreds of idle connections",
+        defence: "An idle connection costs the node some memory but no thread, and is closed after \
+            60 seconds. A node holds at most 4,096 connections, so an attacker who keeps \
+            opening that many delays new clients. A gateway gives one address at most half of \
+            its connection slots, so route untrusted clients through gateways.",
+        vector: AttackVector::External(slow::idle_connections),
+    },
+    Attack {
+        name: "signatures",
+        title: "Signatures that are expensive to verify",
+        defence: "A signature must be verified before it can be refused, but other requests do not \
+            wait for that. Requests with many expensive signatures or keys go to a slow lane \
+            with its own threads and a bounded queue; those threads share the CPU with all \
+            others. Malformed, expired and duplicate transactions are refused before \
+            verification.",
+        vector: AttackVector::External(expensive::signatures),
+    },
+    Attack {
+        name: "look-ups",
+        title: "Queries with the largest responses",
+        defence: "These queries are allowed and are answered. A page is limited to 1,000 items and \
+            a proof to 4,096 rows. The log is read on threads that payments do not use.",
+        vector: AttackVector::External(expensive::large_queries),
+    },
+    Attack {
+        name: "links",
+        title: "Unauthenticated peers on the cluster port",
+        defence: "Nodes communicate only after mutual authentication with keys listed in the \
+            ledger. A handshake times out after 3 seconds, and at most 64 may be in flight; \
+            further ones are rejected. Established connections are unaffected, but a \
+            recovering node would struggle to reconnect during the attack, so put these ports \
+            behind a firewall.",
+        vector: AttackVector::External(cluster_port::unauthenticated_peers),
+    },
+    Attack {
+        name: "equivocate",
+        title: "An equivocating member",
+        defence: "The vote key is held by a separate process, the sentinel, which persists what it \
+            signs before signing: one header per height, and one block per term and height. If \
+            a stolen key bypasses the sentinel, two conflicting votes prove the equivocation: \
+            the other members record them in the ledger, and the member is quarantined until \
+            governors readmit it. This attack used real processes and sockets: the member's \
+            node was killed, and the drill impersonated it.",
+        vector: AttackVector::CompromisedMember,
+    },
+];
+
+/// Returns the attacks with the given names, or all of them if `names` is empty.
+pub fn select(names: &[String]) -> CliResult<Vec<&'static Attack>> {
+    let known = |name: &&String| ALL.iter().any(|attack| attack.name == name.as_str());
+    if let Some(unknown) = names.iter().find(|name| !known(name)) {
+        let all = ALL.iter().map(|attack| attack.name).collect::<Vec<_>>().join(", ");
+        return Err(CliError::usage(format!("unknown attack '{unknown}'; choose from {all}")));
+    }
+    let is_chosen =
+        |attack: &&Attack| names.is_empty() || names.iter().any(|name| name == attack.name);
+    Ok(ALL.iter().filter(is_chosen).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attacks_are_chosen_by_name() {
+        assert_eq!(select(&[]).expect("all").len(), ALL.len());
+        let one = select(&["replay".to_owned()]).expect("known");
+        assert_eq!(one.iter().map(|attack| attack.name).collect::<Vec<_>>(), ["replay"]);
+        assert!(select(&["rob a bank".to_owned()]).is_err());
+        for attack in &ALL {
+            assert!(
+                super::super::HELP.contains(attack.name),
+                "the help text must list {}",
+                attack.name
+            );
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Steps shared by all drills: verifying the ledger, writing the report and printing the result.
+
+use kanjo::context::{Context, print_json};
+use kanjo::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo::external::Binary;
+use kanjo_client::Limits;
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+/// The result of a drill.
+pub trait DrillReport {
+    /// Returns whether the drill passed.
+    fn passed(&self) -> bool;
+    /// Returns the result as JSON.
+    fn to_json(&self) -> Value;
+    /// Prints the result to the terminal.
+    fn print(&self);
+    /// Writes the report as Markdown. The parent directory must exist.
+    fn write(&self, path: &Path) -> CliResult;
+}
+
+/// Writes the report to `path` if given and prints the result. Fails with `failure_message` if the
+/// drill did not pass.
+pub fn finish(
+    ctx: &Context,
+    report: &impl DrillReport,
+    path: Option<&Path>,
+    failure_message: &str,
+) -> CliResult {
+    if let Some(path) = path {
+        if let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
+            std::fs::create_dir_all(dir).map_err(|error| CliError::file(dir, error))?;
+        }
+        report.write(path)?;
+    }
+    if ctx.json {
+        print_json(&report.to_json());
+    } else {
+        report.print();
+        if let Some(path) = path {
+            kanjo::say!("  report   {}", path.display());
+        }
+    }
+    if report.passed() {
+        return Ok(());
+    }
+    Err(CliError::new(if ctx.json { ALREADY_REPORTED } else { "drill" }, failure_message))
+}
+
+/// Runs `kanjo verify` on the data directory of the first stopped node and returns whether it
+/// succeeded.
+pub fn verify(ctx: &Context, dirs: &[PathBuf]) -> CliResult<bool> {
+    let binary = Binary::Kanjo.path()?;
+    let mut command = Command::new(binary);
+    let dir = dirs.first().map_or(Path::new("."), PathBuf::as_path);
+    command.arg("verify").arg("--data").arg(dir).stdin(Stdio::null());
+    if ctx.json {
+        command.arg("--json").stdout(Stdio::null());
+    }
+    let status = command.status().map_err(|error| CliError::new("verify", error))?;
+    Ok(status.success())
+}
+
+/// Returns client limits that ride out node outages: the same bytes are retried on the next node,
+/// with `submit` as the timeout.
+pub fn retrying_limits(submit: Duration) -> Limits {
+    Limits { submit, attempts: 200, backoff_max: Duration::from_secs(1), ..Limits::default() }
+}

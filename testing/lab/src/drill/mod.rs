@@ -1,0 +1,47 @@
+//! `kanjo drill`: failure, tampering and attack tests on a temporary ledger, with reports.
+
+mod attack;
+mod common;
+mod plot;
+mod recorder;
+mod report;
+mod sakura;
+mod schedule;
+mod tamper;
+
+use clap::Subcommand;
+use kanjo::context::Context;
+use kanjo::error::CliResult;
+
+/// Run load, failure and attack tests on a temporary cluster and check the results.
+#[derive(Debug, Subcommand)]
+pub enum DrillCommand {
+    /// Repeat the 2016 e-money experiment of Sakura Internet and Tech Bureau, with node failures.
+    #[command(after_help = "Example:\n  kanjo drill sakura --accounts 108000 --duration 60s\n  \
+        kanjo drill sakura --report docs/reports/sakura.md\n  \
+        kanjo drill sakura --only one --unpaced --report killed.md\n\n\
+        Starts three nodes and a witness. N accounts hold 1 … N, and each pays its whole balance,\n\
+        signed with its own key. The first pass spreads payments over all nodes; the second, on a\n\
+        new cluster, sends them to one. Midway, two of the three nodes go offline (stopped\n\
+        gracefully in the first pass, killed in the second) and then recover. After each pass the\n\
+        total received must equal 1 + 2 + … + N, all nodes must have the same state, and the\n\
+        whole ledger is verified. At full size this takes 90 minutes on two cores and 67 GiB.")]
+    Sakura(sakura::SakuraArgs),
+    /// Test tamper detection by modifying every kind of byte in a stopped node's data and in
+    /// proofs.
+    #[command(after_help = tamper::HELP)]
+    Tamper(tamper::TamperArgs),
+    /// Attack a cluster under honest load (forgery, replay, equivocation, floods) and measure the
+    /// impact.
+    #[command(after_help = attack::HELP)]
+    Attack(attack::AttackArgs),
+}
+
+/// Runs `kanjo drill`.
+pub fn run(ctx: &Context, command: &DrillCommand) -> CliResult {
+    match command {
+        DrillCommand::Sakura(args) => sakura::run(ctx, args),
+        DrillCommand::Tamper(args) => tamper::run(ctx, args),
+        DrillCommand::Attack(args) => attack::run(ctx, args),
+    }
+}

@@ -1,0 +1,120 @@
+//! Renders a run as an SVG chart: throughput above, latency below, and events as vertical lines
+//! across both.
+
+use super::recorder::{Event, SecondStats};
+use kanjo::output::text::grouped;
+use std::fmt::Write as _;
+
+/// Width and height of a panel's plot area, in pixels.
+const PANEL_WIDTH: u64 = 840;
+const PANEL_HEIGHT: u64 = 170;
+/// Left margin for the axis labels.
+const LEFT: u64 = 80;
+/// Margin above the first panel and between the two.
+const GAP: u64 = 46;
+const STYLE: &str = "text{font:12px sans-serif;fill:#444}.t{font-weight:bold;fill:#111}\
+    .g{stroke:#ddd}.e{stroke:#c33;stroke-dasharray:4 3}.e+text{fill:#c33}\
+    polyline{fill:none;stroke:#2266aa;stroke-width:1.5}";
+
+/// Rounds up to 1, 2 or 5 times a power of ten.
+fn round_up(number: u64) -> u64 {
+    let mut power = 1;
+    loop {
+        for factor in [1, 2, 5] {
+            if factor * power >= number {
+                return factor * power;
+            }
+        }
+        power *= 10;
+    }
+}
+
+/// Draws one panel. `last` is the second at its right edge.
+fn panel(out: &mut String, title: &str, top: u64, last: u64, values: &[u64]) {
+    let axis_max = round_up(values.iter().copied().max().unwrap_or(1).max(1));
+    // Writing to a `String` cannot fail.
+    let _ = write!(out, "<text class=\"t\" x=\"{LEFT}\" y=\"{}\">{title}</text>", top - 8);
+    for part in 0..=2 {
+        let y = top + PANEL_HEIGHT - PANEL_HEIGHT * part / 2;
+        let _ = write!(
+            out,
+            "<line class=\"g\" x1=\"{LEFT}\" y1=\"{y}\" x2=\"{}\" y2=\"{y}\"/>\
+             <text x=\"{}\" y=\"{}\" text-anchor=\"end\">{}</text>",
+            LEFT + PANEL_WIDTH,
+            LEFT - 8,
+            y + 4,
+            grouped(axis_max * part / 2)
+        );
+    }
+    let points = (0u64..).zip(values).map(|(at, value)| {
+        format!(
+            "{},{}",
+            LEFT + PANEL_WIDTH * at / last,
+            top + PANEL_HEIGHT - PANEL_HEIGHT * value / axis_max
+        )
+    });
+    let _ = write!(out, "<polyline points=\"{}\"/>", points.collect::<Vec<_>>().join(" "));
+}
+
+/// Renders the chart of a run.
+pub fn svg(title: &str, seconds: &[SecondStats], events: &[Event]) -> String {
+    let (first, second) = (GAP + 20, 2 * GAP + PANEL_HEIGHT + 20);
+    let (width, height) = (LEFT + PANEL_WIDTH + 20, second + PANEL_HEIGHT + 40);
+    let mut out = format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" role=\"img\" \
+         aria-label=\"{title}\"><style>{STYLE}</style>\
+         <rect width=\"{width}\" height=\"{height}\" fill=\"#fff\"/>"
+    );
+    // Nodes may finish recovering after the last payment.
+    let last = (seconds.len() as u64).saturating_sub(1).max(1);
+    let last = events.iter().map(|event| event.at.as_secs()).fold(last, u64::max);
+    let payments: Vec<u64> = seconds.iter().map(|second| second.payments).collect();
+    panel(&mut out, "payments per second", first, last, &payments);
+    let latency: Vec<u64> = seconds.iter().map(|second| second.p99_us / 1_000).collect();
+    panel(&mut out, "time to finality, p99, ms", second, last, &latency);
+    for (number, event) in (1u64..).zip(events) {
+        let x = LEFT + PANEL_WIDTH * event.at.as_secs() / last;
+        let _ = write!(
+            out,
+            "<line class=\"e\" x1=\"{x}\" y1=\"{first}\" x2=\"{x}\" y2=\"{}\"/>\
+             <text x=\"{}\" y=\"{}\">{number}</text>",
+            second + PANEL_HEIGHT,
+            x + 3,
+            // Stagger the labels so that those of nearby events do not overlap.
+            first + 12 + 13 * ((number - 1) % 3)
+        );
+    }
+    let _ = writeln!(
+        out,
+        "<text x=\"{LEFT}\" y=\"{0}\">0 s</text>\
+         <text x=\"{1}\" y=\"{0}\" text-anchor=\"end\">{last} s</text></svg>",
+        second + PANEL_HEIGHT + 18,
+        LEFT + PANEL_WIDTH
+    );
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[test]
+    fn a_run_is_drawn_to_the_edges_of_its_panels() {
+        assert_eq!([1, 3, 11, 4_200, 5_000].map(round_up), [1, 5, 20, 5_000, 5_000]);
+        let seconds = [0, 20_000, 10_000].map(|payments| SecondStats { payments, p99_us: 3_000 });
+        let events =
+            [Event { at: Duration::from_secs(1), description: "a node stopped".to_owned() }];
+        let drawn = svg("a run", &seconds, &events);
+        let (bottom, top) = (GAP + 20 + PANEL_HEIGHT, GAP + 20);
+        let points =
+            format!("{LEFT},{bottom} {},{top} {},", LEFT + PANEL_WIDTH / 2, LEFT + PANEL_WIDTH);
+        assert!(drawn.contains(&points), "{drawn}");
+        assert_eq!(drawn.matches("class=\"e\"").count(), 1);
+
+        let late = [Event { at: Duration::from_secs(4), description: "it is back".to_owned() }];
+        let drawn = svg("a run", &seconds, &late);
+        assert!(drawn.contains(&format!(" {},{top} ", LEFT + PANEL_WIDTH / 4)), "{drawn}");
+        assert!(drawn.contains(">4 s<"), "{drawn}");
+    }
+}

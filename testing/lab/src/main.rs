@@ -1,0 +1,66 @@
+//! `kanjo-lab`: benchmarks and drills. `kanjo bench` and `kanjo drill` execute this binary.
+//!
+//! It is a binary of its own so that attack code stays out of `kanjo`, which sentinels measure.
+//!
+//! # Invariants
+//! - Every node that is measured or attacked is a child process that runs the `kanjo` binary next
+//!   to this one, so results describe the binary that ships.
+
+mod bench;
+mod drill;
+
+use clap::{Parser, Subcommand};
+use kanjo::allocator::{self, Allocator};
+use kanjo::cli::Global;
+use std::process::ExitCode;
+
+#[global_allocator]
+static ALLOCATOR: Allocator = Allocator;
+
+/// Benchmarks and drills for Kanjo.
+#[derive(Debug, Parser)]
+#[command(bin_name = "kanjo", version, max_term_width = 100)]
+struct Cli {
+    #[command(flatten)]
+    global: Global,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Measure payments, netting and SQL on this machine.
+    #[command(subcommand)]
+    Bench(bench::BenchCommand),
+    /// Rehearse node failures, tampering and attacks on a local cluster.
+    #[command(subcommand)]
+    Drill(drill::DrillCommand),
+}
+
+fn main() -> ExitCode {
+    allocator::configure();
+    let cli = Cli::parse();
+    kanjo::run_command(cli.global, |ctx| match &cli.command {
+        Command::Bench(command) => bench::run(ctx, command),
+        Command::Drill(command) => drill::run(ctx, command),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::CommandFactory;
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn every_command_shows_an_example() {
+        for command in Cli::command().get_subcommands().flat_map(clap::Command::get_subcommands) {
+            let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+            assert!(help.contains("Example"), "{}", command.get_name());
+        }
+    }
+}

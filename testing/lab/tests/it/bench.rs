@@ -1,0 +1,58 @@
+//! Runs the benchmarks at small scale and checks their results, but never their speed.
+
+use crate::kanjo;
+use serde_json::Value;
+use std::path::Path;
+
+fn bench(dir: &Path, args: &[&str]) -> Value {
+    let output = kanjo(dir, &["bench"]).args(args).output().expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    serde_json::from_slice(&output.stdout).expect("one JSON object")
+}
+
+#[test]
+fn the_emoney_benchmark_conserves_money() {
+    let dir = tempfile::tempdir().expect("a directory");
+    for extra in [["--file", "payments"], ["--file", "payments"], ["--batch", "700"]] {
+        let args = [&["emoney", "--accounts", "3000", "--payments", "2900"][..], &extra].concat();
+        let json = bench(dir.path(), &args);
+        assert_eq!(json["sum_ok"], true);
+        assert_eq!(json["payments"], 2_900);
+        assert!(json.pointer("/cpu_us_per_payment/signature").is_some_and(Value::is_number));
+    }
+}
+
+/// No block would become final if the genesis allowed the lab's binary instead of the node's.
+#[test]
+fn the_batched_benchmark_on_a_cluster_conserves_money() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let json =
+        bench(dir.path(), &["emoney", "--nodes", "2", "--accounts", "3000", "--batch", "700"]);
+    assert_eq!(json["received"], serde_json::json!(["4501500", "4501500"]), "{json:#}");
+    assert_eq!(json["phases"][0]["payments"], 3_000, "{json:#}");
+}
+
+#[test]
+fn the_netting_benchmark_includes_the_hidden_round() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let json = bench(dir.path(), &["netting", "--banks", "5", "--obligations", "60"]);
+    let ways = json["netting"][0]["ways"].as_array().expect("ways");
+    assert_eq!(ways.last().expect("one")["way"], "hidden round");
+}
+
+#[test]
+fn help_and_usage_errors_come_from_the_lab() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let run = |args: &[&str]| kanjo(dir.path(), args).output().expect("it runs");
+    for (args, expected) in [
+        (&["bench", "--help"][..], "emoney"),
+        (&["drill", "-h"], "sakura"),
+        (&["bench", "emoney", "--help"], "Usage: kanjo bench emoney"),
+    ] {
+        let output = run(args);
+        assert!(output.status.success(), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");
+    }
+    assert_eq!(run(&["bench"]).status.code(), Some(2));
+    assert_eq!(run(&["bench", "emoney", "--accounts", "0"]).status.code(), Some(2));
+}

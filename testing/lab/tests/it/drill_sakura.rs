@@ -1,0 +1,60 @@
+//! Runs `kanjo drill sakura` at small scale: nodes are stopped, killed and restarted, and no
+//! payment is lost.
+
+use crate::kanjo;
+use serde_json::{Value, json};
+
+/// 1 + 2 + … + 108,000.
+const SUM: &str = "5832054000";
+
+#[test]
+fn nothing_is_lost_while_two_of_three_nodes_stop_and_recover() {
+    let temporary = tempfile::tempdir().expect("a directory");
+    let report = temporary.path().join("reports/sakura.md");
+    let mut command = kanjo(temporary.path(), &["drill", "sakura"]);
+    command.args(["--accounts", "108000", "--duration", "36s", "--report"]).arg(&report);
+    let output = command.output().expect("it runs");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let json: Value =
+        serde_json::from_str(&stdout).unwrap_or_else(|_| panic!("not JSON: {stdout}"));
+    assert!(output.status.success() && json["ok"] == true, "{json:#}");
+    assert_eq!((&json["rate"], &json["outage_seconds"]), (&json!(3_000), &json!(12)));
+
+    let passes = json["passes"].as_array().expect("passes");
+    assert_eq!(passes.len(), 2);
+    for (pass, how) in passes.iter().zip(["stopped as planned", "killed"]) {
+        assert_eq!(pass["received"], json!([SUM, SUM, SUM]), "{pass:#}");
+        assert_eq!(pass["verified"], true, "{pass:#}");
+        assert_eq!(pass["events"].to_string().matches(how).count(), 2, "{pass:#}");
+        let degraded = pass["per_second_before_degraded_after"][1].as_u64();
+        assert!(degraded > Some(0), "the remaining node must accept payments: {pass:#}");
+        let seconds = pass["payments_by_second"].as_array().expect("seconds");
+        assert_eq!(seconds.iter().filter_map(Value::as_u64).sum::<u64>(), 108_000);
+    }
+
+    let text = std::fs::read_to_string(&report).expect("the report");
+    assert!(text.contains("| 5,832,054,000 | 5,832,054,000 |"), "{text}");
+    assert_eq!(text.matches("Z | node-").count(), 20, "expected ten blocks from each pass: {text}");
+    for picture in ["sakura-1.svg", "sakura-2.svg"] {
+        assert!(text.contains(picture) && report.with_file_name(picture).is_file(), "{picture}");
+    }
+}
+
+#[test]
+fn an_existing_directory_for_the_second_pass_is_rejected_up_front() {
+    let temporary = tempfile::tempdir().expect("a directory");
+    let data = temporary.path().join("data");
+    std::fs::create_dir_all(data.join("one")).expect("made");
+    let mut command = kanjo(temporary.path(), &["drill", "sakura"]);
+    let output = command.args(["--accounts", "10000", "--data"]).arg(&data).output().expect("runs");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("already_there"), "{output:?}");
+    assert!(!output.status.success() && !data.join("spread").exists());
+}
+
+#[test]
+fn duration_and_rate_are_mutually_exclusive() {
+    let temporary = tempfile::tempdir().expect("a directory");
+    let both = ["drill", "sakura", "--accounts", "10000", "--duration", "1s", "--rate", "9000"];
+    let output = kanjo(temporary.path(), &both).output().expect("it runs");
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+}

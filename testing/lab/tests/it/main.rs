@@ -1,0 +1,21 @@
+//! Integration tests of `kanjo-lab`. They run it through `kanjo`, as users do.
+#![allow(missing_docs, reason = "tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
+
+mod bench;
+mod drill_attack;
+mod drill_sakura;
+mod drill_tamper;
+
+use kanjo_testing::binaries;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+/// Returns the command `kanjo --json ARGS`, run in `dir`.
+fn kanjo(dir: &Path, args: &[&str]) -> Command {
+    // The lab finds the sentinel next to itself.
+    binaries::sentinel();
+    let mut command = Command::new(binaries::kanjo());
+    command.args(["--json", "--home", "home"]).args(args).current_dir(dir).stdin(Stdio::null());
+    command
+}

@@ -1,0 +1,83 @@
+//! Paths of the workspace's binaries, for tests that run them.
+//!
+//! `cargo test --package X` builds only the binaries of X, so a binary of another package may be
+//! missing or stale. Each function here therefore runs `cargo build` for such a binary, once per
+//! test process, in the profile and target directory of the running test.
+//!
+//! # Invariants
+//! - A test never runs a stale binary.
+//! - With `KANJO_PREBUILT=1`, the caller guarantees that all binaries are current, and nothing is
+//!   built. `cargo xtask test` sets it: building one package may resolve features differently than
+//!   building the workspace did, and would replace a binary that other tests are running.
+#![expect(clippy::expect_used, reason = "a test cannot continue without its binaries")]
+
+use std::collections::BTreeSet;
+use std::env;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Mutex, PoisonError};
+
+/// Returns the path of `kanjo`.
+pub fn kanjo() -> PathBuf {
+    current("kanjo", "kanjo")
+}
+
+/// Returns the path of `kanjo-sentinel`.
+pub fn sentinel() -> PathBuf {
+    current("kanjo-sentinel", "kanjo-sentinel")
+}
+
+/// Returns the path of `kanjo-sql`.
+pub fn sql() -> PathBuf {
+    current("kanjo-sql-server", "kanjo-sql")
+}
+
+/// Returns the path of `kanjo-lab`.
+pub fn lab() -> PathBuf {
+    current("kanjo-lab", "kanjo-lab")
+}
+
+/// Returns the path of the binary `name` of `package`, after bringing it up to date.
+fn current(package: &'static str, name: &str) -> PathBuf {
+    static BUILT: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+    let test = env::current_exe().expect("the path of the running test");
+    let profile_dir = test.ancestors().nth(2).expect("a test runs as TARGET/PROFILE/deps/NAME");
+    let is_prebuilt = env::var_os("KANJO_PREBUILT").is_some_and(|value| value == "1");
+    // Cargo builds the binaries of the package under test before it runs the test.
+    let is_under_test = env::var_os("CARGO_PKG_NAME").is_some_and(|tested| tested == package);
+    if !is_prebuilt && !is_under_test {
+        // After a failed build the package is not in the set, so every test fails the same way.
+        let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
+        if !built.contains(package) {
+            build(package, profile_dir);
+            built.insert(package);
+        }
+    }
+    let path = profile_dir.join(name);
+    assert!(
+        path.is_file(),
+        "{} is missing: build {package} or unset KANJO_PREBUILT",
+        path.display()
+    );
+    path
+}
+
+fn build(package: &str, profile_dir: &Path) {
+    let target_dir = profile_dir.parent().expect("a profile lives in a target directory");
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.current_dir(env!("CARGO_MANIFEST_DIR"));
+    cargo.args(["build", "--bins", "--package", package, "--target-dir"]).arg(target_dir);
+    if let Some(profile) = profile_dir.file_name().filter(|name| *name != "debug") {
+        cargo.arg("--profile").arg(profile);
+    }
+    // Cargo sets these for the test. Some build scripts watch them, so passing them on would
+    // rebuild those crates and everything above them.
+    for (name, _) in env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(&name);
+        }
+    }
+    // The output is inherited, so a long build shows its progress.
+    assert!(cargo.status().expect("cargo starts").success(), "cannot build {package}");
+}
