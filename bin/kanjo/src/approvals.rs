@@ -12,13 +12,13 @@ use kanjo_client::now_ms;
 use kanjo_types::money::{ActionRequest, AdminAction, Reason, ReversalEvidence, Scope};
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::{ActId, Operation, Record, UserId};
+use kanjo_types::{ActionId, Operation, Record, UserId};
 use serde_json::{Value, json};
 use std::time::Duration;
 
 /// Options for proposing an administrative action.
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Order")]
+#[command(next_help_heading = "Proposal")]
 pub struct ProposalArgs {
     /// Reason code: 1 to 16 characters from A-Z, 0-9 and _, such as COURT_ORDER. Required for
     /// freezes and reversals.
@@ -45,15 +45,15 @@ pub struct ActionOutcome {
     /// The outcome of the transaction.
     pub sent: SendOutcome,
     /// Action id.
-    pub id: ActId,
+    pub id: ActionId,
     /// The action's current record, or `None` if only a draft was written.
     pub record: Option<ActionRecord>,
 }
 
-/// Returns the holders of the role that `act` requires, and their approval threshold.
-pub fn holders_of(session: &Session, act: &AdminAction) -> CliResult<(Vec<UserId>, u8)> {
-    let role = act.role();
-    match act.scope() {
+/// Returns the holders of the role that `action` requires, and their approval threshold.
+pub fn holders_of(session: &Session, action: &AdminAction) -> CliResult<(Vec<UserId>, u8)> {
+    let role = action.role();
+    match action.scope() {
         Scope::Token(token) => {
             let view = session.client.token(token)?;
             let found = view.authorities.into_iter().find(|one| one.role == role);
@@ -76,7 +76,7 @@ pub fn holders_of(session: &Session, act: &AdminAction) -> CliResult<(Vec<UserId
             match view.record {
                 Record::Authority(record) => Ok((record.holders, record.threshold)),
                 _ => Err(CliError::new(
-                    "bad_answer",
+                    "bad_response",
                     "the node returned an unexpected type of record",
                 )),
             }
@@ -109,7 +109,7 @@ pub fn meets_threshold(holders: &[UserId], threshold: u8, users: &[UserId]) -> b
 pub fn order(
     ctx: &Context,
     session: &Session,
-    act: AdminAction,
+    action: AdminAction,
     evidence: Vec<ReversalEvidence>,
     args: &ProposalArgs,
     default_reason: Option<&str>,
@@ -119,16 +119,16 @@ pub fn order(
         CliError::usage("a reason is required: pass --reason CODE, such as FRAUD")
     })?;
     let reason = Reason { code: code.to_owned(), reference: args.reference.clone() };
-    let (holders, threshold) = holders_of(session, &act)?;
+    let (holders, threshold) = holders_of(session, &action)?;
     let signers = signers_of(ctx, session, &holders, &args.signers, &args.sign)?;
     // The ledger accepts inclusion proofs only with the approval that executes a reversal.
     let evidence =
         if meets_threshold(&holders, threshold, &signers) { evidence } else { Vec::new() };
     let expires_in = u64::try_from(args.expires_in.as_millis()).unwrap_or(u64::MAX);
-    let order = ActionRequest { act, reason, expires_ms: now_ms().saturating_add(expires_in) };
-    let operation = Operation::Act { order: Box::new(order), evidence };
+    let order = ActionRequest { action, reason, expires_ms: now_ms().saturating_add(expires_in) };
+    let operation = Operation::Action { request: Box::new(order), evidence };
     let sent = send_cosigned(ctx, session, &signers, vec![operation], &args.sign)?;
-    let id = ActId::derive(sent.id(), operation_number(&signers, 0), 0);
+    let id = ActionId::derive(sent.id(), operation_number(&signers, 0), 0);
     fetch_outcome(session, sent, id)
 }
 
@@ -136,7 +136,7 @@ pub fn order(
 #[derive(Debug, Args)]
 pub struct ApprovalArgs {
     /// Action id.
-    pub act: ActId,
+    pub action: ActionId,
     /// The signer; repeat for holders who sign together. Default: the first eligible user with a
     /// local key.
     #[arg(long = "as", value_name = "USER")]
@@ -158,10 +158,10 @@ pub fn advance_proposal(
     let signers = signers_of(ctx, session, candidates, &args.signers, &args.sign)?;
     let operations = vec![operation(&signers)?];
     let sent = send_cosigned(ctx, session, &signers, operations, &args.sign)?;
-    fetch_outcome(session, sent, args.act)
+    fetch_outcome(session, sent, args.action)
 }
 
-fn fetch_outcome(session: &Session, sent: SendOutcome, id: ActId) -> CliResult<ActionOutcome> {
+fn fetch_outcome(session: &Session, sent: SendOutcome, id: ActionId) -> CliResult<ActionOutcome> {
     let record = match &sent {
         SendOutcome::Recorded { .. } => Some(fetch_action(session, id)?),
         SendOutcome::Drafted { .. } => None,
@@ -170,18 +170,18 @@ fn fetch_outcome(session: &Session, sent: SendOutcome, id: ActId) -> CliResult<A
 }
 
 /// Fetches an action's record from the ledger.
-pub fn fetch_action(session: &Session, id: ActId) -> CliResult<ActionRecord> {
-    let view = session.client.record(Table::Acts, RowKey::item(id.0)).map_err(|error| {
+pub fn fetch_action(session: &Session, id: ActionId) -> CliResult<ActionRecord> {
+    let view = session.client.record(Table::Actions, RowKey::item(id.0)).map_err(|error| {
         if error.is_not_found() {
-            CliError::new("unknown_act", format!("there is no action {id} on this ledger"))
-                .hint("list the actions: kanjo act list TOKEN")
+            CliError::new("unknown_action", format!("there is no action {id} on this ledger"))
+                .hint("list the actions: kanjo action list TOKEN")
         } else {
             error.into()
         }
     })?;
     match view.record {
-        Record::Act(record) => Ok(*record),
-        _ => Err(CliError::new("bad_answer", "the node's response is not an action record")),
+        Record::Action(record) => Ok(*record),
+        _ => Err(CliError::new("bad_response", "the node's response is not an action record")),
     }
 }
 
@@ -199,9 +199,9 @@ impl ActionOutcome {
     /// Returns the JSON output, merged with the fields of `extra`.
     pub fn json(&self, extra: Value) -> Value {
         let mut json = json!({
-            "act": self.id,
+            "action": self.id,
             "status": self.record.as_ref().map(|record| status_label(record.status)),
-            "agreed": self.record.as_ref().map(|record| &record.agreed),
+            "approved_by": self.record.as_ref().map(|record| &record.approved_by),
             "sent": self.sent,
         });
         if let (Some(all), Value::Object(extra)) = (json.as_object_mut(), extra) {
@@ -237,7 +237,7 @@ impl ActionOutcome {
 /// to suggest next.
 pub fn print_action_status(
     session: &Session,
-    id: ActId,
+    id: ActionId,
     record: &ActionRecord,
 ) -> CliResult<Option<String>> {
     let labels = Labels::of(session)?;
@@ -247,30 +247,30 @@ pub fn print_action_status(
         ActionStatus::Done => "Done",
         ActionStatus::Rejected => "Rejected",
     };
-    say!("{}: {}.", bold(head), action_text(&record.act, &labels));
+    say!("{}: {}.", bold(head), action_text(&record.action, &labels));
     say!("  action  {id}");
     let names = |users: &[UserId]| {
         users.iter().map(|user| session.user_label(*user)).collect::<Vec<_>>().join(", ")
     };
     match record.status {
         ActionStatus::Proposed => {
-            let (holders, threshold) = holders_of(session, &record.act)?;
+            let (holders, threshold) = holders_of(session, &record.action)?;
             let (agreed, open): (Vec<UserId>, Vec<UserId>) =
-                holders.iter().partition(|user| record.agreed.contains(user));
+                holders.iter().partition(|user| record.approved_by.contains(user));
             let count = agreed.len();
-            let role = record.act.role().name();
-            say!("  agreed  {count} of {threshold} required: {}", names(&record.agreed));
+            let role = record.action.role().name();
+            say!("  agreed  {count} of {threshold} required: {}", names(&record.approved_by));
             say!("  needs   another {role} by {}: {}", utc(record.expires_ms), names(&open));
             let first = open.first().map(|user| session.user_label(*user));
-            Ok(first.map(|first| format!("act approve {id} --as {first}")))
+            Ok(first.map(|first| format!("action approve {id} --as {first}")))
         }
         ActionStatus::Waiting(ready_ms) => {
-            say!("  agreed  {}", names(&record.agreed));
+            say!("  agreed  {}", names(&record.approved_by));
             say!("  waits   until {}; after that anyone can finish it", utc(ready_ms));
-            Ok(Some(format!("act finish {id}")))
+            Ok(Some(format!("action finish {id}")))
         }
         ActionStatus::Done | ActionStatus::Rejected => {
-            say!("  agreed  {}", names(&record.agreed));
+            say!("  agreed  {}", names(&record.approved_by));
             Ok(None)
         }
     }

@@ -58,7 +58,7 @@ impl AttestorChoice {
             }
         };
         let heights = NonZeroU64::new(kind.default_epoch_heights());
-        Settings { attestor, epoch_heights: heights.unwrap_or(NonZeroU64::MIN) }
+        Settings { attestor, counter_sync_heights: heights.unwrap_or(NonZeroU64::MIN) }
     }
 }
 

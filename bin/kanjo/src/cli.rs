@@ -3,7 +3,7 @@
 #[cfg(feature = "sql")]
 use crate::commands::{AccessCommand, SqlArgs};
 use crate::commands::{
-    ActCommand, ArchiveArgs, AttributeCommand, BlockCommand, BundleCommand, ClaimCommand,
+    ActionCommand, ArchiveArgs, AttributeCommand, BlockCommand, BundleCommand, ClaimCommand,
     ClusterCommand, DevArgs, FreezeArgs, GatewayArgs, GenesisArgs, InitArgs, InterestCommand,
     KeyCommand, NettingCommand, NodeArgs, PayArgs, PendingCommand, ProofCommand, RecoveryCommand,
     ReverseArgs, ScheduleCommand, TerminalCommand, TermsCommand, TokenCommand, TxCommand,
@@ -40,18 +40,18 @@ pub struct Cli {
 #[derive(Debug, Args)]
 pub struct Global {
     /// Print one JSON object instead of text.
-    #[arg(long, global = true, help_heading = "Everywhere")]
+    #[arg(long, global = true, help_heading = "Global options")]
     pub json: bool,
     /// Node or gateway address; separate several with commas [env: KANJO_NODE; default:
     /// http://127.0.0.1:8480].
-    #[arg(long, global = true, value_name = "URL", help_heading = "Everywhere")]
+    #[arg(long, global = true, value_name = "URL", help_heading = "Global options")]
     pub node: Option<String>,
     /// Directory for keys and local names [env: KANJO_HOME; default: ~/.kanjo].
-    #[arg(long, global = true, value_name = "DIR", help_heading = "Everywhere")]
+    #[arg(long, global = true, value_name = "DIR", help_heading = "Global options")]
     pub home: Option<PathBuf>,
     /// File containing the passphrase for encrypted keys [env: KANJO_PASSPHRASE holds the
     /// passphrase itself].
-    #[arg(long, global = true, value_name = "FILE", help_heading = "Everywhere")]
+    #[arg(long, global = true, value_name = "FILE", help_heading = "Global options")]
     pub passphrase_file: Option<PathBuf>,
 }
 
@@ -101,7 +101,7 @@ pub enum Command {
     Schedule(ScheduleCommand),
     /// Administrative actions: list, show, approve or reject proposals by role holders.
     #[command(subcommand)]
-    Act(ActCommand),
+    Action(ActionCommand),
     /// Freeze a wallet, a user or a whole token, if the token's policy permits it.
     Freeze(FreezeArgs),
     /// Lift a freeze.

@@ -77,7 +77,7 @@ impl CliError {
             "code": self.code,
             "message": self.message,
             "field": self.field,
-            "next": self.hint,
+            "hint": self.hint,
         }})
     }
 }
@@ -96,7 +96,7 @@ impl From<ClientError> for CliError {
             ),
             ClientError::Timeout { .. } => Self::new("timeout", message)
                 .hint("see 'kanjo status'; a submitted transaction may still become final"),
-            ClientError::BadResponse { .. } => Self::new("bad_answer", message)
+            ClientError::BadResponse { .. } => Self::new("bad_response", message)
                 .hint("check --node URL; it must be the address of a Kanjo node"),
             ClientError::BadUrl { .. } => {
                 Self { exit: EXIT_USAGE, ..Self::new("bad_url", message) }
@@ -151,9 +151,8 @@ fn hint_for_policy_code(code: &str) -> Option<&'static str> {
         "unknown_schedule" | "schedule_ended" | "not_schedule_owner" => {
             "check its status: kanjo schedule show SCHEDULE"
         }
-        "unknown_act" | "act_closed" | "act_expired" | "act_waiting" | "act_not_ready" => {
-            "check its status: kanjo act show ACT"
-        }
+        "unknown_action" | "action_closed" | "action_expired" | "action_waiting"
+        | "action_not_ready" => "check its status: kanjo action show ACTION",
         "unknown_claim" | "claim_settled" => "list the claims: kanjo claim list WALLET",
         "claim_open" => {
             "list the wallet's claims: kanjo claim list WALLET; settle them: kanjo claim \
@@ -163,7 +162,7 @@ fn hint_for_policy_code(code: &str) -> Option<&'static str> {
             "see who holds the role: kanjo token show SYMBOL; sign as one of them: --as USER"
         }
         "approval_needed" => {
-            "propose it with --reason CODE; the other holders approve it with 'kanjo act approve'"
+            "propose it with --reason CODE; the other holders approve it with 'kanjo action approve'"
         }
         "policy_forbids" => "see what the token permits: kanjo token show SYMBOL",
         "against_charter" => "see the limits set by the charter: kanjo token show SYMBOL",
@@ -210,7 +209,7 @@ impl From<MemberError> for CliError {
             MemberError::Genesis(_) => new("genesis"),
             MemberError::Contact(error) => error.into(),
             MemberError::InvalidProof(_) => new("memberships"),
-            MemberError::StaleProofs => new("bad_answer"),
+            MemberError::StaleProofs => new("bad_response"),
             MemberError::NotAdmitted { dir, .. } => new("not_admitted").hint(admit(&dir)),
             MemberError::Start { dir, source } => match *source {
                 StartError::NoMember(_) => new("start").hint(admit(&dir)),
@@ -223,7 +222,7 @@ impl From<MemberError> for CliError {
             ),
             MemberError::Failed(_) => new("node_stopped")
                 .hint("no acknowledged data was lost; check the disk, then restart the node"),
-            MemberError::TooManyRollbacks(_) => new("rewinds")
+            MemberError::TooManyRollbacks(_) => new("too_many_rollbacks")
                 .hint("no acknowledged data was lost; compare the nodes: kanjo cluster compare"),
         }
     }
@@ -260,7 +259,7 @@ impl From<BuildError> for CliError {
         match error {
             BuildError::Refused(refused) => Self {
                 field: Some(refused.field.clone()),
-                ..Self::new(refused.refusal.code(), refused.refusal.sentence())
+                ..Self::new(refused.refusal.code(), refused.refusal.message())
             },
             BuildError::NoRandomness(_) => Self::new("randomness", error),
         }
@@ -281,7 +280,7 @@ impl From<CosignError> for CliError {
                 "when all have signed, submit it: kanjo tx submit FILE (for a bundle: \
                     kanjo bundle send FILE)",
             ),
-            CosignError::ForeignKey(_) => ("foreign_key", "list your keys: kanjo key list"),
+            CosignError::ForeignKey(_) => ("wrong_key", "list your keys: kanjo key list"),
             CosignError::SignedAlready(_) => ("signed_already", "sign with a different key"),
             CosignError::BadSignature(_) => ("bad_signature", "draft it again: kanjo tx draft"),
             CosignError::Version(_) | CosignError::Signers | CosignError::Invalid(_) => {

@@ -81,7 +81,7 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Pending(command) => commands::pending(ctx, command),
         Command::Bundle(command) => commands::bundle(ctx, command),
         Command::Schedule(command) => commands::schedule(ctx, command),
-        Command::Act(command) => commands::act(ctx, command),
+        Command::Action(command) => commands::action(ctx, command),
         Command::Freeze(args) => commands::freeze(ctx, &args),
         Command::Unfreeze(args) => commands::unfreeze(ctx, &args),
         Command::Terms(command) => commands::terms(ctx, command),

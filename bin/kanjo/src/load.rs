@@ -208,7 +208,7 @@ fn count<S: Source + ?Sized>(
 ) -> CliResult {
     if outcomes.len() != request.transactions {
         return Err(CliError::new(
-            "bad_answer",
+            "bad_response",
             format!("{} outcomes for {} transactions", outcomes.len(), request.transactions),
         ));
     }

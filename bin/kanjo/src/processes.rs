@@ -43,7 +43,7 @@ impl Process {
             .arg(dir.join(&file.sentinel.dir))
             .arg("--socket")
             .arg(dir.join(&file.sentinel.socket))
-            .args(["--node-key", &hex::encode(file.certificate.link_key)]);
+            .args(["--node-key", &hex::encode(file.certificate.transport_key)]);
         let name = format!("the sentinel of {}", file.certificate.name);
         Self::spawn(name, &mut command, &dir.join("sentinel.log"))
     }
@@ -62,7 +62,7 @@ impl Process {
 
     /// Starts a gateway for `nodes` by running this binary as `kanjo gateway`.
     pub fn gateway(nodes: &[String], listen: SocketAddr, dir: &Path) -> CliResult<Self> {
-        let program = std::env::current_exe().map_err(|error| CliError::new("program", error))?;
+        let program = std::env::current_exe().map_err(|error| CliError::new("binary", error))?;
         let mut command = Command::new(program);
         command.args(["gateway", "--json", "--stop-with-stdin", "--nodes", &nodes.join(",")]);
         command.args(["--listen", &listen.to_string()]);
@@ -134,7 +134,7 @@ pub fn sentinel_binary(given: Option<&PathBuf>) -> CliResult<PathBuf> {
     if let Some(given) = given {
         return Ok(given.clone());
     }
-    let own = std::env::current_exe().map_err(|error| CliError::new("program", error))?;
+    let own = std::env::current_exe().map_err(|error| CliError::new("binary", error))?;
     let sibling = own.with_file_name("kanjo-sentinel");
     if sibling.is_file() {
         return Ok(sibling);

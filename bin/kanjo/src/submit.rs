@@ -98,7 +98,7 @@ pub fn access_of(client: &Client, user: UserId) -> CliResult<Access> {
     })?;
     match view.current.record {
         Record::User(record) => Ok(record.access),
-        _ => Err(CliError::new("bad_answer", "the node's response is not a user record")),
+        _ => Err(CliError::new("bad_response", "the node's response is not a user record")),
     }
 }
 
@@ -293,7 +293,7 @@ fn foreign_key(ctx: &Context, name: &str, keys: &[PublicKey]) -> CliError {
     let mine = keys.iter().filter_map(|key| ctx.home.keys().find(key).ok().flatten());
     let mine: Vec<String> = mine.map(|key| key.name().to_owned()).collect();
     let fail = CliError::new(
-        "foreign_key",
+        "wrong_key",
         format!("the key '{name}' does not belong to any of the signers"),
     );
     if mine.is_empty() {
@@ -318,7 +318,7 @@ pub fn submit(client: &Client, signed: &SignedTransaction) -> CliResult<SendOutc
             let message = format!(
                 "{} Nothing was changed; recorded as failed{at} in block {height}, transaction \
                  {id}.",
-                result.sentence()
+                result.message()
             );
             let fail = CliError::new(result.code(), message);
             Err(match hint_for_code(result.code()) {
@@ -327,7 +327,7 @@ pub fn submit(client: &Client, signed: &SignedTransaction) -> CliResult<SendOutc
             })
         }
         SubmitOutcome::Refused { refusal, field } => {
-            let fail = CliError::new(refusal.code(), refusal.sentence());
+            let fail = CliError::new(refusal.code(), refusal.message());
             let fail = CliError { field: Some(field).filter(|field| !field.is_empty()), ..fail };
             Err(match hint_for_code(refusal.code()) {
                 Some(next) => fail.hint(next),

@@ -63,7 +63,7 @@ impl Health {
             Self::StorageFull => "storage_full",
             Self::Stopping => "stopping",
             Self::Stopped(_) => "stopped",
-            Self::RollingBack { .. } => "rewinding",
+            Self::RollingBack { .. } => "rolling_back",
         }
     }
 }

@@ -317,11 +317,11 @@ impl Cluster {
                 wrong.push(format!("{} is {how:?}, {:?}", node.name, status.role));
             }
             if status.sentinel.state != "answers" {
-                let why = status.sentinel.why.unwrap_or_default();
+                let why = status.sentinel.reason.unwrap_or_default();
                 wrong.push(format!("{}: sentinel {} {why}", node.name, status.sentinel.state));
             }
-            if status.engine_voters.len() != 1 {
-                wrong.push(format!("{}: voters {:?}", node.name, status.engine_voters));
+            if status.raft_voters.len() != 1 {
+                wrong.push(format!("{}: voters {:?}", node.name, status.raft_voters));
             }
         }
         let (lowest, highest) = (heights.iter().min(), heights.iter().max());
@@ -427,7 +427,7 @@ impl Node {
             "--socket".to_owned(),
             within(field("/sentinel/socket")?),
             "--node-key".to_owned(),
-            field("/certificate/link_key")?,
+            field("/certificate/transport_key")?,
         ];
         Ok(Self {
             logs: logs.to_owned(),

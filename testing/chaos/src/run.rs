@@ -323,7 +323,7 @@ impl<'a> Run<'a> {
             let member = status.nodes.get(first);
             let is_ejected = member.is_some_and(|member| member.status == MemberStatus::Ejected);
             let is_out = u16::try_from(first).is_ok_and(|number| status.has_left_quorum(number));
-            is_ejected && is_out && status.engine_voters.len() == 1
+            is_ejected && is_out && status.raft_voters.len() == 1
         });
         if is_out {
             self.log("  ejected; killing another node");

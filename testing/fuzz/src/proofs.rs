@@ -59,8 +59,8 @@ fn is_header(sample: &Sample, at: &VerifiedHeader) -> bool {
     block_at(sample, at).is_some_and(|block| {
         block.header.hash() == at.header
             && block.header.time_ms == at.time_ms
-            && at.vouched.signed_by == ["voter"]
-            && (at.vouched.executors, at.vouched.voters) == (1, 1)
+            && at.signers.signed_by == ["voter"]
+            && (at.signers.executors, at.signers.voters) == (1, 1)
     })
 }
 
@@ -88,8 +88,8 @@ fn is_true(sample: &Sample, statement: &Statement) -> Option<bool> {
         Fact::State { record } => rows.get(&record.table_and_key()?) == Some(record),
         Fact::Absence { table, key } => !rows.contains_key(&(*table, *key)),
         Fact::Range { rows: table, from, to, records } => listed(*table, *from, *to) == *records,
-        Fact::Ranges { lists } => {
-            lists.iter().all(|list| listed(list.table, list.from, list.to) == list.records)
+        Fact::Ranges { ranges } => {
+            ranges.iter().all(|list| listed(list.table, list.from, list.to) == list.records)
         }
         Fact::Wallet { wallet, states } => {
             let from = RowKey::wallet_state(wallet.id, TokenId(0));
@@ -123,8 +123,8 @@ fn is_true(sample: &Sample, statement: &Statement) -> Option<bool> {
         Fact::Extends { earlier } => {
             is_header(sample, earlier) && earlier.height < statement.at.height
         }
-        Fact::Reversal { made_at, transaction, receipt, reversal, act } => {
-            let made = block_at(sample, made_at)?;
+        Fact::Reversal { original_at, transaction, receipt, reversal, action } => {
+            let made = block_at(sample, original_at)?;
             let raw = codec::to_bytes(transaction);
             let is_made = made.entries.iter().any(|entry| {
                 entry.raw == raw
@@ -135,10 +135,10 @@ fn is_true(sample: &Sample, statement: &Statement) -> Option<bool> {
                 record.table_and_key().is_some_and(|place| rows.get(&place) == Some(&record))
             };
             is_made
-                && is_header(sample, made_at)
+                && is_header(sample, original_at)
                 && is_row(Record::Reversal(Box::new(reversal.clone())))
-                && is_row(Record::Act(Box::new(act.clone())))
-                && (reversal.original, reversal.act) == (receipt.id, act.id)
+                && is_row(Record::Action(Box::new(action.clone())))
+                && (reversal.original, reversal.action) == (receipt.id, action.id)
         }
     })
 }

@@ -25,8 +25,8 @@ use kanjo_types::record::auxiliary::{
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::{Block, Entry, Location, Row};
 use kanjo_types::{
-    Access, ActId, Amount, Certificate, Genesis, Hash, Header, Operation, PublicKey, Record, Table,
-    TokenId, TransactionBody, UserId, WalletId,
+    Access, ActionId, Amount, Certificate, Genesis, Hash, Header, Operation, PublicKey, Record,
+    Table, TokenId, TransactionBody, UserId, WalletId,
 };
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -134,7 +134,7 @@ fn operations(genesis: &Genesis) -> Option<[Vec<Operation>; 4]> {
     let (first, second) = (wallet("alice", 0)?, wallet("alice", 1)?);
     let bob = wallet("bob", 0)?;
     let owner = genesis.user_id("alice")?;
-    let measurement = Measurement { program: Hash([8; 32]), note: "kanjo".to_owned() };
+    let measurement = Measurement { binary_hash: Hash([8; 32]), note: "kanjo".to_owned() };
     Some([
         vec![pay(first, bob, 1, 400)],
         vec![Operation::CreateWallet { owner, number: 2 }, pay(first, second, 2, 7)],
@@ -207,13 +207,13 @@ fn put_reversal(
     let [original, by, ..] = entries else { return None };
     let (id, token, transaction) = (original.record.id, TokenId(1), by.hash);
     let links = Links { version: 1, previous: Hash::ZERO, transaction };
-    let act = ActionRecord {
-        id: ActId::derive(by.record.id, 0, 0),
+    let action = ActionRecord {
+        id: ActionId::derive(by.record.id, 0, 0),
         links,
-        act: AdminAction::Reverse { token, originals: vec![id], trail: vec![] },
+        action: AdminAction::Reverse { token, originals: vec![id], trail: vec![] },
         reason: Reason { code: "ERROR".to_owned(), reference: String::new() },
         maker: UserId([1; 16]),
-        agreed: vec![UserId([1; 16])],
+        approved_by: vec![UserId([1; 16])],
         rejected_by: None,
         expires_ms: header.time_ms,
         authority: Hash::ZERO,
@@ -227,10 +227,10 @@ fn put_reversal(
         kind: ReversalKind::Reversed,
         original_record: original.hash,
         token_record: Hash::ZERO,
-        act: act.id,
+        action: action.id,
         moves: vec![],
     };
-    let records = [Record::Act(Box::new(act)), Record::Reversal(Box::new(reversal))];
+    let records = [Record::Action(Box::new(action)), Record::Reversal(Box::new(reversal))];
     let made = records.map(|record| {
         let (hash, previous_at) = (record.hash(), Location::default());
         Row { record, hash, previous_at, implied: false }

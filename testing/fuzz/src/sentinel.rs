@@ -46,7 +46,7 @@ pub fn sentinel_claims(data: &[u8]) {
         name: "one".to_owned(),
         kind: MemberKind::Executor,
         vote_key: [7; 32],
-        link_key: [9; 32],
+        transport_key: [9; 32],
         address: "a:1".to_owned(),
         api: "http://a".to_owned(),
         attestor: None,

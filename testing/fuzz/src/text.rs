@@ -2,8 +2,8 @@
 //! amounts.
 
 use kanjo_types::{
-    ActId, Amount, BundleId, ChainId, ClaimId, Genesis, Hash, Header, PendingId, PublicKey, Record,
-    ScheduleId, SignedTransaction, TransactionId, UserId, WalletId, codec,
+    ActionId, Amount, BundleId, ChainId, ClaimId, Genesis, Hash, Header, PendingId, PublicKey,
+    Record, ScheduleId, SignedTransaction, TransactionId, UserId, WalletId, codec,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -86,7 +86,7 @@ pub fn ids_text(data: &[u8]) {
         text::<PendingId>(given),
         text::<BundleId>(given),
         text::<ScheduleId>(given),
-        text::<ActId>(given),
+        text::<ActionId>(given),
         text::<ClaimId>(given),
     ];
     let named = kinds.into_iter().filter(|named| *named).count();

@@ -343,7 +343,7 @@ impl Cluster {
             let number = node.number;
             let status = membership.member(number).map(|member| member.status);
             let Some(member) = &node.member else { return Some(format!("n{number} is down")) };
-            let is_out = matches!(status, Some(MemberStatus::Doubted | MemberStatus::Removed));
+            let is_out = matches!(status, Some(MemberStatus::Quarantined | MemberStatus::Removed));
             if is_out {
                 if node.settings.byzantine.is_none() {
                     return Some(format!("n{number} is {status:?}"));

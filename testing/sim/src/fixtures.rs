@@ -52,7 +52,7 @@ pub fn certificate(number: u16, kind: MemberKind) -> NodeCertificate {
         name: format!("node-{number}"),
         kind,
         vote_key: public(vote_seed(number)),
-        link_key: seed(0x72, number),
+        transport_key: seed(0x72, number),
         address: format!("host-{number}:1"),
         api: format!("http://host-{number}"),
         attestor: None,
@@ -61,9 +61,9 @@ pub fn certificate(number: u16, kind: MemberKind) -> NodeCertificate {
 
 fn voter(number: u16, kind: MemberKind) -> Voter {
     let node = certificate(number, kind);
-    let (key, attestor) = (node.link_key, node.attestor);
+    let (key, attestor) = (node.transport_key, node.attestor);
     let link = VoterEndpoint { key, address: node.address, api: node.api, attestor };
-    Voter { kind, link: Some(link), ..Voter::standalone(&node.name, node.vote_key) }
+    Voter { kind, endpoint: Some(link), ..Voter::standalone(&node.name, node.vote_key) }
 }
 
 fn user_key(name: &str) -> Option<SecretKey> {
@@ -109,7 +109,10 @@ pub fn genesis(executors: u16, witnesses: u16, accounts: u64) -> Genesis {
         cluster: Cluster {
             governors: vec![GOVERNOR.to_owned()],
             threshold: 1,
-            measurements: vec![Measurement { program: BINARY_HASH, note: "simulated".to_owned() }],
+            measurements: vec![Measurement {
+                binary_hash: BINARY_HASH,
+                note: "simulated".to_owned(),
+            }],
         },
         users: names.iter().filter_map(user).collect(),
         tokens: vec![GenesisToken {

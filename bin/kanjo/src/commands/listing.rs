@@ -45,7 +45,7 @@ fn check_kind(table: Table, subject: Subject) -> CliResult {
         Table::Schedules | Table::Claims | Table::Terms => {
             (!matches!(subject, Subject::User(_)), "wallet or token")
         }
-        Table::Pendings => (true, "wallet, token or agent"),
+        Table::PendingPayments => (true, "wallet, token or agent"),
         _ => (true, "wallet, user or token"),
     };
     if is_indexed {
@@ -92,5 +92,5 @@ pub fn record(session: &Session, table: Table, key: RowKey, what: &str) -> CliRe
 
 /// Returns the error for a response that contains the wrong type of record.
 pub fn unexpected_record() -> CliError {
-    CliError::new("bad_answer", "the node returned an unexpected type of record")
+    CliError::new("bad_response", "the node returned an unexpected type of record")
 }

@@ -15,7 +15,7 @@ pub use accounts::recovery::{RecoveryCommand, recovery};
 pub use accounts::user::{UserCommand, user};
 pub use governance::claim::{ClaimCommand, claim};
 pub use governance::freeze::{FreezeArgs, UnfreezeArgs, freeze, unfreeze};
-pub use governance::proposal::{ActCommand, act};
+pub use governance::proposal::{ActionCommand, action};
 pub use governance::reverse::{ReverseArgs, reverse};
 pub use inspect::block::{BlockCommand, block};
 pub use inspect::proof::{ProofCommand, proof, read_genesis};

@@ -101,7 +101,7 @@ fn check_proof(
         passed,
         &format!("This balance is proven from the genesis file alone: {balance} VSM"),
         &[
-            format!("at height {height}, signed by {}", statement.at.vouched.signed_by.join(", ")),
+            format!("at height {height}, signed by {}", statement.at.signers.signed_by.join(", ")),
             format!("the proof is {} bytes; verifying it needs no node and no network", text.len()),
         ],
     );

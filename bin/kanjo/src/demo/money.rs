@@ -93,13 +93,13 @@ fn transfer(token: usize, from: &DemoUser, to: &DemoUser, amount: u128) -> CliRe
 fn order(
     client: &Client,
     scenario: &Scenario,
-    act: AdminAction,
+    action: AdminAction,
     code: &str,
     evidence: Vec<ReversalEvidence>,
 ) -> CliResult {
     let reason = Reason { code: code.to_owned(), reference: "case 7".to_owned() };
-    let order = ActionRequest { act, reason, expires_ms: now_ms() + 3_600_000 };
-    let operation = Operation::Act { order: Box::new(order), evidence };
+    let order = ActionRequest { action, reason, expires_ms: now_ms() + 3_600_000 };
+    let operation = Operation::Action { request: Box::new(order), evidence };
     require_success(submit(client, scenario, scenario.operator_id, &scenario.operator, operation)?)
         .map(|_| ())
 }
@@ -107,8 +107,8 @@ fn order(
 fn freeze(screen: &Screen, client: &Client, scenario: &Scenario) -> CliResult<bool> {
     let token = token(JPY)?;
     let target = FreezeTarget::Wallet(person(scenario, 0)?.wallet);
-    let act = AdminAction::Freeze { token, target, direction: Direction::Both, until_ms: None };
-    order(client, scenario, act, "FRAUD", Vec::new())?;
+    let action = AdminAction::Freeze { token, target, direction: Direction::Both, until_ms: None };
+    order(client, scenario, action, "FRAUD", Vec::new())?;
     let outcome = pay(client, scenario, 0, 1)?;
     let result = match outcome {
         SubmitOutcome::Recorded { result, .. } => result,
@@ -148,8 +148,8 @@ fn reversal(
     let paid = require_success(pay(client, scenario, 0, 1)?)?;
     let token = token(JPY)?;
     let parts = client.reversal_parts(&[paid], &[])?;
-    let act = AdminAction::Reverse { token, originals: parts.originals, trail: parts.trail };
-    order(client, scenario, act, COURT_ORDER, parts.evidence)?;
+    let action = AdminAction::Reverse { token, originals: parts.originals, trail: parts.trail };
+    order(client, scenario, action, COURT_ORDER, parts.evidence)?;
     let after = (balance_of(client, scenario, 0, JPY)?, balance_of(client, scenario, 1, JPY)?);
     let proof = client.proof_of_reversal(paid, token)?;
     let proven = proves_reversal(&proof, paid, token, genesis_file)?;
@@ -185,10 +185,10 @@ fn proves_reversal(
         Err(error) => return Ok(Err(error.to_string())),
     };
     let is_match = match &statement.fact {
-        Fact::Reversal { receipt, reversal, act, .. } => {
+        Fact::Reversal { receipt, reversal, action, .. } => {
             receipt.id == original
-                && (reversal.token, reversal.act) == (token, act.id)
-                && act.reason.code == COURT_ORDER
+                && (reversal.token, reversal.action) == (token, action.id)
+                && action.reason.code == COURT_ORDER
         }
         _ => false,
     };

@@ -36,16 +36,16 @@ impl Banks {
     pub fn new(funds: &[u64]) -> CliResult<Self> {
         let parties = || (0..).map(Party).take(funds.len());
         let member = |party| -> CliResult<Member> {
-            let agreement = PairSecret::public(&seed(2, party));
-            Ok(Member { user: UserId::default(), key: key(party)?.public(), agreement })
+            let agreement_key = PairSecret::public(&seed(2, party));
+            Ok(Member { user: UserId::default(), key: key(party)?.public(), agreement_key })
         };
         let members = parties().map(member).collect::<CliResult<Vec<_>>>()?;
         let roster = Arc::new(Roster::new(&Hash([0; 32]), members));
         let mut books = Books::new(roster.clone());
         let mut terminals = Vec::new();
         for (party, amount) in parties().zip(funds) {
-            let agreement = Zeroizing::new(seed(2, party));
-            let terminal = Terminal::new(party, roster.clone(), key(party)?, agreement);
+            let agreement_key = Zeroizing::new(seed(2, party));
+            let terminal = Terminal::new(party, roster.clone(), key(party)?, agreement_key);
             let mut terminal = terminal.map_err(|error| CliError::new("terminal", error))?;
             books.pay_in(party, *amount);
             terminal.paid_in(*amount);

@@ -40,7 +40,7 @@ impl DemoToken {
         let window_ms = 24 * 3_600_000;
         Policy {
             freezable: true,
-            reversal: Some(ReversalRule { window_ms, moved_on: ClawbackPolicy::Claim }),
+            reversal: Some(ReversalRule { window_ms, clawback: ClawbackPolicy::Claim }),
             ..Policy::default()
         }
     }

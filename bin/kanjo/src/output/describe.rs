@@ -200,7 +200,16 @@ fn payment_operation_text(operation: &Operation, labels: &Labels<'_>) -> String 
         }
         Operation::AgreeBundle { bundle } => format!("agree to bundle {bundle}"),
         Operation::DeclineBundle { bundle } => format!("decline bundle {bundle}"),
-        Operation::Schedule { token, from, to, amount, first_ms, every, when_short, .. } => {
+        Operation::Schedule {
+            token,
+            from,
+            to,
+            amount,
+            first_ms,
+            every,
+            on_insufficient_funds,
+            ..
+        } => {
             format!(
                 "pay {} from {} to {} {} from {}, {}",
                 labels.money(*token, *amount),
@@ -208,7 +217,7 @@ fn payment_operation_text(operation: &Operation, labels: &Labels<'_>) -> String 
                 wallet(to),
                 every.map_or_else(|| "once".to_owned(), recurrence_text),
                 utc(*first_ms),
-                insufficient_funds_text(*when_short)
+                insufficient_funds_text(*on_insufficient_funds)
             )
         }
         Operation::CancelSchedule { schedule } => format!("cancel scheduled payment {schedule}"),
@@ -239,22 +248,22 @@ fn admin_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
                 duration(*delay_ms)
             )
         }
-        Operation::Act { order, .. } => format!(
+        Operation::Action { request, .. } => format!(
             "propose: {} ({}{})",
-            action_text(&order.act, labels),
-            order.reason.code,
-            reference_suffix(&order.reason.reference)
+            action_text(&request.action, labels),
+            request.reason.code,
+            reference_suffix(&request.reason.reference)
         ),
-        Operation::ApproveAct { act, .. } => format!("approve action {act}"),
-        Operation::RejectAct { act } => format!("reject action {act}"),
-        Operation::FinishAct { act } => format!("execute action {act}"),
+        Operation::ApproveAction { action, .. } => format!("approve action {action}"),
+        Operation::RejectAction { action } => format!("reject action {action}"),
+        Operation::FinishAction { action } => format!("execute action {action}"),
         Operation::SettleClaim { claim } => format!("settle claim {claim}"),
         Operation::ExpirePending { pending } => {
             format!("release expired pending payment {pending}")
         }
         Operation::RunSchedule { schedule, .. } => format!("make scheduled payment {schedule}"),
         Operation::ChangeMembership { change } => format!("cluster: {}", change_text(change)),
-        Operation::TakeNotice { notice, .. } => format!("cluster: {}", notice_text(notice)),
+        Operation::ApplyNotice { notice, .. } => format!("cluster: {}", notice_text(notice)),
         Operation::Define { relation, change, .. } => define_text(*relation, change),
         Operation::Write { relation, changes, .. } => write_text(*relation, changes),
         _ => netting_operation_text(operation, labels),
@@ -284,14 +293,14 @@ fn netting_operation_text(operation: &Operation, labels: &Labels<'_>) -> String 
         Operation::NetPayments { token, schedules } => {
             format!("net {} queued payments in {}", schedules.len(), labels.symbol(*token))
         }
-        Operation::LimitNetting { token, from, to, most } => {
+        Operation::LimitNetting { token, from, to, max_amount } => {
             let from = labels.wallet(*from);
             let to = to.map_or_else(|| "all others".to_owned(), |to| labels.wallet(to));
-            match most {
-                Some(most) => {
-                    let most = labels.money(*token, *most);
+            match max_amount {
+                Some(max_amount) => {
+                    let max_amount = labels.money(*token, *max_amount);
                     format!(
-                        "limit net payments from {from} to {to} to {most} when payments are netted"
+                        "limit net payments from {from} to {to} to {max_amount} when payments are netted"
                     )
                 }
                 None => format!("remove the limit on net payments from {from} to {to}"),
@@ -340,16 +349,16 @@ pub fn change_text(change: &MembershipChange) -> String {
     };
     match change {
         MembershipChange::Admit { certificate } => {
-            let NodeCertificate { name, kind, vote_key, link_key, address, api, attestor } =
+            let NodeCertificate { name, kind, vote_key, transport_key, address, api, attestor } =
                 &**certificate;
             let kind = match kind {
                 MemberKind::Executor => "executor",
                 MemberKind::Witness => "witness",
             };
-            let (vote_key, link_key) = (hex::encode(vote_key), hex::encode(link_key));
+            let (vote_key, transport_key) = (hex::encode(vote_key), hex::encode(transport_key));
             format!(
                 "admit {kind} {name} at {address}, API {api}, vote key {vote_key}, link key \
-                 {link_key}, {}",
+                 {transport_key}, {}",
                 attestor_text(attestor.as_ref())
             )
         }
@@ -360,9 +369,9 @@ pub fn change_text(change: &MembershipChange) -> String {
             format!("readmit quarantined member {member}{}", why(reason))
         }
         MembershipChange::Allow { measurement } => {
-            format!("allow binary {} ({})", measurement.program, measurement.note)
+            format!("allow binary {} ({})", measurement.binary_hash, measurement.note)
         }
-        MembershipChange::Disallow { program } => format!("disallow binary {program}"),
+        MembershipChange::Disallow { binary_hash } => format!("disallow binary {binary_hash}"),
     }
 }
 
@@ -383,12 +392,12 @@ fn attestor_text(attestor: Option<&Attestor>) -> String {
 fn notice_text(notice: &Notice) -> String {
     match notice {
         Notice::Leave { member } => format!("member {member} leaves"),
-        Notice::Return { member } => format!("member {member} votes again"),
+        Notice::Rejoin { member } => format!("member {member} votes again"),
         Notice::Eject { members } => {
             let members: Vec<String> = members.iter().map(u16::to_string).collect();
             format!("members {} are ejected: they could not be reached", members.join(", "))
         }
-        Notice::Doubt { height, vote, .. } => {
+        Notice::Quarantine { height, vote, .. } => {
             format!(
                 "member {} is quarantined: it cast a conflicting vote at height {height}",
                 vote.voter
@@ -449,8 +458,8 @@ pub fn recurrence_text(every: Recurrence) -> String {
 }
 
 /// Describes what happens when a scheduled payment cannot be made.
-pub fn insufficient_funds_text(when_short: OnInsufficientFunds) -> String {
-    match when_short {
+pub fn insufficient_funds_text(on_insufficient_funds: OnInsufficientFunds) -> String {
+    match on_insufficient_funds {
         OnInsufficientFunds::Skip => "skipped when it can't be paid".to_owned(),
         OnInsufficientFunds::Stop => "stopped when it can't be paid".to_owned(),
         OnInsufficientFunds::Wait { priority } => {
@@ -496,8 +505,8 @@ pub fn holders_text(holders: &[UserId], threshold: u8, labels: &Labels<'_>) -> S
 }
 
 /// Describes an administrative action.
-pub fn action_text(act: &AdminAction, labels: &Labels<'_>) -> String {
-    match act {
+pub fn action_text(action: &AdminAction, labels: &Labels<'_>) -> String {
+    match action {
         AdminAction::Issue { token, to, amount } => {
             format!("issue {} to {}", labels.money(*token, *amount), labels.wallet_short(*to))
         }

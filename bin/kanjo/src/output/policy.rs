@@ -26,7 +26,7 @@ pub struct PolicyArgs {
     /// What a reversal does if the funds were already spent: refuse, leave a claim, or follow the
     /// funds. Default: refuse.
     #[arg(long, value_name = "WHAT", value_enum)]
-    moved_on: Option<ClawbackArg>,
+    clawback: Option<ClawbackArg>,
     /// Flat fee per payment, in whole tokens.
     #[arg(long, value_name = "AMOUNT")]
     fee_flat: Option<String>,
@@ -127,22 +127,22 @@ impl PolicyArgs {
     fn reversal(&self, base: Option<ReversalRule>) -> CliResult<Option<ReversalRule>> {
         let window =
             self.reversible.map(|window| u64::try_from(window.as_millis()).unwrap_or(u64::MAX));
-        let moved_on = self.moved_on.map(|moved_on| match moved_on {
+        let clawback = self.clawback.map(|clawback| match clawback {
             ClawbackArg::Refuse => ClawbackPolicy::Refuse,
             ClawbackArg::Claim => ClawbackPolicy::Claim,
             ClawbackArg::Follow => ClawbackPolicy::Follow,
         });
-        let window_ms = match (window, base, moved_on) {
+        let window_ms = match (window, base, clawback) {
             (Some(window_ms), ..) => window_ms,
             (None, Some(base), _) => base.window_ms,
             (None, None, None) => return Ok(None),
             (None, None, Some(_)) => {
-                return Err(CliError::usage("--moved-on needs --reversible DURATION"));
+                return Err(CliError::usage("--clawback needs --reversible DURATION"));
             }
         };
-        let moved_on =
-            moved_on.or(base.map(|base| base.moved_on)).unwrap_or(ClawbackPolicy::Refuse);
-        Ok(Some(ReversalRule { window_ms, moved_on }))
+        let clawback =
+            clawback.or(base.map(|base| base.clawback)).unwrap_or(ClawbackPolicy::Refuse);
+        Ok(Some(ReversalRule { window_ms, clawback }))
     }
 
     fn fee(&self, session: &Session, decimals: u8, base: Option<Fee>) -> CliResult<Option<Fee>> {
@@ -214,13 +214,13 @@ pub fn policy_lines(
         lines.push("wallets, users and the token can be frozen".to_owned());
     }
     if let Some(rule) = policy.reversal {
-        let moved_on = match rule.moved_on {
+        let clawback = match rule.clawback {
             ClawbackPolicy::Refuse => "refused if the funds were already spent",
             ClawbackPolicy::Claim => "leaves a claim if the funds were already spent",
             ClawbackPolicy::Follow => "follows the funds if they were already spent",
         };
         let window = duration(rule.window_ms);
-        lines.push(format!("payments can be reversed for {window}; {moved_on}"));
+        lines.push(format!("payments can be reversed for {window}; {clawback}"));
     }
     if let Some(fee) = policy.fee {
         let receiver = wallet(fee.receiver);
@@ -302,7 +302,7 @@ mod tests {
         let mut policy = Policy {
             supply_cap: Some(Amount(5)),
             freezable: true,
-            reversal: Some(ReversalRule { window_ms: 1, moved_on: ClawbackPolicy::Claim }),
+            reversal: Some(ReversalRule { window_ms: 1, clawback: ClawbackPolicy::Claim }),
             fee: Some(Fee { flat: Amount(1), basis_points: 0, receiver: WalletId([1; 16]) }),
             allow_list: true,
             credit: true,

@@ -135,7 +135,7 @@ impl Target {
                 .hint(format!("check the address; {}", start_server_hint()));
         }
         CliError::new(
-            "bad_answer",
+            "bad_response",
             format!("the server at {address} does not speak the PostgreSQL protocol: {causes}"),
         )
         .hint(
@@ -440,6 +440,6 @@ mod tests {
         let target = Target::new(&address, None, None, None).expect("an address");
         let fail = Connection::open(target).err().expect("not a SQL server");
         other.join().expect("it ends");
-        assert_eq!(fail.code, "bad_answer", "{}", fail.message);
+        assert_eq!(fail.code, "bad_response", "{}", fail.message);
     }
 }

@@ -312,7 +312,7 @@ impl Sql {
 
     /// Creates roles from the users and unencrypted keys in a home directory. For development only:
     /// anyone who can reach the loopback address may act as any of them.
-    pub fn act_for(&mut self, home: &Home) {
+    pub fn action_for(&mut self, home: &Home) {
         self.home = Some(home.clone());
     }
 

@@ -49,7 +49,7 @@ pub fn sign(ctx: &Context, key: &str, statements: &[String], confirmed: bool) ->
 fn check_plan(plan: &SqlPlan, chain: ChainId, user: UserId) -> CliResult<Vec<String>> {
     let body = &plan.body;
     let invalid =
-        |what: &str| CliError::new("wrong_plan", format!("not signed: the node's plan {what}"));
+        |what: &str| CliError::new("invalid_plan", format!("not signed: the node's plan {what}"));
     if body.author != user || !body.parties().is_empty() {
         return Err(invalid("is for a different signer"));
     }
@@ -59,13 +59,13 @@ fn check_plan(plan: &SqlPlan, chain: ChainId, user: UserId) -> CliResult<Vec<Str
     if plan.id != body.id() {
         return Err(invalid("has a digest that does not match its transaction"));
     }
-    kanjo_sql::summarize(body, &plan.records).map_err(|error| CliError::new("wrong_plan", error))
+    kanjo_sql::summarize(body, &plan.records).map_err(|error| CliError::new("invalid_plan", error))
 }
 
 fn confirm() -> CliResult {
     if !std::io::stdin().is_terminal() {
         return Err(CliError::new(
-            "not_agreed",
+            "not_confirmed",
             "confirmation is required, but standard input is not a terminal",
         )
         .hint("add --yes to sign without confirmation"));
@@ -73,9 +73,9 @@ fn confirm() -> CliResult {
     note("Sign this? Type yes:");
     let mut answer = String::new();
     let read = std::io::stdin().lock().read_line(&mut answer);
-    read.map_err(|error| CliError::new("not_agreed", error))?;
+    read.map_err(|error| CliError::new("not_confirmed", error))?;
     match answer.trim() {
         "yes" => Ok(()),
-        _ => Err(CliError::new("not_agreed", "not signed; nothing was submitted")),
+        _ => Err(CliError::new("not_confirmed", "not signed; nothing was submitted")),
     }
 }

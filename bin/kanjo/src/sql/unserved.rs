@@ -56,7 +56,7 @@ impl Sql {
     }
 
     /// Nothing to do.
-    pub fn act_for(&mut self, _: &Home) {}
+    pub fn action_for(&mut self, _: &Home) {}
 
     /// Nowhere.
     pub fn url(&self) -> Option<String> {

@@ -187,7 +187,7 @@ impl Verifier {
         let proven = file.check(&self.genesis);
         let proven =
             proven.map_err(|error| verification_error(format!("the proof is invalid: {error}")))?;
-        let Fact::Ranges { lists } = proven.fact else {
+        let Fact::Ranges { ranges: lists } = proven.fact else {
             return Err(verification_error("the node's proof is not the requested range proof"));
         };
         if proven.at.height < self.height {
@@ -286,7 +286,7 @@ impl Verdict {
                 "time_ms": at.time_ms,
                 "columns_not_proven": answer.unproven,
             }),
-            Self::Computed(why) => json!({ "proven": false, "why": why }),
+            Self::Computed(why) => json!({ "proven": false, "reason": why }),
         }
     }
 
@@ -294,7 +294,7 @@ impl Verdict {
     fn print(&self, form: OutputFormat, answer: &RecheckResult) {
         let text = match self {
             Self::Proven(at) => {
-                let (votes, voters) = (at.vouched.signed_by.len(), at.vouched.voters);
+                let (votes, voters) = (at.signers.signed_by.len(), at.signers.voters);
                 let caveat = match answer.unproven.is_empty() {
                     true => "",
                     false => "; height and position are reported by the node and not proven",

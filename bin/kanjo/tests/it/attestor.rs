@@ -14,7 +14,7 @@ fn wait(harness: &Harness, at: usize, what: &str, condition: impl Fn(&Value) -> 
 }
 
 fn attestation(status: &Value, of: usize) -> &Value {
-    &status["nodes"][of]["evidence"]
+    &status["nodes"][of]["attestation"]
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn a_member_with_a_tpm_votes_and_its_quotes_are_appraised() {
     let genesis = std::fs::read_to_string(harness.dir.join("node-1/genesis.json")).expect("a file");
     let genesis: Value = serde_json::from_str(&genesis).expect("JSON");
     let kinds: Vec<&str> = (0..3)
-        .map(|n| genesis["voters"][n]["link"]["attestor"]["kind"].as_str().expect("pinned"))
+        .map(|n| genesis["voters"][n]["endpoint"]["attestor"]["kind"].as_str().expect("pinned"))
         .collect();
     assert_eq!(kinds, ["software", "tpm2", "software"]);
 
@@ -61,7 +61,7 @@ fn a_member_with_a_tpm_votes_and_its_quotes_are_appraised() {
     harness.pay(0, "1");
     signal("-CONT", third);
     wait(&harness, 1, "the TPM member's sentinel responds", |status| {
-        status["sentinel"]["attestor"] == "tpm2" && status["sentinel"]["state"] == "answers"
+        status["sentinel"]["attestor"] == "tpm2" && status["sentinel"]["state"] == "available"
     });
     running.stop();
 
@@ -72,9 +72,9 @@ fn a_member_with_a_tpm_votes_and_its_quotes_are_appraised() {
     let running = harness.dev(&[]);
     wait(&harness, 0, "its attestation is rejected and reported as a suspected fault", |status| {
         let found = attestation(status, 1);
-        let doubts = status["doubts"].as_array().expect("doubts");
+        let doubts = status["suspicions"].as_array().expect("suspicions");
         found["state"] == "refused"
-            && found["why"].as_str().is_some_and(|why| why.contains("registers"))
+            && found["reason"].as_str().is_some_and(|why| why.contains("registers"))
             && doubts.iter().any(|doubt| doubt["member"] == 1)
             && attestation(status, 2)["state"] == "appraised"
     });

@@ -25,7 +25,7 @@ fn three_nodes_as_processes() {
     let members = status["nodes"].as_array().expect("nodes");
     assert!(members.iter().all(|node| node["status"] == "voting"), "{status}");
     assert_eq!(status["sentinel"]["allowed"], true, "{status}");
-    assert_eq!(status["sentinel"]["state"], "answers", "{status}");
+    assert_eq!(status["sentinel"]["state"], "available", "{status}");
     wait("roles are assigned", || {
         let roles = harness.status(0)["roles"].clone();
         let roles = roles.as_array().cloned().unwrap_or_default();

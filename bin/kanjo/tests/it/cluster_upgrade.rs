@@ -66,12 +66,12 @@ impl Nodes {
         assert_eq!(status["nodes"][at]["status"], "left", "{status}");
         assert_eq!(status["quorum"], 2, "{status}");
         // Its sentinel's attestation is rejected, but it must not send votes that would not count.
-        let doubts = status["doubts"].as_array().expect("doubts");
-        let is_of_votes = |doubt: &&Value| doubt["why"].to_string().contains("vote at height");
+        let doubts = status["suspicions"].as_array().expect("suspicions");
+        let is_of_votes = |doubt: &&Value| doubt["reason"].to_string().contains("vote at height");
         assert_eq!(doubts.iter().find(is_of_votes), None, "{status}");
         wait("the others see which binary it runs", || {
             let node = &self.harness.status(other)["nodes"][at];
-            node["program"] == program && node["allowed"] == false
+            node["binary_hash"] == program && node["allowed"] == false
         });
         let log = std::fs::read_to_string(self.log(at)).expect("a log");
         for expected_line in ["this node has no vote", &format!("kanjo cluster allow {program}")] {

@@ -147,7 +147,7 @@ fn a_multisig_user_pays_only_with_enough_signatures() {
     refused("tx submit draft.json", "signatures_missing");
     done("tx sign draft.json --key cleo");
     refused("tx sign draft.json --key cleo", "signed_already");
-    refused("tx sign draft.json --key operator", "foreign_key");
+    refused("tx sign draft.json --key operator", "wrong_key");
     done("tx sign draft.json --key ann");
     done("tx submit draft.json");
     refused("tx submit draft.json", "already_used");

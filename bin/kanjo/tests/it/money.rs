@@ -183,13 +183,19 @@ fn a_policy_is_set_at_creation_and_never_gets_harsher() {
     let proposal = fixture.json("token issue EUR alice 500 --as alice");
     assert_eq!(proposal["status"], "proposed");
     assert_eq!(fixture.balance("alice", "EUR"), "0");
-    let printed = fixture.run_ok(&format!("act show {}", id(&proposal, "act")));
+    let printed = fixture.run_ok(&format!("action show {}", id(&proposal, "action")));
     assert!(printed.contains("1 of 2") && printed.contains("--as bob"), "{printed}");
-    fixture.refused(&format!("act approve {} --as alice", id(&proposal, "act")), "already_agreed");
-    fixture.refused(&format!("act approve {} --as operator", id(&proposal, "act")), "not_holder");
+    fixture.refused(
+        &format!("action approve {} --as alice", id(&proposal, "action")),
+        "already_agreed",
+    );
+    fixture.refused(
+        &format!("action approve {} --as operator", id(&proposal, "action")),
+        "not_holder",
+    );
     assert!(
         fixture
-            .run_ok(&format!("act approve {}", id(&proposal, "act")))
+            .run_ok(&format!("action approve {}", id(&proposal, "action")))
             .contains("Approved and executed")
     );
     assert_eq!(fixture.balance("alice", "EUR"), "50000");
@@ -205,15 +211,18 @@ fn a_policy_is_set_at_creation_and_never_gets_harsher() {
     // A change within the charter applies at once or after the notice period. One beyond it is
     // rejected.
     let kinder = fixture.json("token policy set EUR --fee-bp 50 --drop freezable");
-    assert_eq!((kinder["status"].as_str(), &kinder["coming"]), (Some("done"), &Value::Null));
+    assert_eq!(
+        (kinder["status"].as_str(), &kinder["scheduled_policy"]),
+        (Some("done"), &Value::Null)
+    );
     let back = fixture.json("token policy set EUR --fee-bp 60");
     assert_eq!(back["policy"]["fee"]["basis_points"], 50);
-    assert_eq!(back["coming"]["policy"]["fee"]["basis_points"], 60);
-    assert!(fixture.run_ok("token show EUR").contains("coming"));
+    assert_eq!(back["scheduled_policy"]["policy"]["fee"]["basis_points"], 60);
+    assert!(fixture.run_ok("token show EUR").contains("scheduled"));
     fixture.refused("token policy set EUR --fee-bp 200", "against_charter");
     fixture.refused("token policy set VSM --freezable", "against_charter");
     fixture.refused("token policy set EUR --fee-bp 50", "nothing_changed");
-    fixture.usage("token policy set EUR --moved-on claim");
+    fixture.usage("token policy set EUR --clawback claim");
     fixture.usage(&format!("{EUR} --fee-bp 5"));
     fixture.usage(&format!("{EUR} --class weight=3"));
 
@@ -222,9 +231,9 @@ fn a_policy_is_set_at_creation_and_never_gets_harsher() {
     fixture.refused("token role set EUR auditor=bob --as bob", "not_holder");
     fixture.usage("token role set EUR king=bob");
     let hash = id(&fixture.json("block show 1"), "hash").to_owned();
-    let line = format!("act audit JPY --height 1 --header {hash} --reference \"audit 1\"");
+    let line = format!("action audit JPY --height 1 --header {hash} --reference \"audit 1\"");
     assert!(fixture.run_ok(&line).contains("Audited: block 1"));
-    fixture.refused(&line.replace(&hash, &"0".repeat(64)), "other_header");
+    fixture.refused(&line.replace(&hash, &"0".repeat(64)), "header_mismatch");
     fixture.stop_and_verify();
 }
 
@@ -238,7 +247,7 @@ fn funds_are_reserved_posted_and_released() {
     let one = id(&one, "pending");
     assert!(fixture.run_ok("wallet show alice").contains("200 JPY reserved"));
     fixture.refused(&format!("pending post {one} --as agent"), "not_agent");
-    fixture.refused(&format!("pending post {one} --amount 201"), "post_too_much");
+    fixture.refused(&format!("pending post {one} --amount 201"), "exceeds_reserved");
     assert!(fixture.run_ok(&format!("pending post {one} --amount 180")).contains("posted 180 JPY"));
     assert_eq!(
         (fixture.balance("alice", "JPY"), fixture.balance("hotel", "JPY")),
@@ -292,7 +301,7 @@ fn payments_depend_on_conditions_and_bundles_on_all_parties() {
     let signed = fixture.json("bundle sign swap.json --key alice");
     assert_eq!((&signed["signatures"], &signed["needed"]), (&1.into(), &2.into()));
     fixture.refused("bundle send swap.json", "signatures_missing");
-    fixture.refused("bundle sign swap.json --key operator", "foreign_key");
+    fixture.refused("bundle sign swap.json --key operator", "wrong_key");
     assert!(fixture.run_ok("bundle sign swap.json --key bob").contains("2 of 2"));
     fixture.run_ok("bundle send swap.json");
     assert_eq!(
@@ -322,7 +331,7 @@ fn payments_depend_on_conditions_and_bundles_on_all_parties() {
 fn freezes_and_reversals_need_a_policy_a_role_and_a_reason() {
     let fixture = Fixture::with(&["alice", "bob", "cleo"]);
     fixture.run_ok(&format!(
-        "{EUR} --freezable --reversible 24h --moved-on claim --grant freezer=alice,bob:2"
+        "{EUR} --freezable --reversible 24h --clawback claim --grant freezer=alice,bob:2"
     ));
     fixture.run_ok("token issue EUR cleo 100");
     fixture.usage("freeze cleo --token EUR");
@@ -334,16 +343,16 @@ fn freezes_and_reversals_need_a_policy_a_role_and_a_reason() {
         "{printed}"
     );
     fixture.run_ok("pay cleo bob 1 --token EUR");
-    let open = fixture.json("act list EUR --open");
-    let act = open["records"][0]["record"]["id"].as_str().expect("an act").to_owned();
-    fixture.run_ok(&format!("act approve {act}"));
+    let open = fixture.json("action list EUR --open");
+    let action = open["records"][0]["record"]["id"].as_str().expect("an action").to_owned();
+    fixture.run_ok(&format!("action approve {action}"));
     fixture.refused("pay cleo bob 1 --token EUR", "source_frozen");
     assert!(fixture.run_ok("freeze list EUR").contains("wallet cleo"));
     assert!(
         fixture.run_ok("wallet show cleo").contains("incoming and outgoing payments are frozen")
     );
     fixture.refused("freeze cleo --token EUR --reason FRAUD --as alice --as bob", "already_frozen");
-    fixture.refused(&format!("act reject {act} --as bob"), "act_closed");
+    fixture.refused(&format!("action reject {action} --as bob"), "action_closed");
     fixture.run_ok("unfreeze cleo --token EUR --as alice --as bob");
     fixture.refused("freeze cleo --token VSM --reason FRAUD", "policy_forbids");
 
@@ -379,10 +388,10 @@ fn freezes_and_reversals_need_a_policy_a_role_and_a_reason() {
     fixture.run_ok("pay bob alice 1 --token EUR");
 
     fixture.run_ok(&format!("proof reversal {payment} --token EUR --out reversal.proof"));
-    fixture.run_ok(&format!("proof record acts {act} --out act.proof"));
+    fixture.run_ok(&format!("proof record actions {action} --out action.proof"));
     fixture.run_ok("proof record freezes EUR/cleo --out freeze.proof");
     fixture.usage("proof record nothing x");
-    for file in ["reversal", "act", "freeze"] {
+    for file in ["reversal", "action", "freeze"] {
         let check = format!("proof check {file}.proof --genesis ledger/genesis.json");
         assert!(fixture.run_ok(&check).contains("Verified against the genesis"), "{file}");
     }
@@ -425,8 +434,9 @@ fn terms_interest_and_scheduled_payments_work() {
     fixture.wait_for(&line, |record| record["status"] == "ended");
     assert!(fixture.run_ok(&line).contains("paid    1 time\n"));
     assert_eq!(fixture.balance("alice", "JPY"), "5");
-    let recurring = fixture
-        .json("schedule new bob alice 5 --token JPY --first 1s --every 60s --when-short stop");
+    let recurring = fixture.json(
+        "schedule new bob alice 5 --token JPY --first 1s --every 60s --on-insufficient-funds stop",
+    );
     let line = format!("schedule show {}", id(&recurring, "schedule"));
     let stopped = fixture.wait_for(&line, |record| record["status"] == "stopped");
     assert_eq!(stopped["last"]["result"], "insufficient_funds");
@@ -452,12 +462,12 @@ fn attributes_stay_local_and_guardians_recover_keys() {
     let file = fixture.dir().join(id(&set, "file"));
     assert!(std::fs::read_to_string(&file).expect("stored locally").contains("Alice Example"));
     let shown = fixture.json("attribute show alice legal_name");
-    assert_eq!(shown["opens"], true);
-    let salt = id(&shown["kept"], "salt");
+    assert_eq!(shown["matches"], true);
+    let salt = id(&shown["stored"], "salt");
     let check =
         |value: &str| format!("attribute check alice legal_name --value \"{value}\" --salt {salt}");
     assert!(fixture.run_ok(&check("Alice Example")).contains("This is the legal_name of alice"));
-    fixture.refused(&check("Alice Examplf"), "commitment_differs");
+    fixture.refused(&check("Alice Examplf"), "commitment_mismatch");
     fixture.refused("attribute set alice legal_name Mallory --as ann", "not_custodian");
     assert!(file.exists(), "a failed change leaves the stored attribute intact");
     let erased = fixture.json("attribute erase alice legal_name");
@@ -473,20 +483,20 @@ fn attributes_stay_local_and_guardians_recover_keys() {
     fixture.refused("recovery start alice --new-key alice-2 --as ann", "no_guardians");
     fixture.run_ok("recovery guardians alice ann,ben:2 --delay 1s");
     let start = "recovery start alice --new-key alice-2 --as ann";
-    let act = fixture.json(start);
-    assert_eq!(act["status"], "proposed");
-    let act = id(&act, "act");
-    fixture.refused(&format!("recovery finish {act}"), "act_not_ready");
-    assert!(fixture.run_ok(&format!("recovery approve {act}")).contains("waits"));
-    assert!(fixture.run_ok(&format!("recovery veto {act}")).contains("Rejected"));
-    fixture.refused(&format!("recovery finish {act}"), "act_closed");
-    let act = fixture.json(&format!("{start} --as ben"));
-    assert_eq!(act["status"], "waiting");
+    let action = fixture.json(start);
+    assert_eq!(action["status"], "proposed");
+    let action = id(&action, "action");
+    fixture.refused(&format!("recovery finish {action}"), "action_not_ready");
+    assert!(fixture.run_ok(&format!("recovery approve {action}")).contains("waits"));
+    assert!(fixture.run_ok(&format!("recovery veto {action}")).contains("Rejected"));
+    fixture.refused(&format!("recovery finish {action}"), "action_closed");
+    let action = fixture.json(&format!("{start} --as ben"));
+    assert_eq!(action["status"], "waiting");
     std::thread::sleep(Duration::from_millis(1_100));
-    assert!(fixture.run_ok(&format!("recovery finish {}", id(&act, "act"))).contains("Done"));
+    assert!(fixture.run_ok(&format!("recovery finish {}", id(&action, "action"))).contains("Done"));
     let user = fixture.json("user show alice");
     let new = fixture.json("key show alice-2");
     assert_eq!(user["current"]["record"]["access"]["single"], new["public"]);
-    fixture.refused("pay alice ann 1 --token VSM --key alice", "foreign_key");
+    fixture.refused("pay alice ann 1 --token VSM --key alice", "wrong_key");
     fixture.stop_and_verify();
 }

@@ -72,7 +72,8 @@ fn roles_log_in_with_passwords_and_tls_and_sign_within_limits() {
     let file = dir.path().join("password");
     std::fs::write(&file, "correct horse\n").expect("written");
     let password = ["--data", data, "--password-file", file.to_str().expect("text")];
-    let till = ["access", "add", "till", "--key", "alice", "--signs", "pay", "--day-max", "VSM=10"];
+    let till =
+        ["access", "add", "till", "--key", "alice", "--kinds", "pay", "--daily-max", "VSM=10"];
     success_stdout(harness.command(&till).args(password));
     success_stdout(
         harness.command(&["access", "add", "auditor", "--key", "operator"]).args(password),
@@ -169,7 +170,7 @@ fn sign_with_signs_on_the_client() {
     };
     let make = "CREATE TABLE notes (id int PRIMARY KEY, note text)";
     let printed = refused(&mut sign(make));
-    assert!(printed.contains("not_agreed"), "signing needs confirmation: {printed}");
+    assert!(printed.contains("not_confirmed"), "signing needs confirmation: {printed}");
     success_stdout(sign(make).arg("--yes"));
     let insert = "INSERT INTO notes VALUES (1, 'one'), (2, 'two'); UPDATE notes SET note = 'II' \
                   WHERE id = 2";

@@ -18,7 +18,7 @@ pub struct ClusterStatus {
     #[schema(value_type = String)]
     pub chain: ChainId,
     /// Member number of the responding node.
-    pub me: u16,
+    pub member: u16,
     /// Name of the responding node.
     pub name: String,
     /// Raft role of the responding node.
@@ -39,7 +39,7 @@ pub struct ClusterStatus {
     /// Replication progress of this node.
     pub heights: Heights,
     /// Raft voters: one set, or the old and the new set during joint consensus.
-    pub engine_voters: Vec<Vec<u16>>,
+    pub raft_voters: Vec<Vec<u16>>,
     /// Raft learners: nodes that replicate the log but do not vote.
     pub learners: Vec<u16>,
     /// All current and former members, ordered by member number.
@@ -50,7 +50,7 @@ pub struct ClusterStatus {
     #[schema(value_type = Vec<Object>)]
     pub measurements: Vec<Measurement>,
     /// Suspected misbehaviour of other members that this node has observed.
-    pub doubts: Vec<SuspicionView>,
+    pub suspicions: Vec<SuspicionView>,
     /// Role assignments, which this node computes from the telemetry of all members.
     pub roles: Vec<RoleView>,
 }
@@ -62,7 +62,7 @@ impl ClusterStatus {
     pub fn voting_rights(&self, number: u16) -> (bool, bool) {
         let votes = |node: &NodeView| node.number == number && node.status == MemberStatus::Voting;
         let is_raft_voter = |voters: &Vec<u16>| voters.contains(&number);
-        (self.nodes.iter().any(votes), self.engine_voters.iter().any(is_raft_voter))
+        (self.nodes.iter().any(votes), self.raft_voters.iter().any(is_raft_voter))
     }
 
     /// Returns whether the member has fully left the quorum: it neither votes on blocks nor is a
@@ -79,7 +79,7 @@ impl ClusterStatus {
 #[serde(rename_all = "snake_case")]
 pub enum RaftRole {
     /// The only node of a single-node ledger.
-    Alone,
+    Standalone,
     /// The leader, which orders blocks.
     Leader,
     /// Replicates the leader's log and votes in elections.
@@ -103,7 +103,7 @@ pub struct Heights {
     pub log: Option<u64>,
     /// Highest height that another member has reported as final.
     #[serde(default)]
-    pub heard: Option<u64>,
+    pub peer_final: Option<u64>,
 }
 
 /// One member of the cluster.
@@ -132,7 +132,7 @@ pub struct NodeView {
     pub connected: Option<bool>,
     /// The reason why the connection is down.
     #[serde(default)]
-    pub why: Option<String>,
+    pub disconnect_reason: Option<String>,
     /// Round-trip time, in microseconds.
     #[serde(default)]
     pub round_trip_us: Option<u64>,
@@ -145,20 +145,20 @@ pub struct NodeView {
     pub lag: Option<u64>,
     /// Signature verifications per second, from the member's own benchmark.
     #[serde(default)]
-    pub checks_per_s: Option<u64>,
+    pub verifications_per_s: Option<u64>,
     /// Free space on the member's data disk, in bytes.
     #[serde(default)]
     pub disk_free: Option<u64>,
     /// Fraction of recent blocks for which the member voted on time, in thousandths.
     #[serde(default)]
-    pub in_time: Option<u16>,
+    pub on_time_permille: Option<u16>,
     /// The result of this node's remote attestation of the member's sentinel.
     #[serde(default)]
-    pub evidence: Option<AttestationView>,
+    pub attestation: Option<AttestationView>,
     /// SHA-256 of the member's binary, as measured by its sentinel and reported by the member.
     #[serde(default)]
     #[schema(value_type = Option<String>)]
-    pub program: Option<Hash>,
+    pub binary_hash: Option<Hash>,
     /// Whether that binary is allowed. Votes from a binary that is not allowed never count,
     /// whatever the member reports.
     #[serde(default)]
@@ -168,13 +168,13 @@ pub struct NodeView {
 /// The attestation report of a member's sentinel, as appraised by the responding node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AttestationView {
-    /// `appraised`, `refused` or `unanswered`.
+    /// `appraised`, `refused` or `no_response`.
     pub state: String,
     /// Age of this result, in milliseconds.
     pub age_ms: u64,
     /// The reason why the report was rejected or is missing.
     #[serde(default)]
-    pub why: Option<String>,
+    pub reason: Option<String>,
     /// The sentinel's attestor: `software` or `tpm2`.
     #[serde(default)]
     pub attestor: Option<String>,
@@ -183,7 +183,7 @@ pub struct AttestationView {
     pub pinned: Option<bool>,
     /// Value of the attestor's monotonic counter.
     #[serde(default)]
-    pub count: Option<u64>,
+    pub counter: Option<u64>,
     /// The highest height that the sentinel voted for.
     #[serde(default)]
     pub highest_vote: Option<u64>,
@@ -192,18 +192,18 @@ pub struct AttestationView {
 /// The status of a sentinel, the process that signs for a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SentinelView {
-    /// `none` (single-node ledger), `unknown`, `answers`, `silent` or `refuses`.
+    /// `none` (single-node ledger), `unknown`, `available`, `unreachable` or `refusing`.
     pub state: String,
     /// The reason why the sentinel is not responding or refuses to sign.
     #[serde(default)]
-    pub why: Option<String>,
+    pub reason: Option<String>,
     /// The sentinel's attestor: `software` or `tpm2`.
     #[serde(default)]
     pub attestor: Option<String>,
     /// SHA-256 of this node's binary, as measured by the sentinel.
     #[serde(default)]
     #[schema(value_type = Option<String>)]
-    pub program: Option<Hash>,
+    pub binary_hash: Option<Hash>,
     /// Whether that binary is allowed.
     #[serde(default)]
     pub allowed: Option<bool>,
@@ -219,7 +219,7 @@ pub struct SuspicionView {
     /// Time since the observation, in milliseconds.
     pub age_ms: u64,
     /// Description of the observation.
-    pub why: String,
+    pub reason: String,
 }
 
 /// A service that a node provides to the cluster.
@@ -289,7 +289,7 @@ pub struct RoleView {
     /// Name of the node.
     pub name: String,
     /// The reason why the node was chosen.
-    pub why: String,
+    pub reason: String,
 }
 
 /// The request body of `/v1/cluster/leave`.
@@ -311,7 +311,7 @@ pub struct LeaveResponse {
 
 /// The response to a request for a node's table roots at one height.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(tag = "answer", rename_all = "snake_case")]
+#[serde(tag = "result", rename_all = "snake_case")]
 pub enum TablesResponse {
     /// The roots at the requested height.
     Roots(TableRoots),

@@ -158,9 +158,9 @@ pub struct RowCounts {
     pub tokens: u64,
     /// Rows in `wallet_states` (current versions only).
     pub wallet_states: u64,
-    /// Rows in each auxiliary table, by table name (`pendings`, `bundles`, …).
+    /// Rows in each auxiliary table, by table name (`pending_payments`, `bundles`, …).
     #[serde(default)]
-    pub standing: BTreeMap<String, u64>,
+    pub auxiliary: BTreeMap<String, u64>,
 }
 
 /// A record version with its hash and its location in the ledger.
@@ -309,7 +309,7 @@ pub struct TokenView {
     /// A policy that has been announced but is not in force yet.
     #[schema(value_type = Option<Object>)]
     #[serde(default)]
-    pub coming: Option<ScheduledPolicy>,
+    pub scheduled_policy: Option<ScheduledPolicy>,
     /// The holders of each of the token's six roles, in role order.
     #[serde(default)]
     pub authorities: Vec<AuthorityView>,

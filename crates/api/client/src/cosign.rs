@@ -44,7 +44,7 @@ pub struct SignerProgress {
     /// User id.
     pub user: UserId,
     /// Signatures collected.
-    pub found: u16,
+    pub collected: u16,
     /// Signatures required.
     pub needed: u16,
 }
@@ -53,7 +53,7 @@ impl SignerProgress {
     /// Returns whether the signer has reached their threshold.
     #[must_use]
     pub fn is_complete(&self) -> bool {
-        self.found >= self.needed
+        self.collected >= self.needed
     }
 }
 
@@ -79,10 +79,10 @@ pub enum CosignError {
     #[error("this signer already has all {0} required signatures")]
     Complete(u16),
     /// More signatures are required.
-    #[error("{found} of {needed} signatures; {} more needed", needed - found)]
+    #[error("{collected} of {needed} signatures; {} more needed", needed - collected)]
     Missing {
         /// Signatures collected.
-        found: u16,
+        collected: u16,
         /// Signatures required.
         needed: u16,
     },
@@ -138,7 +138,7 @@ impl Cosigning {
         let sum = |part: fn(&SignerProgress) -> u16| {
             each.iter().map(part).fold(0u16, u16::saturating_add)
         };
-        (sum(|signer| signer.found), sum(|signer| signer.needed))
+        (sum(|signer| signer.collected), sum(|signer| signer.needed))
     }
 
     /// Returns each signer's progress, in signer order.
@@ -152,7 +152,7 @@ impl Cosigning {
             offset = end;
             SignerProgress {
                 user: signer.user,
-                found: found.unwrap_or(u16::MAX),
+                collected: found.unwrap_or(u16::MAX),
                 needed: u16::from(signer.access.threshold()),
             }
         };
@@ -215,7 +215,7 @@ impl Cosigning {
                 return Err(CosignError::BadSignature(one.key));
             }
         }
-        match self.progress_by_signer().iter().find(|signer| signer.found > signer.needed) {
+        match self.progress_by_signer().iter().find(|signer| signer.collected > signer.needed) {
             Some(signer) => Err(CosignError::Complete(signer.needed)),
             None => Ok(()),
         }
@@ -264,9 +264,9 @@ impl Cosigning {
     /// [`CosignError::Missing`], or any error of [`Cosigning::check`].
     pub fn finish(self) -> Result<SignedTransaction, CosignError> {
         self.check()?;
-        let (found, needed) = self.progress();
-        if found < needed {
-            return Err(CosignError::Missing { found, needed });
+        let (collected, needed) = self.progress();
+        if collected < needed {
+            return Err(CosignError::Missing { collected, needed });
         }
         Ok(SignedTransaction { body: self.body, signatures: self.signatures.into() })
     }
@@ -321,7 +321,7 @@ mod tests {
         draft.sign(&key(3)).expect("first");
         assert_eq!(draft.sign(&key(3)), Err(CosignError::SignedAlready(key(3).public())));
         assert_eq!(draft.sign(&key(4)), Err(CosignError::ForeignKey(key(4).public())));
-        assert_eq!(draft.clone().finish(), Err(CosignError::Missing { found: 1, needed: 2 }));
+        assert_eq!(draft.clone().finish(), Err(CosignError::Missing { collected: 1, needed: 2 }));
         draft.sign(&key(1)).expect("second");
         assert_eq!(draft.sign(&key(2)), Err(CosignError::Complete(2)));
         let json = serde_json::to_string(&draft).expect("json");
@@ -339,7 +339,7 @@ mod tests {
         draft.sign(&key(1)).expect("author and second party");
         assert_eq!(draft.progress(), (3, 4));
         let found: Vec<(u16, u16)> =
-            draft.progress_by_signer().iter().map(|one| (one.found, one.needed)).collect();
+            draft.progress_by_signer().iter().map(|one| (one.collected, one.needed)).collect();
         assert_eq!(found, [(1, 2), (1, 1), (1, 1)]);
         draft.sign(&key(2)).expect("the author's second key");
         assert!(draft.unsigned_keys().is_empty());

@@ -37,11 +37,11 @@ pub fn table_name(table: Table) -> &'static str {
         Table::Wallets => "wallets",
         Table::Tokens => "tokens",
         Table::WalletStates => "wallet_states",
-        Table::Pendings => "pendings",
+        Table::PendingPayments => "pending_payments",
         Table::Bundles => "bundles",
         Table::Schedules => "schedules",
         Table::Authorities => "authorities",
-        Table::Acts => "acts",
+        Table::Actions => "actions",
         Table::Terms => "terms",
         Table::Freezes => "freezes",
         Table::Reversals => "reversals",
@@ -154,7 +154,7 @@ impl Client {
     /// # Errors
     /// Any [`ClientError`].
     pub fn evidence(&self, id: TransactionId) -> Result<ReversalEvidence, ClientError> {
-        self.transport.get_json(&format!("/v1/transactions/{id}/evidence"))
+        self.transport.get_json(&format!("/v1/transactions/{id}/reversal-evidence"))
     }
 
     /// Fetches the inclusion proofs of several transactions, in the given order. The approval of a

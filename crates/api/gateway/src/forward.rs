@@ -55,7 +55,7 @@ pub struct ForwardCounts {
     /// Attempts beyond the first of each submission.
     pub retries: AtomicU64,
     /// Receipts looked up.
-    pub look_ups: AtomicU64,
+    pub lookups: AtomicU64,
     /// Submissions whose outcome was still unknown at the deadline.
     pub unknown: AtomicU64,
     /// Submissions currently in flight.
@@ -184,7 +184,7 @@ impl Forwarder {
         mut open: Vec<(usize, TransactionId)>,
         deadline: Instant,
     ) -> Vec<(usize, SubmitOutcome)> {
-        self.counts.look_ups.fetch_add(open.len() as u64, Ordering::Relaxed);
+        self.counts.lookups.fetch_add(open.len() as u64, Ordering::Relaxed);
         let mut found = Vec::new();
         let leader = self.directory.leader();
         let others = self.directory.readers().into_iter();

@@ -29,7 +29,7 @@ pub(crate) fn render(gateway: &Gateway) -> String {
         ("requests", "HTTP requests", load(&own.requests)),
         ("submissions", "Submit requests", load(&forward.submissions)),
         ("retries", "Retries of submit requests", load(&forward.retries)),
-        ("look_ups", "Receipts looked up after a retry", load(&forward.look_ups)),
+        ("lookups", "Receipts looked up after a retry", load(&forward.lookups)),
         (
             "outcome_unknown",
             "Submit requests whose outcome was unknown at the deadline",

@@ -27,7 +27,7 @@ const BACKOFF_INITIAL_MS: u64 = 10;
 const BACKOFF_MAX_MS: u64 = 500;
 /// Number of unsuccessful look-ups after which the submission is resent, because a failed leader
 /// may have lost its in-flight transactions.
-const LOOK_UPS_MAX: u32 = 4;
+const LOOKUPS_MAX: u32 = 4;
 
 /// A node's response to one attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -106,7 +106,7 @@ pub struct Submission {
     transactions: Vec<TransactionState>,
     attempts: u32,
     backoff_exponent: u32,
-    look_ups: u32,
+    lookups: u32,
     /// The refusal of the whole request in the latest attempt, if any.
     request_refusal: Option<Refusal>,
     /// Whether the outcomes draw on anything other than the latest response.
@@ -123,7 +123,7 @@ impl Submission {
             transactions: vec![TransactionState::default(); count],
             attempts: 1,
             backoff_exponent: 0,
-            look_ups: 0,
+            lookups: 0,
             request_refusal: None,
             is_composed: false,
             last_attempt_failed: false,
@@ -215,16 +215,16 @@ impl Submission {
             .transactions
             .iter()
             .any(|transaction| open(transaction) && !transaction.needs_look_up);
-        if others || (!used.is_empty() && self.look_ups >= LOOK_UPS_MAX) {
-            self.look_ups = 0;
+        if others || (!used.is_empty() && self.lookups >= LOOKUPS_MAX) {
+            self.lookups = 0;
             return self.send_again();
         }
         if used.is_empty() {
             return Action::Finish(self.final_verdict());
         }
         // The first look-up is immediate, because the receipt usually exists already.
-        let pause_ms = if self.look_ups == 0 { 0 } else { self.next_backoff_ms() };
-        self.look_ups += 1;
+        let pause_ms = if self.lookups == 0 { 0 } else { self.next_backoff_ms() };
+        self.lookups += 1;
         self.is_composed = true;
         Action::LookUp { positions: used, pause_ms }
     }

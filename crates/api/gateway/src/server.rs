@@ -231,7 +231,7 @@ async fn submit(State(gateway): State<Arc<Gateway>>, request: Request) -> Respon
         Err(_) => {
             let message = "The request took more than 30 seconds to arrive; nothing was submitted.";
             let status = StatusCode::REQUEST_TIMEOUT;
-            return wire::error_response(status, "too_slow", message, "request");
+            return wire::error_response(status, "request_timeout", message, "request");
         }
     };
     let SubmitResponse { response, height } = gateway.forwarder.submit(&parts.headers, body).await;

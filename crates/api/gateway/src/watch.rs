@@ -23,7 +23,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The part of `/v1/cluster` that a gateway needs.
 #[derive(Debug, Deserialize)]
 struct Cluster {
-    me: u16,
+    member: u16,
     role: String,
     term: u64,
     leader: Option<u16>,
@@ -39,12 +39,12 @@ struct Member {
 
 impl Cluster {
     fn health(self, url: &Arc<str>) -> NodeHealth {
-        let leads_alone = self.role == "alone";
+        let leads_alone = self.role == "standalone";
         let of = |number: u16| self.nodes.iter().find(|member| member.number == number);
-        let leader = if leads_alone { Some(self.me) } else { self.leader };
+        let leader = if leads_alone { Some(self.member) } else { self.leader };
         let leader = leader.and_then(|number| {
             let api = match of(number) {
-                _ if number == self.me => url.clone(),
+                _ if number == self.member => url.clone(),
                 Some(member) => Arc::from(member.api.trim_end_matches('/')),
                 None => return None,
             };
@@ -54,8 +54,8 @@ impl Cluster {
         NodeHealth {
             is_up: true,
             is_ready,
-            executes: of(self.me).is_none_or(|member| member.kind != "witness"),
-            number: Some(self.me),
+            executes: of(self.member).is_none_or(|member| member.kind != "witness"),
+            number: Some(self.member),
             term: self.term,
             // A node whose Raft instance has stopped reports a stale leader.
             leader: leader.filter(|_| is_ready),

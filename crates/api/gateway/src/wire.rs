@@ -181,7 +181,7 @@ pub(crate) fn refusal_response(refusal: Refusal) -> Response {
         Refusal::StorageFull => StatusCode::INSUFFICIENT_STORAGE,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };
-    error_response(status, refusal.code(), refusal.sentence(), "node")
+    error_response(status, refusal.code(), refusal.message(), "node")
 }
 
 /// Builds the response for a submission that was still in doubt at the deadline.

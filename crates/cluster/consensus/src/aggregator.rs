@@ -98,7 +98,7 @@ pub enum Event {
     },
     /// A voter voted for a header other than the certified one.
     Dissent {
-        /// The [`Notice::Doubt`] that quarantines the voter.
+        /// The [`Notice::Quarantine`] that quarantines the voter.
         notice: Notice,
     },
     /// The certified header differs from the one this node computed. The node must stop.
@@ -460,7 +460,7 @@ fn dissent(
     (voted, vote): (Hash, Vote),
     (certified, certificate): (Hash, Certificate),
 ) -> Event {
-    Event::Dissent { notice: Notice::Doubt { height, voted, vote, certified, certificate } }
+    Event::Dissent { notice: Notice::Quarantine { height, voted, vote, certified, certificate } }
 }
 
 /// Verifies a vote's epoch, voter and signature, and that its integrity answer matches an allowed
@@ -482,7 +482,7 @@ fn verify_vote(chain: ChainId, expected: &Expectation, vote: &SignedVote) -> Res
     let certificate = member.certificate.hash(chain);
     let answer = |program: &Hash| integrity_answer(program, &certificate, challenge, &vote.header);
     let allowed = &membership.measurements;
-    if allowed.iter().any(|measurement| answer(&measurement.program) == vote.vote.answer) {
+    if allowed.iter().any(|measurement| answer(&measurement.binary_hash) == vote.vote.answer) {
         return Ok(());
     }
     Err("the vote's challenge answer matches no allowed binary".to_owned())

@@ -76,7 +76,7 @@ mod tests {
             name: name.to_owned(),
             kind: MemberKind::Executor,
             vote_key: [1; 32],
-            link_key: [2; 32],
+            transport_key: [2; 32],
             address: String::new(),
             api: String::new(),
             attestor: None,

@@ -26,7 +26,7 @@ pub enum MembershipRequest {
         /// The membership change.
         notice: Notice,
         /// Signatures of the members that agree to it.
-        statements: Vec<NoticeSignature>,
+        signatures: Vec<NoticeSignature>,
     },
     /// Asks a voter to confirm that these members are unreachable.
     Eject {

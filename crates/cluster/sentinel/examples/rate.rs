@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 type Running = (RemoteSigner, Handle, JoinHandle<()>);
 
-fn start(home: &Path, tpm: Option<&String>, epoch_heights: u64) -> Running {
+fn start(home: &Path, tpm: Option<&String>, counter_sync_heights: u64) -> Running {
     let dir = home.join("sentinel");
     let attestor = match tpm.cloned() {
         None => AttestorSettings::Software { dir: "attestor".into() },
@@ -27,7 +27,8 @@ fn start(home: &Path, tpm: Option<&String>, epoch_heights: u64) -> Running {
             registers: tpm2::REGISTERS,
         },
     };
-    let settings = Settings { attestor, epoch_heights: NonZeroU64::new(epoch_heights).unwrap() };
+    let settings =
+        Settings { attestor, counter_sync_heights: NonZeroU64::new(counter_sync_heights).unwrap() };
     let info = directory::init(&dir, &settings).unwrap();
     let opened = directory::open(&dir, None).unwrap();
     let node_key = TransportKey::generate().unwrap();
@@ -44,7 +45,7 @@ fn start(home: &Path, tpm: Option<&String>, epoch_heights: u64) -> Running {
         name: "one".to_owned(),
         kind: MemberKind::Executor,
         vote_key: info.vote_key,
-        link_key: node_key.public(),
+        transport_key: node_key.public(),
         address: "127.0.0.1:7000".to_owned(),
         api: "http://127.0.0.1:7001".to_owned(),
         attestor: None,
@@ -65,9 +66,9 @@ fn start(home: &Path, tpm: Option<&String>, epoch_heights: u64) -> Running {
 fn main() {
     let tpm = std::env::args().nth(2);
     let parent = std::env::args().nth(1).map_or_else(std::env::temp_dir, PathBuf::from);
-    for (epoch_heights, batch) in [(1, 1), (1, 64), (64, 1), (64, 64)] {
+    for (counter_sync_heights, batch) in [(1, 1), (1, 64), (64, 1), (64, 64)] {
         let home = tempfile::tempdir_in(&parent).unwrap();
-        let (mut signer, handle, thread) = start(home.path(), tpm.as_ref(), epoch_heights);
+        let (mut signer, handle, thread) = start(home.path(), tpm.as_ref(), counter_sync_heights);
         let (mut height, mut latencies) = (0u64, Vec::new());
         let begun = Instant::now();
         while begun.elapsed() < Duration::from_secs(3) {
@@ -91,7 +92,7 @@ fn main() {
         let percentile =
             |per_mille: usize| latencies.get(latencies.len() * per_mille / 1_000).copied();
         println!(
-            "durable every {epoch_heights:>2} heights, batch {batch:>2}: {rate:>9.0} votes/s; \
+            "durable every {counter_sync_heights:>2} heights, batch {batch:>2}: {rate:>9.0} votes/s; \
              a batch takes p50 {:?}, p99 {:?}",
             percentile(500).unwrap_or_default(),
             percentile(990).unwrap_or_default(),

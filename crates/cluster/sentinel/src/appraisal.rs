@@ -176,7 +176,7 @@ mod tests {
             name: "one".to_owned(),
             kind: MemberKind::Executor,
             vote_key: public(7),
-            link_key: [9; 32],
+            transport_key: [9; 32],
             address: "a:1".to_owned(),
             api: "http://a".to_owned(),
             attestor: Some(Attestor::Software { key: public(8) }),

@@ -107,7 +107,7 @@ pub struct LocalParts {
     /// The file for counter increments between syncs, if enabled.
     pub unsynced: Option<UnsyncedCounter>,
     /// Maximum number of signed heights between durable counter increments.
-    pub epoch_heights: NonZeroU64,
+    pub counter_sync_heights: NonZeroU64,
 }
 
 impl LocalSigner {
@@ -122,7 +122,7 @@ impl LocalSigner {
         certificate: &NodeCertificate,
         measurement: Hash,
     ) -> Result<Self, SignerError> {
-        let LocalParts { vote_seed, attestor_seed, guard, counter, unsynced, epoch_heights } =
+        let LocalParts { vote_seed, attestor_seed, guard, counter, unsynced, counter_sync_heights } =
             parts;
         let (mut store, mut record) = guard;
         let (counter, count) = counter;
@@ -134,7 +134,7 @@ impl LocalSigner {
             record = Some(Guard::create(key, store.as_mut(), &mut attestor)?);
         }
         let (record, attestor) = (record.as_deref(), Box::new(attestor));
-        let guard = Guard::open(key, store, record, attestor, epoch_heights)?;
+        let guard = Guard::open(key, store, record, attestor, counter_sync_heights)?;
         let mut signing = GuardedKey::new(vote_seed, guard);
         signing.bind_node(chain, certificate)?;
         let node = NodeIdentity { chain, certificate: certificate.hash(chain), measurement };

@@ -11,7 +11,7 @@
 //! ATTESTOR/           0700  software attestor only: DIR/attestor, or preferably elsewhere
 //!   attestor.key      0600
 //!   counter
-//!   counter.soon
+//!   counter.unsynced
 //! ```
 //! Keys are not encrypted: anyone who can read the directory has the vote key.
 //!
@@ -103,7 +103,7 @@ pub struct Settings {
     #[serde(flatten)]
     pub attestor: AttestorSettings,
     /// Maximum number of signed heights between durable counter increments.
-    pub epoch_heights: NonZeroU64,
+    pub counter_sync_heights: NonZeroU64,
 }
 
 /// The public keys and attestation values of a newly created sentinel.
@@ -216,7 +216,7 @@ pub fn open(dir: &Path, tpm: Option<&str>) -> Result<OpenSentinel, DirectoryErro
     let (store, record) = SlotFile::open(disk(), &dir.join("guard"))?;
     let attestor = open_attestor(dir, &settings.attestor, false)?.attestor;
     let key = VerificationKeyBytes::from(&SigningKey::from(*seed)).into();
-    let heights = settings.epoch_heights;
+    let heights = settings.counter_sync_heights;
     let guard = Guard::open(key, Box::new(store), record.as_deref(), attestor, heights)?;
     Ok(OpenSentinel { signing: GuardedKey::new(*seed, guard), channel_key, settings })
 }
@@ -262,7 +262,7 @@ fn open_attestor(
             }
             let seed = read_seed(&key_path)?;
             let (counter, record) = SlotFile::open(disk(), &dir.join("counter"))?;
-            let path = dir.join("counter.soon");
+            let path = dir.join("counter.unsynced");
             let unsynced =
                 Some(UnsyncedCounter::open(&RealDisk, &path).map_err(file_error(&path))?);
             let (counter, record) = (Box::new(counter), record.as_deref());

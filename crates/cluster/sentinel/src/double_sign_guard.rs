@@ -16,10 +16,10 @@
 //! - The record is written before the counter advances, so after a crash the record is equal or one
 //!   ahead (more if a power failure lost unsynced increments). A record that is behind was restored
 //!   from an old copy and is rejected permanently.
-//! - With `epoch_heights` = 1, a run writes only one record per count, and every start advances the
+//! - With `counter_sync_heights` = 1, a run writes only one record per count, and every start advances the
 //!   count. So a record that was written but never signed for (a crash between the two writes)
 //!   cannot be restored after another one was signed for.
-//! - With `epoch_heights` = n > 1, the counter is durable only every n signed heights, so a
+//! - With `counter_sync_heights` = n > 1, the counter is durable only every n signed heights, so a
 //!   rollback can get up to n − 1 heights signed twice. The `software` attestor increments without
 //!   syncing in between, so the attack needs a power failure and a copy taken since the last
 //!   durable increment. The `tpm2` attestor does not increment in between, so killing the sentinel
@@ -112,7 +112,7 @@ pub struct Guard {
     state: GuardState,
     store: Box<dyn RecordStore>,
     attestor: Box<dyn Attestor>,
-    epoch_heights: NonZeroU64,
+    counter_sync_heights: NonZeroU64,
     /// Increments since the last durable one, which a power failure could lose.
     unsynced: u64,
     stopped: Option<String>,
@@ -154,7 +154,7 @@ impl Guard {
         store: Box<dyn RecordStore>,
         record: Option<&[u8]>,
         mut attestor: Box<dyn Attestor>,
-        epoch_heights: NonZeroU64,
+        counter_sync_heights: NonZeroU64,
     ) -> Result<Self, GuardError> {
         let state = GuardState::from_record(record.ok_or(GuardError::Missing)?)?;
         if state.key != key {
@@ -168,7 +168,8 @@ impl Guard {
         if record - count > attestor.unsynced_max().saturating_add(1) {
             return Err(GuardError::AttestorRolledBack { record, attestor: attestor_count });
         }
-        let mut guard = Self { state, store, attestor, epoch_heights, unsynced: 0, stopped: None };
+        let mut guard =
+            Self { state, store, attestor, counter_sync_heights, unsynced: 0, stopped: None };
         // Redo the increments that a power failure lost or a crash skipped.
         for missing in count + 1..=record {
             guard.advance_to(missing, Increment::Unsynced)?;
@@ -257,7 +258,7 @@ impl Guard {
 
     fn persist(&mut self, mut next: GuardState) -> Result<(), GuardError> {
         let unsynced_max = self.attestor.unsynced_max();
-        let is_due = next.signed_since >= self.epoch_heights.get();
+        let is_due = next.signed_since >= self.counter_sync_heights.get();
         let count = match unsynced_max {
             _ if is_due => Increment::Durable,
             0 => Increment::Skip,
@@ -277,7 +278,7 @@ impl Guard {
 
     fn advance_durably(&mut self) -> Result<(), GuardError> {
         let mut next = self.state.clone();
-        next.signed_since = self.epoch_heights.get();
+        next.signed_since = self.counter_sync_heights.get();
         let result = self.persist(next);
         self.stop_on_error(result)
     }

@@ -74,7 +74,7 @@ struct Init {
     /// 256 (tpm2)]. Above 1, restoring a copy of DIR taken since the last durable increment can go
     /// undetected: after a power failure (software) or after the process is killed (tpm2).
     #[arg(long)]
-    epoch_heights: Option<NonZeroU64>,
+    counter_sync_heights: Option<NonZeroU64>,
     /// Print the result as JSON.
     #[arg(long)]
     json: bool,
@@ -169,8 +169,8 @@ fn init(args: &Init) -> CliResult {
         }
     };
     let default = NonZeroU64::new(kind.default_epoch_heights()).unwrap_or(NonZeroU64::MIN);
-    let epoch_heights = args.epoch_heights.unwrap_or(default);
-    let info = directory::init(&args.dir, &Settings { attestor, epoch_heights })?;
+    let counter_sync_heights = args.counter_sync_heights.unwrap_or(default);
+    let info = directory::init(&args.dir, &Settings { attestor, counter_sync_heights })?;
     if args.json {
         return print_line(&serde_json::to_string_pretty(&info)?);
     }
@@ -192,9 +192,9 @@ fn run(args: Run) -> CliResult {
     if let AttestorSettings::Software { .. } = opened.settings.attestor {
         warn!("the software attestor does not protect against attackers who control this machine");
     }
-    let epoch_heights = opened.settings.epoch_heights;
-    if epoch_heights > NonZeroU64::MIN {
-        info!(%epoch_heights, "rollbacks since the last durable increment may go undetected");
+    let counter_sync_heights = opened.settings.counter_sync_heights;
+    if counter_sync_heights > NonZeroU64::MIN {
+        info!(%counter_sync_heights, "rollbacks since the last durable increment may go undetected");
     }
     let options = Options {
         socket: args.socket.clone(),

@@ -283,8 +283,8 @@ impl Service {
         chain: ChainId,
         certificate: &NodeCertificate,
     ) -> Result<(MeasuredProcess, kanjo_types::Hash), Refusal> {
-        if certificate.link_key != channel.peer() {
-            let why = "its link_key is not the key that opened this channel".to_owned();
+        if certificate.transport_key != channel.peer() {
+            let why = "its transport_key is not the key that opened this channel".to_owned();
             return Err(Refusal::Certificate(why));
         }
         let refused = |error: crate::measure::MeasureError| Refusal::Measurement(error.to_string());

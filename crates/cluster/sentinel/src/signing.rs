@@ -145,16 +145,16 @@ impl GuardedKey {
         self.guard.bind(chain)?;
         let refused = |why: &str| Refusal::Notice { member, why: why.to_owned() };
         match notice {
-            Notice::Leave { member: who } | Notice::Return { member: who } if *who != member => {
+            Notice::Leave { member: who } | Notice::Rejoin { member: who } if *who != member => {
                 return Err(refused("it is about another member").into());
             }
             Notice::Eject { members } if members.contains(&member) => {
                 return Err(refused("it ejects this member").into());
             }
-            Notice::Doubt { .. } => {
+            Notice::Quarantine { .. } => {
                 return Err(refused("quarantine notices carry a proof and are not signed").into());
             }
-            Notice::Leave { .. } | Notice::Return { .. } | Notice::Eject { .. } => {}
+            Notice::Leave { .. } | Notice::Rejoin { .. } | Notice::Eject { .. } => {}
         }
         Ok(NoticeSignature { member, signature: self.sign(&notice_digest(chain, epoch, notice)) })
     }

@@ -48,9 +48,9 @@ pub enum Topic {
     /// Requests for blocks and certificates.
     Fetch = 7,
     /// Capacity and latency reports, used to assign roles.
-    Measures = 8,
+    Telemetry = 8,
     /// Remote attestation: a sentinel's report for the requester's nonce.
-    Evidence = 9,
+    Attestation = 9,
     /// Obligations exchanged between netting terminals.
     Netting = 10,
     /// The ring protocol between netting terminals.
@@ -70,8 +70,8 @@ impl Topic {
         Self::Notices,
         Self::Final,
         Self::Fetch,
-        Self::Measures,
-        Self::Evidence,
+        Self::Telemetry,
+        Self::Attestation,
         Self::Netting,
         Self::Ring,
         Self::Ping,
@@ -89,8 +89,8 @@ impl Topic {
             Self::Notices => "notices",
             Self::Final => "final",
             Self::Fetch => "fetch",
-            Self::Measures => "measures",
-            Self::Evidence => "evidence",
+            Self::Telemetry => "telemetry",
+            Self::Attestation => "attestation",
             Self::Netting => "netting",
             Self::Ring => "ring",
             Self::Ping => "ping",

@@ -850,7 +850,7 @@ fn valid_until_of(entry: &Entry) -> Option<u64> {
 }
 
 fn auxiliary_index(table: record::Table) -> Option<usize> {
-    (table as usize).checked_sub(record::Table::Pendings as usize)
+    (table as usize).checked_sub(record::Table::PendingPayments as usize)
 }
 
 /// Returns all partition numbers.

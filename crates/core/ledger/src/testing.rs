@@ -28,18 +28,18 @@ fn key(name: &str) -> SecretKey {
 }
 
 /// Builds the order for an action. `expires_ms` matters only if the action becomes a proposal.
-pub(crate) fn order(act: AdminAction, expires_ms: u64) -> Box<ActionRequest> {
+pub(crate) fn order(action: AdminAction, expires_ms: u64) -> Box<ActionRequest> {
     let reason = Reason { code: "COURT_ORDER".to_owned(), reference: String::new() };
-    Box::new(ActionRequest { act, reason, expires_ms })
+    Box::new(ActionRequest { action, reason, expires_ms })
 }
 
 /// Returns the action that a transaction recorded.
 pub(crate) fn action_of(entry: &Entry) -> ActionRecord {
-    let mut acts = entry.rows.iter().filter_map(|row| match &row.record {
-        Record::Act(act) => Some((**act).clone()),
+    let mut actions = entry.rows.iter().filter_map(|row| match &row.record {
+        Record::Action(action) => Some((**action).clone()),
         _ => None,
     });
-    acts.next().expect("an action")
+    actions.next().expect("an action")
 }
 
 pub(crate) struct TestLedger {
@@ -229,9 +229,9 @@ impl TestLedger {
     }
 
     /// Orders an action without a reversal proof. A proposal expires after ten milliseconds.
-    pub(crate) fn order(&mut self, signers: &[&str], act: AdminAction) -> Entry {
-        let order = order(act, self.time_ms + 10);
-        self.run(signers, vec![Operation::Act { order, evidence: Vec::new() }])
+    pub(crate) fn order(&mut self, signers: &[&str], action: AdminAction) -> Entry {
+        let order = order(action, self.time_ms + 10);
+        self.run(signers, vec![Operation::Action { request: order, evidence: Vec::new() }])
     }
 
     pub(crate) fn evidence(&self, id: TransactionId) -> ReversalEvidence {

@@ -48,14 +48,14 @@ pub struct Limits<P> {
     /// Available funds per party; 0 if absent.
     pub funds: BTreeMap<P, u128>,
     /// Multilateral limits: the maximum net amount a party pays to all others together.
-    pub to_all: BTreeMap<P, u128>,
+    pub multilateral: BTreeMap<P, u128>,
     /// Bilateral limits: the maximum net amount per payer and payee.
-    pub to_one: BTreeMap<P, BTreeMap<P, u128>>,
+    pub bilateral: BTreeMap<P, BTreeMap<P, u128>>,
 }
 
 impl<P> Default for Limits<P> {
     fn default() -> Self {
-        Self { funds: BTreeMap::new(), to_all: BTreeMap::new(), to_one: BTreeMap::new() }
+        Self { funds: BTreeMap::new(), multilateral: BTreeMap::new(), bilateral: BTreeMap::new() }
     }
 }
 
@@ -92,7 +92,7 @@ impl<'a, P: Copy + Ord> State<'a, P> {
     fn new(queue: &'a [QueuedPayment<P>], limits: &'a Limits<P>) -> Self {
         assert!(queue.len() <= QUEUE_MAX, "a queue has at most {QUEUE_MAX} payments");
         assert!(queue.iter().all(|one| one.amount <= AMOUNT_MAX), "amounts have at most 106 bits");
-        let pairs = limits.to_one.iter();
+        let pairs = limits.bilateral.iter();
         let flows: BTreeMap<(P, P), (i128, u128)> = pairs
             .flat_map(|(payer, all)| all.iter().map(|(to, max)| ((*payer, *to), (0, *max))))
             .collect();
@@ -136,7 +136,7 @@ impl<'a, P: Copy + Ord> State<'a, P> {
 
     fn is_short(&self, party: P) -> bool {
         let funds = self.limits.funds.get(&party).copied().unwrap_or(0);
-        let max = self.limits.to_all.get(&party).map_or(funds, |limit| funds.min(*limit));
+        let max = self.limits.multilateral.get(&party).map_or(funds, |limit| funds.min(*limit));
         self.nets.get(&party).is_some_and(|net| *net < 0 && net.unsigned_abs() > max)
     }
 
@@ -212,7 +212,7 @@ mod tests {
     }
 
     fn limit(limits: &mut Limits<u16>, payer: u16, payee: u16, max: u128) {
-        limits.to_one.entry(payer).or_default().insert(payee, max);
+        limits.bilateral.entry(payer).or_default().insert(payee, max);
     }
 
     #[test]
@@ -244,7 +244,7 @@ mod tests {
         );
         limit(&mut limits, 0, 1, 20);
         assert_eq!(resolve(&all, &limits).settles, [true; 3]);
-        limits.to_all.insert(0, 69);
+        limits.multilateral.insert(0, 69);
         assert_eq!(resolve(&all, &limits).settles, [true, false, true]);
     }
 
@@ -301,13 +301,13 @@ mod tests {
         fn settled_payments_respect_every_limit(
             payments in proptest::collection::vec((0u16..5, 1u16..5, 1u128..50, 0u8..3), 1..60),
             given in proptest::collection::vec(0u128..80, 5),
-            to_all in proptest::collection::btree_map(0u16..5, 0u128..60, 0..4),
+            multilateral in proptest::collection::btree_map(0u16..5, 0u128..60, 0..4),
             to_one in proptest::collection::btree_map((0u16..5, 0u16..5), 0u128..40, 0..10),
         ) {
             let payments: Vec<_> = payments.iter()
                 .map(|(payer, off, amount, priority)| (*payer, (payer + off) % 5, *amount, *priority)).collect();
             let all = queue(&payments);
-            let mut limits = Limits { to_all, ..funds(&given) };
+            let mut limits = Limits { multilateral, ..funds(&given) };
             to_one.iter().for_each(|((payer, payee), max)| limit(&mut limits, *payer, *payee, *max));
             let resolved = resolve(&all, &limits);
             let kept = || all.iter().zip(&resolved.settles).filter(|(_, settles)| **settles).map(|(one, _)| one);
@@ -316,7 +316,7 @@ mod tests {
             };
             for payer in 0..5 {
                 let out: i128 = (0..5).map(|other| flow(payer, other) - flow(other, payer)).sum();
-                let max = limits.to_all.get(&payer).map_or(given[usize::from(payer)], |max| *max.min(&given[usize::from(payer)]));
+                let max = limits.multilateral.get(&payer).map_or(given[usize::from(payer)], |max| *max.min(&given[usize::from(payer)]));
                 prop_assert!(out <= signed(max));
                 prop_assert_eq!(resolved.nets.get(&payer).copied().unwrap_or(0), -out);
                 for payee in 0..5 {

@@ -36,17 +36,17 @@ pub enum StateMismatch {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Preferences {
     /// Multilateral limit: the maximum net payment to all other banks in a round.
-    pub to_all: Option<u64>,
+    pub multilateral: Option<u64>,
     /// Bilateral limits: the maximum net payment to each bank in a round.
-    pub to_one: BTreeMap<Party, u64>,
+    pub bilateral: BTreeMap<Party, u64>,
     /// Priority per payee, 0 by default. Payments with a higher priority are deferred last.
     pub priorities: BTreeMap<Party, u8>,
 }
 
 impl Preferences {
     fn limits(&self) -> impl Iterator<Item = (Option<Party>, u64)> {
-        let to_all = self.to_all.map(|max| (None, max));
-        to_all.into_iter().chain(self.to_one.iter().map(|(payee, max)| (Some(*payee), *max)))
+        let to_all = self.multilateral.map(|max| (None, max));
+        to_all.into_iter().chain(self.bilateral.iter().map(|(payee, max)| (Some(*payee), *max)))
     }
 }
 
@@ -100,7 +100,7 @@ impl Terminal {
     ) -> Result<Self, ChainError> {
         let own = roster.member(me).copied();
         let is_own = own.is_some_and(|own| {
-            own.key == key.public() && own.agreement == PairSecret::public(&agreement)
+            own.key == key.public() && own.agreement_key == PairSecret::public(&agreement)
         });
         if !is_own {
             return Err(ChainError::Unknown(me));
@@ -178,7 +178,8 @@ impl Terminal {
         if !self.chains.contains_key(&pair) {
             let unknown = ChainError::Unknown(other);
             let member = self.roster.member(other).ok_or(unknown.clone())?;
-            let secret = PairSecret::agree(&self.agreement, &member.agreement, self.roster.id());
+            let secret =
+                PairSecret::agree(&self.agreement, &member.agreement_key, self.roster.id());
             let chain = ObligationChain::new(pair.0, pair.1, secret.ok_or(unknown)?);
             self.chains.insert(pair, chain);
         }
@@ -345,7 +346,7 @@ impl Terminal {
         if over.value > 0 {
             return Some((Constraint::Funds, over));
         }
-        let limit = self.limit_opening(round.number(), None, self.preferences.to_all?);
+        let limit = self.limit_opening(round.number(), None, self.preferences.multilateral?);
         let over = self.balance.minus(after).minus(&limit);
         (over.value > 0).then_some((Constraint::ToAll, over))
     }
@@ -357,7 +358,7 @@ impl Terminal {
         cut: &Deferral,
         payee: Party,
     ) -> Result<Option<Opening>, StateMismatch> {
-        let Some(max) = self.preferences.to_one.get(&payee) else { return Ok(None) };
+        let Some(max) = self.preferences.bilateral.get(&payee) else { return Ok(None) };
         let moved = |pair: Pair, count: Option<u64>| match count {
             Some(count) => self.moved(pair, count),
             None => Ok(Opening::public(0)),
@@ -487,10 +488,10 @@ impl Terminal {
         let need = |(next, exceeds, over): Reason| {
             let (to, max) = match exceeds {
                 Constraint::Funds => (None, None),
-                Constraint::ToAll => (None, self.preferences.to_all),
+                Constraint::ToAll => (None, self.preferences.multilateral),
                 Constraint::ToOne => {
                     let payee = next.tally.payee;
-                    (Some(payee), self.preferences.to_one.get(&payee).copied())
+                    (Some(payee), self.preferences.bilateral.get(&payee).copied())
                 }
             };
             let paid = max.map(|max| over.plus(&self.limit_opening(round.number(), to, max)));

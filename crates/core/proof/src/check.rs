@@ -116,7 +116,7 @@ fn kind(record: &Record) -> &'static str {
         Record::Bundle(_) => "bundles",
         Record::Schedule(_) => "scheduled payments",
         Record::Authority(_) => "authorities",
-        Record::Act(_) => "administrative actions",
+        Record::Action(_) => "administrative actions",
         Record::Terms(_) => "terms",
         Record::Freeze(_) => "freezes",
         Record::Reversal(_) => "reversals",
@@ -393,15 +393,18 @@ impl ExtendsProof {
 }
 
 /// Verifies that the action was executed and that it orders this reversal.
-fn check_reversal_action(reversal: &ReversalRecord, act: &ActionRecord) -> Result<(), ProofError> {
+fn check_reversal_action(
+    reversal: &ReversalRecord,
+    action: &ActionRecord,
+) -> Result<(), ProofError> {
     let original = reversal.original;
-    if act.id != reversal.act {
-        return Err(ProofError::ActionMismatch { expected: reversal.act, found: act.id });
+    if action.id != reversal.action {
+        return Err(ProofError::ActionMismatch { expected: reversal.action, found: action.id });
     }
-    if act.status != ActionStatus::Done {
-        return Err(ProofError::ActionNotExecuted(act.id));
+    if action.status != ActionStatus::Done {
+        return Err(ProofError::ActionNotExecuted(action.id));
     }
-    let ordered = match (&act.act, reversal.kind) {
+    let ordered = match (&action.action, reversal.kind) {
         (AdminAction::Reverse { token, originals, .. }, ReversalKind::Reversed) => {
             *token == reversal.token && originals.contains(&original)
         }
@@ -410,26 +413,29 @@ fn check_reversal_action(reversal: &ReversalRecord, act: &ActionRecord) -> Resul
         }
         _ => false,
     };
-    if ordered { Ok(()) } else { Err(ProofError::NotOrdered { act: act.id, original }) }
+    if ordered { Ok(()) } else { Err(ProofError::NotOrdered { action: action.id, original }) }
 }
 
 impl ReversalProof {
     fn check(&self, light_client: &LightClient) -> CheckResult {
-        let (made_at, original) = self.original.check(light_client)?;
+        let (original_at, original) = self.original.check(light_client)?;
         let (at, _) = self.reversal.check(light_client)?;
-        let (act_at, _) = self.act.check(light_client)?;
-        if at.header != act_at.header {
-            return Err(ProofError::HeaderMismatch { reversal: at.header, act: act_at.header });
+        let (action_at, _) = self.action.check(light_client)?;
+        if at.header != action_at.header {
+            return Err(ProofError::HeaderMismatch {
+                reversal: at.header,
+                action: action_at.header,
+            });
         }
         let wrong = |expected, found| ProofError::WrongRecord { expected, found: kind(found) };
         let Record::Reversal(reversal) = &self.reversal.row.record else {
             return Err(wrong("a reversal", &self.reversal.row.record));
         };
-        let Record::Act(act) = &self.act.row.record else {
-            return Err(wrong("an administrative action", &self.act.row.record));
+        let Record::Action(action) = &self.action.row.record else {
+            return Err(wrong("an administrative action", &self.action.row.record));
         };
         let Fact::Transaction { transaction, hash, receipt, .. } = original else {
-            return Err(ProofError::NotOrdered { act: act.id, original: reversal.original });
+            return Err(ProofError::NotOrdered { action: action.id, original: reversal.original });
         };
         if reversal.original != receipt.id {
             let (expected, found) = (receipt.id, reversal.original);
@@ -439,8 +445,8 @@ impl ReversalProof {
             let found = reversal.original_record;
             return Err(ProofError::OriginalMismatch { expected: hash, found });
         }
-        check_reversal_action(reversal, act)?;
-        let (reversal, act) = (reversal.as_ref().clone(), act.as_ref().clone());
-        Ok((at, Fact::Reversal { made_at, transaction, receipt, reversal, act }))
+        check_reversal_action(reversal, action)?;
+        let (reversal, action) = (reversal.as_ref().clone(), action.as_ref().clone());
+        Ok((at, Fact::Reversal { original_at, transaction, receipt, reversal, action }))
     }
 }

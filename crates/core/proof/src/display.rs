@@ -14,8 +14,8 @@ use kanjo_types::record::{RowKey, StateExtra, TokenRecord, WalletStateRecord};
 use kanjo_types::relation::RelationRecord;
 use kanjo_types::row::{RowRecord, relation_of_key};
 use kanjo_types::{
-    ActId, Amount, BundleId, ClaimId, Hash, NettingId, PendingId, Record, RelationId, ScheduleId,
-    Table, TokenId, UserId, WalletId,
+    ActionId, Amount, BundleId, ClaimId, Hash, NettingId, PendingId, Record, RelationId,
+    ScheduleId, Table, TokenId, UserId, WalletId,
 };
 use std::fmt::{self, Display, Formatter};
 
@@ -35,7 +35,7 @@ impl Display for RecordLine<'_> {
             Record::Bundle(bundle) => write_bundle(f, bundle)?,
             Record::Schedule(schedule) => write_schedule(f, schedule)?,
             Record::Authority(authority) => write_authority(f, authority)?,
-            Record::Act(act) => write_action_record(f, act)?,
+            Record::Action(action) => write_action_record(f, action)?,
             Record::Terms(terms) => write_terms(f, terms)?,
             Record::Freeze(freeze) => write_freeze(f, freeze)?,
             Record::Reversal(reversal) => write_reversal(f, reversal)?,
@@ -83,11 +83,16 @@ fn write_token(f: &mut Formatter<'_>, token: &TokenRecord) -> fmt::Result {
     let (id, symbol) = (token.id, &token.symbol);
     write!(f, "token {id} {symbol}, issued {}, redeemed {}", token.issued, token.redeemed)?;
     let Some(rules) = &token.rules else { return Ok(()) };
-    let TokenRules { policy, coming, .. } = rules.as_ref();
+    let TokenRules { policy, scheduled_policy, .. } = rules.as_ref();
     write!(f, ", policy: {}", PolicyLine(policy))?;
-    match coming {
-        Some(coming) => {
-            write!(f, "; from {}: {}", Utc(coming.from_ms), PolicyLine(&coming.policy))
+    match scheduled_policy {
+        Some(scheduled_policy) => {
+            write!(
+                f,
+                "; from {}: {}",
+                Utc(scheduled_policy.from_ms),
+                PolicyLine(&scheduled_policy.policy)
+            )
         }
         None => Ok(()),
     }
@@ -101,12 +106,12 @@ impl Display for PolicyLine<'_> {
         let policy = self.0;
         let when = |holds: bool, phrase: &str| holds.then(|| phrase.to_owned());
         let reversible = policy.reversal.map(|rule| {
-            let moved_on = match rule.moved_on {
+            let clawback = match rule.clawback {
                 ClawbackPolicy::Refuse => "unless the funds were spent",
                 ClawbackPolicy::Claim => "with claims for spent funds",
                 ClawbackPolicy::Follow => "with clawback of spent funds",
             };
-            format!("reversible for {} {moved_on}", Span(rule.window_ms))
+            format!("reversible for {} {clawback}", Span(rule.window_ms))
         });
         let fee = policy.fee.map(|fee| {
             let (flat, points, receiver) = (fee.flat, fee.basis_points, fee.receiver);
@@ -297,9 +302,9 @@ impl Display for ReasonLine<'_> {
 }
 
 fn write_action_record(f: &mut Formatter<'_>, record: &ActionRecord) -> fmt::Result {
-    let ActionRecord { id, act, reason, maker, agreed, .. } = record;
-    write!(f, "action {id}: {}, for {}", ActionLine(act), ReasonLine(reason))?;
-    write!(f, ", proposed by user {maker}, {} approved, ", agreed.len())?;
+    let ActionRecord { id, action, reason, maker, approved_by, .. } = record;
+    write!(f, "action {id}: {}, for {}", ActionLine(action), ReasonLine(reason))?;
+    write!(f, ", proposed by user {maker}, {} approved, ", approved_by.len())?;
     match (record.status, record.rejected_by) {
         (ActionStatus::Proposed, _) => {
             write!(f, "awaiting approval until {}", Utc(record.expires_ms))
@@ -343,7 +348,7 @@ pub(crate) fn reversal_name(kind: ReversalKind) -> &'static str {
 
 fn write_reversal(f: &mut Formatter<'_>, record: &ReversalRecord) -> fmt::Result {
     let (original, token, kind) = (record.original, record.token, reversal_name(record.kind));
-    write!(f, "transaction {original} {kind} in token {token} by action {}", record.act)
+    write!(f, "transaction {original} {kind} in token {token} by action {}", record.action)
 }
 
 fn write_claim(f: &mut Formatter<'_>, claim: &ClaimRecord) -> fmt::Result {
@@ -379,10 +384,10 @@ fn write_membership(f: &mut Formatter<'_>, membership: &Membership) -> fmt::Resu
         if_nonzero(MemberStatus::Standby, "standby"),
         if_nonzero(MemberStatus::Left, "left"),
         if_nonzero(MemberStatus::Ejected, "ejected"),
-        if_nonzero(MemberStatus::Doubted, "doubted"),
+        if_nonzero(MemberStatus::Quarantined, "quarantined"),
         if_nonzero(MemberStatus::Removed, "removed"),
         (binaries > 0).then(|| {
-            let word = if binaries == 1 { "program" } else { "programs" };
+            let word = if binaries == 1 { "binary" } else { "binaries" };
             format!("{binaries} {word} allowed")
         }),
         Some(format!("created in block {}", membership.height)),
@@ -426,11 +431,11 @@ fn write_netting_account(f: &mut Formatter<'_>, account: &NettingAccount) -> fmt
 }
 
 fn write_netting_limit(f: &mut Formatter<'_>, limit: &NettingLimit) -> fmt::Result {
-    let NettingLimit { token, from, to, most, left, .. } = limit;
+    let NettingLimit { token, from, to, max_amount, remaining, .. } = limit;
     let to = to.map_or_else(|| "all others".to_owned(), |to| format!("wallet {to}"));
     write!(f, "netting limit from wallet {from} to {to} in token {token}: ")?;
-    match most {
-        Some(most) => write!(f, "at most {most}, {left} left"),
+    match max_amount {
+        Some(max_amount) => write!(f, "at most {max_amount}, {remaining} left"),
         None => write!(f, "no limit"),
     }
 }
@@ -458,10 +463,10 @@ impl Display for RowKeyLine {
             Table::Terms if is(RowKey::wallet_state(wallet, suffix_token)) => {
                 write!(f, "terms record for wallet {wallet} in token {suffix_token}")
             }
-            Table::Pendings if is_item => write!(f, "pending payment {}", PendingId(id)),
+            Table::PendingPayments if is_item => write!(f, "pending payment {}", PendingId(id)),
             Table::Bundles if is_item => write!(f, "bundle {}", BundleId(id)),
             Table::Schedules if is_item => write!(f, "scheduled payment {}", ScheduleId(id)),
-            Table::Acts if is_item => write!(f, "action {}", ActId(id)),
+            Table::Actions if is_item => write!(f, "action {}", ActionId(id)),
             Table::Claims if is_item => write!(f, "claim {}", ClaimId(id)),
             Table::Nettings if is_item => write!(f, "netting {}", NettingId(id)),
             Table::NettingAccounts if is(RowKey::netting_account(NettingId(id), self.member())) => {

@@ -6,7 +6,7 @@ use kanjo_types::codec::DecodeError;
 use kanjo_types::genesis::GenesisError;
 use kanjo_types::membership::CertificateError;
 use kanjo_types::record::RowKey;
-use kanjo_types::{ActId, ChainId, Hash, Table, TransactionId};
+use kanjo_types::{ActionId, ChainId, Hash, Table, TransactionId};
 
 /// The first failure found while verifying a proof.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -222,14 +222,14 @@ pub enum ProofError {
     },
     /// The reversal and its action are proven at different headers.
     #[error(
-        "the action is proven at header {act} and the reversal at header {reversal}; they must \
+        "the action is proven at header {action} and the reversal at header {reversal}; they must \
         be the same"
     )]
     HeaderMismatch {
         /// Header at which the reversal is proven.
         reversal: Hash,
         /// Header at which the action is proven.
-        act: Hash,
+        action: Hash,
     },
     /// The reversal refers to a different transaction record.
     #[error(
@@ -246,20 +246,20 @@ pub enum ProofError {
     #[error("the proof contains action {found}, but the reversal refers to {expected}")]
     ActionMismatch {
         /// Action id in the reversal.
-        expected: ActId,
+        expected: ActionId,
         /// Action id in the proof.
-        found: ActId,
+        found: ActionId,
     },
     /// The action has not been executed.
     #[error("action {0} has not been executed")]
-    ActionNotExecuted(ActId),
+    ActionNotExecuted(ActionId),
     /// The action does not order this reversal.
     #[error(
-        "action {act} does not reverse transaction {original} with this token and reversal kind"
+        "action {action} does not reverse transaction {original} with this token and reversal kind"
     )]
     NotOrdered {
         /// The action.
-        act: ActId,
+        action: ActionId,
         /// The original transaction.
         original: TransactionId,
     },

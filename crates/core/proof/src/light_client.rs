@@ -39,7 +39,7 @@ pub struct VerifiedHeader {
     pub epoch: u64,
     /// The voters who signed.
     #[serde(flatten)]
-    pub vouched: CertificateSigners,
+    pub signers: CertificateSigners,
 }
 
 /// A genesis and the memberships derived from it, against which proofs are verified. One instance
@@ -140,7 +140,7 @@ impl LightClient {
             time_ms: header.time_ms,
             header: hash,
             epoch: certificate.epoch,
-            vouched: membership.check(header.height, &hash, certificate)?,
+            signers: membership.check(header.height, &hash, certificate)?,
         })
     }
 

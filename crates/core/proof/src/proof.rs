@@ -187,7 +187,8 @@ pub struct ReversalProof {
     /// The reversal record, proven current at some header.
     pub reversal: StateProof,
     /// The action that ordered the reversal, proven current at the same header.
-    pub act: StateProof,
+    #[serde(alias = "act")]
+    pub action: StateProof,
 }
 
 /// Proof of the next epoch's membership: its row was created in a block that the previous epoch's
@@ -272,7 +273,7 @@ impl Proof {
                 None => &[&proof.at],
             },
             Self::Extends(proof) => &[&proof.earlier, &proof.later.at],
-            Self::Reversal(proof) => &[&proof.original.at, &proof.reversal.at, &proof.act.at],
+            Self::Reversal(proof) => &[&proof.original.at, &proof.reversal.at, &proof.action.at],
         };
         epochs.iter().map(|at| at.certificate.epoch).max().unwrap_or_default()
     }

@@ -52,7 +52,8 @@ pub struct ProvenRange {
     pub to: RowKey,
     /// The range as primary key values, for a user-defined table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub asked: Option<PrimaryKeyFilter>,
+    #[serde(alias = "asked")]
+    pub filter: Option<PrimaryKeyFilter>,
     /// The leaf with the largest key below `from`; it points to the first row, or past `to`.
     pub low: ProvenLeaf,
     /// The rows in ascending key order. Each points to the next, and the last points past `to`.
@@ -79,23 +80,23 @@ pub struct VerifiedRange {
     pub to: RowKey,
     /// The range as primary key values, for a user-defined table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub asked: Option<PrimaryKeyFilter>,
+    pub filter: Option<PrimaryKeyFilter>,
     /// The rows in ascending key order. Deleted rows appear as tombstones without values.
     pub records: Vec<Record>,
 }
 
 impl ProvenRange {
     fn check(&self, header: &Header) -> Result<VerifiedRange, ProofError> {
-        let Self { table, from, to, asked, low, rows } = self;
-        let matches_range = |asked: &PrimaryKeyFilter| {
-            *table == Table::Rows && asked.bounds(*from) == Some((*from, *to))
+        let Self { table, from, to, filter, low, rows } = self;
+        let matches_range = |filter: &PrimaryKeyFilter| {
+            *table == Table::Rows && filter.bounds(*from) == Some((*from, *to))
         };
-        if !asked.as_ref().is_none_or(matches_range) {
+        if !filter.as_ref().is_none_or(matches_range) {
             return Err(ProofError::KeyMismatch { from: *from, to: *to });
         }
         check_range(header, *table, (*from, *to), low, rows)?;
         let records = rows.iter().map(|row| row.record.clone()).collect();
-        Ok(VerifiedRange { table: *table, from: *from, to: *to, asked: asked.clone(), records })
+        Ok(VerifiedRange { table: *table, from: *from, to: *to, filter: filter.clone(), records })
     }
 }
 
@@ -103,6 +104,6 @@ impl RangesProof {
     pub(crate) fn check(&self, trust: &LightClient) -> Result<(VerifiedHeader, Fact), ProofError> {
         let at = trust.check(&self.at)?;
         let lists = self.ranges.iter().map(|range| range.check(&self.at.header));
-        Ok((at, Fact::Ranges { lists: lists.collect::<Result<_, _>>()? }))
+        Ok((at, Fact::Ranges { ranges: lists.collect::<Result<_, _>>()? }))
     }
 }

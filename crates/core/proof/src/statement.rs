@@ -96,12 +96,12 @@ pub enum Fact {
     /// Each of these ranges is complete.
     Ranges {
         /// The ranges.
-        lists: Vec<VerifiedRange>,
+        ranges: Vec<VerifiedRange>,
     },
     /// The transaction is in the ledger and was reversed, or was followed by a reversal's clawback.
     Reversal {
         /// The final header of the block that contains the transaction.
-        made_at: VerifiedHeader,
+        original_at: VerifiedHeader,
         /// The transaction.
         transaction: SignedTransaction,
         /// Its receipt.
@@ -109,7 +109,7 @@ pub enum Fact {
         /// The reversal record.
         reversal: ReversalRecord,
         /// The action that ordered the reversal.
-        act: ActionRecord,
+        action: ActionRecord,
     },
 }
 
@@ -140,7 +140,7 @@ impl fmt::Display for Fact {
                 write!(f, "{} rows of {rows:?} from {} to {}", records.len(), from.0, to.0)?;
                 write_lines(f, records.iter())
             }
-            Self::Ranges { lists } => write!(f, "{}", RangesDisplay(lists)),
+            Self::Ranges { ranges } => write!(f, "{}", RangesDisplay(ranges)),
             Self::Wallet { wallet, states } => {
                 write!(f, "wallet {} of user {} holds", wallet.id, wallet.owner)?;
                 if states.is_empty() {
@@ -171,13 +171,13 @@ impl fmt::Display for Fact {
             Self::Extends { earlier } => {
                 write!(f, "the ledger extends the one at {earlier}, header {}", earlier.header)
             }
-            Self::Reversal { made_at, transaction, reversal, act, .. } => {
+            Self::Reversal { original_at, transaction, reversal, action, .. } => {
                 let (original, author) = (reversal.original, transaction.body.author);
                 let kind = reversal_name(reversal.kind);
                 write!(f, "transaction {original} of user {author}")?;
-                write!(f, "\n  block   {made_at}")?;
-                write!(f, "\n  {kind} in token {} by action {}", reversal.token, act.id)?;
-                write!(f, "\n  reason  {}", ReasonLine(&act.reason))?;
+                write!(f, "\n  block   {original_at}")?;
+                write!(f, "\n  {kind} in token {} by action {}", reversal.token, action.id)?;
+                write!(f, "\n  reason  {}", ReasonLine(&action.reason))?;
                 for moved in reversal.moves.iter().take(ROWS_SHOWN_MAX) {
                     write_move(f, reversal.token, moved)?;
                 }
@@ -221,7 +221,7 @@ struct SignersLine<'a>(&'a VerifiedHeader);
 
 impl fmt::Display for SignersLine<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let CertificateSigners { signed_by, executors, voters } = &self.0.vouched;
+        let CertificateSigners { signed_by, executors, voters } = &self.0.signers;
         let (votes, shown) = (signed_by.len(), signed_by.get(..ROWS_SHOWN_MAX));
         write!(f, "by {}", shown.unwrap_or(signed_by).join(", "))?;
         if let rest @ 1.. = votes.saturating_sub(ROWS_SHOWN_MAX) {

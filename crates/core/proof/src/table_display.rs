@@ -84,9 +84,9 @@ fn write_rows(
         _ => None,
     });
     // Near its ends, the key range can include rows that merely share a key prefix.
-    let rows = rows.filter(|(_, values)| matches_filter(list.asked.as_ref(), table, values));
+    let rows = rows.filter(|(_, values)| matches_filter(list.filter.as_ref(), table, values));
     let rows: Vec<RowLine<'_>> = rows.map(|(row, values)| RowLine { row, values, table }).collect();
-    match (&list.asked, rows.as_slice()) {
+    match (&list.filter, rows.as_slice()) {
         (Some(PrimaryKeyFilter::Key(key)), []) => {
             write!(f, "there is no row of table {name} with {}", KeyLine(key, table))
         }

@@ -51,7 +51,8 @@ pub struct Voter {
     pub kind: MemberKind,
     /// The voter's network endpoint; absent in a single-node ledger.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub link: Option<VoterEndpoint>,
+    #[serde(alias = "link")]
+    pub endpoint: Option<VoterEndpoint>,
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref)] // serde passes a reference.
@@ -79,18 +80,18 @@ impl Voter {
     /// Creates the executor of a single-node ledger, which has no endpoint.
     #[must_use]
     pub fn standalone(name: &str, key: [u8; 32]) -> Self {
-        Self { name: name.to_owned(), key, kind: MemberKind::Executor, link: None }
+        Self { name: name.to_owned(), key, kind: MemberKind::Executor, endpoint: None }
     }
 
     /// Returns the voter's node certificate.
     #[must_use]
     pub fn certificate(&self) -> NodeCertificate {
-        let link = self.link.as_ref();
+        let link = self.endpoint.as_ref();
         NodeCertificate {
             name: self.name.clone(),
             kind: self.kind,
             vote_key: self.key,
-            link_key: link.map_or([0; 32], |link| link.key),
+            transport_key: link.map_or([0; 32], |link| link.key),
             address: link.map_or_else(String::new, |link| link.address.clone()),
             api: link.map_or_else(String::new, |link| link.api.clone()),
             attestor: link.and_then(|link| link.attestor.clone()),
@@ -326,7 +327,7 @@ impl Genesis {
     }
 
     fn check_voters(&self) -> Result<(), GenesisError> {
-        let (mut names, mut keys, mut link_keys) =
+        let (mut names, mut keys, mut transport_keys) =
             (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for voter in &self.voters {
             register_name(&mut names, "voter", &voter.name)?;
@@ -336,7 +337,7 @@ impl Genesis {
             if !keys.insert(voter.key) {
                 return Err(GenesisError::Name("voter key", hex::encode(voter.key)));
             }
-            let Some(link) = &voter.link else {
+            let Some(link) = &voter.endpoint else {
                 if self.voters.len() > 1 {
                     return Err(GenesisError::NoEndpoint(voter.name.clone()));
                 }
@@ -344,8 +345,8 @@ impl Genesis {
             };
             let invalid = |(_, field)| GenesisError::Voter(voter.name.clone(), field);
             voter.certificate().check().map_err(invalid)?;
-            if !link_keys.insert(link.key) {
-                return Err(GenesisError::Name("link key", hex::encode(link.key)));
+            if !transport_keys.insert(link.key) {
+                return Err(GenesisError::Name("transport key", hex::encode(link.key)));
             }
         }
         let executes = |voter: &Voter| voter.kind == MemberKind::Executor;
@@ -368,7 +369,7 @@ impl Genesis {
         }
         let mut binaries = BTreeSet::new();
         let is_valid = |measurement: &Measurement| {
-            measurement.check().is_ok() && binaries.insert(measurement.program)
+            measurement.check().is_ok() && binaries.insert(measurement.binary_hash)
         };
         if measurements.len() > MEASUREMENTS_MAX || !measurements.iter().all(is_valid) {
             return Err(GenesisError::Measurements);
@@ -397,7 +398,7 @@ impl Genesis {
         let mut supplies = BTreeMap::new();
         for token in &self.tokens {
             check_token(&token.symbol, &token.name, token.decimals).map_err(|(refusal, _)| {
-                GenesisError::Token(token.symbol.clone(), refusal.sentence().to_owned())
+                GenesisError::Token(token.symbol.clone(), refusal.message().to_owned())
             })?;
             require_user("a token's issuer", &token.issuer)?;
             let bad_policy = match token.policy.check() {
@@ -472,7 +473,7 @@ mod tests {
             api: text("http"),
             attestor: None,
         };
-        Voter { kind, link: Some(link), ..Voter::standalone(&text("node"), public(number)) }
+        Voter { kind, endpoint: Some(link), ..Voter::standalone(&text("node"), public(number)) }
     }
 
     #[test]
@@ -485,19 +486,19 @@ mod tests {
             genesis.check()
         };
         let link = |voters: &mut Vec<Voter>, change: &dyn Fn(&mut VoterEndpoint)| {
-            change(voters[1].link.as_mut().expect("a link"));
+            change(voters[1].endpoint.as_mut().expect("a link"));
         };
         let invalid = |field| Err(GenesisError::Voter("node-2".to_owned(), field));
         assert_eq!(checked(&|_| ()), Ok(()));
         assert_eq!(
-            checked(&|all| all[1].link = None),
+            checked(&|all| all[1].endpoint = None),
             Err(GenesisError::NoEndpoint("node-2".into()))
         );
         assert_eq!(checked(&|all| link(all, &|link| link.address.clear())), invalid("address"));
         assert_eq!(checked(&|all| link(all, &|link| link.api.push('\n'))), invalid("api"));
-        assert_eq!(checked(&|all| link(all, &|link| link.key = [0; 32])), invalid("link_key"));
+        assert_eq!(checked(&|all| link(all, &|link| link.key = [0; 32])), invalid("transport_key"));
         let twice = checked(&|all| link(all, &|link| link.key = [1; 32]));
-        assert!(matches!(twice, Err(GenesisError::Name("link key", _))));
+        assert!(matches!(twice, Err(GenesisError::Name("transport key", _))));
         assert_eq!(checked(&|all| all[0].kind = MemberKind::Witness), Ok(()));
         let witnesses =
             checked(&|all| all.iter_mut().for_each(|voter| voter.kind = MemberKind::Witness));
@@ -513,8 +514,10 @@ mod tests {
                 access: Access::Single(PublicKey::Ed25519(public(seed))),
             };
             genesis.users = [("ann", 2), ("bob", 3)].map(user).to_vec();
-            let measurement =
-                |byte: &u8| Measurement { program: crate::Hash([*byte; 32]), note: String::new() };
+            let measurement = |byte: &u8| Measurement {
+                binary_hash: crate::Hash([*byte; 32]),
+                note: String::new(),
+            };
             genesis.cluster = Cluster {
                 governors: governors.iter().map(|name| (*name).to_owned()).collect(),
                 threshold,

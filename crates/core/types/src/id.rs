@@ -152,7 +152,7 @@ item_id!(
 );
 item_id!(
     /// The id of an administrative action. Text form `kja1…`.
-    ActId,
+    ActionId,
     "administrative action",
     "kja"
 );

@@ -36,6 +36,7 @@ pub mod genesis;
 pub mod hash;
 pub mod id;
 pub mod json;
+mod legacy;
 pub mod membership;
 pub mod money;
 pub mod netting;
@@ -57,7 +58,7 @@ pub use few::Few;
 pub use genesis::Genesis;
 pub use hash::Hash;
 pub use id::{
-    ActId, BundleId, ChainId, ClaimId, NettingId, PendingId, RelationId, ScheduleId, TokenId,
+    ActionId, BundleId, ChainId, ClaimId, NettingId, PendingId, RelationId, ScheduleId, TokenId,
     TransactionId, UserId, WalletId,
 };
 pub use membership::Membership;

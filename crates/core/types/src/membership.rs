@@ -70,7 +70,8 @@ pub enum MemberStatus {
     Ejected,
     /// Quarantined after voting for a wrong result or failing an integrity check. Only governors
     /// can readmit the member.
-    Doubted,
+    #[serde(alias = "doubted")]
+    Quarantined,
     /// Permanently removed by the governors.
     Removed,
 }
@@ -147,7 +148,8 @@ pub struct NodeCertificate {
     pub vote_key: [u8; 32],
     /// X25519 key for connections to other nodes.
     #[serde(with = "hex::serde")]
-    pub link_key: [u8; 32],
+    #[serde(alias = "link_key")]
+    pub transport_key: [u8; 32],
     /// `host:port` for connections from other nodes.
     pub address: String,
     /// URL of the node's HTTP API.
@@ -174,8 +176,8 @@ impl NodeCertificate {
         if !crate::signature::is_key(&PublicKey::Ed25519(self.vote_key)) {
             return Err((Refusal::InvalidMember, "vote_key"));
         }
-        if !crate::signature::is_agreement_key(&self.link_key) {
-            return Err((Refusal::InvalidMember, "link_key"));
+        if !crate::signature::is_agreement_key(&self.transport_key) {
+            return Err((Refusal::InvalidMember, "transport_key"));
         }
         if self.attestor.as_ref().is_some_and(|attestor| !attestor.is_valid()) {
             return Err((Refusal::InvalidMember, "attestor"));
@@ -222,7 +224,8 @@ impl Member {
 #[serde(deny_unknown_fields)]
 pub struct Measurement {
     /// SHA-256 of the executable file.
-    pub program: Hash,
+    #[serde(alias = "program")]
+    pub binary_hash: Hash,
     /// Free-form description, such as the version and who built it.
     pub note: String,
 }
@@ -386,7 +389,7 @@ impl Membership {
     #[must_use]
     pub fn allows(&self, program: &Hash) -> bool {
         self.measurements.is_empty()
-            || self.measurements.iter().any(|measurement| measurement.program == *program)
+            || self.measurements.iter().any(|measurement| measurement.binary_hash == *program)
     }
 
     /// Verifies that a vote for a header comes from a voter and is correctly signed.
@@ -480,7 +483,8 @@ pub enum MembershipChange {
     /// Removes a binary from the allow-list.
     Disallow {
         /// SHA-256 of the executable file.
-        program: Hash,
+        #[serde(alias = "program")]
+        binary_hash: Hash,
     },
 }
 
@@ -520,7 +524,8 @@ pub enum Notice {
     },
     /// A member that is on standby, left or was ejected has caught up and votes again. Signed by
     /// that member.
-    Return {
+    #[serde(alias = "return")]
+    Rejoin {
         /// Member number.
         member: u16,
     },
@@ -532,7 +537,8 @@ pub enum Notice {
     },
     /// Quarantines a voter that signed a header other than the certified one at a height of this
     /// epoch. Its own vote is the proof, so no other signature is needed.
-    Doubt {
+    #[serde(alias = "doubt")]
+    Quarantine {
         /// The height.
         height: u64,
         /// Hash of the header that the voter signed.

@@ -336,7 +336,7 @@ pub struct Reason {
 
 /// An administrative action, which requires a role.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
-#[serde(remote = "Self", tag = "act", rename_all = "snake_case", deny_unknown_fields)]
+#[serde(remote = "Self", tag = "type", rename_all = "snake_case", deny_unknown_fields)]
 pub enum AdminAction {
     /// Mints new money. Requires the issuer role.
     Issue {
@@ -444,7 +444,8 @@ crate::compiled_once!(AdminAction);
 #[serde(deny_unknown_fields)]
 pub struct ActionRequest {
     /// The action.
-    pub act: AdminAction,
+    #[serde(alias = "act", deserialize_with = "crate::legacy::action")]
+    pub action: AdminAction,
     /// The justification.
     pub reason: Reason,
     /// Deadline for further approvals, if the role requires them.
@@ -580,7 +581,7 @@ impl ActionRequest {
         }
         check_reference(&self.reason.reference)
             .map_err(|wrong| ValidationError::from(wrong).within("reason"))?;
-        self.act.validate().map_err(|error| error.within("act"))
+        self.action.validate().map_err(|error| error.within("action"))
     }
 }
 
@@ -600,7 +601,7 @@ impl OnInsufficientFunds {
     pub(crate) fn check(self) -> FieldResult {
         match self {
             Self::Retry { after_ms, times } if after_ms < INTERVAL_MIN_MS || times == 0 => {
-                Err((Refusal::InvalidSchedule, "when_short"))
+                Err((Refusal::InvalidSchedule, "on_insufficient_funds"))
             }
             _ => Ok(()),
         }

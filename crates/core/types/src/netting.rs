@@ -65,7 +65,8 @@ pub struct NettingMember {
     pub key: PublicKey,
     /// X25519 key for key agreement with other members. JSON form: 64 hexadecimal digits.
     #[serde(with = "crate::row::hexadecimal")]
-    pub agreement: [u8; 32],
+    #[serde(alias = "agreement")]
+    pub agreement_key: [u8; 32],
 }
 
 /// The time limits of a round's phases, in milliseconds.
@@ -73,7 +74,7 @@ pub struct NettingMember {
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(deny_unknown_fields)]
-pub struct NettingTimes {
+pub struct NettingTimeouts {
     /// Time limit for posting tallies.
     pub gathering_ms: u64,
     /// Time limit for posting proofs, counted from the last change to the statement to prove.
@@ -99,7 +100,8 @@ pub struct NettingRecord {
     /// Number of members.
     pub members: u16,
     /// Time limits of each round.
-    pub times: NettingTimes,
+    #[serde(alias = "times")]
+    pub timeouts: NettingTimeouts,
     /// Total funds of all members.
     pub held: Amount,
     /// Number of rounds opened so far.
@@ -107,7 +109,8 @@ pub struct NettingRecord {
     /// Ledger time at which the latest round opened.
     pub opened_ms: u64,
     /// Number of messages that each member has posted in the latest round.
-    pub said: Vec<u8>,
+    #[serde(alias = "said")]
+    pub message_counts: Vec<u8>,
     /// Number of settlements so far.
     pub settled: u64,
     /// Root over the content of the latest settlement; zero if there is none.
@@ -118,7 +121,7 @@ impl NettingRecord {
     /// Returns the last ledger time at which the latest round can settle.
     #[must_use]
     pub fn until_ms(&self) -> u64 {
-        self.opened_ms.saturating_add(self.times.round_ms)
+        self.opened_ms.saturating_add(self.timeouts.round_ms)
     }
 
     /// Returns whether a round is open at the given ledger time.
@@ -155,7 +158,8 @@ pub struct NettingAccount {
     /// Commitment to the member's balance.
     pub balance: Commitment,
     /// The member's settled obligations, in ascending order of creditor.
-    pub owes: Vec<SettledObligations>,
+    #[serde(alias = "owes")]
+    pub settled_obligations: Vec<SettledObligations>,
 }
 
 /// A cap on a wallet's net outflow through the netting of queued payments, cumulative since it was
@@ -171,9 +175,11 @@ pub struct NettingLimit {
     /// Version and hash links.
     pub links: Links,
     /// The limit as set; `None` if it was lifted.
-    pub most: Option<Amount>,
+    #[serde(alias = "most")]
+    pub max_amount: Option<Amount>,
     /// The remaining allowance: the limit minus payments made since, plus payments received.
-    pub left: Amount,
+    #[serde(alias = "left")]
+    pub remaining: Amount,
 }
 
 impl NettingId {
@@ -189,13 +195,13 @@ fn invalid(field: &'static str) -> FieldResult {
 }
 
 /// Validates the members and time limits of a new netting.
-pub(crate) fn check_netting(members: &[NettingMember], times: &NettingTimes) -> FieldResult {
+pub(crate) fn check_netting(members: &[NettingMember], times: &NettingTimeouts) -> FieldResult {
     let users: BTreeSet<UserId> = members.iter().map(|member| member.user).collect();
     let are_ed25519 = members.iter().all(|member| matches!(member.key, PublicKey::Ed25519(_)));
     if !(2..=MEMBERS_MAX).contains(&members.len()) || users.len() < members.len() || !are_ed25519 {
         return invalid("members");
     }
-    let NettingTimes { gathering_ms, proving_ms, round_ms } = *times;
+    let NettingTimeouts { gathering_ms, proving_ms, round_ms } = *times;
     let minimum = gathering_ms.checked_add(proving_ms);
     let fits =
         gathering_ms > 0 && proving_ms > 0 && minimum.is_some_and(|minimum| minimum <= round_ms);

@@ -50,7 +50,8 @@ pub struct ReversalRule {
     /// How long a payment stays reversible, in milliseconds of ledger time.
     pub window_ms: u64,
     /// The handling of funds that were already spent.
-    pub moved_on: ClawbackPolicy,
+    #[serde(alias = "moved_on")]
+    pub clawback: ClawbackPolicy,
 }
 
 /// The fee that the payer pays on top of the amount.
@@ -203,7 +204,7 @@ impl Policy {
         let reversal = match (self.reversal, other.reversal) {
             (None, _) => false,
             (Some(_), None) => true,
-            (Some(new), Some(old)) => new.window_ms > old.window_ms || new.moved_on > old.moved_on,
+            (Some(new), Some(old)) => new.window_ms > old.window_ms || new.clawback > old.clawback,
         };
         let classes = (0u8..).take(CLASSES_MAX).any(|class| {
             let (new, old) = (self.limits(class), other.limits(class));
@@ -244,7 +245,8 @@ pub struct TokenRules {
     /// The policy in force, unless `coming` has taken effect.
     pub policy: Policy,
     /// An announced policy change.
-    pub coming: Option<ScheduledPolicy>,
+    #[serde(alias = "coming")]
+    pub scheduled_policy: Option<ScheduledPolicy>,
 }
 
 crate::compiled_once!(TokenRules);
@@ -253,14 +255,15 @@ impl TokenRules {
     /// Returns the rules of a new token, or `None` if its charter is the default policy.
     #[must_use]
     pub fn new(charter: &Policy) -> Option<Box<Self>> {
-        let rules = || Self { charter: charter.clone(), policy: charter.clone(), coming: None };
+        let rules =
+            || Self { charter: charter.clone(), policy: charter.clone(), scheduled_policy: None };
         (!charter.is_plain()).then(|| Box::new(rules()))
     }
 
     /// Returns the policy in force at the given ledger time.
     #[must_use]
     pub fn at(&self, time_ms: u64) -> &Policy {
-        match &self.coming {
+        match &self.scheduled_policy {
             Some(coming) if coming.from_ms <= time_ms => &coming.policy,
             _ => &self.policy,
         }
@@ -282,8 +285,8 @@ mod tests {
             fee: Some(Fee { flat: Amount(flat), basis_points, receiver: WalletId([1; 16]) }),
             ..Policy::default()
         };
-        let reversal = |window_ms, moved_on| Policy {
-            reversal: Some(ReversalRule { window_ms, moved_on }),
+        let reversal = |window_ms, clawback| Policy {
+            reversal: Some(ReversalRule { window_ms, clawback }),
             ..Policy::default()
         };
         let cap = |cap| Policy { supply_cap: Some(Amount(cap)), ..Policy::default() };

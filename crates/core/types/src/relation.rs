@@ -163,13 +163,15 @@ pub enum LedgerTable {
     /// Tokens: the number in an integer column, the symbol in a text column.
     Tokens,
     /// Pending payments: text `kjp1…`.
-    Pendings,
+    #[serde(alias = "pendings")]
+    PendingPayments,
     /// Bundles: text `kjb1…`.
     Bundles,
     /// Scheduled payments: text `kjs1…`.
     Schedules,
     /// Administrative actions: text `kja1…`.
-    Acts,
+    #[serde(alias = "acts")]
+    Actions,
     /// Claims: text `kjc1…`.
     Claims,
 }
@@ -442,10 +444,10 @@ pub fn check_relation_name(name: &str) -> CheckResult {
 /// Validates the number, order and permissions of grants.
 ///
 /// # Errors
-/// Returns [`ResultCode::TooMany`] or [`ResultCode::BadDefinition`].
+/// Returns [`ResultCode::LimitExceeded`] or [`ResultCode::BadDefinition`].
 pub fn check_table_grants(grants: &[TableGrant]) -> CheckResult {
     if grants.len() > TABLE_GRANTS_MAX {
-        return Err(ResultCode::TooMany);
+        return Err(ResultCode::LimitExceeded);
     }
     let rights = grants.iter().all(|grant| (1..=RIGHTS_ALL).contains(&grant.rights));
     ensure(rights && grants.is_sorted_by(|a, b| a.to < b.to))
@@ -494,11 +496,11 @@ impl Definition {
     /// state or expression typing.
     ///
     /// # Errors
-    /// Returns [`ResultCode::TooMany`], [`ResultCode::BadDefinition`], or the type error of a
+    /// Returns [`ResultCode::LimitExceeded`], [`ResultCode::BadDefinition`], or the type error of a
     /// column's `added` value.
     pub fn check(&self) -> CheckResult {
         if self.columns.len() > COLUMNS_MAX || self.constraints.len() > CONSTRAINTS_MAX {
-            return Err(ResultCode::TooMany);
+            return Err(ResultCode::LimitExceeded);
         }
         self.columns.iter().try_for_each(Column::check)?;
         let names: BTreeSet<&str> = self.columns.iter().map(|column| &*column.name).collect();

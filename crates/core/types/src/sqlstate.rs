@@ -14,7 +14,7 @@ impl ResultCode {
             | Self::DefinitionChanged
             | Self::RowChanged
             | Self::MembershipChanged => "40001",
-            Self::TooMuch | Self::RowTooLarge | Self::TooMany => "54000",
+            Self::WorkLimit | Self::RowTooLarge | Self::LimitExceeded => "54000",
             Self::BalanceOverflow
             | Self::SupplyOverflow
             | Self::OutOfRange
@@ -24,14 +24,14 @@ impl ResultCode {
             Self::NotATable => "42809",
             Self::BadDefinition => "42P16",
             Self::RelationInUse => "2BP01",
-            Self::UnknownPart => "42704",
+            Self::UnknownConstraint => "42704",
             Self::RowExists | Self::NotUnique => "23505",
             Self::NullValue => "23502",
             Self::WrongType => "42804",
             Self::TextTooLong => "22001",
             Self::BadText => "22P02",
             Self::CheckFailed => "23514",
-            Self::ForeignMissing | Self::StillReferenced => "23503",
+            Self::ForeignKeyViolation | Self::StillReferenced => "23503",
             Self::DivisionByZero => "22012",
             Self::KeyChanged => "0A000",
             _ => return format!("KJ{:03}", self as u8),
@@ -49,7 +49,8 @@ mod tests {
         for code in ResultCode::ALL {
             let state = code.sqlstate();
             assert_eq!(state.len(), 5, "{code}");
-            let is_table_error = (ResultCode::NoSuchRelation..=ResultCode::TooMany).contains(code);
+            let is_table_error =
+                (ResultCode::NoSuchRelation..=ResultCode::LimitExceeded).contains(code);
             assert!(!(is_table_error && state.starts_with("KJ")), "{code}");
         }
         assert_eq!(ResultCode::InsufficientFunds.sqlstate(), "KJ012");

@@ -6,7 +6,7 @@ use crate::codec;
 use crate::few::Few;
 use crate::hash::{self, Hash, TAG_TRANSACTION, TAG_WITNESS};
 use crate::id::{
-    ActId, BundleId, ChainId, ClaimId, NettingId, PendingId, RelationId, ScheduleId, TokenId,
+    ActionId, BundleId, ChainId, ClaimId, NettingId, PendingId, RelationId, ScheduleId, TokenId,
     TransactionId, UserId, WalletId,
 };
 use crate::membership::{MembershipChange, Notice, NoticeSignature};
@@ -14,7 +14,7 @@ use crate::money::{
     ActionRequest, AdminAction, Condition, Grant, Leg, ORIGINALS_MAX, OnInsufficientFunds,
     Recurrence, ReversalEvidence,
 };
-use crate::netting::{NettingMember, NettingTimes};
+use crate::netting::{NettingMember, NettingTimeouts};
 use crate::outcome::Refusal;
 use crate::policy::Policy;
 use crate::relation::RelationChange;
@@ -215,7 +215,8 @@ pub enum Operation {
         #[serde(default)]
         times: Option<u32>,
         /// The behaviour when a payment cannot be made.
-        when_short: OnInsufficientFunds,
+        #[serde(alias = "when_short")]
+        on_insufficient_funds: OnInsufficientFunds,
         /// Payment reference of at most 64 bytes. It is public and permanent.
         #[serde(default)]
         reference: String,
@@ -253,32 +254,40 @@ pub enum Operation {
     /// Requests an administrative action. Signed by holders of its role. The action executes
     /// immediately if enough of them sign; otherwise it becomes a proposal for the others to
     /// approve.
-    Act {
+    #[serde(alias = "act")]
+    Action {
         /// The action and its justification.
-        order: Box<ActionRequest>,
+        #[serde(alias = "order")]
+        request: Box<ActionRequest>,
         /// For a reversal that executes immediately: proofs of the originals, then of the trail.
         #[serde(default)]
         evidence: Vec<ReversalEvidence>,
     },
     /// Approves a proposed action, which executes once it has enough approvals. Signed by a holder
     /// of its role.
-    ApproveAct {
+    #[serde(alias = "approve_act")]
+    ApproveAction {
         /// The action.
-        act: ActId,
+        #[serde(alias = "act")]
+        action: ActionId,
         /// For a reversal that this approval executes: proofs of the originals, then of the trail.
         #[serde(default)]
         evidence: Vec<ReversalEvidence>,
     },
     /// Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by
     /// the user whose keys it would replace.
-    RejectAct {
+    #[serde(alias = "reject_act")]
+    RejectAction {
         /// The action.
-        act: ActId,
+        #[serde(alias = "act")]
+        action: ActionId,
     },
     /// Executes an action whose delay has passed. Anyone may submit this.
-    FinishAct {
+    #[serde(alias = "finish_act")]
+    FinishAction {
         /// The action.
-        act: ActId,
+        #[serde(alias = "act")]
+        action: ActionId,
     },
     /// Pays a claim from the debtor's current balance. Anyone may submit this.
     SettleClaim {
@@ -320,11 +329,13 @@ pub enum Operation {
         change: MembershipChange,
     },
     /// System operation: applies a membership notice that members have signed.
-    TakeNotice {
+    #[serde(alias = "take_notice")]
+    ApplyNotice {
         /// The notice.
         notice: Box<Notice>,
         /// The members' signatures, in ascending order of member.
-        statements: Vec<NoticeSignature>,
+        #[serde(alias = "statements")]
+        signatures: Vec<NoticeSignature>,
     },
     /// Creates or alters a user-defined table or view. Only its owner may alter it. Operators may
     /// create one, as may any user if token creation is open.
@@ -358,7 +369,8 @@ pub enum Operation {
         /// 2 … [`crate::netting::MEMBERS_MAX`] members, with distinct users.
         members: Vec<NettingMember>,
         /// Time limits of each round.
-        times: NettingTimes,
+        #[serde(alias = "times")]
+        timeouts: NettingTimeouts,
     },
     /// Deposits into a member's confidential balance. Signed by the member; a signer must own the
     /// wallet.
@@ -437,7 +449,8 @@ pub enum Operation {
         to: Option<WalletId>,
         /// The limit; absent to lift it.
         #[serde(default)]
-        most: Option<Amount>,
+        #[serde(alias = "most")]
+        max_amount: Option<Amount>,
     },
 }
 
@@ -611,7 +624,7 @@ impl Operation {
     fn access(&self) -> Option<&Access> {
         match self {
             Self::CreateUser { access, .. } | Self::RotateKeys { access, .. } => Some(access),
-            Self::Act { order, .. } => match &order.act {
+            Self::Action { request, .. } => match &request.action {
                 AdminAction::Recover { access, .. } => Some(access),
                 _ => None,
             },
@@ -630,7 +643,7 @@ impl Operation {
     /// Returns the number of reversal proofs in the operation.
     fn evidence(&self) -> usize {
         match self {
-            Self::Act { evidence, .. } | Self::ApproveAct { evidence, .. } => evidence.len(),
+            Self::Action { evidence, .. } | Self::ApproveAction { evidence, .. } => evidence.len(),
             _ => 0,
         }
     }

@@ -83,16 +83,16 @@ impl Operation {
                 check_parties(parties, "parties")?;
                 check_bundle(conditions, legs)
             }
-            Self::Schedule { from, to, amount, every, times, when_short, reference, .. } => {
+            Self::Schedule { from, to, amount, every, times, on_insufficient_funds, reference, .. } => {
                 check_payment(*from, *to, amount, reference)?;
                 every.map_or(Ok(()), Recurrence::check)?;
                 if *times == Some(0) || (times.is_some() && every.is_none()) {
                     return Err(ValidationError::new(Refusal::InvalidSchedule, "times"));
                 }
-                when_short.check()?;
-                let waits = matches!(when_short, OnInsufficientFunds::Wait { .. });
+                on_insufficient_funds.check()?;
+                let waits = matches!(on_insufficient_funds, OnInsufficientFunds::Wait { .. });
                 if waits && (every.is_some() || *amount > WAITING_MAX) {
-                    return Err(ValidationError::new(Refusal::InvalidSchedule, "when_short"));
+                    return Err(ValidationError::new(Refusal::InvalidSchedule, "on_insufficient_funds"));
                 }
                 Ok(())
             }
@@ -100,11 +100,11 @@ impl Operation {
                 Ok(check_attribute_name(name)?)
             }
             Self::SetGuardians { grant, delay_ms } => check_guardians(grant, *delay_ms),
-            Self::Act { order, evidence } => {
-                order.check().map_err(|error| error.within("order"))?;
-                Ok(check_evidence(evidence, matches!(order.act, AdminAction::Reverse { .. }))?)
+            Self::Action { request, evidence } => {
+                request.check().map_err(|error| error.within("request"))?;
+                Ok(check_evidence(evidence, matches!(request.action, AdminAction::Reverse { .. }))?)
             }
-            Self::ApproveAct { evidence, .. } => Ok(check_evidence(evidence, true)?),
+            Self::ApproveAction { evidence, .. } => Ok(check_evidence(evidence, true)?),
             Self::PayInterest { to, rate_ppm, days, year, .. } => {
                 Ok(check_interest(to, *rate_ppm, *days, *year)?)
             }
@@ -114,8 +114,8 @@ impl Operation {
             | Self::AgreeBundle { .. }
             | Self::DeclineBundle { .. }
             | Self::CancelSchedule { .. }
-            | Self::RejectAct { .. }
-            | Self::FinishAct { .. }
+            | Self::RejectAction { .. }
+            | Self::FinishAction { .. }
             | Self::SettleClaim { .. }
             // The ledger validates definitions and rows, because most rules depend on its state.
             | Self::Define { .. }
@@ -124,7 +124,7 @@ impl Operation {
             // Verifying a settlement needs curve arithmetic, which is outside this crate.
             | Self::SettleNetting { .. } => Ok(()),
             Self::ChangeMembership { change } => Ok(change.check()?),
-            Self::CreateNetting { members, times, .. } => Ok(check_netting(members, times)?),
+            Self::CreateNetting { members, timeouts: times, .. } => Ok(check_netting(members, times)?),
             Self::PayIntoNetting { amount, .. } | Self::PayOutOfNetting { amount, .. } => {
                 Ok(check_positive(amount)?)
             }
@@ -134,8 +134,8 @@ impl Operation {
                 Err(ValidationError::new(Refusal::SameWallet, "to"))
             }
             Self::LimitNetting { .. } => Ok(()),
-            Self::ExpirePending { .. } | Self::RunSchedule { .. } | Self::TakeNotice { .. } => {
-                Err(ValidationError::new(Refusal::LedgerOnly, "type"))
+            Self::ExpirePending { .. } | Self::RunSchedule { .. } | Self::ApplyNotice { .. } => {
+                Err(ValidationError::new(Refusal::SystemOnly, "type"))
             }
         }
     }

@@ -139,7 +139,8 @@ fn check_answers(
         let Some(member) = membership.member(vote.voter) else { continue };
         let certificate = member.certificate.hash(chain);
         let is_allowed = membership.measurements.iter().any(|measurement| {
-            vote.answer == integrity_answer(&measurement.program, &certificate, &challenge, &header)
+            vote.answer
+                == integrity_answer(&measurement.binary_hash, &certificate, &challenge, &header)
         });
         if !is_allowed {
             let name = &member.certificate.name;

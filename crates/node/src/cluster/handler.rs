@@ -137,11 +137,11 @@ impl Handler for Router {
                     answer.await.map_err(|_| "this node is stopping".to_owned())?
                 })
             }
-            Topic::Evidence => {
+            Topic::Attestation => {
                 let (cluster, signer) = (routes.cluster.clone(), routes.signer.clone());
                 Box::pin(attestation::answer(cluster, signer, from, body))
             }
-            Topic::Votes | Topic::Final | Topic::Measures | Topic::Netting | Topic::Ring => {
+            Topic::Votes | Topic::Final | Topic::Telemetry | Topic::Netting | Topic::Ring => {
                 Box::pin(async move { Err(format!("topic {topic} does not accept requests")) })
             }
         }
@@ -162,7 +162,7 @@ impl Handler for Router {
                 }
                 Err(error) => routes.cluster.record_suspicion(from, error.to_string()),
             },
-            Topic::Measures => {
+            Topic::Telemetry => {
                 let _ = routes.manager.send(ToManager::Telemetry { from, body });
             }
             Topic::Final => routes.on_announcement(from, &body),

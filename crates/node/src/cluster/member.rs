@@ -246,7 +246,7 @@ pub(crate) fn start_member(
     let me = find(&newest, &vote_key)
         .map(|(number, _)| number)
         .ok_or(StartError::NoMember(hex::encode(vote_key)))?;
-    let link_key = TransportKey::read(&data::link_key_path(&dir))
+    let transport_key = TransportKey::read(&data::link_key_path(&dir))
         .map_err(|error| StartError::Member(error.to_string()))?;
     let raft_runtime = runtime("kanjo-engine", 1)?;
     let transport_runtime = runtime("kanjo-links", 2)?;
@@ -259,7 +259,7 @@ pub(crate) fn start_member(
     let mesh_config = MeshConfig {
         chain: chain.0.0,
         me,
-        key: link_key,
+        key: transport_key,
         listen,
         peers: peers(&newest, me, &[], Some(&options.link_via)),
         limits: MeshLimits::default(),

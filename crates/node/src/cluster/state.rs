@@ -78,7 +78,7 @@ pub(crate) fn peers(
     });
     let peer = |(number, member): (u16, &Member)| Peer {
         number,
-        key: member.certificate.link_key,
+        key: member.certificate.transport_key,
         address: via
             .and_then(|via| via.get(&member.certificate.name))
             .unwrap_or(&member.certificate.address)

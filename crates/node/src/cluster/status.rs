@@ -34,15 +34,15 @@ fn view(number: u16, member: &Member) -> NodeView {
         api: certificate.api.clone(),
         address: certificate.address.clone(),
         connected: None,
-        why: None,
+        disconnect_reason: None,
         round_trip_us: None,
         height: None,
         lag: None,
-        checks_per_s: None,
+        verifications_per_s: None,
         disk_free: None,
-        in_time: None,
-        evidence: None,
-        program: None,
+        on_time_permille: None,
+        attestation: None,
+        binary_hash: None,
         allowed: None,
     }
 }
@@ -52,15 +52,15 @@ fn evidence(cluster: &ClusterState, number: u16) -> Option<AttestationView> {
     let (state, why, appraised) = match record.outcome {
         AttestationOutcome::Appraised(appraised) => ("appraised", None, Some(appraised)),
         AttestationOutcome::Refused(why) => ("refused", Some(why), None),
-        AttestationOutcome::Unanswered(why) => ("unanswered", Some(why), None),
+        AttestationOutcome::Unanswered(why) => ("no_response", Some(why), None),
     };
     Some(AttestationView {
         state: state.to_owned(),
         age_ms: age_ms(record.at),
-        why,
+        reason: why,
         attestor: appraised.as_ref().map(|one| one.attestor.name().to_owned()),
         pinned: appraised.as_ref().map(|one| one.is_pinned),
-        count: appraised.as_ref().map(|one| one.count),
+        counter: appraised.as_ref().map(|one| one.count),
         highest_vote: appraised.and_then(|one| one.highest_vote),
     })
 }
@@ -76,14 +76,14 @@ fn single_node_status(shared: &Shared) -> ClusterStatus {
         role,
         node: 0,
         name: name.clone(),
-        why: "the only node".to_owned(),
+        reason: "the only node".to_owned(),
     });
     ClusterStatus {
         ledger: shared.genesis.name.clone(),
         chain: shared.chain,
-        me: 0,
+        member: 0,
         name,
-        role: RaftRole::Alone,
+        role: RaftRole::Standalone,
         stopped: None,
         term: 0,
         leader: Some(0),
@@ -94,20 +94,20 @@ fn single_node_status(shared: &Shared) -> ClusterStatus {
             certified: height,
             committed: Some(height),
             log: Some(height),
-            heard: None,
+            peer_final: None,
         },
-        engine_voters: vec![vec![0]],
+        raft_voters: vec![vec![0]],
         learners: Vec::new(),
         nodes: views.collect(),
         sentinel: SentinelView {
             state: "none".to_owned(),
-            why: None,
+            reason: None,
             attestor: None,
-            program: None,
+            binary_hash: None,
             allowed: None,
         },
         measurements: membership.measurements.clone(),
-        doubts: Vec::new(),
+        suspicions: Vec::new(),
         roles: roles.into(),
     }
 }
@@ -116,17 +116,17 @@ fn member_status(shared: &Shared, cluster: &ClusterState) -> ClusterStatus {
     let membership = cluster.membership();
     let raft = cluster.raft().map(kanjo_consensus::raft::RaftNode::status);
     let certified = shared.tip().height;
-    let doubts = cluster.suspicions().into_iter().map(|(member, age_ms, why)| SuspicionView {
+    let doubts = cluster.suspicions().into_iter().map(|(member, age_ms, reason)| SuspicionView {
         member,
         name: name_of(&membership, member),
         age_ms,
-        why,
+        reason,
     });
     let roles = cluster.telemetry.roles(cluster).into_iter().map(|one| RoleView {
         role: one.role,
         node: one.node,
         name: name_of(&membership, one.node),
-        why: one.why,
+        reason: one.why,
     });
     let voters = raft.iter().flat_map(|raft| &raft.voters);
     let is_blocked = cluster.signing_blocked();
@@ -136,7 +136,7 @@ fn member_status(shared: &Shared, cluster: &ClusterState) -> ClusterStatus {
     ClusterStatus {
         ledger: shared.genesis.name.clone(),
         chain: shared.chain,
-        me: cluster.me,
+        member: cluster.me,
         name: name_of(&membership, cluster.me),
         role: raft
             .as_ref()
@@ -152,14 +152,14 @@ fn member_status(shared: &Shared, cluster: &ClusterState) -> ClusterStatus {
             certified,
             committed: raft.as_ref().and_then(|raft| raft.committed),
             log: raft.as_ref().and_then(|raft| raft.last_log),
-            heard: cluster.announcements.highest().map(|(height, _)| height),
+            peer_final: cluster.announcements.highest().map(|(height, _)| height),
         },
-        engine_voters: voters.map(|set| set.iter().copied().collect()).collect(),
+        raft_voters: voters.map(|set| set.iter().copied().collect()).collect(),
         learners: raft.iter().flat_map(|raft| raft.learners.iter().copied()).collect(),
         nodes: nodes(cluster, &membership, raft.as_ref(), certified),
         sentinel: sentinel(cluster, &membership),
         measurements: membership.measurements.clone(),
-        doubts: doubts.collect(),
+        suspicions: doubts.collect(),
         roles: roles.collect(),
     }
 }
@@ -196,15 +196,15 @@ fn nodes(
         let link = connections.iter().find(|link| link.peer.number == number);
         if !is_me && member.status != MemberStatus::Removed {
             view.connected = Some(link.is_some_and(|link| link.connected.iter().all(|up| *up)));
-            view.why = link.and_then(|link| link.why.clone());
+            view.disconnect_reason = link.and_then(|link| link.why.clone());
             view.round_trip_us = link.and_then(|link| link.round_trip_us);
         }
         if let Some(report) = reports.get(&number) {
             view.height = Some(report.height);
             view.lag = Some(certified.saturating_sub(report.height));
-            view.checks_per_s = Some(report.checks_per_s);
+            view.verifications_per_s = Some(report.verifications_per_s);
             view.disk_free = Some(report.disk_free);
-            view.program = Some(report.binary_hash);
+            view.binary_hash = Some(report.binary_hash);
         }
         // Announcements are more frequent than telemetry, and so more recent.
         if let Some(announced) = cluster.announcements.height_of(number) {
@@ -213,16 +213,16 @@ fn nodes(
         }
         if is_me {
             (view.height, view.lag) = (Some(certified), Some(0));
-            view.program = Some(cluster.binary_hash());
+            view.binary_hash = Some(cluster.binary_hash());
         } else if let Some(progress) = raft.and_then(|raft| raft.progress.get(&number)) {
             // The leader's replication progress is more recent than either.
             let at = progress.map_or(0, |height| height + 1);
             view.lag = log.map(|log| (log + 1).saturating_sub(at));
         }
         let share = own.and_then(|own| own.in_time.iter().find(|(of, _)| *of == number));
-        view.in_time = share.map(|(_, share)| *share);
-        view.evidence = evidence(cluster, number);
-        view.allowed = view.program.map(|program| membership.allows(&program));
+        view.on_time_permille = share.map(|(_, share)| *share);
+        view.attestation = evidence(cluster, number);
+        view.allowed = view.binary_hash.map(|program| membership.allows(&program));
         view
     });
     views.collect()
@@ -230,17 +230,17 @@ fn nodes(
 
 fn sentinel(cluster: &ClusterState, membership: &Membership) -> SentinelView {
     let own = cluster.local();
-    let (state, why) = match cluster.sentinel() {
+    let (state, reason) = match cluster.sentinel() {
         SentinelState::Unknown => ("unknown", None),
-        SentinelState::Available => ("answers", None),
-        SentinelState::Unreachable(why) => ("silent", Some(why)),
-        SentinelState::Refusing(why) => ("refuses", Some(why)),
+        SentinelState::Available => ("available", None),
+        SentinelState::Unreachable(reason) => ("unreachable", Some(reason)),
+        SentinelState::Refusing(reason) => ("refusing", Some(reason)),
     };
     SentinelView {
         state: state.to_owned(),
-        why,
+        reason,
         attestor: own.attestor.map(str::to_owned),
         allowed: Some(membership.allows(&own.binary_hash)),
-        program: Some(own.binary_hash),
+        binary_hash: Some(own.binary_hash),
     }
 }

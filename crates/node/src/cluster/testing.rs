@@ -14,7 +14,7 @@ pub(crate) fn member(name: &str, kind: MemberKind, status: MemberStatus) -> Memb
         name: name.to_owned(),
         kind,
         vote_key: [1; 32],
-        link_key: [2; 32],
+        transport_key: [2; 32],
         address: "a:1".to_owned(),
         api: "http://a:2".to_owned(),
         attestor: None,

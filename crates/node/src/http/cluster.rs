@@ -94,7 +94,7 @@ pub(super) async fn leave(
     }
     let Some(cluster) = &api.shared.cluster else {
         let message = "This is a single-node ledger; there is no quorum to leave.".to_owned();
-        return refuse(StatusCode::CONFLICT, "alone", message);
+        return refuse(StatusCode::CONFLICT, "standalone", message);
     };
     let name = status::name_of(&cluster.membership(), cluster.me);
     if request.node != name {
@@ -107,7 +107,7 @@ pub(super) async fn leave(
                 "This node is rolling back to the last final block and restarting; try again.";
             return refuse(StatusCode::SERVICE_UNAVAILABLE, "starting", message.to_owned());
         }
-        return refuse(StatusCode::CONFLICT, "not_left", why);
+        return refuse(StatusCode::CONFLICT, "leave_failed", why);
     }
     Ok(Json(LeaveResponse { node: name, epoch: cluster.membership().epoch }))
 }

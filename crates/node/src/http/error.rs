@@ -66,7 +66,7 @@ pub(crate) fn status_of(refusal: Refusal) -> StatusCode {
 impl From<RefusalError> for ApiError {
     fn from(refused: RefusalError) -> Self {
         let refusal = refused.refusal;
-        Self::new(status_of(refusal), refusal.code(), refusal.sentence()).field(refused.field)
+        Self::new(status_of(refusal), refusal.code(), refusal.message()).field(refused.field)
     }
 }
 
@@ -76,7 +76,7 @@ impl From<HistoryError> for ApiError {
             HistoryError::Read(ReadError::ArchiveUnavailable { .. }) => {
                 return Self::new(
                     StatusCode::SERVICE_UNAVAILABLE,
-                    "archive_away",
+                    "archive_unavailable",
                     error.to_string(),
                 );
             }

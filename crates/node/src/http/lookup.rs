@@ -122,7 +122,7 @@ pub(super) async fn status(State(api): State<Arc<Api>>) -> ApiResult<Status> {
             wallets: ledger.wallets().len() as u64,
             tokens: ledger.tokens().len() as u64,
             wallet_states: ledger.states().len() as u64,
-            standing: Table::AUXILIARY
+            auxiliary: Table::AUXILIARY
                 .into_iter()
                 .map(|table| (rows::table_name(table), ledger.auxiliary(table).len() as u64))
                 .collect(),

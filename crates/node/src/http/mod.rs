@@ -130,7 +130,7 @@ fn router(api: Arc<Api>) -> Router {
         .route("/transactions", post(submit::submit).get(transaction::outcomes))
         .route("/transactions/{id}", get(transaction::transaction))
         .route("/sql/plan", post(sql::plan))
-        .route("/transactions/{id}/evidence", get(record::evidence_of))
+        .route("/transactions/{id}/reversal-evidence", get(record::evidence_of))
         .route("/records/{table}", get(record::records))
         .route("/records/{table}/{key}", get(record::record))
         .route("/records/{table}/{key}/history", get(record::record_history))
@@ -185,7 +185,7 @@ async fn count_and_limit(State(api): State<Arc<Api>>, request: Request, next: Ne
     let answer = tokio::time::timeout(POST_TIMEOUT, next.run(request)).await;
     answer.unwrap_or_else(|_| {
         let message = "The request took more than 60 seconds, or did not arrive completely.";
-        ApiError::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message).into_response()
+        ApiError::new(StatusCode::REQUEST_TIMEOUT, "request_timeout", message).into_response()
     })
 }
 

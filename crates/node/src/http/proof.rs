@@ -290,14 +290,14 @@ pub(super) async fn reversal(
         query_state(&api, ProofTarget::Reversal(id, TokenId(query.token.unwrap_or(1)))).await?;
     blocking(move || {
         let shared = &api.shared;
-        let ProofAnswer { at: header, table, floor, action: Some(act), .. } = answer else {
+        let ProofAnswer { at: header, table, floor, action: Some(action), .. } = answer else {
             return file(shared, state_proof(shared, answer)?);
         };
         let mut cursor = BlockCursor::new(shared);
         let proof = ReversalProof {
             original: transaction_proof(shared, at)?,
             reversal: StateProof { at: header.clone(), row: row(&mut cursor, table, floor)? },
-            act: StateProof { at: header, row: row(&mut cursor, Table::Acts, act)? },
+            action: StateProof { at: header, row: row(&mut cursor, Table::Actions, action)? },
         };
         file(shared, Proof::Reversal(Box::new(proof)))
     })

@@ -126,8 +126,8 @@ fn proven(shared: &Shared, lists: Vec<RangeLeaves>) -> Result<Vec<ProvenRange>, 
         let KeyRange { table, from, to } = list.range;
         let rows = list.rows.into_iter().enumerate();
         to_read.extend(rows.map(|(row_index, proven)| (number, row_index, table, proven)));
-        let (asked, low, rows) = (None, leaf(list.low), Vec::new());
-        ranges.push(ProvenRange { table, from, to, asked, low, rows });
+        let (filter, low, rows) = (None, leaf(list.low), Vec::new());
+        ranges.push(ProvenRange { table, from, to, filter, low, rows });
     }
     to_read.sort_by_key(|(.., proven)| proven.location);
     let mut bytes = 0;

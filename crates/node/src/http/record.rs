@@ -22,7 +22,7 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
 use kanjo_types::{
-    ActId, BundleId, ClaimId, Hash, NettingId, PendingId, RelationId, ScheduleId, TokenId,
+    ActionId, BundleId, ClaimId, Hash, NettingId, PendingId, RelationId, ScheduleId, TokenId,
     TransactionId, UserId, WalletId,
 };
 use serde::Deserialize;
@@ -45,10 +45,10 @@ pub(super) fn parse_key(table: Table, text: &str) -> Result<RowKey, ApiError> {
         Table::Users => RowKey::user(parse(text, "key")?),
         Table::Wallets => RowKey::wallet(parse(text, "key")?),
         Table::Tokens => RowKey::token(TokenId(parse(text, "key")?)),
-        Table::Pendings => RowKey::item(parse::<PendingId>(text, "key")?.0),
+        Table::PendingPayments => RowKey::item(parse::<PendingId>(text, "key")?.0),
         Table::Bundles => RowKey::item(parse::<BundleId>(text, "key")?.0),
         Table::Schedules => RowKey::item(parse::<ScheduleId>(text, "key")?.0),
-        Table::Acts => RowKey::item(parse::<ActId>(text, "key")?.0),
+        Table::Actions => RowKey::item(parse::<ActionId>(text, "key")?.0),
         Table::Claims => RowKey::item(parse::<ClaimId>(text, "key")?.0),
         Table::Nettings => RowKey::item(parse::<NettingId>(text, "key")?.0),
         Table::Memberships => RowKey::epoch(parse(text, "key")?),
@@ -66,7 +66,7 @@ pub(super) fn parse_key(table: Table, text: &str) -> Result<RowKey, ApiError> {
 }
 
 fn unknown(code: ResultCode) -> ApiError {
-    ApiError::not_found(code.code(), code.sentence(), "key")
+    ApiError::not_found(code.code(), code.message(), "key")
 }
 
 fn unknown_row(table: Table) -> ApiError {
@@ -75,10 +75,10 @@ fn unknown_row(table: Table) -> ApiError {
         Table::Wallets => unknown_wallet(),
         Table::Tokens => unknown(ResultCode::UnknownToken),
         Table::WalletStates => unknown_state(),
-        Table::Pendings => unknown(ResultCode::UnknownPending),
+        Table::PendingPayments => unknown(ResultCode::UnknownPending),
         Table::Bundles => unknown(ResultCode::UnknownBundle),
         Table::Schedules => unknown(ResultCode::UnknownSchedule),
-        Table::Acts => unknown(ResultCode::UnknownAct),
+        Table::Actions => unknown(ResultCode::UnknownAction),
         Table::Claims => unknown(ResultCode::UnknownClaim),
         Table::Attributes => unknown(ResultCode::UnknownAttribute),
         Table::Relations => unknown(ResultCode::NoSuchRelation),
@@ -178,7 +178,7 @@ fn parse_row_cursor(text: &str) -> Result<RowLocation, ApiError> {
 }
 
 /// Lists the rows that involve a user, wallet or token, newest first, each in its newest version.
-/// Supported tables: `pendings`, `bundles`, `schedules`, `authorities`, `acts`, `terms`, `freezes`,
+/// Supported tables: `pending_payments`, `bundles`, `schedules`, `authorities`, `actions`, `terms`, `freezes`,
 /// `reversals`, `claims`, `attributes`, `nettings`, `netting_accounts`, `netting_limits`. A page
 /// may be short; continue with its `next_cursor`.
 #[utoipa::path(get, path = "/v1/records/{table}", tag = "records",
@@ -239,7 +239,7 @@ async fn newest_versions(
 
 /// Returns the effects of a transaction, provable against the hash of its block header. An action
 /// that reverses the transaction must include this proof.
-#[utoipa::path(get, path = "/v1/transactions/{id}/evidence", tag = "transactions",
+#[utoipa::path(get, path = "/v1/transactions/{id}/reversal-evidence", tag = "transactions",
     params(("id" = String, Path)),
     responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody),
         (status = 404, body = ErrorBody)))]

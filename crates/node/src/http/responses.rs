@@ -111,7 +111,7 @@ impl<'a> TrackedReader<'a> {
         self.track(row.location());
         let record = &row.record;
         let rules = record.rules.as_deref();
-        let scheduled = rules.and_then(|rules| rules.coming.clone());
+        let scheduled = rules.and_then(|rules| rules.scheduled_policy.clone());
         let policy = self.policy(row).cloned().unwrap_or_default();
         let frozen =
             if policy.freezable { self.freeze(record.id, FreezeTarget::Token) } else { None };
@@ -126,7 +126,7 @@ impl<'a> TrackedReader<'a> {
             supply: record.issued.checked_sub(record.redeemed).unwrap_or_default(),
             policy,
             charter: rules.map(|rules| rules.charter.clone()).unwrap_or_default(),
-            coming: scheduled.filter(|scheduled| scheduled.from_ms > self.time_ms),
+            scheduled_policy: scheduled.filter(|scheduled| scheduled.from_ms > self.time_ms),
             authorities: Role::TOKEN_ROLES.map(|role| self.authority(row, role)).into(),
             frozen,
         }

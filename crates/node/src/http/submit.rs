@@ -123,7 +123,8 @@ async fn read_body(
         Ok(read) => read,
         Err(_) => {
             let message = "The request took more than 30 seconds to arrive; nothing was submitted.";
-            Err(ApiError::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message).field("request"))
+            Err(ApiError::new(StatusCode::REQUEST_TIMEOUT, "request_timeout", message)
+                .field("request"))
         }
     }
 }

@@ -150,7 +150,7 @@ pub fn new(
         name: name.to_owned(),
         kind,
         vote_key: made.vote_key,
-        link_key: link.public(),
+        transport_key: link.public(),
         address: endpoints.address.clone(),
         api: endpoints.api.clone(),
         attestor: Some(made.pinned),
@@ -239,7 +239,7 @@ impl MemberFile {
             "kanjo-sentinel run --dir {} --socket {} --node-key {}",
             dir.join(&self.sentinel.dir).display(),
             dir.join(&self.sentinel.socket).display(),
-            hex::encode(self.certificate.link_key)
+            hex::encode(self.certificate.transport_key)
         )
     }
 

@@ -46,8 +46,8 @@ fn target(target: FreezeTarget) -> Option<Subject> {
 }
 
 fn action_subjects(record: &ActionRecord) -> Vec<Subject> {
-    let mut subjects = vec![scope(record.act.scope()), user(record.maker)];
-    match &record.act {
+    let mut subjects = vec![scope(record.action.scope()), user(record.maker)];
+    match &record.action {
         AdminAction::Freeze { target: on, .. } | AdminAction::Unfreeze { target: on, .. } => {
             subjects.extend(target(*on));
         }
@@ -72,7 +72,7 @@ fn record_subjects(record: &Record) -> Vec<Subject> {
             let holders = authority.holders.iter().copied().map(user);
             std::iter::once(scope(authority.scope)).chain(holders).collect()
         }
-        Record::Act(act) => action_subjects(act),
+        Record::Action(action) => action_subjects(action),
         Record::Terms(terms) => vec![wallet(terms.wallet), token(terms.token)],
         Record::Freeze(freeze) => {
             std::iter::once(token(freeze.token)).chain(target(freeze.target)).collect()

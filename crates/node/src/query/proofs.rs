@@ -234,7 +234,7 @@ impl ProofQuery {
                 if let Some(row) = ledger.auxiliary(T::Reversals).get(&key)
                     && let Record::Reversal(reversal) = &row.record
                 {
-                    action = floor_of(ledger, T::Acts, RowKey::item(reversal.act.0));
+                    action = floor_of(ledger, T::Actions, RowKey::item(reversal.action.0));
                 }
                 (T::Reversals, key, floor_of(ledger, T::Reversals, key))
             }
@@ -269,7 +269,7 @@ impl ResolvedQuery {
             None => None,
         };
         let action = match self.action {
-            Some(action) => Some(prove(record::Table::Acts, action)?),
+            Some(action) => Some(prove(record::Table::Actions, action)?),
             None => None,
         };
         let mut lists = Vec::with_capacity(self.lists.len());

@@ -343,7 +343,7 @@ fn each_bad_transaction_has_its_stable_code_and_field_and_changes_nothing() {
     for (transaction, refusal, status, field) in &cases {
         let answer = post_json(address, &json(transaction));
         assert_refused(&answer, *status, refusal.code(), field);
-        assert_eq!(answer.json()["message"], refusal.sentence());
+        assert_eq!(answer.json()["message"], refusal.message());
     }
     // The same cases in one binary request, around one valid payment.
     let mut transactions: Vec<SignedTransaction> =
@@ -695,7 +695,7 @@ fn example_path(path: &str, ledger: &TestLedger, payment: &SignedTransaction) ->
     let filled = path.replace("{id}", &id).replace("{token}", "1").replace("{height}", "1");
     let filled = filled.replace("{epoch}", "0");
     if path.ends_with("/records/{table}") {
-        return filled.replace("{table}", "acts") + "?of=1";
+        return filled.replace("{table}", "actions") + "?of=1";
     }
     let wallet = ledger.wallets[0].to_string();
     let filled = filled.replace("{table}", "wallets").replace("{key}", &wallet);

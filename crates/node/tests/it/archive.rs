@@ -63,7 +63,7 @@ fn a_payment_in_the_archive_is_shown_and_proven_as_before() {
     let node = ledger.start();
     assert_eq!(ledger.balances(&client(&node)), balances);
     let answer = proof_of(&node, first);
-    assert_eq!((answer.status, answer.code().as_str()), (503, "archive_away"));
+    assert_eq!((answer.status, answer.code().as_str()), (503, "archive_unavailable"));
     client(&node).submit(&ledger.pay(0, 1, 1)).expect("payments still work");
     stop(node);
     let relocated = RetentionPolicy { older_than_ms: 0, to: Some(moved) };

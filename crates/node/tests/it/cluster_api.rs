@@ -31,7 +31,7 @@ fn a_ledger_of_one_node_is_a_cluster_of_one() {
     let client = client(&node);
     client.submit(&ledger.pay(0, 1, 5)).expect("paid");
     let status = client.cluster().expect("a status");
-    assert_eq!((status.role, status.leader, status.quorum), (RaftRole::Alone, Some(0), 1));
+    assert_eq!((status.role, status.leader, status.quorum), (RaftRole::Standalone, Some(0), 1));
     assert_eq!((status.name.as_str(), status.nodes.len()), ("node-1", 1));
     assert_eq!(status.heights.certified, 1);
     assert_eq!(status.roles.len(), NodeRole::ALL.len());
@@ -54,7 +54,7 @@ fn a_ledger_of_one_node_is_a_cluster_of_one() {
     let changed: Vec<Table> = changed.map(|(a, _)| a.table).collect();
     assert_eq!(changed, [Table::WalletStates]);
 
-    assert_eq!(code(&client.leave("node-1").expect_err("alone")), "alone");
+    assert_eq!(code(&client.leave("node-1").expect_err("standalone")), "standalone");
     assert_eq!(client.membership_proofs::<MembershipProof>(0), Ok(Vec::new()));
     assert_eq!(code(&client.membership(1).expect_err("none")), "unknown_epoch");
     node.stop().expect("a clean stop");
@@ -83,10 +83,10 @@ fn members_report_status_agree_on_roots_and_prove_their_memberships() {
     cluster.assert_agree(Duration::from_secs(10));
     let status = client_of(&cluster, leader).cluster().expect("a status");
     assert_eq!((status.role, status.quorum), (RaftRole::Leader, 3));
-    assert_eq!(usize::from(status.me), leader);
+    assert_eq!(usize::from(status.member), leader);
     assert_eq!(status.nodes[3].kind, MemberKind::Witness);
-    assert_eq!(status.engine_voters, [[0, 1, 2, 3]]);
-    assert_eq!(status.sentinel.state, "answers");
+    assert_eq!(status.raft_voters, [[0, 1, 2, 3]]);
+    assert_eq!(status.sentinel.state, "available");
 
     // All executors have the same roots at the same height.
     let height = cluster.tip(leader).0;

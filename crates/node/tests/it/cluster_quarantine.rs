@@ -56,7 +56,7 @@ impl Handler for FaultyVoter {
 async fn link(cluster: &Cluster, faulty: Arc<FaultyVoter>) -> Arc<Mesh> {
     let voters = &cluster.genesis.voters;
     let peer = |n: u16| {
-        let link = voters[usize::from(n)].link.clone().unwrap();
+        let link = voters[usize::from(n)].endpoint.clone().unwrap();
         Peer { number: n, key: link.key, address: link.address }
     };
     let config = MeshConfig {
@@ -98,7 +98,7 @@ fn a_member_with_different_results_is_quarantined_and_the_others_continue() {
     (0..2).for_each(|n| cluster.start(n));
     let leader = cluster.wait_leader();
     cluster.pay_rounds(leader, 10);
-    wait_for(&mut cluster, leader, MemberStatus::Doubted);
+    wait_for(&mut cluster, leader, MemberStatus::Quarantined);
     let status = cluster.client(leader).cluster().unwrap();
     assert_eq!(status.quorum, 2);
     assert!(status.nodes[2].reason.contains("another header"), "{:?}", status.nodes[2]);
@@ -113,7 +113,7 @@ fn a_member_with_different_results_is_quarantined_and_the_others_continue() {
     cluster.start(2);
     cluster.pay_rounds(leader, 20);
     cluster.assert_agree(Duration::from_secs(20));
-    assert_eq!(status_of_2(&cluster, leader), MemberStatus::Doubted);
+    assert_eq!(status_of_2(&cluster, leader), MemberStatus::Quarantined);
     let change = MembershipChange::Readmit { member: 2, reason: "new memory".to_owned() };
     let draft = TransactionBuilder::new(cluster.genesis.chain_id(), cluster.users[0]);
     let signed = draft.operation(Operation::ChangeMembership { change }).sign(&key(0)).unwrap();

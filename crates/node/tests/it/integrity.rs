@@ -33,7 +33,7 @@ fn wait_for(
 }
 
 fn evidence(status: &ClusterStatus, of: usize) -> Option<&AttestationView> {
-    status.nodes[of].evidence.as_ref()
+    status.nodes[of].attestation.as_ref()
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn members_attest_each_other_and_announce_final_heights() {
     cluster.pay_rounds(leader, 5);
     wait_for(&mut cluster, "every member is attested", |n, status| {
         assert!(evidence(status, n).is_none(), "no member attests itself");
-        assert!(status.doubts.is_empty(), "{:?}", status.doubts);
+        assert!(status.suspicions.is_empty(), "{:?}", status.suspicions);
         let others = (0..3).filter(|other| *other != n);
         let mut found = others.map(|other| evidence(status, other));
         found.all(|found| {
@@ -57,7 +57,7 @@ fn members_attest_each_other_and_announce_final_heights() {
     });
     let tip = cluster.tip(leader).0;
     wait_for(&mut cluster, "every member has received the newest height", |_, status| {
-        status.heights.heard.is_some_and(|heard| heard >= tip)
+        status.heights.peer_final.is_some_and(|heard| heard >= tip)
     });
     cluster.stop_all();
 }
@@ -66,19 +66,19 @@ fn members_attest_each_other_and_announce_final_heights() {
 fn a_report_from_an_unexpected_attestor_raises_a_suspicion() {
     let mut cluster = Cluster::with(3, 0, 4, |genesis| {
         let attestor = Attestor::Software { key: genesis.voters[0].key };
-        genesis.voters[2].link.as_mut().expect("a link").attestor = Some(attestor);
+        genesis.voters[2].endpoint.as_mut().expect("a link").attestor = Some(attestor);
     });
     cluster.start_all();
     let leader = cluster.wait_leader();
     cluster.pay_rounds(leader, 5);
     wait_for(&mut cluster, "only the third member is suspected", |n, status| {
-        let suspected: Vec<u16> = status.doubts.iter().map(|doubt| doubt.member).collect();
+        let suspected: Vec<u16> = status.suspicions.iter().map(|doubt| doubt.member).collect();
         if n == 2 {
             return suspected.is_empty();
         }
         let refused = evidence(status, 2).filter(|found| found.state == "refused");
-        let has_reason = refused.is_some_and(|found| found.why.is_some());
-        has_reason && suspected == [2] && status.doubts[0].why.contains("attestor")
+        let has_reason = refused.is_some_and(|found| found.reason.is_some());
+        has_reason && suspected == [2] && status.suspicions[0].reason.contains("attestor")
     });
     // A suspicion does not exclude the member: the ledger goes by its votes.
     cluster.pay_rounds(leader, 5);
@@ -106,8 +106,8 @@ fn a_leader_without_its_sentinel_steps_down_and_recovers() {
         "it is up"
     );
     let status = cluster.client(leader).cluster().expect("a status");
-    assert_eq!(status.sentinel.state, "silent");
-    assert_ne!(status.leader, Some(status.me), "it does not report itself as leader");
+    assert_eq!(status.sentinel.state, "unreachable");
+    assert_ne!(status.leader, Some(status.member), "it does not report itself as leader");
     let behind = cluster.tip(leader).0;
     assert!(behind < cluster.tip(next).0);
 
@@ -117,7 +117,7 @@ fn a_leader_without_its_sentinel_steps_down_and_recovers() {
     cluster.pay_rounds(at, 10);
     cluster.assert_agree(Duration::from_secs(30));
     wait_for(&mut cluster, "its sentinel votes", |n, status| {
-        n != leader || (status.sentinel.state == "answers" && status.role != RaftRole::Stopped)
+        n != leader || (status.sentinel.state == "available" && status.role != RaftRole::Stopped)
     });
     cluster.stop_all();
     cluster.assert_audits_clean();

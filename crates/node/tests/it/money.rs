@@ -6,7 +6,7 @@
 use crate::common;
 
 use common::money::{
-    EUR, FUNDS, LATER, act, assert_code, create_token, evidence, hex, list, pay, policy, proven,
+    EUR, FUNDS, LATER, action, assert_code, create_token, evidence, hex, list, pay, policy, proven,
     record, reserve, send, sign_with, signed, start, stop_and_audit, submit_ok,
 };
 use common::{ManualClock, NOON, VSM, access, balance, client, get, key, succeeded, with_timeout};
@@ -19,8 +19,8 @@ use kanjo_types::policy::Policy;
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::ActionStatus;
 use kanjo_types::{
-    ActId, Amount, KeySignature, Operation, Record, ResultCode, SignedTransaction, Table, TokenId,
-    TransactionId, UserId, WalletId,
+    ActionId, Amount, KeySignature, Operation, Record, ResultCode, SignedTransaction, Table,
+    TokenId, TransactionId, UserId, WalletId,
 };
 
 fn held(client: &Client, wallet: WalletId, token: TokenId) -> BalanceView {
@@ -44,7 +44,7 @@ fn a_payment_is_reversed_with_its_proof_and_the_reversal_is_recorded() {
     }
     let reverse = |id, evidence| {
         let order = AdminAction::Reverse { token: EUR, originals: vec![id], trail: Vec::new() };
-        signed(&ledger, 0, vec![act(order, evidence)])
+        signed(&ledger, 0, vec![action(order, evidence)])
     };
     // A reversal needs a valid proof: try none, a changed amount, and a header that does not exist
     // yet.
@@ -64,9 +64,9 @@ fn a_payment_is_reversed_with_its_proof_and_the_reversal_is_recorded() {
     let Record::Reversal(reversal) = record(address, "reversals", hex(row)).record else {
         panic!("a reversal")
     };
-    let by = ActId::derive(reversed, 0, 0);
-    assert_eq!((reversal.original, reversal.act), (payment, by));
-    let Record::Act(order) = record(address, "acts", by).record else { panic!("an act") };
+    let by = ActionId::derive(reversed, 0, 0);
+    assert_eq!((reversal.original, reversal.action), (payment, by));
+    let Record::Action(order) = record(address, "actions", by).record else { panic!("an action") };
     assert_eq!((order.status, order.reason.code.as_str()), (ActionStatus::Done, "COURT_ORDER"));
     for of in [ledger.wallets[1].to_string(), ledger.wallets[2].to_string(), EUR.to_string()] {
         assert_eq!(list(address, "reversals", of, 10), [Record::Reversal(reversal.clone())]);
@@ -76,10 +76,10 @@ fn a_payment_is_reversed_with_its_proof_and_the_reversal_is_recorded() {
     let proof = |id: TransactionId, token: TokenId| {
         proven(&ledger, address, &format!("/v1/proofs/reversals/{id}?token={token}"))
     };
-    let Fact::Reversal { transaction, reversal: proved, act, .. } = proof(payment, EUR) else {
+    let Fact::Reversal { transaction, reversal: proved, action, .. } = proof(payment, EUR) else {
         panic!("a reversal")
     };
-    assert_eq!((transaction.body.id(), proved, act.id), (payment, *reversal, by));
+    assert_eq!((transaction.body.id(), proved, action.id), (payment, *reversal, by));
     // Transactions that were not reversed, or not in this token.
     for (id, token) in [(payment, VSM), (reversed, EUR), (payment, TokenId(99))] {
         let key = RowKey::reversal(id, token);
@@ -116,7 +116,10 @@ fn reversal_proofs_wait_for_in_flight_blocks_and_the_audit_agrees() {
         for id in &ids {
             let order =
                 AdminAction::Reverse { token: EUR, originals: vec![*id], trail: Vec::new() };
-            submit_ok(&client, &signed(&ledger, 0, vec![act(order, vec![evidence(address, *id)])]));
+            submit_ok(
+                &client,
+                &signed(&ledger, 0, vec![action(order, vec![evidence(address, *id)])]),
+            );
         }
         // Proofs that refer to blocks still in flight during execution.
         let mut early = evidence(address, ids[0]);
@@ -124,7 +127,7 @@ fn reversal_proofs_wait_for_in_flight_blocks_and_the_audit_agrees() {
             early.header.height = node.height() + ahead;
             let order =
                 AdminAction::Reverse { token: EUR, originals: vec![ids[0]], trail: Vec::new() };
-            let order = signed(&ledger, 0, vec![act(order, vec![early.clone()])]);
+            let order = signed(&ledger, 0, vec![action(order, vec![early.clone()])]);
             let (result, _) = with_timeout("evidence", {
                 let client = common::client_at(address);
                 move || send(&client, &order)
@@ -146,7 +149,7 @@ fn wallets_and_tokens_reflect_policies_terms_and_freezes() {
     let charter = Policy { notice_ms: 1_000, ..policy(&ledger) };
     create_token(&ledger, &client, charter.clone(), Vec::new());
     let [_, w1, w2, w3] = ledger.wallets[..] else { panic!("wallets") };
-    let order = |act_| submit_ok(&client, &signed(&ledger, 0, vec![act(act_, Vec::new())]));
+    let order = |admin| submit_ok(&client, &signed(&ledger, 0, vec![action(admin, Vec::new())]));
     let terms = |wallet, credit, floor| AdminAction::SetTerms {
         token: EUR,
         wallet,
@@ -191,13 +194,13 @@ fn wallets_and_tokens_reflect_policies_terms_and_freezes() {
     order(set(&charter));
     let token = client.token(EUR).expect("a token");
     assert_eq!((&token.policy, &token.charter), (&lenient, &charter));
-    let coming = token.coming.expect("announced");
+    let coming = token.scheduled_policy.expect("announced");
     assert_eq!((coming.policy, coming.from_ms), (charter.clone(), NOON + 11 + 1_000));
     assert_eq!(token.frozen.map(|freeze| freeze.direction), Some(Direction::Both));
     assert_eq!(token.supply.0, 3 * FUNDS);
     clock.set(NOON + 11 + 1_000);
     let token = client.token(EUR).expect("a token");
-    assert_eq!((token.policy, token.coming), (charter, None));
+    assert_eq!((token.policy, token.scheduled_policy), (charter, None));
     let plain = client.token(VSM).expect("a token");
     assert_eq!((plain.policy, plain.charter, plain.frozen), <_>::default());
     assert_eq!(client.tokens().expect("tokens").len(), 3);

@@ -5,7 +5,7 @@
 use crate::common;
 
 use common::money::{
-    EUR, FUNDS, LATER, act, assert_code, create_token, evidence, hex, list, pay, policy, proven,
+    EUR, FUNDS, LATER, action, assert_code, create_token, evidence, hex, list, pay, policy, proven,
     read, record, reserve, schedule, sign_with, signed, sorted, start, stop_and_audit, submit_ok,
 };
 use common::{NOON, TestLedger, VSM, client, get};
@@ -18,7 +18,7 @@ use kanjo_types::money::{
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{BundleStatus, PendingStatus};
 use kanjo_types::{
-    ActId, Amount, BundleId, ClaimId, Hash, Operation, PendingId, Record, ScheduleId,
+    ActionId, Amount, BundleId, ClaimId, Hash, Operation, PendingId, Record, ScheduleId,
     SignedTransaction, Table, TransactionId, UserId, WalletId,
 };
 use std::net::SocketAddr;
@@ -49,12 +49,12 @@ fn lists_hold_the_rows_of_a_subject_newest_first() {
         &signed(&ledger, 2, vec![Operation::Post { pending: ids[0], amount: None }]),
     );
     let listed = |of: &dyn std::fmt::Display, limit| {
-        let pendings = list(address, "pendings", of, limit).into_iter();
-        let pendings = pendings.map(|record| match record {
+        let pending_payments = list(address, "pending_payments", of, limit).into_iter();
+        let pending_payments = pending_payments.map(|record| match record {
             Record::Pending(pending) => (pending.id, pending.status),
             other => panic!("{other:?}"),
         });
-        pendings.collect::<Vec<_>>()
+        pending_payments.collect::<Vec<_>>()
     };
     let open = PendingStatus::Open;
     let posted = PendingStatus::Posted(Amount(10));
@@ -76,7 +76,7 @@ fn lists_hold_the_rows_of_a_subject_newest_first() {
     stop_and_audit(&ledger, node);
     std::fs::remove_dir_all(ledger.data().join("index")).expect("removed");
     let node = ledger.start_with_clock(clock);
-    let again = list(node.address(), "pendings", w2, 3);
+    let again = list(node.address(), "pending_payments", w2, 3);
     let again = again.iter().map(|record| match record {
         Record::Pending(pending) => (pending.id, pending.status),
         other => panic!("{other:?}"),
@@ -94,7 +94,7 @@ struct SampleRows {
     pending: PendingId,
     bundle: BundleId,
     schedule: ScheduleId,
-    act: ActId,
+    action: ActionId,
     claim: ClaimId,
     reversed: TransactionId,
 }
@@ -126,9 +126,9 @@ fn make_rows(ledger: &TestLedger, address: SocketAddr, client: &Client) -> Sampl
         direction: Direction::Incoming,
         until_ms: None,
     };
-    let id = submit_ok(client, &signed(ledger, 1, vec![act(freeze, Vec::new())]));
-    let order = ActId::derive(id, 0, 0);
-    let agree = Operation::ApproveAct { act: order, evidence: Vec::new() };
+    let id = submit_ok(client, &signed(ledger, 1, vec![action(freeze, Vec::new())]));
+    let order = ActionId::derive(id, 0, 0);
+    let agree = Operation::ApproveAction { action: order, evidence: Vec::new() };
     submit_ok(client, &signed(ledger, 2, vec![agree]));
     let terms = AdminAction::SetTerms {
         token: EUR,
@@ -138,7 +138,7 @@ fn make_rows(ledger: &TestLedger, address: SocketAddr, client: &Client) -> Sampl
         credit: Amount(0),
         floor: Amount(500),
     };
-    submit_ok(client, &signed(ledger, 0, vec![act(terms, Vec::new())]));
+    submit_ok(client, &signed(ledger, 0, vec![action(terms, Vec::new())]));
     let attribute = Operation::SetAttribute {
         user: ledger.users[1],
         name: "legal_name".to_owned(),
@@ -152,10 +152,10 @@ fn make_rows(ledger: &TestLedger, address: SocketAddr, client: &Client) -> Sampl
     submit_ok(client, &signed(ledger, 4, vec![all]));
     let proof = evidence(address, reversed);
     let reverse = AdminAction::Reverse { token: EUR, originals: vec![reversed], trail: Vec::new() };
-    submit_ok(client, &signed(ledger, 0, vec![act(reverse, vec![proof])]));
+    submit_ok(client, &signed(ledger, 0, vec![action(reverse, vec![proof])]));
     let claims = list(address, "claims", ledger.wallets[4], 10);
     let [Record::Claim(claim)] = &claims[..] else { panic!("one claim: {claims:?}") };
-    SampleRows { pending, bundle, schedule, act: order, claim: claim.id, reversed }
+    SampleRows { pending, bundle, schedule, action: order, claim: claim.id, reversed }
 }
 
 /// Returns the table, the key as written in URL paths, and the row key of one row in each table.
@@ -170,11 +170,11 @@ fn sample_keys(ledger: &TestLedger, rows: &SampleRows) -> Vec<(Table, String, Ro
         (Table::Wallets, ledger.wallets[1].to_string(), RowKey::wallet(ledger.wallets[1])),
         (Table::Tokens, EUR.to_string(), RowKey::token(EUR)),
         (Table::WalletStates, hex(state), state),
-        (Table::Pendings, rows.pending.to_string(), RowKey::item(rows.pending.0)),
+        (Table::PendingPayments, rows.pending.to_string(), RowKey::item(rows.pending.0)),
         (Table::Bundles, rows.bundle.to_string(), RowKey::item(rows.bundle.0)),
         (Table::Schedules, rows.schedule.to_string(), RowKey::item(rows.schedule.0)),
         (Table::Authorities, hex(authority), authority),
-        (Table::Acts, rows.act.to_string(), RowKey::item(rows.act.0)),
+        (Table::Actions, rows.action.to_string(), RowKey::item(rows.action.0)),
         (Table::Terms, hex(state), state),
         (Table::Freezes, hex(freeze), freeze),
         (Table::Reversals, hex(reversal), reversal),
@@ -252,9 +252,12 @@ fn check_lists(ledger: &TestLedger, address: SocketAddr, rows: &SampleRows) {
     assert_eq!(count("schedules", &ledger.wallets[3]), 1);
     assert_eq!(count("schedules", &EUR), 1);
     assert_eq!((count("authorities", &u1), count("authorities", &EUR)), (1, 1));
-    assert_eq!(count("acts", &EUR), 3);
-    assert_eq!((count("acts", &u0), count("acts", &u1), count("acts", &u2)), (2, 1, 0));
-    assert_eq!((count("acts", &ledger.wallets[3]), count("acts", &ledger.wallets[1])), (1, 1));
+    assert_eq!(count("actions", &EUR), 3);
+    assert_eq!((count("actions", &u0), count("actions", &u1), count("actions", &u2)), (2, 1, 0));
+    assert_eq!(
+        (count("actions", &ledger.wallets[3]), count("actions", &ledger.wallets[1])),
+        (1, 1)
+    );
     assert_eq!((count("terms", &ledger.wallets[1]), count("terms", &EUR)), (1, 1));
     assert_eq!((count("freezes", &ledger.wallets[3]), count("freezes", &EUR)), (1, 1));
     assert_eq!((count("claims", &ledger.wallets[2]), count("claims", &EUR)), (1, 1));
@@ -274,7 +277,7 @@ fn new_holders_find_the_row_and_none_sees_it_twice() {
         let grant = Grant { role: Role::Freezer, holders: sorted(&ledger, holders), threshold: 1 };
         submit_ok(
             &client,
-            &signed(&ledger, 0, vec![act(AdminAction::SetRole { token: EUR, grant }, vec![])]),
+            &signed(&ledger, 0, vec![action(AdminAction::SetRole { token: EUR, grant }, vec![])]),
         );
     };
     hold(&[1]);
@@ -309,11 +312,11 @@ fn missing_rows_and_invalid_requests_get_specific_error_codes() {
         ("wallets", WalletId(item).to_string(), "unknown_wallet"),
         ("tokens", "77".to_owned(), "unknown_token"),
         ("wallet_states", absent.clone(), "unknown_state"),
-        ("pendings", PendingId(item).to_string(), "unknown_pending"),
+        ("pending_payments", PendingId(item).to_string(), "unknown_pending"),
         ("bundles", BundleId(item).to_string(), "unknown_bundle"),
         ("schedules", ScheduleId(item).to_string(), "unknown_schedule"),
         ("authorities", absent.clone(), "unknown_record"),
-        ("acts", ActId(item).to_string(), "unknown_act"),
+        ("actions", ActionId(item).to_string(), "unknown_action"),
         ("terms", absent.clone(), "unknown_record"),
         ("freezes", absent.clone(), "unknown_record"),
         ("reversals", absent.clone(), "unknown_record"),
@@ -346,32 +349,32 @@ fn missing_rows_and_invalid_requests_get_specific_error_codes() {
         (format!("/v1/records/wallets?of={user}"), "table"),
         (format!("/v1/records/nothing/{absent}"), "table"),
         (format!("/v1/proofs/records/nothing/{absent}"), "table"),
-        ("/v1/records/acts".to_owned(), "query"),
-        ("/v1/records/acts?of=".to_owned(), "of"),
-        ("/v1/records/acts?of=me".to_owned(), "of"),
-        ("/v1/records/acts?of=-1".to_owned(), "of"),
-        ("/v1/records/acts?of=kju1xyz".to_owned(), "of"),
-        ("/v1/records/acts?of=kjw1xyz".to_owned(), "of"),
-        (format!("/v1/records/acts?of={user}&limit=x"), "query"),
-        (format!("/v1/records/acts?of={user}&cursor=x"), "cursor"),
-        (format!("/v1/records/acts?of={user}&cursor=1.2"), "cursor"),
-        (format!("/v1/records/acts?of={user}&cursor=1.2.3.4"), "cursor"),
+        ("/v1/records/actions".to_owned(), "query"),
+        ("/v1/records/actions?of=".to_owned(), "of"),
+        ("/v1/records/actions?of=me".to_owned(), "of"),
+        ("/v1/records/actions?of=-1".to_owned(), "of"),
+        ("/v1/records/actions?of=kju1xyz".to_owned(), "of"),
+        ("/v1/records/actions?of=kjw1xyz".to_owned(), "of"),
+        (format!("/v1/records/actions?of={user}&limit=x"), "query"),
+        (format!("/v1/records/actions?of={user}&cursor=x"), "cursor"),
+        (format!("/v1/records/actions?of={user}&cursor=1.2"), "cursor"),
+        (format!("/v1/records/actions?of={user}&cursor=1.2.3.4"), "cursor"),
         (format!("/v1/records/users/{user}/history?cursor=9.9"), "cursor"),
         (format!("/v1/records/users/{user}/history?cursor=x"), "cursor"),
-        ("/v1/transactions/00/evidence".to_owned(), "id"),
+        ("/v1/transactions/00/reversal-evidence".to_owned(), "id"),
     ];
     for (path, field) in bad {
         let answer = get(address, &path);
         assert_code(&answer, 400, "bad_request");
         assert_eq!(answer.field(), field, "{path}");
     }
-    let unknown = get(address, &format!("/v1/transactions/{absent}/evidence"));
+    let unknown = get(address, &format!("/v1/transactions/{absent}/reversal-evidence"));
     assert_code(&unknown, 404, "unknown_transaction");
     for limit in ["0", "1000000"] {
-        let page: RecordPage = read(address, &format!("/v1/records/acts?of=1&limit={limit}"));
+        let page: RecordPage = read(address, &format!("/v1/records/actions?of=1&limit={limit}"));
         assert_eq!(page.records, []);
     }
-    let page: RecordPage = read(address, "/v1/records/acts?of=1&cursor=0.0.0");
+    let page: RecordPage = read(address, "/v1/records/actions?of=1&cursor=0.0.0");
     assert_eq!((page.records.len(), page.next_cursor), (0, None));
     stop_and_audit(&ledger, node);
 }

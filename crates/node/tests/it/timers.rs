@@ -31,7 +31,7 @@ fn wait_for_timer_poll() {
 }
 
 fn pending(node: &RunningNode, id: PendingId) -> PendingStatus {
-    match record(node.address(), "pendings", id).record {
+    match record(node.address(), "pending_payments", id).record {
         Record::Pending(pending) => pending.status,
         other => panic!("{other:?}"),
     }
@@ -103,7 +103,10 @@ fn timers_fire_without_traffic_and_survive_restarts() {
     assert_eq!(node.height(), height, "nothing is due any more");
     let status = client(&node).status().expect("a status");
     assert_eq!(status.transactions, 2 + 4);
-    assert_eq!((status.rows.standing["pendings"], status.rows.standing["schedules"]), (1, 1));
+    assert_eq!(
+        (status.rows.auxiliary["pending_payments"], status.rows.auxiliary["schedules"]),
+        (1, 1)
+    );
     stop(node);
     ledger.assert_audit_clean(Arc::new(RealDisk));
 }
@@ -195,7 +198,7 @@ fn a_schedule_records_failed_runs_and_the_payee_stream_sees_successful_ones() {
     let Record::Schedule(record) = record(node.address(), "schedules", schedule_id).record else {
         panic!("a schedule")
     };
-    assert_eq!(record.last.map(|run| run.result), Some(ResultCode::InsufficientFunds));
+    assert_eq!(record.last_attempt.map(|run| run.result), Some(ResultCode::InsufficientFunds));
     assert_eq!(record.paid, 1);
     let change =
         with_timeout("the stream", move || changes.next().expect("open").expect("a change"));

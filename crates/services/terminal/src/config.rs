@@ -15,7 +15,7 @@ use kanjo_netting::terminal::Terminal;
 use kanjo_netting::{Party, Roster};
 use kanjo_transport::TransportKey;
 use kanjo_types::hash::{Tag, digest};
-use kanjo_types::netting::NettingTimes;
+use kanjo_types::netting::NettingTimeouts;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{Access, ChainId, Hash, PublicKey, TokenId, UserId, codec};
 use serde::{Deserialize, Serialize};
@@ -123,13 +123,13 @@ pub struct PeerInfo {
     /// The terminal's address, as `host:port`.
     pub address: String,
     /// The public key that verifies the bank's signatures.
-    pub signs: PublicKey,
+    pub signing_key: PublicKey,
     /// The X25519 public key for deriving pairwise secrets.
     #[serde(with = "hex::serde")]
-    pub agrees: [u8; 32],
+    pub agreement_key: [u8; 32],
     /// The X25519 public key that authenticates connections.
     #[serde(with = "hex::serde")]
-    pub connects: [u8; 32],
+    pub transport_key: [u8; 32],
 }
 
 impl PeerInfo {
@@ -147,7 +147,7 @@ pub struct LedgerConfig {
     /// The settlement token.
     pub token: TokenId,
     /// The timeouts of rounds.
-    pub times: NettingTimes,
+    pub timeouts: NettingTimeouts,
 }
 
 impl LedgerConfig {
@@ -218,9 +218,9 @@ impl Arrangement {
         let found = [
             ("name or business identifier code", has_duplicate_name),
             ("address", has_duplicate(&|card| card.address.clone().into_bytes())),
-            ("signing key", has_duplicate(&|card| card.signs.to_string().into_bytes())),
-            ("agreement key", has_duplicate(&|card| card.agrees.to_vec())),
-            ("connection key", has_duplicate(&|card| card.connects.to_vec())),
+            ("signing key", has_duplicate(&|card| card.signing_key.to_string().into_bytes())),
+            ("agreement key", has_duplicate(&|card| card.agreement_key.to_vec())),
+            ("connection key", has_duplicate(&|card| card.transport_key.to_vec())),
         ];
         let found = found.into_iter().find(|(_, is_duplicate)| *is_duplicate);
         found.map_or(Ok(()), |(what, _)| Err(SetupError::Duplicate(what)))
@@ -231,7 +231,7 @@ impl Arrangement {
     /// covers the other keys.
     #[must_use]
     pub fn context(&self) -> Hash {
-        let banks = self.banks.iter().map(|card| (&card.name, &card.bic, card.connects));
+        let banks = self.banks.iter().map(|card| (&card.name, &card.bic, card.transport_key));
         let ledger = self.ledger.map(|ledger| (ledger.chain, ledger.token));
         let fields = (&self.name, &self.currency, self.decimals, ledger, banks.collect::<Vec<_>>());
         digest(TAG_ARRANGEMENT, &[&codec::to_bytes(&fields)])
@@ -240,11 +240,11 @@ impl Arrangement {
     /// Returns the ledger user and keys of every bank.
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
-        let user = |card: &PeerInfo| self.ledger.map(|ledger| ledger.user(&card.signs));
+        let user = |card: &PeerInfo| self.ledger.map(|ledger| ledger.user(&card.signing_key));
         let member = |card: &PeerInfo| Member {
             user: user(card).unwrap_or_default(),
-            key: card.signs,
-            agreement: card.agrees,
+            key: card.signing_key,
+            agreement_key: card.agreement_key,
         };
         self.banks.iter().map(member).collect()
     }
@@ -316,9 +316,9 @@ impl MasterSecret {
             name: name.to_owned(),
             bic,
             address: address.to_owned(),
-            signs: self.signing()?.public(),
-            agrees: PairSecret::public(&self.derive(AGREEMENT)),
-            connects: self.link()?.public(),
+            signing_key: self.signing()?.public(),
+            agreement_key: PairSecret::public(&self.derive(AGREEMENT)),
+            transport_key: self.link()?.public(),
         })
     }
 
@@ -329,7 +329,8 @@ impl MasterSecret {
     pub fn terminal(&self, dir: &Path, all: &Arrangement) -> Result<Terminal, SetupError> {
         let own = self.card("", None, "")?;
         let is_own = |card: &PeerInfo| {
-            (card.signs, card.agrees, card.connects) == (own.signs, own.agrees, own.connects)
+            (card.signing_key, card.agreement_key, card.transport_key)
+                == (own.signing_key, own.agreement_key, own.transport_key)
         };
         let me = all.banks.iter().position(is_own).and_then(|index| u16::try_from(index).ok());
         let me = me.ok_or_else(|| SetupError::NotMember(dir.join("card.json")))?;

@@ -65,14 +65,14 @@ pub enum Request {
     /// deposit.
     PayOut(u64, bool),
     /// Opens a netting round.
-    Net,
+    OpenRound,
     /// Starts a ring, or configures this terminal for one.
     Ring(RingRequest),
     /// Returns the status of the latest ring.
     RingStatus,
     /// Changes a limit or priority. If the flag is set, does so even during a round, which the bank
     /// then leaves.
-    Wish(PreferenceChange, bool),
+    SetPreference(PreferenceChange, bool),
 }
 
 /// The terminal's status on the ledger.
@@ -91,11 +91,11 @@ pub struct LedgerStatus {
     /// The phase of the current round.
     pub phase: Option<String>,
     /// The outcome of the last round.
-    pub last: Option<String>,
+    pub last_round: Option<String>,
     /// The error that is blocking rounds, if any.
-    pub trouble: Option<String>,
+    pub error: Option<String>,
     /// The bank's limits and priorities.
-    pub wishes: PreferencesFile,
+    pub preferences: PreferencesFile,
 }
 
 /// The position against one other bank. Amounts are in smallest units.
@@ -106,13 +106,13 @@ pub struct BilateralPosition {
     /// Whether its terminal is connected.
     pub connected: bool,
     /// The amount that it owes this bank.
-    pub owing: u128,
+    pub receivable: u128,
     /// The amount that this bank owes it.
-    pub owed: u128,
+    pub payable: u128,
     /// The amount that it has not accepted yet.
-    pub waiting: u128,
+    pub unaccepted: u128,
     /// The error from the last delivery attempt, if any.
-    pub trouble: Option<String>,
+    pub error: Option<String>,
 }
 
 /// An obligation in a listing.
@@ -143,9 +143,9 @@ pub enum Response {
         /// The net position: receivables minus payables.
         position: i128,
         /// The position against each other bank.
-        with: Vec<BilateralPosition>,
+        counterparties: Vec<BilateralPosition>,
         /// The journal error that halted the terminal, if any.
-        broken: Option<String>,
+        fatal_error: Option<String>,
         /// The status on the ledger, if the arrangement has one.
         ledger: Option<Box<LedgerStatus>>,
     },
@@ -156,13 +156,13 @@ pub enum Response {
     /// The command was rejected for the given reason.
     Refused(String),
     /// The outcome is unknown: the command may or may not have taken effect.
-    Unsure(String),
+    OutcomeUnknown(String),
 }
 
 impl From<TerminalError> for Response {
     fn from(error: TerminalError) -> Self {
         match error {
-            TerminalError::OutcomeUnknown(_) => Self::Unsure(error.to_string()),
+            TerminalError::OutcomeUnknown(_) => Self::OutcomeUnknown(error.to_string()),
             _ => Self::Refused(error.to_string()),
         }
     }
@@ -346,13 +346,13 @@ fn answer(service: &Arc<Service>, request: Request) -> Response {
         Request::PayOut(amount, force) => {
             on_ledger(service, |rounds| rounds.pay_out(service, amount, force))
         }
-        Request::Net => on_ledger(service, RoundDriver::open),
+        Request::OpenRound => on_ledger(service, RoundDriver::open),
         Request::Ring(order) => match service.ring(&order) {
             Ok(id) => Response::Done(id),
             Err(why) => Response::Refused(why),
         },
         Request::RingStatus => Response::Ring(service.ring_status().map(Box::new)),
-        Request::Wish(wish, force) => {
+        Request::SetPreference(wish, force) => {
             on_ledger(service, |rounds| rounds.set_preference(service, &wish, force))
         }
     }
@@ -372,7 +372,7 @@ fn on_ledger(
         Err(RoundError::Terminal(error)) => error.into(),
         // The transaction may or may not have reached the ledger.
         Err(RoundError::Ledger(LedgerError::Client(error))) if error.is_temporary() => {
-            Response::Unsure(format!(
+            Response::OutcomeUnknown(format!(
                 "{error}; the command may have taken effect: check 'kanjo terminal status'"
             ))
         }
@@ -396,9 +396,9 @@ fn ledger_status(service: &Service) -> Option<Box<LedgerStatus>> {
         balance: service.balance(),
         rounds: status.netting.map(|netting| netting.round),
         phase: phase.map(str::to_owned),
-        last: status.last,
-        trouble: status.error,
-        wishes: service.preferences(),
+        last_round: status.last,
+        error: status.error,
+        preferences: service.preferences(),
     }))
 }
 
@@ -434,21 +434,21 @@ fn obligation(service: &Service, one: Instruction) -> Result<Obligation, String>
 fn status(service: &Service) -> Response {
     let (all, me) = (service.arrangement(), service.me());
     let (position, positions) = service.positions();
-    let with = |(party, card): (Party, &PeerInfo)| {
+    let counterparties = |(party, card): (Party, &PeerInfo)| {
         let amounts = positions.get(&party).copied().unwrap_or_default();
         BilateralPosition {
             bank: card.name.clone(),
             connected: service.is_connected(party),
-            owing: amounts.receivable,
-            owed: amounts.payable,
-            waiting: amounts.unaccepted,
-            trouble: service.last_error(party),
+            receivable: amounts.receivable,
+            payable: amounts.payable,
+            unaccepted: amounts.unaccepted,
+            error: service.last_error(party),
         }
     };
     let others = (0..).map(Party).zip(&all.banks).filter(|(party, _)| *party != me);
-    let (bank, with) = (all.name_of(me), others.map(with).collect());
-    let (broken, ledger) = (service.halted(), ledger_status(service));
-    Response::Status { bank, position, with, broken, ledger }
+    let (bank, counterparties) = (all.name_of(me), others.map(counterparties).collect());
+    let (fatal_error, ledger) = (service.halted(), ledger_status(service));
+    Response::Status { bank, position, counterparties, fatal_error, ledger }
 }
 
 fn list(service: &Service) -> Response {

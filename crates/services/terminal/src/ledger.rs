@@ -286,7 +286,7 @@ impl LedgerClient {
         for party in self.roster.parties() {
             let account = self.account(party, at)?;
             balances.insert(party, account.balance);
-            let marks = account.owes.into_iter().map(|owed| {
+            let marks = account.settled_obligations.into_iter().map(|owed| {
                 let mark = SettledPrefix { count: owed.count, total: owed.total };
                 ((party, Party(owed.to)), mark)
             });

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-const FILE: &str = "wishes.json";
+const FILE: &str = "limits.json";
 
 /// The stored limits and priorities. Banks are identified by name, so the file outlives an
 /// arrangement. Amounts are in smallest units.
@@ -21,10 +21,10 @@ pub struct PreferencesFile {
     pub currency: Option<(String, u8)>,
     /// Multilateral limit: the maximum net payment to all other banks in a round.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub to_all: Option<u64>,
+    pub multilateral: Option<u64>,
     /// Bilateral limits: the maximum net payment to each bank in a round.
     #[serde(default)]
-    pub to_one: BTreeMap<String, u64>,
+    pub bilateral: BTreeMap<String, u64>,
     /// Priority per payee. Payments with a higher priority are deferred last.
     #[serde(default)]
     pub priorities: BTreeMap<String, u8>,
@@ -93,12 +93,12 @@ impl PreferencesFile {
         };
         self.currency = Some((all.currency.clone(), all.decimals));
         match change {
-            PreferenceChange::Limit(None, max) => self.to_all = *max,
+            PreferenceChange::Limit(None, max) => self.multilateral = *max,
             PreferenceChange::Limit(Some(bank), Some(max)) => {
-                self.to_one.insert(named(bank)?, *max);
+                self.bilateral.insert(named(bank)?, *max);
             }
             PreferenceChange::Limit(Some(bank), None) => {
-                self.to_one.remove(&named(bank)?);
+                self.bilateral.remove(&named(bank)?);
             }
             PreferenceChange::Priority(bank, 0) => {
                 self.priorities.remove(&named(bank)?);
@@ -107,7 +107,7 @@ impl PreferencesFile {
                 self.priorities.insert(named(bank)?, *priority);
             }
         }
-        if self.resolve(all).to_one.len() > LIMITS_MAX {
+        if self.resolve(all).bilateral.len() > LIMITS_MAX {
             return Err(format!("bilateral limits can be set for at most {LIMITS_MAX} banks"));
         }
         Ok(self)
@@ -120,8 +120,8 @@ impl PreferencesFile {
             named.iter().filter_map(|(name, value)| Some((all.find(name)?, *value))).collect()
         }
         Preferences {
-            to_all: self.to_all,
-            to_one: of(&self.to_one, all),
+            multilateral: self.multilateral,
+            bilateral: of(&self.bilateral, all),
             priorities: of(&self.priorities, all),
         }
     }

@@ -49,14 +49,14 @@ pub enum JoinPolicy {
 #[serde(rename_all = "snake_case")]
 pub enum RingRequest {
     /// Starts a ring and invites the other banks.
-    Call {
+    Start {
         /// The order of the ring. If empty, all banks draw it jointly.
         order: Vec<String>,
         /// Whether to mask the running total.
         is_masked: bool,
     },
     /// Joins a manually configured ring, in which each bank knows only its successor.
-    Beside {
+    Manual {
         /// The ring's id, which must be the same at all banks.
         id: u64,
         /// The successor; `None` at the end of an unmasked ring.
@@ -78,15 +78,15 @@ pub struct RingStatus {
     /// Whether the running total is masked. If so, only sums modulo 2¹²⁸ are meaningful.
     pub is_masked: bool,
     /// The amount that the predecessor pays this bank, in smallest units; a claim if negative.
-    pub got: Option<String>,
+    pub received: Option<String>,
     /// The amount that this bank pays its successor.
     pub sent: Option<String>,
     /// The sum of all positions once the ring has finished: 0 on success.
-    pub closed: Option<String>,
+    pub imbalance: Option<String>,
     /// A bank whose contribution is still needed to draw the order.
     pub waits_for: Option<String>,
     /// The error that stopped the ring, if any.
-    pub trouble: Option<String>,
+    pub error: Option<String>,
 }
 
 struct ActiveRing {
@@ -183,7 +183,7 @@ impl Service {
         let party =
             |name: &String| all.find(name).ok_or_else(|| format!("there is no bank '{name}'"));
         match order {
-            RingRequest::Call { order, is_masked } => {
+            RingRequest::Start { order, is_masked } => {
                 let named = order.iter().map(party).collect::<Result<Vec<Party>, String>>()?;
                 let is_drawn = named.is_empty();
                 let participants = if is_drawn { all.roster().parties().collect() } else { named };
@@ -208,7 +208,7 @@ impl Service {
                 self.send(outgoing);
                 Ok(id)
             }
-            RingRequest::Beside { id, next, begins, is_masked } => {
+            RingRequest::Manual { id, next, begins, is_masked } => {
                 let successor = next.as_ref().map(party).transpose()?;
                 if successor == Some(me) || (successor.is_none() && (*begins || *is_masked)) {
                     return Err("specify another bank as the successor".to_owned());
@@ -257,17 +257,18 @@ impl Service {
     pub fn ring_status(&self) -> Option<RingStatus> {
         let state = self.rings.state.lock();
         let ActiveRing { session, error: trouble, .. } = state.newest.as_ref()?;
-        let [got, sent] = session.transactions().map(|one| one.map(|one| one.amount.to_string()));
+        let [received, sent] =
+            session.transactions().map(|one| one.map(|one| one.amount.to_string()));
         let name = |party: &Party| self.arrangement().name_of(*party);
         Some(RingStatus {
             id: session.id(),
             order: session.order().iter().map(name).collect(),
             is_masked: session.is_masked(),
-            got,
+            received,
             sent,
-            closed: session.closed().map(|sum| sum.to_string()),
+            imbalance: session.closed().map(|sum| sum.to_string()),
             waits_for: session.waits_for().as_ref().map(name),
-            trouble: trouble.clone(),
+            error: trouble.clone(),
         })
     }
 
@@ -279,7 +280,7 @@ impl Service {
         body: &[u8],
     ) -> Result<Bytes, String> {
         if body.len() > BYTES_MAX {
-            return Ok(Bytes::from_static(b"reads no message as long as this"));
+            return Ok(Bytes::from_static(b"rejects messages of this size"));
         }
         let message: Message = codec::from_bytes(body).map_err(|error| error.to_string())?;
         if let Payload::Invitation(invitation) = &message.payload {

@@ -259,8 +259,8 @@ impl RoundDriver {
         match &item.event {
             BoardEvent::Opened => {
                 let times = Timeouts {
-                    gathering_ms: netting.times.gathering_ms,
-                    proving_ms: netting.times.proving_ms,
+                    gathering_ms: netting.timeouts.gathering_ms,
+                    proving_ms: netting.timeouts.proving_ms,
                 };
                 let open =
                     |books: &Arc<Books>| Round::open(books.clone(), netting.round, times, time_ms);

@@ -540,7 +540,7 @@ pub async fn start(
         || (0..).map(Party).zip(&arrangement.banks).filter(|(party, _)| *party != me);
     let peer = |(party, card): (Party, &PeerInfo)| Peer {
         number: party.0,
-        key: card.connects,
+        key: card.transport_key,
         address: card.address.clone(),
     };
     let peers = counterparties().map(peer).collect();

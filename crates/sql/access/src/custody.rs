@@ -69,14 +69,14 @@ pub struct TokenAmount {
 pub struct Limits {
     /// The permitted kinds of operation; all kinds if empty.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub signs: BTreeSet<Kind>,
+    pub kinds: BTreeSet<Kind>,
     /// Maximum amount per payment, keyed by token symbol, in display units. Unless the map is
     /// empty, payments in unlisted tokens are refused.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub payment_max: BTreeMap<String, String>,
     /// Maximum total per day, in the same format as `payment_max`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub day_max: BTreeMap<String, String>,
+    pub daily_max: BTreeMap<String, String>,
 }
 
 /// The signing policy forbids a transaction.
@@ -151,8 +151,8 @@ impl DailySpending {
     ) -> Result<(), NotAllowed> {
         let unlimited = limits == &Limits::default();
         for kind in kinds(operations) {
-            let is_named = limits.signs.is_empty() && kind != Kind::Other;
-            if !unlimited && !is_named && !limits.signs.contains(&kind) {
+            let is_named = limits.kinds.is_empty() && kind != Kind::Other;
+            if !unlimited && !is_named && !limits.kinds.contains(&kind) {
                 let message = format!(
                     "the key of role \"{role}\" may not sign this kind of operation ({kind})"
                 );
@@ -179,10 +179,10 @@ impl DailySpending {
         let paid = paid(operations);
         for TokenAmount { token, amount } in &paid {
             let before = day.sums.get(&(role.to_owned(), *token)).copied().unwrap_or(0);
-            if let Some(max_amount) = max_amount(&limits.day_max, *token)?
+            if let Some(max_amount) = max_amount(&limits.daily_max, *token)?
                 && before.saturating_add(amount.0) > max_amount.0
             {
-                return Err(limit_exceeded(role, "one day", &limits.day_max, *token, token_of));
+                return Err(limit_exceeded(role, "one day", &limits.daily_max, *token, token_of));
             }
         }
         day.add(role, &paid);
@@ -271,8 +271,8 @@ mod tests {
 
     fn limits(payment: &str, day: &str) -> Limits {
         let of = |text: &str| BTreeMap::from([("EUR".to_owned(), text.to_owned())]);
-        let signs = BTreeSet::from([Kind::Pay]);
-        Limits { signs, payment_max: of(payment), day_max: of(day) }
+        let kinds = BTreeSet::from([Kind::Pay]);
+        Limits { kinds, payment_max: of(payment), daily_max: of(day) }
     }
 
     #[test]
@@ -302,7 +302,7 @@ mod tests {
             spent.authorize("till", &limits, std::slice::from_ref(&rotate), &euro, 0).unwrap_err();
         assert!(error.0.contains("other"), "{error}");
         assert!(spent.authorize("till", &Limits::default(), &[rotate], &euro, 0).is_ok());
-        let other = Limits { signs: BTreeSet::from([Kind::Write]), ..Limits::default() };
+        let other = Limits { kinds: BTreeSet::from([Kind::Write]), ..Limits::default() };
         assert!(spent.authorize("till", &other, &[pay(1)], &euro, 0).is_err());
         let nowhere = Limits { payment_max: limits.payment_max, ..Limits::default() };
         let error = spent.authorize("till", &nowhere, &[pay(1)], &|_| None, 0).unwrap_err();

@@ -146,7 +146,7 @@ pub struct RoleFile {
     version: u8,
     /// The seed for the mock salt and keys of unknown roles, which are stable and match no
     /// password.
-    stand_in: String,
+    mock_auth_nonce: String,
     /// The roles by name.
     pub roles: BTreeMap<String, RoleEntry>,
 }
@@ -157,10 +157,10 @@ impl RoleFile {
     /// # Errors
     /// Returns [`RolesError::NoRandomness`] if the seed cannot be generated.
     pub fn new() -> Result<Self, RolesError> {
-        let mut stand_in = [0u8; 32];
-        getrandom::fill(&mut stand_in).map_err(RolesError::NoRandomness)?;
-        let stand_in = hex::encode(stand_in);
-        Ok(Self { version: VERSION, stand_in, roles: BTreeMap::new() })
+        let mut mock_auth_nonce = [0u8; 32];
+        getrandom::fill(&mut mock_auth_nonce).map_err(RolesError::NoRandomness)?;
+        let mock_auth_nonce = hex::encode(mock_auth_nonce);
+        Ok(Self { version: VERSION, mock_auth_nonce, roles: BTreeMap::new() })
     }
 
     /// Reads the file. Returns `None` if it does not exist.
@@ -212,7 +212,7 @@ impl RoleFile {
     /// password, in the same format and with the same timing.
     pub(crate) fn secret(&self, name: &str) -> ScramSecret {
         let derive = |of: &str| {
-            let parts = [self.stand_in.as_str(), of, name];
+            let parts = [self.mock_auth_nonce.as_str(), of, name];
             let digest = parts.iter().fold(Sha256::new(), |digest, part| {
                 digest.chain_update(part.len().to_be_bytes()).chain_update(part)
             });

@@ -114,7 +114,7 @@ pub fn run(ctx: &Context, args: &SakuraArgs) -> CliResult {
     let dirs: Vec<PathBuf> = all.iter().map(|kind| top.join(kind.name())).collect();
     if let Some(taken) = dirs.iter().find(|dir| dir.exists()) {
         let message = format!("{} already exists", taken.display());
-        return Err(CliError::new("already_there", message).hint("choose another --data"));
+        return Err(CliError::new("already_exists", message).hint("choose another --data"));
     }
     if let Some(free) = kanjo_node::persist::data::disk_free(top) {
         let at_once = if args.data.is_some() { all.len() as u64 } else { 1 };

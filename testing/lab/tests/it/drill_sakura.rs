@@ -47,7 +47,7 @@ fn an_existing_directory_for_the_second_pass_is_rejected_up_front() {
     std::fs::create_dir_all(data.join("one")).expect("made");
     let mut command = kanjo(temporary.path(), &["drill", "sakura"]);
     let output = command.args(["--accounts", "10000", "--data"]).arg(&data).output().expect("runs");
-    assert!(String::from_utf8_lossy(&output.stdout).contains("already_there"), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("already_exists"), "{output:?}");
     assert!(!output.status.success() && !data.join("spread").exists());
 }
 

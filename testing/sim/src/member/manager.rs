@@ -374,7 +374,7 @@ impl Manager {
 
     async fn answer(&mut self, from: u16, body: &[u8]) -> Result<Bytes, String> {
         match codec::from_bytes(body).map_err(|error| error.to_string())? {
-            MembershipRequest::Submit { notice, statements } => {
+            MembershipRequest::Submit { notice, signatures } => {
                 if self.raft.status().role != Role::Leader {
                     return Err("this node is not the leader".to_owned());
                 }
@@ -385,7 +385,7 @@ impl Manager {
                     .member
                     .inboxes
                     .sequencer
-                    .send(SequencerMessage::Notice(notice, statements));
+                    .send(SequencerMessage::Notice(notice, signatures));
                 Ok(Bytes::new())
             }
             MembershipRequest::Eject { epoch, members } => {
@@ -399,15 +399,15 @@ impl Manager {
 
     // ---- Rejoining and leaving ----
 
-    async fn submit_notice(&mut self, notice: Notice, statements: Vec<NoticeSignature>) {
+    async fn submit_notice(&mut self, notice: Notice, signatures: Vec<NoticeSignature>) {
         let raft = self.raft.status();
         if raft.role == Role::Leader {
             let _ =
-                self.member.inboxes.sequencer.send(SequencerMessage::Notice(notice, statements));
+                self.member.inboxes.sequencer.send(SequencerMessage::Notice(notice, signatures));
             return;
         }
         let Some(leader) = raft.leader else { return };
-        let body = Bytes::from(codec::to_bytes(&MembershipRequest::Submit { notice, statements }));
+        let body = Bytes::from(codec::to_bytes(&MembershipRequest::Submit { notice, signatures }));
         if let Err(error) = self.member.request(leader, Topic::Notices, body, CALL_TIMEOUT).await {
             self.member.log(format!("the leader rejected a notice: {error}"));
         }
@@ -427,7 +427,7 @@ impl Manager {
             return;
         }
         self.next_request_at = since_start() + CALL_TIMEOUT;
-        let notice = Notice::Return { member: self.member.me };
+        let notice = Notice::Rejoin { member: self.member.me };
         if let Ok(statement) = self.sign(membership.epoch, &notice).await {
             self.member.log("requests to rejoin as a voter");
             self.submit_notice(notice, vec![statement]).await;

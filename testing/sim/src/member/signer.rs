@@ -103,7 +103,7 @@ impl Sentinel {
             guard: (Box::new(guard), record),
             counter: (Box::new(counter), count),
             unsynced: None,
-            epoch_heights: NonZeroU64::MIN.saturating_add(63),
+            counter_sync_heights: NonZeroU64::MIN.saturating_add(63),
         };
         let signer = LocalSigner::open(parts, sim.chain, &certificate, fixtures::BINARY_HASH);
         signer.map(|signer| Self::Guarded(Box::new(signer))).map_err(text)

@@ -162,7 +162,7 @@ fn set(ctx: &Context, args: &SetArgs) -> CliResult {
     let operations = vec![opening.operation(user)];
     let sent = send_cosigned(ctx, &session, &[author], operations, &args.sign);
     if let Err(fail) = &sent
-        && !matches!(fail.code.as_str(), "timeout" | "unreachable" | "bad_answer")
+        && !matches!(fail.code.as_str(), "timeout" | "unreachable" | "bad_response")
     {
         store.finish(user, &args.name, false)?;
     }
@@ -193,7 +193,7 @@ fn show(ctx: &Context, user: &str, name: &str) -> CliResult {
     }
     let opens = stored.as_ref().zip(record.as_ref());
     let opens = opens.map(|(stored, record)| stored.commitment() == record.commitment);
-    let json = json!({ "user": user, "kept": stored, "record": record, "opens": opens });
+    let json = json!({ "user": user, "stored": stored, "record": record, "matches": opens });
     ctx.output(&json, || {
         say!("{} of {}", bold(name), session.user_label(user));
         match &stored {
@@ -230,7 +230,7 @@ fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
         AttributeOpening { name: args.name.clone(), value: args.value.clone(), salt: args.salt };
     if opening.commitment() != record.commitment {
         return Err(CliError::new(
-            "commitment_differs",
+            "commitment_mismatch",
             "the value and salt do not match the commitment on the ledger",
         )
         .hint("request both again from the custodian; whitespace is significant"));

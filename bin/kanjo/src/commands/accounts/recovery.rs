@@ -105,8 +105,8 @@ fn start(ctx: &Context, args: &StartArgs) -> CliResult {
     let access = access(ctx, &args.keys)?;
     let session = ctx.session()?;
     let user = session.book.user(&args.user)?;
-    let act = AdminAction::Recover { user, access: Box::new(access) };
-    let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("LOST_KEYS"))?;
+    let action = AdminAction::Recover { user, access: Box::new(access) };
+    let outcome = order(ctx, &session, action, Vec::new(), &args.order, Some("LOST_KEYS"))?;
     if ctx.json {
         return ctx.output(&outcome.json(json!({ "user": user })), || {});
     }
@@ -116,10 +116,10 @@ fn start(ctx: &Context, args: &StartArgs) -> CliResult {
 
 fn veto(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     let session = ctx.session()?;
-    let record = fetch_action(&session, args.act)?;
-    let AdminAction::Recover { user, .. } = record.act else {
+    let record = fetch_action(&session, args.action)?;
+    let AdminAction::Recover { user, .. } = record.action else {
         return Err(CliError::new("not_a_recovery", "this action is not a key recovery")
-            .hint("reject other actions with: kanjo act reject ACT"));
+            .hint("reject other actions with: kanjo action reject ACTION"));
     };
     reject_as(ctx, &session, &record, &[user], args)
 }

@@ -116,8 +116,8 @@ fn start(ctx: &Context, args: &NewFreeze) -> CliResult {
         _ => Direction::Both,
     };
     let until_ms = args.until.map(|until| until.ms(now_ms()));
-    let act = AdminAction::Freeze { token: token.id, target, direction, until_ms };
-    let outcome = order(ctx, &session, act, Vec::new(), &args.order, None)?;
+    let action = AdminAction::Freeze { token: token.id, target, direction, until_ms };
+    let outcome = order(ctx, &session, action, Vec::new(), &args.order, None)?;
     if ctx.json {
         let extra = json!({ "target": target, "direction": direction, "until_ms": until_ms });
         return ctx.output(&outcome.json(extra), || {});
@@ -138,8 +138,8 @@ pub fn unfreeze(ctx: &Context, args: &UnfreezeArgs) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let target = args.target.resolve(&session)?;
-    let act = AdminAction::Unfreeze { token: token.id, target };
-    let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("CLEARED"))?;
+    let action = AdminAction::Unfreeze { token: token.id, target };
+    let outcome = order(ctx, &session, action, Vec::new(), &args.order, Some("CLEARED"))?;
     if ctx.json {
         return ctx.output(&outcome.json(json!({ "target": target })), || {});
     }
@@ -159,7 +159,7 @@ fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
         ("payments", Align::Left),
         ("until", Align::Left),
         ("reason", Align::Left),
-        ("act", Align::Left),
+        ("action", Align::Left),
     ]);
     listing::print_page(ctx, &page, table, |record| match record {
         Record::Freeze(freeze) => {
@@ -172,7 +172,7 @@ fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
                 shown.to_owned(),
                 until,
                 freeze.reason.code.clone(),
-                freeze.act.to_string(),
+                freeze.action.to_string(),
             ])
         }
         _ => None,

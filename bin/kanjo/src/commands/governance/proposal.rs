@@ -1,4 +1,4 @@
-//! `kanjo act`: administrative actions and their maker-checker approval by role holders.
+//! `kanjo action`: administrative actions and their maker-checker approval by role holders.
 
 use crate::approvals::{
     ActionOutcome, ApprovalArgs, ProposalArgs, advance_proposal, fetch_action, holders_of,
@@ -14,14 +14,14 @@ use clap::{Args, Subcommand};
 use kanjo_types::money::{AdminAction, ReversalEvidence};
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
 use kanjo_types::record::{Record, Table as Rows};
-use kanjo_types::{ActId, Hash, Operation, UserId};
+use kanjo_types::{ActionId, Hash, Operation, UserId};
 use serde_json::json;
 
 /// Administrative actions.
 #[derive(Debug, Subcommand)]
-pub enum ActCommand {
+pub enum ActionCommand {
     /// List the actions concerning a token or a user, newest first.
-    #[command(after_help = "Example:\n  kanjo act list GBP\n  kanjo act list GBP --open")]
+    #[command(after_help = "Example:\n  kanjo action list GBP\n  kanjo action list GBP --open")]
     List {
         #[command(flatten)]
         list: ListArgs,
@@ -30,30 +30,30 @@ pub enum ActCommand {
         open: bool,
     },
     /// Show an action: its content, reason, proposer and outstanding approvals.
-    #[command(after_help = "Example:\n  kanjo act show kja1…")]
+    #[command(after_help = "Example:\n  kanjo action show kja1…")]
     Show {
         /// Action id.
-        act: ActId,
+        action: ActionId,
     },
     /// Approve a proposal as a holder of the required role. The last required approval executes it.
-    #[command(after_help = "Example:\n  kanjo act approve kja1… --as bob")]
+    #[command(after_help = "Example:\n  kanjo action approve kja1… --as bob")]
     Approve(ApprovalArgs),
     /// Reject a proposal, as a holder of the required role, as its proposer, or as the user whose
     /// keys it would replace.
-    #[command(after_help = "Example:\n  kanjo act reject kja1… --as bob")]
+    #[command(after_help = "Example:\n  kanjo action reject kja1… --as bob")]
     Reject(ApprovalArgs),
     /// Execute an approved action whose delay has passed.
-    #[command(after_help = "Example:\n  kanjo act finish kja1… --as alice")]
+    #[command(after_help = "Example:\n  kanjo action finish kja1… --as alice")]
     Finish(ApprovalArgs),
     /// Record on the ledger that a block was audited, as an auditor of a token.
     #[command(
         after_help = "Example:\n  kanjo verify --data ./copy     # prints the last header's hash\n  \
-        kanjo act audit JPY --height 1200 --header 9f3c… --reference \"audit 2026-4\""
+        kanjo action audit JPY --height 1200 --header 9f3c… --reference \"audit 2026-4\""
     )]
     Audit(AuditArgs),
 }
 
-/// Options of `kanjo act audit`.
+/// Options of `kanjo action audit`.
 #[derive(Debug, Args)]
 pub struct AuditArgs {
     /// Symbol or number of the token whose auditor signs.
@@ -68,15 +68,15 @@ pub struct AuditArgs {
     order: ProposalArgs,
 }
 
-/// Runs `kanjo act`.
-pub fn act(ctx: &Context, command: ActCommand) -> CliResult {
+/// Runs `kanjo action`.
+pub fn action(ctx: &Context, command: ActionCommand) -> CliResult {
     match command {
-        ActCommand::List { list, open } => show_list(ctx, &list, open),
-        ActCommand::Show { act } => show(ctx, act),
-        ActCommand::Approve(args) => approve(ctx, &args),
-        ActCommand::Reject(args) => reject(ctx, &args),
-        ActCommand::Finish(args) => finish(ctx, &args),
-        ActCommand::Audit(args) => audit(ctx, &args),
+        ActionCommand::List { list, open } => show_list(ctx, &list, open),
+        ActionCommand::Show { action } => show(ctx, action),
+        ActionCommand::Approve(args) => approve(ctx, &args),
+        ActionCommand::Reject(args) => reject(ctx, &args),
+        ActionCommand::Finish(args) => finish(ctx, &args),
+        ActionCommand::Audit(args) => audit(ctx, &args),
     }
 }
 
@@ -87,12 +87,12 @@ fn audit(ctx: &Context, args: &AuditArgs) -> CliResult {
     let on_ledger = session.client.block(height)?.hash;
     if on_ledger != header {
         let found = format!("block {height} of this ledger has header {on_ledger}, not {header}");
-        return Err(CliError::new("other_header", found).hint(
+        return Err(CliError::new("header_mismatch", found).hint(
             "check the height and hash; if both are correct, this node has a different history",
         ));
     }
-    let act = AdminAction::Audit { token: token.id, height, header };
-    let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("AUDIT"))?;
+    let action = AdminAction::Audit { token: token.id, height, header };
+    let outcome = order(ctx, &session, action, Vec::new(), &args.order, Some("AUDIT"))?;
     if ctx.json {
         let extra = json!({ "height": height, "header": header });
         return ctx.output(&outcome.json(extra), || {});
@@ -101,48 +101,48 @@ fn audit(ctx: &Context, args: &AuditArgs) -> CliResult {
     outcome.print(ctx, &session, &done)
 }
 
-/// Maximum width of an action's description in a list, in characters. `act show` prints it in full.
+/// Maximum width of an action's description in a list, in characters. `action show` prints it in full.
 const WIDTH_MAX: usize = 72;
 
 fn show_list(ctx: &Context, list: &ListArgs, open: bool) -> CliResult {
     let session = ctx.session()?;
     let labels = Labels::of(&session)?;
-    let mut page = listing::page(&session, Rows::Acts, list)?;
+    let mut page = listing::page(&session, Rows::Actions, list)?;
     if open {
         page.records.retain(|view| match &view.record {
-            Record::Act(act) => {
-                matches!(act.status, ActionStatus::Proposed | ActionStatus::Waiting(_))
+            Record::Action(action) => {
+                matches!(action.status, ActionStatus::Proposed | ActionStatus::Waiting(_))
             }
             _ => false,
         });
     }
     let table = Table::new(&[
-        ("act", Align::Left),
+        ("action", Align::Left),
         ("status", Align::Left),
         ("by", Align::Left),
         ("reason", Align::Left),
         ("what", Align::Left),
     ]);
     listing::print_page(ctx, &page, table, |record| match record {
-        Record::Act(act) => Some(vec![
-            act.id.to_string(),
-            status_label(act.status).to_owned(),
-            session.user_label(act.maker),
-            act.reason.code.clone(),
-            clipped(&action_text(&act.act, &labels), WIDTH_MAX),
+        Record::Action(action) => Some(vec![
+            action.id.to_string(),
+            status_label(action.status).to_owned(),
+            session.user_label(action.maker),
+            action.reason.code.clone(),
+            clipped(&action_text(&action.action, &labels), WIDTH_MAX),
         ]),
         _ => None,
     })
 }
 
-fn show(ctx: &Context, id: ActId) -> CliResult {
+fn show(ctx: &Context, id: ActionId) -> CliResult {
     let session = ctx.session()?;
     let record = fetch_action(&session, id)?;
     if ctx.json {
         return ctx.output(&record, || {});
     }
     let next = print_action_status(&session, id, &record)?;
-    say!("  role    {}", record.act.role().name());
+    say!("  role    {}", record.action.role().name());
     say!("  maker   {}", session.user_label(record.maker));
     let reference = &record.reason.reference;
     let reference = if reference.is_empty() { String::new() } else { format!(", \"{reference}\"") };
@@ -156,9 +156,9 @@ fn show(ctx: &Context, id: ActId) -> CliResult {
 
 /// Returns the role holders who have not approved yet.
 fn remaining_approvers(session: &Session, record: &ActionRecord) -> CliResult<Vec<UserId>> {
-    let (holders, _) = holders_of(session, &record.act)?;
+    let (holders, _) = holders_of(session, &record.action)?;
     let open: Vec<UserId> =
-        holders.iter().copied().filter(|user| !record.agreed.contains(user)).collect();
+        holders.iter().copied().filter(|user| !record.approved_by.contains(user)).collect();
     // If all have approved, let the ledger fail the request: its error is clearer than "no key".
     Ok(if open.is_empty() { holders } else { open })
 }
@@ -170,9 +170,11 @@ fn reversal_proofs(
     record: &ActionRecord,
     signers: &[UserId],
 ) -> CliResult<Vec<ReversalEvidence>> {
-    let AdminAction::Reverse { originals, trail, .. } = &record.act else { return Ok(Vec::new()) };
-    let (holders, threshold) = holders_of(session, &record.act)?;
-    let agreed: Vec<UserId> = record.agreed.iter().chain(signers).copied().collect();
+    let AdminAction::Reverse { originals, trail, .. } = &record.action else {
+        return Ok(Vec::new());
+    };
+    let (holders, threshold) = holders_of(session, &record.action)?;
+    let agreed: Vec<UserId> = record.approved_by.iter().chain(signers).copied().collect();
     if !meets_threshold(&holders, threshold, &agreed) {
         return Ok(Vec::new());
     }
@@ -195,24 +197,25 @@ fn print_outcome(
 /// Approves a proposal.
 pub fn approve(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     let session = ctx.session()?;
-    let record = fetch_action(&session, args.act)?;
+    let record = fetch_action(&session, args.action)?;
     let labels = Labels::of(&session)?;
     let candidates = remaining_approvers(&session, &record)?;
     let outcome = advance_proposal(ctx, &session, &candidates, args, |signers| {
         let evidence = reversal_proofs(&session, &record, signers)?;
-        Ok(Operation::ApproveAct { act: args.act, evidence })
+        Ok(Operation::ApproveAction { action: args.action, evidence })
     })?;
-    let done = format!("{}: {}.", bold("Approved and executed"), action_text(&record.act, &labels));
+    let done =
+        format!("{}: {}.", bold("Approved and executed"), action_text(&record.action, &labels));
     print_outcome(ctx, &session, &outcome, &done)
 }
 
 /// Rejects a proposal.
 pub fn reject(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     let session = ctx.session()?;
-    let record = fetch_action(&session, args.act)?;
-    let (mut candidates, _) = holders_of(&session, &record.act)?;
+    let record = fetch_action(&session, args.action)?;
+    let (mut candidates, _) = holders_of(&session, &record.action)?;
     candidates.insert(0, record.maker);
-    if let AdminAction::Recover { user, .. } = &record.act {
+    if let AdminAction::Recover { user, .. } = &record.action {
         candidates.insert(0, *user);
     }
     reject_as(ctx, &session, &record, &candidates, args)
@@ -227,12 +230,12 @@ pub fn reject_as(
     args: &ApprovalArgs,
 ) -> CliResult {
     let outcome = advance_proposal(ctx, session, candidates, args, |_| {
-        Ok(Operation::RejectAct { act: args.act })
+        Ok(Operation::RejectAction { action: args.action })
     })?;
     let labels = Labels::of(session)?;
     ctx.output(&outcome.json(json!({})), || {
         if outcome.record.is_some() {
-            say!("{}: {}.", bold("Rejected"), action_text(&record.act, &labels));
+            say!("{}: {}.", bold("Rejected"), action_text(&record.action, &labels));
         }
         say!("  {}", dim(&outcome.sent.summary()));
     })
@@ -241,14 +244,14 @@ pub fn reject_as(
 /// Executes an approved action whose delay has passed.
 pub fn finish(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     let session = ctx.session()?;
-    let record = fetch_action(&session, args.act)?;
+    let record = fetch_action(&session, args.action)?;
     let labels = Labels::of(&session)?;
     // Any user may do this: try the role holders first, then everyone in the address book.
-    let (mut candidates, _) = holders_of(&session, &record.act)?;
+    let (mut candidates, _) = holders_of(&session, &record.action)?;
     candidates.extend(session.book.users.values().copied());
     let outcome = advance_proposal(ctx, &session, &candidates, args, |_| {
-        Ok(Operation::FinishAct { act: args.act })
+        Ok(Operation::FinishAction { action: args.action })
     })?;
-    let done = format!("{}: {}.", bold("Done"), action_text(&record.act, &labels));
+    let done = format!("{}: {}.", bold("Done"), action_text(&record.action, &labels));
     print_outcome(ctx, &session, &outcome, &done)
 }

@@ -11,7 +11,7 @@ use kanjo_client::Subject;
 use kanjo_types::money::AdminAction;
 use kanjo_types::record::auxiliary::{ActionStatus, ClaimRecord, ReversalRecord};
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{ActId, Amount, TokenId, TransactionId, WalletId};
+use kanjo_types::{ActionId, Amount, TokenId, TransactionId, WalletId};
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -59,9 +59,9 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
         })?;
     let originals = parts.originals.clone();
     let reversed: Vec<_> = parts.originals.iter().chain(&parts.trail).copied().collect();
-    let act =
+    let action =
         AdminAction::Reverse { token: token.id, originals: parts.originals, trail: parts.trail };
-    let outcome = order(ctx, &session, act, parts.evidence, &args.order, None)?;
+    let outcome = order(ctx, &session, action, parts.evidence, &args.order, None)?;
     let is_done = outcome.record.as_ref().is_some_and(|record| record.status == ActionStatus::Done);
     let (reversals, claims) = if is_done {
         (
@@ -134,12 +134,12 @@ fn reversal_records(
     Ok(found)
 }
 
-/// Returns the claims that the action `act` created, searching only the token's most recent claims.
-fn claims_of(session: &Session, token: TokenId, act: ActId) -> CliResult<Vec<ClaimRecord>> {
+/// Returns the claims that the action `action` created, searching only the token's most recent claims.
+fn claims_of(session: &Session, token: TokenId, action: ActionId) -> CliResult<Vec<ClaimRecord>> {
     let page =
         session.client.records(Table::Claims, Subject::Token(token), CLAIMS_SEARCHED_MAX, None)?;
     let claims = page.records.into_iter().filter_map(|view| match view.record {
-        Record::Claim(claim) if claim.act == act => Some(*claim),
+        Record::Claim(claim) if claim.action == action => Some(*claim),
         _ => None,
     });
     Ok(claims.collect())

@@ -13,8 +13,8 @@ use kanjo_types::id::ParseIdError;
 use kanjo_types::money::{FreezeTarget, Role, Scope};
 use kanjo_types::record::{RowKey, WalletStateRecord};
 use kanjo_types::{
-    ActId, BundleId, ClaimId, Genesis, Hash, NettingId, PendingId, Record, RelationId, ScheduleId,
-    Table, TransactionId,
+    ActionId, BundleId, ClaimId, Genesis, Hash, NettingId, PendingId, Record, RelationId,
+    ScheduleId, Table, TransactionId,
 };
 use serde_json::json;
 use std::num::ParseIntError;
@@ -90,13 +90,13 @@ pub enum ProofCommand {
         out: OutputArgs,
     },
     /// Prove the content or absence of a row in any table.
-    #[command(after_help = "Example:\n  kanjo proof record acts kja1… --out act.proof\n  \
+    #[command(after_help = "Example:\n  kanjo proof record actions kja1… --out action.proof\n  \
         kanjo proof record freezes JPY/alice --out frozen.proof\n\n\
         Keys: an id; WALLET/SYMBOL in wallet_states and terms; SYMBOL/ROLE or USER/guardian in\n\
         authorities; SYMBOL/WALLET, SYMBOL/USER or SYMBOL/* in freezes; TX/SYMBOL in reversals;\n\
         USER/NAME in attributes; or 64 hexadecimal digits.")]
     Record {
-        /// Table, such as pendings, acts, terms, freezes, claims.
+        /// Table, such as pending_payments, actions, terms, freezes, claims.
         #[arg(value_parser = parse_table)]
         table: Table,
         /// Key of the row.
@@ -225,10 +225,10 @@ fn row_key(session: &Session, table: Table, text: &str) -> CliResult<RowKey> {
         Table::Users => Ok(RowKey::user(book.user(text)?)),
         Table::Wallets => Ok(RowKey::wallet(book.wallet(text)?)),
         Table::Tokens => Ok(RowKey::token(token(text)?)),
-        Table::Pendings => item(text.parse::<PendingId>().map(|id| id.0)),
+        Table::PendingPayments => item(text.parse::<PendingId>().map(|id| id.0)),
         Table::Bundles => item(text.parse::<BundleId>().map(|id| id.0)),
         Table::Schedules => item(text.parse::<ScheduleId>().map(|id| id.0)),
-        Table::Acts => item(text.parse::<ActId>().map(|id| id.0)),
+        Table::Actions => item(text.parse::<ActionId>().map(|id| id.0)),
         Table::Claims => item(text.parse::<ClaimId>().map(|id| id.0)),
         Table::Nettings => item(text.parse::<NettingId>().map(|id| id.0)),
         Table::NettingAccounts => {
@@ -298,7 +298,7 @@ fn check(ctx: &Context, file: &Path, genesis: &Path) -> CliResult {
             .hint("fetch it again: kanjo proof … --out FILE")
     })?;
     let statement = proof.check(&genesis).map_err(|error| {
-        CliError::new("proof_fails", format!("The proof is invalid: {error}."))
+        CliError::new("invalid_proof", format!("The proof is invalid: {error}."))
             .hint("do not rely on it; fetch it again, or find out where it was modified")
     })?;
     ctx.output(&json!({ "ok": true, "statement": statement }), || {

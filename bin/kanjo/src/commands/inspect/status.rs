@@ -39,7 +39,7 @@ pub fn status(ctx: &Context) -> CliResult {
             grouped(rows.tokens),
             grouped(rows.wallet_states)
         );
-        let standing = rows.standing.iter().filter(|(_, count)| **count > 0);
+        let standing = rows.auxiliary.iter().filter(|(_, count)| **count > 0);
         let standing: Vec<String> =
             standing.map(|(name, count)| format!("{} {name}", grouped(*count))).collect();
         if !standing.is_empty() {

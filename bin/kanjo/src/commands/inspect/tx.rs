@@ -137,7 +137,7 @@ pub fn sign_file(
     ctx.output(&json, || {
         say!("Signed: {found} of {needed} signatures collected.");
         for signer in signers.iter().filter(|one| signers.len() > 1 && !one.is_complete()) {
-            let (found, needed) = (signer.found, signer.needed);
+            let (found, needed) = (signer.collected, signer.needed);
             say!("  {} has provided {found} of {needed}", labels.user(signer.user));
         }
         if found < needed {

@@ -81,8 +81,10 @@ pub fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
 /// been printed, so the error only sets the exit code.
 fn verification_error(finding: Option<&Finding>, silent: bool) -> CliError {
     let text = finding.map_or_else(|| "verification failed".to_owned(), location);
-    let fail =
-        CliError::new(if silent { crate::error::ALREADY_REPORTED } else { "ledger_wrong" }, text);
+    let fail = CliError::new(
+        if silent { crate::error::ALREADY_REPORTED } else { "verification_failed" },
+        text,
+    );
     fail.hint("do not run a node on this data; restore a backup and verify that")
 }
 

@@ -26,14 +26,14 @@ pub enum ScheduleCommand {
     /// Schedule a one-off or recurring payment. The owner of the paying wallet signs.
     #[command(after_help = "Example:\n  \
         kanjo schedule new alice landlord 900 --token JPY --first 2026-12-01T09:00:00Z \
-        --every 1month --when-short retry:1d:3\n  \
+        --every 1month --on-insufficient-funds retry:1d:3\n  \
         kanjo schedule new alice bob 5 --token JPY --first 24h\n  \
-        kanjo schedule new alice bob 500 --token JPY --first 1s --when-short wait")]
+        kanjo schedule new alice bob 500 --token JPY --first 1s --on-insufficient-funds wait")]
     New(NewArgs),
     /// Net queued payments: settle as many as possible together, so that each wallet pays only its
     /// net amount. Any user may do this.
     ///
-    /// A payment is queued if it was scheduled with '--when-short wait' and could not be paid.
+    /// A payment is queued if it was scheduled with '--on-insufficient-funds wait' and could not be paid.
     /// Every node computes which ones settle: higher priorities first, and oldest first within a
     /// priority.
     #[command(
@@ -87,7 +87,7 @@ pub struct NewArgs {
     /// Behaviour when a payment cannot be made: skip (this date), stop (permanently), wait or
     /// wait:PRIORITY (queue for netting; 0 to 255), or retry:AFTER:TIMES.
     #[arg(long, value_name = "WHAT", value_parser = parse_on_insufficient_funds, default_value = "skip")]
-    when_short: OnInsufficientFunds,
+    on_insufficient_funds: OnInsufficientFunds,
     /// Payment reference, at most 64 bytes. It is public and permanent: do not include personal
     /// data.
     #[arg(long, value_name = "TEXT", default_value = "")]
@@ -125,7 +125,7 @@ pub struct LimitArgs {
     /// Paying wallet: id or local name.
     from: String,
     /// The limit in whole tokens, or 'none' to remove it.
-    most: String,
+    limit: String,
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
@@ -168,7 +168,7 @@ fn new(ctx: &Context, args: &NewArgs) -> CliResult {
         first_ms,
         every: args.every,
         times: args.times,
-        when_short: args.when_short,
+        on_insufficient_funds: args.on_insufficient_funds,
         reference: args.reference.clone(),
     };
     let sent = send_cosigned(ctx, &session, &[owner], vec![operation], &args.sign)?;
@@ -183,7 +183,7 @@ fn new(ctx: &Context, args: &NewArgs) -> CliResult {
             say!("Scheduled: {money} from {from} to {to}, {frequency}.");
             say!("  schedule  {id}");
             say!("  first     {}", utc(first_ms));
-            say!("  {}", insufficient_funds_text(args.when_short));
+            say!("  {}", insufficient_funds_text(args.on_insufficient_funds));
         }
         say!("  {}", dim(&sent.summary()));
     })
@@ -252,7 +252,7 @@ fn net(ctx: &Context, args: &NetArgs) -> CliResult {
     };
     if schedules.is_empty() {
         let message = format!("there are no queued payments in {}", args.token);
-        let next = "a payment is queued if it was scheduled with '--when-short wait' and could not be paid";
+        let next = "a payment is queued if it was scheduled with '--on-insufficient-funds wait' and could not be paid";
         return Err(CliError::new("nothing_settles", message).hint(next));
     }
     let candidates: Vec<_> = session.book.users.values().copied().collect();
@@ -287,7 +287,7 @@ fn print_netted(
         SendOutcome::Drafted { .. } => None,
     };
     let paid = left.map(|left| netted.len() - left);
-    ctx.output(&json!({ "paid": paid, "of": netted.len(), "sent": sent }), || {
+    ctx.output(&json!({ "paid": paid, "total": netted.len(), "sent": sent }), || {
         if let Some(paid) = paid {
             say!("{} {paid} of {} queued payments.", bold("Paid"), netted.len());
         }
@@ -300,12 +300,14 @@ fn limit(ctx: &Context, args: &LimitArgs) -> CliResult {
     let token = session.token(&args.token)?;
     let from = session.book.wallet(&args.from)?;
     let to = args.to.as_ref().map(|to| session.book.wallet(to)).transpose()?;
-    let most = match args.most.as_str() {
+    let max_amount = match args.limit.as_str() {
         "none" => None,
-        most => Some(Amount::parse_decimal(most, token.decimals).map_err(CliError::usage)?),
+        max_amount => {
+            Some(Amount::parse_decimal(max_amount, token.decimals).map_err(CliError::usage)?)
+        }
     };
     let owner = wallet::find(&session, from)?.owner;
-    let operation = Operation::LimitNetting { token: token.id, from, to, most };
+    let operation = Operation::LimitNetting { token: token.id, from, to, max_amount };
     let sent = send_cosigned(ctx, &session, &[owner], vec![operation.clone()], &args.sign)?;
     let labels = Labels::of(&session)?;
     ctx.output(&json!({ "sent": sent }), || {
@@ -336,12 +338,15 @@ fn show(ctx: &Context, id: ScheduleId) -> CliResult {
         say!("  amount  {}", labels.money(record.token, record.amount));
         let frequency = record.every.map_or_else(|| "once".to_owned(), recurrence_text);
         let times = record.times.map_or_else(String::new, |times| format!(", {times} times"));
-        say!("  repeat  {frequency}{times}; {}", insufficient_funds_text(record.when_short));
+        say!(
+            "  repeat  {frequency}{times}; {}",
+            insufficient_funds_text(record.on_insufficient_funds)
+        );
         if record.status == ScheduleStatus::Active {
             say!("  next    {}", utc(record.next_ms));
         }
         say!("  paid    {} {}", record.paid, if record.paid == 1 { "time" } else { "times" });
-        if let Some(last) = record.last {
+        if let Some(last) = record.last_attempt {
             say!("  last    {}: {}", utc(last.at_ms), last.result);
         }
         if !record.reference.is_empty() {
@@ -360,7 +365,7 @@ fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
         ("from", Align::Left),
         ("to", Align::Left),
         ("amount", Align::Right),
-        ("often", Align::Left),
+        ("repeat", Align::Left),
         ("next", Align::Left),
         ("paid", Align::Right),
     ]);

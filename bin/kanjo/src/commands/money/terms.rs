@@ -106,8 +106,8 @@ fn set(ctx: &Context, args: &SetArgs) -> CliResult {
     let approved = (approved || args.approve) && !args.revoke;
     let class = args.class.unwrap_or(class);
     let (credit, floor) = (amount(&args.credit, credit)?, amount(&args.floor, floor)?);
-    let act = AdminAction::SetTerms { token: token.id, wallet, approved, class, credit, floor };
-    let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("TERMS"))?;
+    let action = AdminAction::SetTerms { token: token.id, wallet, approved, class, credit, floor };
+    let outcome = order(ctx, &session, action, Vec::new(), &args.order, Some("TERMS"))?;
     if ctx.json {
         let extra = json!({
             "wallet": wallet, "token": token.id, "approved": approved, "class": class,
@@ -163,7 +163,7 @@ fn show(ctx: &Context, wallet: &str, token: &str) -> CliResult {
         say!("  class     {}", terms.class);
         say!("  credit    {}", labels.money(token.id, terms.credit));
         say!("  floor     {}", labels.money(token.id, terms.floor));
-        say!("  set by    action {}", terms.act);
+        say!("  set by    action {}", terms.action);
     })
 }
 

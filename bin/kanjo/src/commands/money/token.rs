@@ -25,7 +25,7 @@ pub enum TokenCommand {
     #[command(after_help = "Example:\n  \
         kanjo token create EUR --name Euro --decimals 2 --issuer operator\n  \
         kanjo token create GBP --name Pound --decimals 2 --issuer operator \\\n    \
-        --freezable --reversible 24h --moved-on follow --fee-bp 5 --fee-to operator \\\n    \
+        --freezable --reversible 24h --clawback follow --fee-bp 5 --fee-to operator \\\n    \
         --credit --floors --class \"payment=100,day=500\" --class none --notice 7d \\\n    \
         --grant freezer=alice,bob:2 --grant reverser=alice,bob:2\n  \
         kanjo token create BOND --name \"Bond 2031\" --decimals 0 --issuer operator --allow-list")]
@@ -206,7 +206,7 @@ fn policy_summary(token: &TokenView) -> String {
         (policy.credit, "credit"),
         (policy.floors, "floors"),
         (!policy.classes.is_empty(), "limits"),
-        (token.coming.is_some(), "change pending"),
+        (token.scheduled_policy.is_some(), "change pending"),
     ];
     let words: Vec<&str> =
         words.iter().filter(|(holds, _)| *holds).map(|(_, word)| *word).collect();
@@ -236,12 +236,12 @@ fn change_supply(ctx: &Context, args: &SupplyArgs, issue: bool) -> CliResult {
     let json = json!({ "token": token.id, "wallet": wallet, "amount": amount });
     if threshold > 1 || args.order.reason.is_some() {
         let id = token.id;
-        let act = if issue {
+        let action = if issue {
             AdminAction::Issue { token: id, to: wallet, amount }
         } else {
             AdminAction::Redeem { token: id, from: wallet, amount }
         };
-        let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("SUPPLY"))?;
+        let outcome = order(ctx, &session, action, Vec::new(), &args.order, Some("SUPPLY"))?;
         if ctx.json {
             return ctx.output(&outcome.json(json), || {});
         }

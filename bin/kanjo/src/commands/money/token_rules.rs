@@ -82,20 +82,20 @@ pub fn policy(ctx: &Context, command: PolicyCommand) -> CliResult {
         return Err(CliError { field: Some(format!("policy.{field}")), ..fail }
             .hint("see the charter with: kanjo token show SYMBOL"));
     }
-    let act = AdminAction::SetPolicy { token: token.id, policy: Box::new(policy) };
-    let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("POLICY"))?;
+    let action = AdminAction::SetPolicy { token: token.id, policy: Box::new(policy) };
+    let outcome = order(ctx, &session, action, Vec::new(), &args.order, Some("POLICY"))?;
     let after = session.client.token(token.id)?;
     if ctx.json {
         let extra = json!({
-            "token": token.id, "policy": after.policy, "coming": after.coming,
+            "token": token.id, "policy": after.policy, "scheduled_policy": after.scheduled_policy,
         });
         return ctx.output(&outcome.json(extra), || {});
     }
-    let mut when = match &after.coming {
+    let mut when = match &after.scheduled_policy {
         Some(coming) => format!("announced, takes effect at {}", utc(coming.from_ms)),
         None => "in effect now".to_owned(),
     };
-    if token.coming.is_some() && token.coming != after.coming {
+    if token.scheduled_policy.is_some() && token.scheduled_policy != after.scheduled_policy {
         when.push_str("; the previously announced change is withdrawn");
     }
     outcome.print(
@@ -111,8 +111,8 @@ pub fn role(ctx: &Context, command: RoleCommand) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let grant = args.grant.resolve(&session)?;
-    let act = AdminAction::SetRole { token: token.id, grant: grant.clone() };
-    let outcome = order(ctx, &session, act, Vec::new(), &args.order, Some("ROLE"))?;
+    let action = AdminAction::SetRole { token: token.id, grant: grant.clone() };
+    let outcome = order(ctx, &session, action, Vec::new(), &args.order, Some("ROLE"))?;
     if ctx.json {
         return ctx.output(&outcome.json(json!({ "token": token.id, "grant": grant })), || {});
     }
@@ -143,13 +143,13 @@ pub fn show_rules(session: &Session, token: &TokenView, labels: &Labels<'_>) {
         charter.insert(0, "policy changes cannot go beyond these limits:".to_owned());
         show_lines("charter", &charter);
     }
-    if let Some(coming) = &token.coming {
+    if let Some(coming) = &token.scheduled_policy {
         let coming_lines = lines(&coming.policy);
         let mut changes = vec![format!("from {}:", utc(coming.from_ms))];
         changes.extend(without(&coming_lines, &in_force));
         let removed = without(&in_force, &coming_lines);
         changes.extend(removed.iter().map(|line| format!("no longer: {line}")));
-        show_lines("coming", &changes);
+        show_lines("scheduled", &changes);
     }
     let others: Vec<_> = token
         .authorities

@@ -82,7 +82,7 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
         token: ledger.token,
         context: arrangement.context(),
         members: arrangement.members(),
-        times: ledger.times,
+        timeouts: ledger.timeouts,
     };
     let sent = send_cosigned(ctx, &session, &[signer], vec![create], &args.sign)?;
     ctx.output(&json!({ "netting": netting, "transaction": sent }), || {

@@ -19,7 +19,7 @@ use kanjo_terminal::limits::{PreferenceChange, PreferencesFile};
 use kanjo_terminal::rings::JoinPolicy;
 use kanjo_terminal::{files, service};
 use kanjo_types::Amount;
-use kanjo_types::netting::NettingTimes;
+use kanjo_types::netting::NettingTimeouts;
 use serde_json::json;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -197,7 +197,7 @@ pub struct LimitArgs {
     #[command(flatten)]
     at: TerminalDirArgs,
     /// The limit, such as 1250.50, or 'none' to remove it.
-    most: String,
+    limit: String,
     /// Limit only payments to this bank (name or business identifier code). Default: the total to
     /// all banks.
     #[arg(long, value_name = "BANK")]
@@ -329,8 +329,8 @@ fn arrange(ctx: &Context, args: &ArrangeArgs) -> CliResult {
         let token = session.token(symbol)?;
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let (gathering_ms, proving_ms) = (ms(args.phase), ms(args.phase));
-        let times = NettingTimes { gathering_ms, proving_ms, round_ms: ms(args.round) };
-        all.ledger = Some(LedgerConfig { chain: session.status.chain, token: token.id, times });
+        let timeouts = NettingTimeouts { gathering_ms, proving_ms, round_ms: ms(args.round) };
+        all.ledger = Some(LedgerConfig { chain: session.status.chain, token: token.id, timeouts });
         all.decimals = token.decimals;
         if args.currency.is_none() {
             all.currency = token.symbol.clone();
@@ -383,11 +383,11 @@ pub(crate) fn call_terminal(
 ) -> CliResult<Response> {
     match send_request(dir, all.roster().id(), request) {
         Ok(Response::Refused(why)) => Err(CliError::new("refused", why)),
-        Ok(Response::Unsure(why)) => Err(CliError::new("unsure", why)),
+        Ok(Response::OutcomeUnknown(why)) => Err(CliError::new("outcome_unknown", why)),
         Ok(answer) => Ok(answer),
         Err(error @ ControlError::NotRunning(_)) => Err(CliError::new("terminal", error)
             .hint(format!("start it: kanjo terminal run --data {}", dir.display()))),
-        Err(error @ ControlError::NoResponse(_)) => Err(CliError::new("no_answer", error)),
+        Err(error @ ControlError::NoResponse(_)) => Err(CliError::new("no_response", error)),
         Err(error @ ControlError::NotSent(_)) => Err(CliError::new("terminal", error)),
     }
 }
@@ -403,7 +403,7 @@ fn record_obligations(
         _ => None,
     };
     let answer = call_terminal(dir, all, &Request::Owe(owed)).map_err(|fail| {
-        if !matches!(fail.code.as_str(), "unsure" | "no_answer") {
+        if !matches!(fail.code.as_str(), "outcome_unknown" | "no_response") {
             return fail;
         }
         fail.hint(format!(
@@ -510,7 +510,7 @@ fn pay(ctx: &Context, args: &MoneyArgs, request: fn(u64, bool) -> Request) -> Cl
 
 fn net(ctx: &Context, dir: &Path) -> CliResult {
     let all = load_arrangement(dir)?;
-    call_terminal(dir, &all, &Request::Net)?;
+    call_terminal(dir, &all, &Request::OpenRound)?;
     ctx.output(&json!({ "opened": true }), || {
         say!("{} round opened", green("✓"));
         say!("  {}", dim("'kanjo terminal status' shows the result."));
@@ -519,7 +519,7 @@ fn net(ctx: &Context, dir: &Path) -> CliResult {
 
 fn limit(ctx: &Context, args: &LimitArgs) -> CliResult {
     let all = load_arrangement(&args.at.data)?;
-    let most = match args.most.as_str() {
+    let most = match args.limit.as_str() {
         "none" => None,
         most => Some(parse_units(most, &all)?),
     };
@@ -528,8 +528,8 @@ fn limit(ctx: &Context, args: &LimitArgs) -> CliResult {
 
 fn set_preference(ctx: &Context, dir: &Path, preference: PreferenceChange, now: bool) -> CliResult {
     let all = load_arrangement(dir)?;
-    call_terminal(dir, &all, &Request::Wish(preference, now))?;
-    ctx.output(&json!({ "kept": true }), || {
+    call_terminal(dir, &all, &Request::SetPreference(preference, now))?;
+    ctx.output(&json!({ "saved": true }), || {
         say!("{} saved; applies from the next round", green("✓"))
     })
 }
@@ -542,10 +542,10 @@ pub(crate) fn signed(amount: i128, all: &Arrangement) -> String {
 
 fn print_preferences(preferences: &PreferencesFile, all: &Arrangement) {
     let amount = |most: u64| signed(most.into(), all);
-    if let Some(most) = preferences.to_all {
+    if let Some(most) = preferences.multilateral {
         say!("  net limit per round to all banks: {}", amount(most));
     }
-    for (bank, most) in &preferences.to_one {
+    for (bank, most) in &preferences.bilateral {
         say!("  net limit per round to {bank}: {}", amount(*most));
     }
     for (bank, priority) in &preferences.priorities {
@@ -559,19 +559,19 @@ fn print_ledger_status(ledger: &control::LedgerStatus, all: &Arrangement) {
     if let Some(phase) = &ledger.phase {
         say!("  round {} is {phase}", ledger.rounds.unwrap_or_default());
     }
-    if let Some(last) = &ledger.last {
+    if let Some(last) = &ledger.last_round {
         say!("  {last}");
     }
-    if let Some(trouble) = &ledger.trouble {
+    if let Some(trouble) = &ledger.error {
         say!("  {} {trouble}", red("No rounds:"));
     }
-    print_preferences(&ledger.wishes, all);
+    print_preferences(&ledger.preferences, all);
 }
 
 fn status(ctx: &Context, dir: &Path) -> CliResult {
     let all = load_arrangement(dir)?;
     let answer = call_terminal(dir, &all, &Request::Status)?;
-    let Response::Status { bank, position, with, broken, ledger } = answer else {
+    let Response::Status { bank, position, counterparties, fatal_error, ledger } = answer else {
         return Err(CliError::new("terminal", "unexpected response from the terminal"));
     };
     let Response::Ring(ring) = call_terminal(dir, &all, &Request::RingStatus)? else {
@@ -584,15 +584,15 @@ fn status(ctx: &Context, dir: &Path) -> CliResult {
             "currency": all.currency,
             "decimals": all.decimals,
             "position": position.to_string(),
-            "broken": broken,
+            "fatal_error": fatal_error,
             "ledger": ledger,
-            "with": with.iter().map(|one| json!({
+            "counterparties": counterparties.iter().map(|one| json!({
                 "bank": one.bank,
                 "connected": one.connected,
-                "owes_us": one.owing.to_string(),
-                "we_owe": one.owed.to_string(),
-                "not_signed_yet": one.waiting.to_string(),
-                "trouble": one.trouble,
+                "owes_us": one.receivable.to_string(),
+                "we_owe": one.payable.to_string(),
+                "not_signed_yet": one.unaccepted.to_string(),
+                "error": one.error,
             })).collect::<Vec<_>>(),
         }));
         return Ok(());
@@ -608,20 +608,22 @@ fn status(ctx: &Context, dir: &Path) -> CliResult {
     ])
     .indented(2);
     let mut problems = Vec::new();
-    for BilateralPosition { bank, connected, owing, owed, waiting, trouble } in with {
-        problems.extend(trouble.map(|why| format!("{bank} has not signed: {why}")));
+    for BilateralPosition { bank, connected, receivable, payable, unaccepted, error } in
+        counterparties
+    {
+        problems.extend(error.map(|why| format!("{bank} has not signed: {why}")));
         let connected = if connected { "yes" } else { "no" }.to_owned();
-        table.row([bank, connected, amount(owing), amount(owed), amount(waiting)]);
+        table.row([bank, connected, amount(receivable), amount(payable), amount(unaccepted)]);
     }
     table.print();
-    problems.iter().for_each(|trouble| say!("  {trouble}"));
+    problems.iter().for_each(|error| say!("  {error}"));
     if let Some(ledger) = &ledger {
         print_ledger_status(ledger, &all);
     }
     if let Some(ring) = &ring {
         print_ring_status(ring, &all);
     }
-    if let Some(why) = broken {
+    if let Some(why) = fatal_error {
         say!("  {} {why}", red("The terminal accepts no more requests until it is restarted:"));
     }
     Ok(())

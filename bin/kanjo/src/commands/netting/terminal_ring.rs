@@ -50,9 +50,9 @@ pub fn ring(ctx: &Context, args: &RingArgs) -> CliResult {
     let (dir, is_masked) = (&args.data, !args.plain);
     let arrangement = load_arrangement(dir)?;
     let order = match args.id {
-        None => RingRequest::Call { order: args.order.clone(), is_masked },
+        None => RingRequest::Start { order: args.order.clone(), is_masked },
         Some(id) => {
-            RingRequest::Beside { id, next: args.next.clone(), begins: args.begin, is_masked }
+            RingRequest::Manual { id, next: args.next.clone(), begins: args.begin, is_masked }
         }
     };
     let Response::Done(id) = call_terminal(dir, &arrangement, &Request::Ring(order))? else {
@@ -65,14 +65,14 @@ pub fn ring(ctx: &Context, args: &RingArgs) -> CliResult {
         });
     }
     let status = wait(dir, &arrangement, id)?;
-    if let (None, Some(why)) = (&status.closed, &status.trouble) {
+    if let (None, Some(why)) = (&status.imbalance, &status.error) {
         return Err(CliError::new("ring", why)
             .hint("a ring needs all of its banks; start a new one when they are available"));
     }
-    if status.closed.as_deref().is_some_and(|sum| sum != "0") {
+    if status.imbalance.as_deref().is_some_and(|sum| sum != "0") {
         let message = format!(
             "positions add up to {} instead of 0",
-            format_amount(status.closed.as_ref(), &arrangement)
+            format_amount(status.imbalance.as_ref(), &arrangement)
         );
         return Err(CliError::new("ring", message).hint(
             "if an obligation was signed during the ring, run it again; otherwise two \
@@ -93,7 +93,7 @@ fn wait(dir: &Path, arrangement: &Arrangement, id: u64) -> CliResult<RingStatus>
         let status =
             status.ok_or_else(|| CliError::new("ring", "another ring has replaced this one"))?;
         match status {
-            status if status.closed.is_some() || status.trouble.is_some() => return Ok(*status),
+            status if status.imbalance.is_some() || status.error.is_some() => return Ok(*status),
             status if start.elapsed() > RING_TIMEOUT => {
                 let next = match &status.waits_for {
                     Some(bank) => {
@@ -119,10 +119,10 @@ fn format_amount(amount: Option<&String>, arrangement: &Arrangement) -> String {
 
 /// Prints this bank's view of a ring.
 pub fn print_ring_status(status: &RingStatus, arrangement: &Arrangement) {
-    let state = match (&status.closed, &status.trouble) {
+    let state = match (&status.imbalance, &status.error) {
         (Some(sum), _) if sum == "0" => "closed: all positions add up to 0".to_owned(),
         (Some(_), _) => {
-            format!("positions add up to {}", format_amount(status.closed.as_ref(), arrangement))
+            format!("positions add up to {}", format_amount(status.imbalance.as_ref(), arrangement))
         }
         (None, Some(why)) => why.clone(),
         (None, None) => "in progress".to_owned(),
@@ -134,10 +134,10 @@ pub fn print_ring_status(status: &RingStatus, arrangement: &Arrangement) {
     if status.is_masked {
         return say!("    {}", dim("The amounts were masked and have no meaning on their own."));
     }
-    if status.got.is_some() {
+    if status.received.is_some() {
         say!(
             "    got    {} from the previous bank",
-            format_amount(status.got.as_ref(), arrangement)
+            format_amount(status.received.as_ref(), arrangement)
         );
     }
     if status.sent.is_some() {

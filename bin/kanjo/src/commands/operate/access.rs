@@ -68,7 +68,7 @@ pub enum AccessCommand {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
     kanjo access add reader --data ./bank\n  \
-    kanjo access add shop --data ./bank --key shop --signs pay,write --payment-max JPY=50000 --day-max JPY=1000000")]
+    kanjo access add shop --data ./bank --key shop --kinds pay,write --payment-max JPY=50000 --daily-max JPY=1000000")]
 pub struct AddArgs {
     /// Name of the role.
     name: String,
@@ -81,14 +81,14 @@ pub struct AddArgs {
     key: Option<String>,
     /// Kinds of statement that the key may sign: pay, write, define, grant. Default: all.
     #[arg(long, value_delimiter = ',', value_name = "KIND")]
-    signs: Vec<Kind>,
+    kinds: Vec<Kind>,
     /// Maximum amount per payment; repeat for several tokens. Tokens that are not listed cannot be
     /// paid.
     #[arg(long, value_name = "TOKEN=AMOUNT", value_parser = limit)]
     payment_max: Vec<(String, String)>,
     /// Maximum amount per day (UTC); used like --payment-max.
     #[arg(long, value_name = "TOKEN=AMOUNT", value_parser = limit)]
-    day_max: Vec<(String, String)>,
+    daily_max: Vec<(String, String)>,
     /// File containing the password. By default you are prompted for it.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
@@ -153,9 +153,9 @@ fn add(ctx: &Context, args: &AddArgs) -> CliResult {
     };
     let password = ctx.new_password(&args.name, args.password_file.as_deref())?;
     let limits = Limits {
-        signs: args.signs.iter().copied().collect(),
+        kinds: args.kinds.iter().copied().collect(),
         payment_max: args.payment_max.iter().cloned().collect(),
-        day_max: args.day_max.iter().cloned().collect(),
+        daily_max: args.daily_max.iter().cloned().collect(),
     };
     let password = Verifier::from_password(&password).map_err(|error| roles_error(&error))?;
     let has_key = key.is_some();
@@ -204,7 +204,7 @@ fn list(ctx: &Context, data: &Path) -> CliResult {
 
 /// Describes what a role's key may sign, including its limits.
 fn signs(role: &RoleEntry) -> String {
-    let Limits { signs, payment_max, day_max } = &role.limits;
+    let Limits { kinds: signs, payment_max, daily_max } = &role.limits;
     if role.key.is_none() {
         return "nothing".to_owned();
     }
@@ -216,7 +216,7 @@ fn signs(role: &RoleEntry) -> String {
         of.iter().map(|(token, amount)| format!("≤ {amount} {token} {when}")).collect()
     };
     words.extend(describe_limits(payment_max, "per payment"));
-    words.extend(describe_limits(day_max, "per day"));
+    words.extend(describe_limits(daily_max, "per day"));
     words.join(", ")
 }
 
@@ -231,7 +231,7 @@ fn remove(ctx: &Context, name: &str, data: &Path) -> CliResult {
     file.roles.remove(name).ok_or_else(unknown)?;
     file.save(&path).map_err(|error| roles_error(&error))?;
     let left = file.roles.len();
-    ctx.output(&json!({ "role": name, "left": left }), || {
+    ctx.output(&json!({ "role": name, "remaining": left }), || {
         say!("Removed role {}. It can no longer log in or sign.", bold(name));
         if left == 0 {
             let path = path.display();
@@ -265,7 +265,7 @@ fn certificate(ctx: &Context, hosts: &[String], out: &Path) -> CliResult {
 fn check(ctx: &Context, data: &Path, contains: Option<kanjo_types::Hash>) -> CliResult {
     let directory = access_directory(data)?;
     let to_cli_error = |error: AuditError| match &error {
-        AuditError::Broken { .. } => CliError::new("record_broken", error)
+        AuditError::Broken { .. } => CliError::new("audit_log_corrupt", error)
             .hint("leave the files unchanged and compare them with your backups"),
         AuditError::Io { .. } => CliError::new("file", error),
     };
@@ -278,7 +278,7 @@ fn check(ctx: &Context, data: &Path, contains: Option<kanjo_types::Hash>) -> Cli
     }
     if let Some(hash) = contains.filter(|_| !found) {
         let message = format!("no line has the hash {hash}: the audit log was truncated");
-        return Err(CliError::new("record_broken", message));
+        return Err(CliError::new("audit_log_corrupt", message));
     }
     let last = lines.hash();
     ctx.output(&json!({ "ok": true, "lines": count, "last": last }), || {

@@ -37,7 +37,7 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     let home = if ctx.home_given { ctx.home.clone() } else { Home::new(args.data.join("home")) };
     let ctx = &ctx.with_home(home);
     if sql.is_local() {
-        sql.act_for(&ctx.home);
+        sql.action_for(&ctx.home);
     }
     let is_new = !args.data.join("genesis.json").exists();
     if is_new {

@@ -191,7 +191,7 @@ pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
         .map_err(|error| CliError::usage(format!("--vsm-supply: {error}")))?;
     if args.dir.join("genesis.json").exists() {
         let dir = args.dir.display();
-        let fail = CliError::new("already_there", format!("{dir} already contains a ledger"));
+        let fail = CliError::new("already_exists", format!("{dir} already contains a ledger"));
         return Err(fail
             .hint(format!("run it with 'kanjo node --data {dir}', or choose another directory")));
     }

@@ -136,7 +136,7 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
     let dir = &args.data;
     if member::is_member(dir) || dir.join("genesis.json").exists() {
         let what = format!("{} already contains a node", dir.display());
-        return Err(CliError::new("already_there", what).hint("choose another directory"));
+        return Err(CliError::new("already_exists", what).hint("choose another directory"));
     }
     let client = Client::new(&args.contact)?;
     let genesis = match &args.genesis {
@@ -148,7 +148,7 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
     if theirs != chain {
         let what =
             format!("{} serves ledger {theirs}, but the genesis is for {chain}", args.contact);
-        return Err(CliError::new("other_ledger", what).hint("check --contact and --genesis"));
+        return Err(CliError::new("wrong_chain", what).hint("check --contact and --genesis"));
     }
     let mut light_client =
         LightClient::new(&genesis).map_err(|error| CliError::new("genesis", error))?;
@@ -178,7 +178,7 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
     let certificate = &new.file.certificate;
     certificate.check().map_err(|(refusal, field)| CliError {
         field: Some(field.to_owned()),
-        ..CliError::new(refusal.code(), refusal.sentence())
+        ..CliError::new(refusal.code(), refusal.message())
     })?;
     let file = dir.join("certificate.json");
     let text = serde_json::to_string_pretty(certificate).map_err(|e| CliError::file(&file, e))?;

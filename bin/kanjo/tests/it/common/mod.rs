@@ -226,7 +226,7 @@ impl Harness {
     fn compared(&self, compared: &Value, nodes: usize) {
         assert_eq!(compared["identical"], true, "{compared}");
         let roots = compared["nodes"].as_array().expect("nodes").iter();
-        assert_eq!(roots.filter(|node| node["answer"] == "roots").count(), nodes, "{compared}");
+        assert_eq!(roots.filter(|node| node["result"] == "roots").count(), nodes, "{compared}");
     }
 
     /// Runs `kanjo cluster dev` with three nodes and, unless `extra_args` disables it, a gateway.
@@ -252,7 +252,7 @@ impl Harness {
     pub fn sentinel(data: &Path) -> RunningProcess {
         let file = std::fs::read_to_string(data.join("member.json")).expect("a member");
         let member: Value = serde_json::from_str(&file).expect("JSON");
-        let key = member["certificate"]["link_key"].as_str().expect("a key");
+        let key = member["certificate"]["transport_key"].as_str().expect("a key");
         let mut command = Command::new(sentinel());
         command.args(["run", "--stop-with-stdin", "--node-key", key]);
         command.arg("--dir").arg(data.join("sentinel"));

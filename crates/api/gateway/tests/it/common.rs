@@ -162,7 +162,7 @@ async fn handle(
         let nodes: Vec<_> =
             nodes.map(|(n, api)| json!({ "number": n, "kind": "executor", "api": api })).collect();
         let cluster = json!({
-            "me": number, "role": role, "term": state.term, "leader": leader, "nodes": nodes,
+            "member": number, "role": role, "term": state.term, "leader": leader, "nodes": nodes,
         });
         return Ok(response(200, cluster.to_string()));
     }

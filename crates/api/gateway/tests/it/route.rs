@@ -258,10 +258,10 @@ fn transactions_in_flight_at_a_failed_leader_are_resent() {
     let mut submission = Submission::new(1);
     submission.on(Event::Lost);
     let mut action = submission.on(outcomes(&[refused(Refusal::AlreadyUsed)]));
-    let mut look_ups = 0;
+    let mut lookups = 0;
     while matches!(action, Action::LookUp { .. }) {
-        look_ups += 1;
-        assert!(look_ups < 10);
+        lookups += 1;
+        assert!(lookups < 10);
         action = submission.on(Event::LookedUp(Vec::new()));
     }
     assert!(matches!(action, Action::Send { .. }), "{action:?}");

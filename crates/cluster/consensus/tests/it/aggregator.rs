@@ -45,7 +45,7 @@ fn membership(kinds: &[MemberKind], measured: bool) -> Arc<Membership> {
                 name: format!("node-{number}"),
                 kind: *kind,
                 vote_key,
-                link_key: [0; 32],
+                transport_key: [0; 32],
                 address: "a:1".to_owned(),
                 api: "http://a".to_owned(),
                 attestor: None,
@@ -55,7 +55,7 @@ fn membership(kinds: &[MemberKind], measured: bool) -> Arc<Membership> {
             reason: String::new(),
         }
     };
-    let allowed = Measurement { program: PROGRAM, note: String::new() };
+    let allowed = Measurement { binary_hash: PROGRAM, note: String::new() };
     Arc::new(Membership {
         epoch: 3,
         links: Links::default(),
@@ -240,7 +240,7 @@ fn a_dissenting_vote_yields_a_quarantine_notice() {
             events.extend(aggregator.vote(&differs));
         }
         let Some(Event::Dissent { notice }) = events.last() else { panic!("{events:?}") };
-        let Notice::Doubt { height: 0, voted, vote, certified, certificate } = notice else {
+        let Notice::Quarantine { height: 0, voted, vote, certified, certificate } = notice else {
             panic!("{notice:?}")
         };
         assert_eq!((*voted, *certified), (header(0, 1), header(0, 0)));
@@ -606,7 +606,7 @@ proptest! {
                         members.check(height, &certified, &certificate).unwrap();
                         stopped = true;
                     }
-                    Event::Dissent { notice: Notice::Doubt { height, voted, vote, certified, .. } } => {
+                    Event::Dissent { notice: Notice::Quarantine { height, voted, vote, certified, .. } } => {
                         prop_assert_eq!(seen.get(&height), Some(&certified));
                         prop_assert!(voted != certified);
                         members.check_vote(height, &voted, &vote).unwrap();

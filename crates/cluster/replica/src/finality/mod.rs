@@ -182,7 +182,7 @@ pub enum Action<B: Batch, P> {
     },
     /// A member voted for a header other than the certified one: report it to the ledger.
     ConflictingVote {
-        /// A [`Notice::Doubt`].
+        /// A [`Notice::Quarantine`].
         notice: Notice,
     },
 

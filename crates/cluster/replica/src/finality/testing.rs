@@ -34,8 +34,8 @@ pub(crate) fn genesis(kinds: &[MemberKind]) -> Genesis {
         let PublicKey::Ed25519(vote_key) = key(number).public() else { unreachable!() };
         let address = format!("host-{number}:1");
         let api = format!("http://host-{number}");
-        let link = Some(VoterEndpoint { key: [9; 32], address, api, attestor: None });
-        Voter { kind: *kind, link, ..Voter::standalone(&format!("node-{number}"), vote_key) }
+        let endpoint = Some(VoterEndpoint { key: [9; 32], address, api, attestor: None });
+        Voter { kind: *kind, endpoint, ..Voter::standalone(&format!("node-{number}"), vote_key) }
     };
     Genesis {
         version: 1,

@@ -187,7 +187,7 @@ fn a_binary_that_is_not_allowed_does_not_vote() {
         let mut begin = initial_state(0, &base);
         let note = String::new();
         Arc::make_mut(&mut begin.membership).measurements =
-            vec![Measurement { program: allowed, note }];
+            vec![Measurement { binary_hash: allowed, note }];
         let mut fixture = Fixture::with_state(begin, base);
         let block = fixture.next_block(1);
         fixture.commit(&block);

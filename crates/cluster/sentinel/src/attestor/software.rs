@@ -6,7 +6,7 @@
 //!
 //! ```text
 //!   counter        slot file, synced                  the value at the last sync
-//!   counter.soon   value u64, checksum; not synced    the current value, unless power was lost
+//!   counter.unsynced   value u64, checksum; not synced    the current value, unless power was lost
 //! ```
 //! An fsync per batch would double the cost of signing. The page cache outlives the process, so
 //! killing the sentinel and restoring an old record is still detected.
@@ -132,8 +132,9 @@ impl Attestor for SoftwareAttestor {
         let Some(unsynced) = &self.unsynced else { return self.advance() };
         let next = self.count + 1;
         let written = unsynced.write(next);
-        written
-            .map_err(|error| AttestorError::Files(format!("cannot write counter.soon: {error}")))?;
+        written.map_err(|error| {
+            AttestorError::Files(format!("cannot write counter.unsynced: {error}"))
+        })?;
         self.count = next;
         Ok(next)
     }

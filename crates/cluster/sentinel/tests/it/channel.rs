@@ -38,7 +38,7 @@ impl Fixture {
     fn new() -> Self {
         let home = tempfile::tempdir().unwrap();
         let attestor = AttestorSettings::Software { dir: home.path().join("attestor") };
-        let settings = Settings { attestor, epoch_heights: NonZeroU64::MIN };
+        let settings = Settings { attestor, counter_sync_heights: NonZeroU64::MIN };
         let info = directory::init(&home.path().join("sentinel"), &settings).unwrap();
         Self { home, info, node: TransportKey::generate().unwrap() }
     }
@@ -184,7 +184,7 @@ fn certificates_of_other_keys_and_other_ledgers_are_refused() {
     assert!(refusal.to_string().contains("vote_key"), "{refusal}");
     let of_other_node = certificate(home.info.vote_key, other.public());
     let refusal = refused(RemoteSignerConfig { certificate: of_other_node, ..home.remote() });
-    assert!(refusal.to_string().contains("link_key"), "{refusal}");
+    assert!(refusal.to_string().contains("transport_key"), "{refusal}");
     drop(RemoteSigner::connect(home.remote()).unwrap());
     let elsewhere = kanjo_types::id::ChainId(Hash([1; 32]));
     let refusal = refused(RemoteSignerConfig { chain: elsewhere, ..home.remote() });
@@ -287,7 +287,7 @@ fn a_directory_is_initialised_once_and_its_keys_are_private() {
     let home = Fixture::new();
     let dir = home.home.path().join("sentinel");
     let attestor = AttestorSettings::Software { dir: home.home.path().join("attestor") };
-    let settings = Settings { attestor, epoch_heights: NonZeroU64::MIN };
+    let settings = Settings { attestor, counter_sync_heights: NonZeroU64::MIN };
     let again = directory::init(&dir, &settings).map(drop).expect_err("must refuse").to_string();
     assert!(again.contains("never overwritten"), "{again}");
     let mode = |name: &str| fs::metadata(dir.join(name)).unwrap().permissions().mode() & 0o777;

@@ -22,12 +22,12 @@ pub fn proposal(term: u64, height: u64, salt: u64) -> ProposalRequest {
     ProposalRequest { term, height, content: hash(salt) }
 }
 
-pub fn certificate(vote_key: [u8; 32], link_key: [u8; 32]) -> NodeCertificate {
+pub fn certificate(vote_key: [u8; 32], transport_key: [u8; 32]) -> NodeCertificate {
     NodeCertificate {
         name: "one".to_owned(),
         kind: MemberKind::Executor,
         vote_key,
-        link_key,
+        transport_key,
         address: "127.0.0.1:7000".to_owned(),
         api: "http://127.0.0.1:7001".to_owned(),
         attestor: None,

@@ -22,19 +22,23 @@ use std::sync::Arc;
 
 const GUARD: &str = "sentinel/guard";
 const COUNTER: &str = "attestor/counter";
-const UNSYNCED_COUNTER: &str = "attestor/counter.soon";
+const UNSYNCED_COUNTER: &str = "attestor/counter.unsynced";
 const SEED: [u8; 32] = [7; 32];
 
 fn vote_key() -> [u8; 32] {
     VerificationKeyBytes::from(&SigningKey::from(SEED)).into()
 }
 
-fn open(disk: &FaultyDisk, epoch_heights: u64) -> Result<LocalSigner, String> {
-    open_with(disk, epoch_heights, false)
+fn open(disk: &FaultyDisk, counter_sync_heights: u64) -> Result<LocalSigner, String> {
+    open_with(disk, counter_sync_heights, false)
 }
 
 /// Opens a signer. With `unsynced`, every batch also increments the counter without a sync.
-fn open_with(disk: &FaultyDisk, epoch_heights: u64, unsynced: bool) -> Result<LocalSigner, String> {
+fn open_with(
+    disk: &FaultyDisk,
+    counter_sync_heights: u64,
+    unsynced: bool,
+) -> Result<LocalSigner, String> {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let slot = |path: &str| SlotFile::open(shared.clone(), Path::new(path));
     let (guard, record) = slot(GUARD).map_err(|error| error.to_string())?;
@@ -48,7 +52,7 @@ fn open_with(disk: &FaultyDisk, epoch_heights: u64, unsynced: bool) -> Result<Lo
         attestor_seed: [8; 32],
         guard: (Box::new(guard), record),
         counter: (Box::new(counter), count),
-        epoch_heights: NonZeroU64::new(epoch_heights).unwrap(),
+        counter_sync_heights: NonZeroU64::new(counter_sync_heights).unwrap(),
     };
     let certificate = certificate(vote_key(), [3; 32]);
     LocalSigner::open(parts, chain(), &certificate, hash(1)).map_err(|error| error.to_string())
@@ -89,7 +93,7 @@ impl SignatureLog {
 /// The parameters of a run.
 #[derive(Clone, Copy)]
 struct Scenario {
-    epoch_heights: u64,
+    counter_sync_heights: u64,
     /// Whether every batch increments the counter without a sync.
     unsynced: bool,
     /// Whether an attacker copies the guard's file and restores the copies.
@@ -112,7 +116,8 @@ struct Run {
 impl Run {
     fn new(seed: u64, scenario: Scenario) -> Self {
         let disk = FaultyDisk::new(seed);
-        let signer = Some(open_with(&disk, scenario.epoch_heights, scenario.unsynced).unwrap());
+        let signer =
+            Some(open_with(&disk, scenario.counter_sync_heights, scenario.unsynced).unwrap());
         let (rng, copies, log) = (SeededRng::new(seed), Vec::new(), SignatureLog::default());
         Self { rng, disk, signer, scenario, copies, log }
     }
@@ -201,8 +206,8 @@ impl Run {
             if self.rng.below(4) == 0 && self.scenario.power_cuts {
                 self.disk.crash_after(1 + self.rng.below(12));
             }
-            let Scenario { epoch_heights, unsynced, .. } = self.scenario;
-            match open_with(&self.disk, epoch_heights, unsynced) {
+            let Scenario { counter_sync_heights, unsynced, .. } = self.scenario;
+            match open_with(&self.disk, counter_sync_heights, unsynced) {
                 Ok(signer) => {
                     self.signer = Some(signer);
                     return;
@@ -238,10 +243,10 @@ impl Run {
     }
 }
 
-fn run(seed: u64, epoch_heights: u64, restores_copies: bool) -> SignatureLog {
+fn run(seed: u64, counter_sync_heights: u64, restores_copies: bool) -> SignatureLog {
     run_scenario(
         seed,
-        Scenario { epoch_heights, unsynced: false, restores_copies, power_cuts: true },
+        Scenario { counter_sync_heights, unsynced: false, restores_copies, power_cuts: true },
     )
 }
 
@@ -292,7 +297,7 @@ fn unsynced_increments_detect_old_copies_without_power_failures() {
     let (mut signed, mut old_copies) = (0, 0);
     for seed in 0..400 {
         let scenario = Scenario {
-            epoch_heights: 1_000,
+            counter_sync_heights: 1_000,
             unsynced: true,
             restores_copies: true,
             power_cuts: false,
@@ -311,9 +316,13 @@ fn unsynced_increments_detect_old_copies_without_power_failures() {
 fn losing_unsynced_increments_is_not_mistaken_for_a_rollback() {
     let mut signed = 0;
     for seed in 0..400 {
-        let epoch_heights = 1 + seed % 90;
-        let scenario =
-            Scenario { epoch_heights, unsynced: true, restores_copies: false, power_cuts: true };
+        let counter_sync_heights = 1 + seed % 90;
+        let scenario = Scenario {
+            counter_sync_heights,
+            unsynced: true,
+            restores_copies: false,
+            power_cuts: true,
+        };
         let log = run_scenario(seed, scenario);
         assert_eq!(log.contradiction, None, "seed {seed}");
         assert_eq!((log.old_copies_refused, log.attestor_rollbacks), (0, 0), "seed {seed}");
@@ -326,8 +335,12 @@ fn losing_unsynced_increments_is_not_mistaken_for_a_rollback() {
 /// taken since the last synced increment.
 #[test]
 fn after_a_power_cut_a_copy_younger_than_the_last_sync_goes_unnoticed() {
-    let scenario =
-        Scenario { epoch_heights: 1_000, unsynced: true, restores_copies: true, power_cuts: true };
+    let scenario = Scenario {
+        counter_sync_heights: 1_000,
+        unsynced: true,
+        restores_copies: true,
+        power_cuts: true,
+    };
     assert!((0..400).any(|seed| run_scenario(seed, scenario).contradiction.is_some()));
 }
 

@@ -155,7 +155,7 @@ fn settings(swtpm: &Swtpm) -> Settings {
             counter_index: COUNTER_INDEX,
             registers: REGISTERS,
         },
-        epoch_heights: NonZeroU64::MIN,
+        counter_sync_heights: NonZeroU64::MIN,
     }
 }
 

@@ -79,8 +79,8 @@ impl TrafficClass {
             | Topic::Votes
             | Topic::Notices
             | Topic::Final
-            | Topic::Measures
-            | Topic::Evidence
+            | Topic::Telemetry
+            | Topic::Attestation
             | Topic::Ping => Self::Control,
         }
     }

@@ -136,10 +136,10 @@ async fn a_full_queue_drops_messages_and_counts_them() {
     let few = Limits { queue_items: 4, ..limits() };
     let nodes = nodes(2, few).await;
     for _ in 0..200_000 {
-        nodes[0].mesh.send(1, Topic::Measures, Bytes::from_static(b"m"));
+        nodes[0].mesh.send(1, Topic::Telemetry, Bytes::from_static(b"m"));
     }
     let counted = nodes[0].mesh.counters();
-    let of = *counted.topics.iter().find(|of| of.topic == Topic::Measures).unwrap();
+    let of = *counted.topics.iter().find(|of| of.topic == Topic::Telemetry).unwrap();
     assert!(of.dropped > 0 && of.sent > 0 && of.dropped + of.sent == 200_000, "{of:?}");
     until(|| nodes[1].handler.messages.lock().len() as u64 == of.sent).await;
     // Queues are also bounded in bytes, but a single oversized item still goes through.

@@ -115,7 +115,7 @@ impl VerifiedTransaction {
     pub fn required_header_heights(&self) -> Vec<u64> {
         let operations = &self.prepared.transaction.body.operations;
         let evidence = operations.iter().flat_map(|operation| match operation {
-            Operation::Act { evidence, .. } | Operation::ApproveAct { evidence, .. } => {
+            Operation::Action { evidence, .. } | Operation::ApproveAction { evidence, .. } => {
                 evidence.as_slice()
             }
             _ => &[],

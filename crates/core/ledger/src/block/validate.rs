@@ -349,7 +349,7 @@ fn notice_of(raw: &[u8]) -> Option<(Notice, Vec<NoticeSignature>)> {
     let transaction: SignedTransaction = codec::from_bytes(raw).ok()?;
     let mut operations = transaction.body.operations.into_iter();
     match (operations.next(), operations.next()) {
-        (Some(Operation::TakeNotice { notice, statements }), None) => Some((*notice, statements)),
+        (Some(Operation::ApplyNotice { notice, signatures }), None) => Some((*notice, signatures)),
         _ => None,
     }
 }

@@ -361,10 +361,14 @@ impl Ledger {
             Operation::SetGuardians { grant, delay_ms } => {
                 self.set_guardians(ctx, grant, *delay_ms)
             }
-            Operation::Act { order, evidence } => self.order_action(ctx, order, evidence),
-            Operation::ApproveAct { act, evidence } => self.approve_action(ctx, *act, evidence),
-            Operation::RejectAct { act } => self.reject_action(ctx, *act),
-            Operation::FinishAct { act } => self.finish_action(ctx, *act),
+            Operation::Action { request: order, evidence } => {
+                self.order_action(ctx, order, evidence)
+            }
+            Operation::ApproveAction { action, evidence } => {
+                self.approve_action(ctx, *action, evidence)
+            }
+            Operation::RejectAction { action } => self.reject_action(ctx, *action),
+            Operation::FinishAction { action } => self.finish_action(ctx, *action),
             Operation::SettleClaim { claim } => self.settle_claim(ctx, *claim),
             Operation::PayInterest { .. } => self.pay_interest(ctx, operation),
             Operation::ChangeMembership { change } => self.change_membership(ctx, change),
@@ -374,8 +378,8 @@ impl Ledger {
             Operation::Write { relation, definition, changes } => {
                 self.write(ctx, *relation, *definition, changes)
             }
-            Operation::CreateNetting { token, context, members, times } => {
-                self.create_netting(ctx, *token, *context, members, *times)
+            Operation::CreateNetting { token, context, members, timeouts } => {
+                self.create_netting(ctx, *token, *context, members, *timeouts)
             }
             Operation::PayIntoNetting { netting, member, from, amount } => {
                 self.pay_into_netting(ctx, (*netting, *member), *from, *amount)
@@ -395,8 +399,8 @@ impl Ledger {
             Operation::NetPayments { token, schedules } => {
                 self.net_payments(ctx, *token, schedules)
             }
-            Operation::LimitNetting { token, from, to, most } => {
-                self.limit_netting(ctx, (*token, *from, *to), *most)
+            Operation::LimitNetting { token, from, to, max_amount } => {
+                self.limit_netting(ctx, (*token, *from, *to), *max_amount)
             }
             // The basic operations are handled by `apply`. System operations never get here,
             // because validation refuses them from clients.
@@ -406,7 +410,7 @@ impl Ledger {
 
     /// Checks that the transaction's writes are still within the weight limit.
     fn check_weight(&self) -> OperationResult {
-        if self.write_set.weight > WEIGHT_MAX { Err(ResultCode::TooMuch) } else { Ok(()) }
+        if self.write_set.weight > WEIGHT_MAX { Err(ResultCode::WorkLimit) } else { Ok(()) }
     }
 
     pub(crate) fn user_known(&self, id: &UserId) -> bool {

@@ -84,7 +84,7 @@ pub(crate) const WEIGHT_MAX: usize = 16_384;
 pub(crate) fn weight(record: &Record) -> usize {
     1 + match record {
         Record::Bundle(bundle) => bundle.legs.len() + bundle.conditions.len(),
-        Record::Act(act) => match &act.act {
+        Record::Action(action) => match &action.action {
             AdminAction::Reverse { originals, trail, .. } => (originals.len() + trail.len()) / 4,
             _ => 0,
         },

@@ -26,7 +26,7 @@ use kanjo_netting::{Party, Roster};
 use kanjo_types::money::FreezeTarget;
 use kanjo_types::netting::{
     Commitment, DECIMALS_MAX, MEMBERS_MAX, MESSAGES_MAX, NettingAccount, NettingMember,
-    NettingRecord, NettingTimes, SettledObligations,
+    NettingRecord, NettingTimeouts, SettledObligations,
 };
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::record::auxiliary::Links;
@@ -133,8 +133,9 @@ impl Accounts for LedgerAccounts<'_> {
     fn settled(&self, (payer, payee): Pair) -> SettledPrefix {
         let account = self.ledger.netting_account(self.netting, payer.0).ok();
         let owed = account.and_then(|account| {
-            let index = account.owes.binary_search_by_key(&payee.0, |owed| owed.to).ok()?;
-            account.owes.get(index)
+            let index =
+                account.settled_obligations.binary_search_by_key(&payee.0, |owed| owed.to).ok()?;
+            account.settled_obligations.get(index)
         });
         owed.map_or_else(SettledPrefix::default, |owed| SettledPrefix {
             count: owed.count,
@@ -222,7 +223,7 @@ impl Ledger {
         token: TokenId,
         context: Hash,
         members: &[NettingMember],
-        times: NettingTimes,
+        timeouts: NettingTimeouts,
     ) -> OperationResult {
         let decimals = self.token_record(token).ok_or(ResultCode::UnknownToken)?.decimals;
         if members.iter().any(|member| !self.user_known(&member.user)) {
@@ -244,7 +245,7 @@ impl Ledger {
                 links: Links::default(),
                 member: *member,
                 balance: Commitment::ZERO,
-                owes: Vec::new(),
+                settled_obligations: Vec::new(),
             })));
         }
         self.stage_netting(NettingRecord {
@@ -253,12 +254,12 @@ impl Ledger {
             token,
             roster,
             context,
-            members: u16::try_from(members.len()).map_err(|_| ResultCode::TooMany)?,
-            times,
+            members: u16::try_from(members.len()).map_err(|_| ResultCode::LimitExceeded)?,
+            timeouts,
             held: Amount::ZERO,
             round: 0,
             opened_ms: 0,
-            said: vec![0; members.len()],
+            message_counts: vec![0; members.len()],
             settled: 0,
             settlement: Hash::ZERO,
         });
@@ -286,7 +287,8 @@ impl Ledger {
         let held = netting.held.checked_add(amount).filter(|held| held.0 <= HELD_MAX);
         netting.held = held.ok_or(ResultCode::BalanceOverflow)?;
         let units = u64::try_from(amount.0).map_err(|_| ResultCode::BalanceOverflow)?;
-        account.balance = paid_in(&account.balance, units).ok_or(ResultCode::OtherBalance)?;
+        account.balance =
+            paid_in(&account.balance, units).ok_or(ResultCode::NettingBalanceChanged)?;
         self.stage_netting(netting);
         self.stage_auxiliary(Record::NettingAccount(Box::new(account)));
         Ok(())
@@ -302,13 +304,14 @@ impl Ledger {
     ) -> OperationResult {
         let (mut netting, mut account) = self.netting_of_signer(ctx, id, member)?;
         // The proof was verified for this amount at admission.
-        let payout = codec::from_bytes::<Payout>(proof).map_err(|_| ResultCode::OtherBalance)?;
+        let payout =
+            codec::from_bytes::<Payout>(proof).map_err(|_| ResultCode::NettingBalanceChanged)?;
         let is_matching = payout.roster == netting.roster
             && payout.party == Party(member)
             && payout.before == account.balance;
         let units = u64::try_from(amount.0).ok().filter(|_| is_matching);
         let after = units.and_then(|units| payout.after(units));
-        account.balance = after.ok_or(ResultCode::OtherBalance)?;
+        account.balance = after.ok_or(ResultCode::NettingBalanceChanged)?;
         let held = netting.held.checked_sub(amount);
         netting.held = held.ok_or(ResultCode::InsufficientFunds)?;
         self.deposit(ctx, netting.token, to, amount)?;
@@ -328,7 +331,7 @@ impl Ledger {
         }
         netting.round += 1;
         netting.opened_ms = ctx.time_ms();
-        netting.said.fill(0);
+        netting.message_counts.fill(0);
         self.stage_netting(netting);
         Ok(())
     }
@@ -344,8 +347,10 @@ impl Ledger {
         if round != netting.round || !netting.is_open(ctx.time_ms()) {
             return Err(ResultCode::NoSuchRound);
         }
-        let message_count =
-            netting.said.get_mut(usize::from(member)).ok_or(ResultCode::UnknownNetting)?;
+        let message_count = netting
+            .message_counts
+            .get_mut(usize::from(member))
+            .ok_or(ResultCode::UnknownNetting)?;
         if *message_count >= MESSAGES_MAX {
             return Err(ResultCode::TooManyMessages);
         }
@@ -362,10 +367,10 @@ impl Ledger {
     ) -> OperationResult {
         let (mut netting, _) = self.netting_of_signer(ctx, id, member)?;
         // Admission has already verified that the settlement balances.
-        let settlement =
-            codec::from_bytes::<Settlement>(settlement).map_err(|_| ResultCode::OtherBalance)?;
+        let settlement = codec::from_bytes::<Settlement>(settlement)
+            .map_err(|_| ResultCode::NettingBalanceChanged)?;
         if settlement.roster != netting.roster {
-            return Err(ResultCode::OtherBalance);
+            return Err(ResultCode::NettingBalanceChanged);
         }
         if settlement.round != netting.round || !netting.is_open(ctx.time_ms()) {
             return Err(ResultCode::NoSuchRound);
@@ -376,7 +381,7 @@ impl Ledger {
         settlement.fits(&LedgerAccounts { ledger: self, netting: id }).map_err(
             |error| match error {
                 SettlementError::NoConsent => ResultCode::NoConsent,
-                _ => ResultCode::OtherBalance,
+                _ => ResultCode::NettingBalanceChanged,
             },
         )?;
         let mut chains = settlement.chains.iter().peekable();
@@ -387,7 +392,7 @@ impl Ledger {
             while let Some(chain) = chains.next_if(|chain| chain.payer == one.party) {
                 let SettledPrefix { count, total } = chain.after;
                 upsert_settled(
-                    &mut account.owes,
+                    &mut account.settled_obligations,
                     SettledObligations { to: chain.payee.0, count, total },
                 );
             }

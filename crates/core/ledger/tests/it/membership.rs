@@ -115,7 +115,7 @@ fn change_of(chain: &Chain, step: &Step) -> Option<MembershipChange> {
         Step::Remove(member) => MembershipChange::Remove { member, reason },
         Step::Readmit(member) => MembershipChange::Readmit { member, reason },
         Step::Allow(byte) => MembershipChange::Allow {
-            measurement: Measurement { program: Hash([byte; 32]), note: String::new() },
+            measurement: Measurement { binary_hash: Hash([byte; 32]), note: String::new() },
         },
         _ => return None,
     })
@@ -127,7 +127,7 @@ fn notice_of_step(chain: &Chain, step: &Step) -> Option<(Notice, Vec<u16>)> {
     let voters = || membership.voters().map(|(number, _)| number);
     Some(match *step {
         Step::Leave(member) => (Notice::Leave { member }, vec![member]),
-        Step::Return(member) => (Notice::Return { member }, vec![member]),
+        Step::Return(member) => (Notice::Rejoin { member }, vec![member]),
         Step::Eject(a, b) => {
             let mut members = vec![a, b];
             members.sort_unstable();
@@ -218,7 +218,7 @@ proptest! {
             let membership = chain.ledger.membership_at(height);
             let checked = trust.check(&signed(block)).expect("certified");
             prop_assert_eq!(checked.epoch, membership.epoch);
-            prop_assert_eq!(checked.vouched.voters, membership.voters().count());
+            prop_assert_eq!(checked.signers.voters, membership.voters().count());
             prop_assert_eq!(ignorant.check(&signed(block)).is_ok(), membership.epoch == 0);
             prop_assert!(trust.check(&with_votes(block, membership.quorum() - 1)).is_err());
             for epoch in (0..=newest).filter(|epoch| *epoch != membership.epoch) {
@@ -323,7 +323,7 @@ fn forged_and_replayed_statements_are_refused() {
 
     let right = sign_notice(&chain.ledger, 0, &leave, &[2]);
     assert_eq!(apply_notice(&mut chain, &leave, right.clone()), Ok(()));
-    let back = Notice::Return { member: 2 };
+    let back = Notice::Rejoin { member: 2 };
     let returning = sign_notice(&chain.ledger, 1, &back, &[2]);
     assert_eq!(apply_notice(&mut chain, &back, returning.clone()), Ok(()));
     // Replayed in a later epoch.
@@ -356,13 +356,13 @@ fn quarantine_requires_a_vote_that_contradicts_a_certificate() {
         chain.ledger.validate_notice(block, &notice, &[]).expect_err("refused")
     };
     let parts = |notice: &mut Notice, change: &dyn Fn(&mut u64, &mut Hash, &mut Hash)| {
-        let Notice::Doubt { height, voted, certified, .. } = notice else {
+        let Notice::Quarantine { height, voted, certified, .. } = notice else {
             panic!("a wrong-vote notice")
         };
         change(height, voted, certified);
     };
     let votes = |notice: &mut Notice, kept: &[usize]| {
-        let Notice::Doubt { certificate, .. } = notice else { panic!("a wrong-vote notice") };
+        let Notice::Quarantine { certificate, .. } = notice else { panic!("a wrong-vote notice") };
         let all = certificate.votes.clone();
         certificate.votes = kept.iter().map(|position| all[*position]).collect();
     };
@@ -377,7 +377,7 @@ fn quarantine_requires_a_vote_that_contradicts_a_certificate() {
     let few = CertificateError::NotEnoughVotes { needed: 3, found: 2 };
     assert_eq!(altered(&|n| votes(n, &[0, 1])), NoticeError::Evidence(few));
     let later = altered(&|n| {
-        let Notice::Doubt { certificate, .. } = n else { panic!("a wrong-vote notice") };
+        let Notice::Quarantine { certificate, .. } = n else { panic!("a wrong-vote notice") };
         certificate.epoch = 1;
     });
     assert_eq!(later, NoticeError::Epoch { found: 1, first: 0, last: 0 });
@@ -387,7 +387,7 @@ fn quarantine_requires_a_vote_that_contradicts_a_certificate() {
     assert_eq!(error, Err(NoticeError::Signers { needed: 0, found: 1 }));
     assert_eq!(sign_and_apply(&mut chain, &good, &[]), Ok(()));
     let now = chain.ledger.membership();
-    assert_eq!(now.members[2].status, MemberStatus::Doubted);
+    assert_eq!(now.members[2].status, MemberStatus::Quarantined);
     assert_eq!(now.members[2].reason, "voted for another header at height 1");
     assert_eq!((membership.voters().count(), now.voters().count()), (5, 4));
 }
@@ -397,7 +397,7 @@ fn replica_reproduces_the_notice_in_a_block() {
     let mut chain = Chain::new(genesis());
     let mut replica = kanjo_ledger::block::genesis_block(&chain.genesis).1;
     assert_eq!(sign_and_apply(&mut chain, &Notice::Leave { member: 4 }, &[4]), Ok(()));
-    let other = MembershipChange::Disallow { program: Hash::ZERO };
+    let other = MembershipChange::Disallow { binary_hash: Hash::ZERO };
     let ordered = ordered(&chain, 1, vec![other]);
     assert!(notice_of(ordered.prepared().raw()).is_none());
     for block in &chain.blocks[1..] {

@@ -175,7 +175,7 @@ fn apply_to_model(model: &Model, changes: &[Change]) -> Result<Model, ResultCode
         })
     };
     match (lost(true), lost(false)) {
-        (true, _) => Err(ResultCode::ForeignMissing),
+        (true, _) => Err(ResultCode::ForeignKeyViolation),
         (false, true) => Err(ResultCode::StillReferenced),
         (false, false) => Ok(after),
     }
@@ -308,15 +308,15 @@ fn definitions_over_the_limits_fail() {
     };
     let codes = [wide(COLUMNS_MAX + 1), wide(COLUMNS_MAX)];
     let codes = codes.map(|definition| bench.run(vec![create("t", definition)]).result);
-    assert_eq!(codes, [ResultCode::TooMany, ResultCode::Ok]);
+    assert_eq!(codes, [ResultCode::LimitExceeded, ResultCode::Ok]);
     let long = RelationChange::Create {
         schema: "public".to_owned(),
         name: "v".to_owned(),
         kind: RelationKind::View("x".repeat(QUERY_BYTES_MAX + 1)),
     };
     let long = Operation::Define { relation: None, expected: Hash::ZERO, change: Box::new(long) };
-    assert_eq!(bench.run(vec![long]).result, ResultCode::TooMany);
+    assert_eq!(bench.run(vec![long]).result, ResultCode::LimitExceeded);
     let grants = vec![TableGrant { to: None, rights: 1 }; TABLE_GRANTS_MAX + 1];
     let grants = bench.define(RelationChange::SetGrants { grants });
-    assert_eq!(bench.run(vec![grants]).result, ResultCode::TooMany);
+    assert_eq!(bench.run(vec![grants]).result, ResultCode::LimitExceeded);
 }

@@ -43,7 +43,7 @@ impl Harness {
         let member = |party| Member {
             user: UserId::default(),
             key: key(party).public(),
-            agreement: PairSecret::public(&agreement(party)),
+            agreement_key: PairSecret::public(&agreement(party)),
         };
         let roster = Arc::new(Roster::new(&Hash([5; 32]), parties().map(member).collect()));
         let mut books = Books::new(roster.clone());

@@ -31,7 +31,7 @@ fn paid(world: &Harness, payer: Party, payee: Party) -> i128 {
 }
 
 fn to_one(payee: Party, most: u64) -> Preferences {
-    Preferences { to_one: BTreeMap::from([(payee, most)]), ..Preferences::default() }
+    Preferences { bilateral: BTreeMap::from([(payee, most)]), ..Preferences::default() }
 }
 
 fn shorts(world: &Harness) -> Vec<Constraint> {
@@ -65,7 +65,7 @@ fn a_multilateral_limit_defers_the_newest_lowest_priority_payment() {
         let mut world = world(&[500, 0, 0], &owed);
         let priorities = priorities.iter().copied().collect();
         world.bank(A).set_preferences(Preferences {
-            to_all: Some(70),
+            multilateral: Some(70),
             priorities,
             ..Preferences::default()
         });
@@ -201,8 +201,8 @@ proptest! {
             let own = to_one.iter().filter(|(to, _)| of(party, to));
             let ranks = priorities.iter().filter(|(to, _)| of(party, to));
             world.bank(party).set_preferences(Preferences {
-                to_all: *to_all,
-                to_one: own.map(|((_, payee), most)| (Party(*payee), *most)).collect(),
+                multilateral: *to_all,
+                bilateral: own.map(|((_, payee), most)| (Party(*payee), *most)).collect(),
                 priorities: ranks.map(|((_, payee), rank)| (Party(*payee), *rank)).collect(),
             });
         }

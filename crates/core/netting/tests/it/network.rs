@@ -85,7 +85,7 @@ impl Network {
         self.board.iter().any(|(_, entry)| matches!(entry, BoardEntry::Settled(_)))
     }
 
-    fn act(&mut self, bank: usize, now_ms: u64, random: u64) {
+    fn action(&mut self, bank: usize, now_ms: u64, random: u64) {
         let round = &self.readers[bank].round;
         if self.is_settled() {
             return;
@@ -120,7 +120,7 @@ impl Network {
                     Some(_) => {}
                     None => {
                         self.read(index, now_ms);
-                        self.act(index, now_ms, step * 10 + u64::from(bank));
+                        self.action(index, now_ms, step * 10 + u64::from(bank));
                     }
                 }
             }

@@ -16,7 +16,7 @@ use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::genesis_receipt;
 use kanjo_types::transaction::BODY_VERSION;
 use kanjo_types::{
-    Access, ActId, Amount, Certificate, ChainId, Genesis, Hash, Header, Operation, PublicKey,
+    Access, ActionId, Amount, Certificate, ChainId, Genesis, Hash, Header, Operation, PublicKey,
     Receipt, Record, ResultCode, SignedTransaction, Table, TokenId, TransactionBody, TransactionId,
     UserId, Vote, WalletId,
 };
@@ -36,7 +36,7 @@ pub fn genesis(voters: u8) -> Genesis {
             api: address,
             attestor: None,
         };
-        Voter { link: Some(link), ..Voter::standalone(&format!("voter-{number}"), key) }
+        Voter { endpoint: Some(link), ..Voter::standalone(&format!("voter-{number}"), key) }
     };
     Genesis {
         version: GENESIS_VERSION,
@@ -118,8 +118,8 @@ pub fn balance(number: u64, token: u32, balance: u128, transaction: Hash) -> Rec
 }
 
 /// Returns the id of the action that orders the reversals in the sample ledger.
-pub fn act_id() -> ActId {
-    ActId(spread(70))
+pub fn action_id() -> ActionId {
+    ActionId(spread(70))
 }
 
 /// Returns a reversal record for `original` in token 1.
@@ -142,21 +142,26 @@ pub fn reversal(
         kind,
         original_record: Record::Transaction(original.clone().into()).hash(),
         token_record: Hash::ZERO,
-        act: act_id(),
+        action: action_id(),
         moves: vec![moved],
     }))
 }
 
 /// Returns an action record with the given status.
-pub fn act(id: ActId, act: AdminAction, status: ActionStatus, transaction: Hash) -> Record {
+pub fn action(
+    id: ActionId,
+    action: AdminAction,
+    status: ActionStatus,
+    transaction: Hash,
+) -> Record {
     let maker = UserId(spread(1));
-    Record::Act(Box::new(ActionRecord {
+    Record::Action(Box::new(ActionRecord {
         id,
         links: Links { version: 1, previous: Hash::ZERO, transaction },
-        act,
+        action,
         reason: Reason { code: "COURT_ORDER".to_owned(), reference: "file 7".to_owned() },
         maker,
-        agreed: vec![maker],
+        approved_by: vec![maker],
         rejected_by: None,
         expires_ms: 1_800_000_000_000,
         authority: Hash::ZERO,
@@ -373,7 +378,7 @@ impl Ledger {
             table: *table,
             from: *from,
             to: *to,
-            asked: None,
+            filter: None,
             low: self.low(*table, *from),
             rows: self.between(*table, *from, *to),
         };
@@ -445,8 +450,13 @@ impl Ledger {
         Proof::Block(BlockProof { at: self.blocks[height].signed.clone(), within })
     }
 
-    /// Returns a proof that the action `act` reversed the transaction at this height and position.
-    pub fn reversal_proof(&self, height: usize, position: usize, act: ActId) -> ReversalProof {
+    /// Returns a proof that the action `action` reversed the transaction at this height and position.
+    pub fn reversal_proof(
+        &self,
+        height: usize,
+        position: usize,
+        action: ActionId,
+    ) -> ReversalProof {
         let Proof::Transaction(original) = self.transaction_proof(height, position) else {
             panic!("a transaction")
         };
@@ -456,12 +466,12 @@ impl Ledger {
             other => panic!("{other:?}"),
         };
         let reversal = of(self.state(Table::Reversals, key));
-        let act = of(self.state(Table::Acts, RowKey::item(act.0)));
-        ReversalProof { original, reversal, act }
+        let action = of(self.state(Table::Actions, RowKey::item(action.0)));
+        ReversalProof { original, reversal, action }
     }
 
     pub fn reversed(&self, height: usize, position: usize) -> Proof {
-        Proof::Reversal(Box::new(self.reversal_proof(height, position, act_id())))
+        Proof::Reversal(Box::new(self.reversal_proof(height, position, action_id())))
     }
 
     pub fn extends(&self, earlier: usize, later: usize) -> Proof {
@@ -503,7 +513,7 @@ pub fn sample(voters: u8) -> Ledger {
     let (first, second) = (record(0), record(1));
     let created = move |hash: Hash| {
         vec![
-            act(act_id(), reverse(1, &[first.id], &[second.id]), ActionStatus::Done, hash),
+            action(action_id(), reverse(1, &[first.id], &[second.id]), ActionStatus::Done, hash),
             reversal(&first, ReversalKind::Reversed, 1, hash),
             reversal(&second, ReversalKind::Followed, 3, hash),
         ]

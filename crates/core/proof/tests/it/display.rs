@@ -64,10 +64,10 @@ fn an_absent_row_of_every_table_is_named() {
     let item = RowKey::item(spread(3));
     let role = |scope, role| absent(Table::Authorities, RowKey::authority(scope, role));
     let freeze = |target| absent(Table::Freezes, RowKey::freeze(token, target));
-    assert_eq!(absent(Table::Pendings, item), "there is no pending payment kj…");
+    assert_eq!(absent(Table::PendingPayments, item), "there is no pending payment kj…");
     assert_eq!(absent(Table::Bundles, item), "there is no bundle kj…");
     assert_eq!(absent(Table::Schedules, item), "there is no scheduled payment kj…");
-    assert_eq!(absent(Table::Acts, item), "there is no action kj…");
+    assert_eq!(absent(Table::Actions, item), "there is no action kj…");
     assert_eq!(absent(Table::Claims, item), "there is no claim kj…");
     let terms = RowKey::wallet_state(wallet, token);
     let text = "there is no terms record for wallet kj… in token 700";
@@ -89,9 +89,13 @@ fn an_absent_row_of_every_table_is_named() {
     let text = absent(Table::Attributes, RowKey::attribute(user, "legal_name"));
     assert!(text.starts_with("there is no attribute of user kj… with key "), "{text}");
     let odd = RowKey(Hash([9; 32]));
-    for table in
-        [Table::Freezes, Table::Authorities, Table::Pendings, Table::Terms, Table::Memberships]
-    {
+    for table in [
+        Table::Freezes,
+        Table::Authorities,
+        Table::PendingPayments,
+        Table::Terms,
+        Table::Memberships,
+    ] {
         let text = absent(table, odd);
         assert!(text.starts_with(&format!("there is no row of {table:?} with key")), "{text}");
     }

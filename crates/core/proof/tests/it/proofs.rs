@@ -29,7 +29,7 @@ fn every_kind_of_proof_verifies() {
         let statement =
             check(&proof, &ledger.genesis).unwrap_or_else(|error| panic!("{name}: {error}"));
         assert_eq!(statement.chain, ledger.chain);
-        assert_eq!(statement.at.vouched.signed_by, ["voter-0", "voter-1", "voter-2"]);
+        assert_eq!(statement.at.signers.signed_by, ["voter-0", "voter-1", "voter-2"]);
         let text = statement.to_string();
         assert!(
             text.contains("by voter-0, voter-1, voter-2 (3 of 3 voters; 3 of them executed it)"),
@@ -120,7 +120,7 @@ fn votes_must_be_a_quorum_of_distinct_voters_in_order() {
     assert_eq!(with(&[]), Err(CertificateError::NotEnoughVotes { needed: 2, found: 0 }.into()));
     assert_eq!(with(&[1, 1]), Err(CertificateError::VoteOrder(1).into()));
     assert_eq!(with(&[2, 1]), Err(CertificateError::VoteOrder(1).into()));
-    assert_eq!(with(&[0, 2]).expect("a quorum").at.vouched.signed_by, ["voter-0", "voter-2"]);
+    assert_eq!(with(&[0, 2]).expect("a quorum").at.signers.signed_by, ["voter-0", "voter-2"]);
 
     let tamper = |change: &dyn Fn(&mut kanjo_types::Certificate)| {
         let Proof::Block(mut proof) = ledger.block_proof(2, None) else { panic!("a block") };
@@ -180,8 +180,8 @@ fn is_other_true_statement(ledger: &Ledger, statement: &Statement) -> bool {
     match &statement.fact {
         Fact::Absence { table, key } => !ledger.rows.contains_key(&(*table, *key)),
         Fact::Range { rows, from, to, records } => keys(*rows, *from, *to) == *records,
-        Fact::Ranges { lists } => {
-            lists.iter().all(|list| keys(list.table, list.from, list.to) == list.records)
+        Fact::Ranges { ranges } => {
+            ranges.iter().all(|list| keys(list.table, list.from, list.to) == list.records)
         }
         _ => false,
     }

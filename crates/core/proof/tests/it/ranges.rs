@@ -70,7 +70,7 @@ fn proof(
     let definition = RowKey::relation(SHOP);
     let range = |table, from, to, filter| {
         let Proof::Range(range) = ledger.range(table, from, to) else { panic!("a range") };
-        ProvenRange { table, from, to, asked: filter, low: range.low, rows: range.rows }
+        ProvenRange { table, from, to, filter, low: range.low, rows: range.rows }
     };
     let definition = range(Table::Relations, definition, definition, None);
     RangesProof { at: ledger.at(), ranges: vec![definition, range(Table::Rows, from, to, filter)] }
@@ -119,8 +119,8 @@ fn omitted_changed_or_mislabelled_rows_are_rejected() {
         change(&mut proof);
         Proof::Ranges(proof).check(&ledger.genesis)
     };
-    let Fact::Ranges { lists } = checked(&|_| {}).expect("checks").fact else { panic!("lists") };
-    assert_eq!((lists.len(), lists[1].records.len()), (2, 4));
+    let Fact::Ranges { ranges } = checked(&|_| {}).expect("checks").fact else { panic!("lists") };
+    assert_eq!((ranges.len(), ranges[1].records.len()), (2, 4));
     for left_out in 0..4 {
         let error = checked(&|proof| {
             proof.ranges[1].rows.remove(left_out);

@@ -10,7 +10,7 @@ use kanjo_types::membership::CertificateError;
 use kanjo_types::money::{AdminAction, FreezeTarget};
 use kanjo_types::record::auxiliary::{ActionStatus, ReversalKind};
 use kanjo_types::record::{RowKey, TransactionRecord};
-use kanjo_types::{ActId, Hash, Record, Table, TokenId, TransactionId};
+use kanjo_types::{ActionId, Hash, Record, Table, TokenId, TransactionId};
 
 fn check(ledger: &Ledger, proof: ReversalProof) -> Result<Fact, ProofError> {
     let proof = Proof::Reversal(Box::new(proof));
@@ -32,16 +32,17 @@ fn a_reversal_proof_shows_the_action_and_its_reason() {
     let proof = ledger.reversed(1, 0);
     let statement = proof.check(&ledger.genesis).expect("checks");
     assert_eq!(statement.at.height, 4);
-    let Fact::Reversal { made_at, transaction, receipt, reversal, act } = &statement.fact else {
+    let Fact::Reversal { original_at, transaction, receipt, reversal, action } = &statement.fact
+    else {
         panic!("a reversal")
     };
-    assert_eq!((made_at.height, transaction.body.id()), (1, receipt.id));
+    assert_eq!((original_at.height, transaction.body.id()), (1, receipt.id));
     assert_eq!((reversal.kind, reversal.original), (ReversalKind::Reversed, receipt.id));
-    assert_eq!((act.id, act.status), (reversal.act, ActionStatus::Done));
+    assert_eq!((action.id, action.status), (reversal.action, ActionStatus::Done));
     let text = statement.to_string();
     for part in [
         format!("transaction {}", receipt.id),
-        format!("reversed in token 1 by action {}", act.id),
+        format!("reversed in token 1 by action {}", action.id),
         "reason  COURT_ORDER 'file 7'".to_owned(),
         "7 of token 1 taken from wallet".to_owned(),
         "block   height 1,".to_owned(),
@@ -56,7 +57,7 @@ fn a_reversal_proof_shows_the_action_and_its_reason() {
 fn a_reversal_of_another_transaction_is_refused() {
     let ledger = sample(1);
     let with = |height, position| {
-        let mut proof = ledger.reversal_proof(1, 0, act_id());
+        let mut proof = ledger.reversal_proof(1, 0, action_id());
         let Proof::Transaction(other) = ledger.transaction_proof(height, position) else {
             panic!("a transaction")
         };
@@ -78,35 +79,35 @@ fn records_of_other_kinds_are_refused() {
     let user = || {
         state(&ledger, Table::Users, *ledger.rows.keys().next().map(|(_, k)| k).expect("a user"))
     };
-    let mut proof = ledger.reversal_proof(1, 0, act_id());
+    let mut proof = ledger.reversal_proof(1, 0, action_id());
     proof.reversal = user();
     let (expected, found) = ("a reversal", "users");
     assert_eq!(check(&ledger, proof), Err(ProofError::WrongRecord { expected, found }));
-    let mut proof = ledger.reversal_proof(1, 0, act_id());
-    proof.act = user();
+    let mut proof = ledger.reversal_proof(1, 0, action_id());
+    proof.action = user();
     let expected = "an administrative action";
     assert_eq!(check(&ledger, proof), Err(ProofError::WrongRecord { expected, found }));
-    let mut proof = ledger.reversal_proof(1, 0, act_id());
-    std::mem::swap(&mut proof.reversal, &mut proof.act);
+    let mut proof = ledger.reversal_proof(1, 0, action_id());
+    std::mem::swap(&mut proof.reversal, &mut proof.action);
     assert!(matches!(check(&ledger, proof), Err(ProofError::WrongRecord { .. })));
 }
 
 #[test]
 fn both_rows_must_share_a_header_and_all_headers_must_be_certified() {
     let mut ledger = sample(1);
-    let before = ledger.reversal_proof(1, 0, act_id());
+    let before = ledger.reversal_proof(1, 0, action_id());
     ledger.block(&[&|hash| vec![balance(1, 9, 6, hash)]]);
-    let after = ledger.reversal_proof(1, 0, act_id());
+    let after = ledger.reversal_proof(1, 0, action_id());
     assert!(check(&ledger, before.clone()).is_ok() && check(&ledger, after.clone()).is_ok());
-    for (reversal, act) in [(&before, &after), (&after, &before)] {
-        let mixed = ReversalProof { act: act.act.clone(), ..reversal.clone() };
+    for (reversal, action) in [(&before, &after), (&after, &before)] {
+        let mixed = ReversalProof { action: action.action.clone(), ..reversal.clone() };
         let error = check(&ledger, mixed).expect_err("must refuse");
         assert!(matches!(error, ProofError::HeaderMismatch { .. }), "{error}");
     }
     let unsigned: [fn(&mut ReversalProof); 3] = [
         |proof| proof.original.at.certificate.votes.clear(),
         |proof| proof.reversal.at.certificate.votes.clear(),
-        |proof| proof.act.at.certificate.votes.clear(),
+        |proof| proof.action.at.certificate.votes.clear(),
     ];
     for change in unsigned {
         let mut proof = after.clone();
@@ -120,7 +121,7 @@ fn both_rows_must_share_a_header_and_all_headers_must_be_certified() {
 fn a_reversal_that_is_not_in_the_state_is_refused() {
     let ledger = sample(1);
     let tamper = |change: &dyn Fn(&mut ReversalProof)| {
-        let mut proof = ledger.reversal_proof(1, 0, act_id());
+        let mut proof = ledger.reversal_proof(1, 0, action_id());
         change(&mut proof);
         check(&ledger, proof).expect_err("must refuse")
     };
@@ -131,7 +132,7 @@ fn a_reversal_that_is_not_in_the_state_is_refused() {
     });
     assert!(state_root(&amount), "{amount}");
     let done = tamper(&|proof| {
-        let Record::Act(record) = &mut proof.act.row.record else { panic!() };
+        let Record::Action(record) = &mut proof.action.row.record else { panic!() };
         record.reason.code = "ERROR".to_owned();
     });
     assert!(state_root(&done), "{done}");
@@ -149,31 +150,31 @@ fn ledger_with_rows(
     ledger.block(&[&|hash| vec![balance(1, 1, 5, hash)]]);
     let original = record(&ledger, 1, 0);
     ledger.block(&[&|hash| make_rows(&original, hash)]);
-    let proof = ledger.reversal_proof(1, 0, act_id());
+    let proof = ledger.reversal_proof(1, 0, action_id());
     (ledger, proof)
 }
 
 #[test]
 fn the_action_must_be_executed_and_order_this_reversal() {
     let other = TransactionId(Hash([9; 32]));
-    let acts = |act_of: &dyn Fn(TransactionId) -> AdminAction, status, kind| {
+    let actions = |action_of: &dyn Fn(TransactionId) -> AdminAction, status, kind| {
         let (ledger, proof) = ledger_with_rows(|original, hash| {
-            let order = act_of(original.id);
-            vec![act(act_id(), order, status, hash), reversal(original, kind, 1, hash)]
+            let order = action_of(original.id);
+            vec![action(action_id(), order, status, hash), reversal(original, kind, 1, hash)]
         });
         check(&ledger, proof).map(|_| ()).map_err(|error| error.to_string())
     };
-    let refused = |act_of: &dyn Fn(TransactionId) -> AdminAction, kind| {
-        let error = acts(act_of, ActionStatus::Done, kind).expect_err("must refuse");
+    let refused = |action_of: &dyn Fn(TransactionId) -> AdminAction, kind| {
+        let error = actions(action_of, ActionStatus::Done, kind).expect_err("must refuse");
         assert!(error.contains("does not reverse transaction"), "{error}");
     };
     let (reversed, followed) = (ReversalKind::Reversed, ReversalKind::Followed);
     let names = |id: TransactionId| reverse(1, &[other, id], &[]);
     let follows = |id: TransactionId| reverse(1, &[other], &[id]);
-    assert_eq!(acts(&names, ActionStatus::Done, reversed), Ok(()));
-    assert_eq!(acts(&follows, ActionStatus::Done, followed), Ok(()));
+    assert_eq!(actions(&names, ActionStatus::Done, reversed), Ok(()));
+    assert_eq!(actions(&follows, ActionStatus::Done, followed), Ok(()));
     for status in [ActionStatus::Proposed, ActionStatus::Waiting(0), ActionStatus::Rejected] {
-        let error = acts(&names, status, reversed).expect_err("must refuse");
+        let error = actions(&names, status, reversed).expect_err("must refuse");
         assert!(error.contains("has not been executed"), "{error}");
     }
     refused(&names, followed);
@@ -188,24 +189,24 @@ fn the_action_must_be_executed_and_order_this_reversal() {
 
 #[test]
 fn a_different_action_or_transaction_record_is_rejected() {
-    let other_action = ActId(spread(71));
+    let other_action = ActionId(spread(71));
     let (ledger, _) = ledger_with_rows(|original, hash| {
         let order = || reverse(1, &[original.id], &[]);
         vec![
-            act(act_id(), order(), ActionStatus::Done, hash),
-            act(other_action, order(), ActionStatus::Done, hash),
+            action(action_id(), order(), ActionStatus::Done, hash),
+            action(other_action, order(), ActionStatus::Done, hash),
             reversal(original, ReversalKind::Reversed, 1, hash),
         ]
     });
     let proof = ledger.reversal_proof(1, 0, other_action);
-    let (expected, found) = (act_id(), other_action);
+    let (expected, found) = (action_id(), other_action);
     assert_eq!(check(&ledger, proof), Err(ProofError::ActionMismatch { expected, found }));
 
     let (ledger, proof) = ledger_with_rows(|original, hash| {
         let moved = TransactionRecord { position: 1, ..original.clone() };
         let order = reverse(1, &[original.id], &[]);
         vec![
-            act(act_id(), order, ActionStatus::Done, hash),
+            action(action_id(), order, ActionStatus::Done, hash),
             reversal(&moved, ReversalKind::Reversed, 1, hash),
         ]
     });

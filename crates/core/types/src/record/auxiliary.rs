@@ -7,7 +7,7 @@
 use crate::amount::Amount;
 use crate::hash::Hash;
 use crate::id::{
-    ActId, BundleId, ClaimId, PendingId, ScheduleId, TokenId, TransactionId, UserId, WalletId,
+    ActionId, BundleId, ClaimId, PendingId, ScheduleId, TokenId, TransactionId, UserId, WalletId,
 };
 use crate::money::{
     AdminAction, Condition, Direction, FreezeTarget, Leg, OnInsufficientFunds, Reason, Recurrence,
@@ -185,7 +185,8 @@ pub struct ScheduleRecord {
     /// Total number of due dates; unlimited if absent.
     pub times: Option<u32>,
     /// The behaviour when a payment cannot be made.
-    pub when_short: OnInsufficientFunds,
+    #[serde(alias = "when_short")]
+    pub on_insufficient_funds: OnInsufficientFunds,
     /// Payment reference.
     pub reference: String,
     /// Zero-based index of the current due date.
@@ -197,7 +198,8 @@ pub struct ScheduleRecord {
     /// Number of successful payments.
     pub paid: u32,
     /// The latest attempt.
-    pub last: Option<ScheduleAttempt>,
+    #[serde(alias = "last")]
+    pub last_attempt: Option<ScheduleAttempt>,
     /// The current status.
     pub status: ScheduleStatus,
 }
@@ -240,17 +242,19 @@ pub enum ActionStatus {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct ActionRecord {
     /// The action id.
-    pub id: ActId,
+    pub id: ActionId,
     /// Version and hash links.
     pub links: Links,
     /// The action.
-    pub act: AdminAction,
+    #[serde(alias = "act", deserialize_with = "crate::legacy::action")]
+    pub action: AdminAction,
     /// The justification.
     pub reason: Reason,
     /// The user who proposed the action.
     pub maker: UserId,
     /// The holders who approved, in order of approval, including the maker.
-    pub agreed: Vec<UserId>,
+    #[serde(alias = "agreed")]
+    pub approved_by: Vec<UserId>,
     /// The user who rejected the action, if any.
     pub rejected_by: Option<UserId>,
     /// Last ledger time at which holders can approve.
@@ -283,7 +287,8 @@ pub struct TermsRecord {
     /// Minimum balance that must remain in the wallet.
     pub floor: Amount,
     /// The action that set these terms.
-    pub act: ActId,
+    #[serde(alias = "act")]
+    pub action: ActionId,
 }
 
 /// An active freeze.
@@ -309,7 +314,8 @@ pub struct FreezeRecord {
     /// The freeze; `None` after it was lifted.
     pub freeze: Option<Freeze>,
     /// The action that created this version.
-    pub act: ActId,
+    #[serde(alias = "act")]
+    pub action: ActionId,
     /// The justification, copied from the action.
     pub reason: Reason,
 }
@@ -366,7 +372,8 @@ pub struct ReversalRecord {
     /// Hash of the token record, with its policy, before the reversal.
     pub token_record: Hash,
     /// The action that ordered the reversal, which records the authority and the reason.
-    pub act: ActId,
+    #[serde(alias = "act")]
+    pub action: ActionId,
     /// The effect on each wallet. For a followed transaction, the amounts that it had passed on.
     pub moves: Vec<ReversalMove>,
 }
@@ -389,7 +396,8 @@ pub struct ClaimRecord {
     /// Amount repaid so far.
     pub paid: Amount,
     /// The reversal action that created the claim.
-    pub act: ActId,
+    #[serde(alias = "act")]
+    pub action: ActionId,
 }
 
 /// A salted commitment to a personal attribute of a user. The attribute itself is stored off the

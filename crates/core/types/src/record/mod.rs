@@ -53,7 +53,8 @@ pub enum Table {
     /// Wallet states by wallet id and token number.
     WalletStates = 3,
     /// Pending payments by id.
-    Pendings = 4,
+    #[serde(alias = "pendings")]
+    PendingPayments = 4,
     /// On-ledger bundles by id.
     Bundles = 5,
     /// Scheduled and recurring payments by id.
@@ -61,7 +62,8 @@ pub enum Table {
     /// Holders of roles by scope and role.
     Authorities = 7,
     /// Administrative actions by id.
-    Acts = 8,
+    #[serde(alias = "acts")]
+    Actions = 8,
     /// Wallet terms by wallet id and token number.
     Terms = 9,
     /// Freezes by target and token number.
@@ -93,11 +95,11 @@ impl Table {
         Self::Wallets,
         Self::Tokens,
         Self::WalletStates,
-        Self::Pendings,
+        Self::PendingPayments,
         Self::Bundles,
         Self::Schedules,
         Self::Authorities,
-        Self::Acts,
+        Self::Actions,
         Self::Terms,
         Self::Freezes,
         Self::Reversals,
@@ -113,11 +115,11 @@ impl Table {
 
     /// The auxiliary tables ([`crate::record::auxiliary`]), in the order of the state root.
     pub const AUXILIARY: [Self; 16] = [
-        Self::Pendings,
+        Self::PendingPayments,
         Self::Bundles,
         Self::Schedules,
         Self::Authorities,
-        Self::Acts,
+        Self::Actions,
         Self::Terms,
         Self::Freezes,
         Self::Reversals,
@@ -445,7 +447,7 @@ pub enum Record {
     WalletState(WalletStateRecord),
     /// A row of `transactions`.
     Transaction(Box<TransactionRecord>),
-    /// A row of `pendings`.
+    /// A row of `pending_payments`.
     Pending(Box<PendingRecord>),
     /// A row of `bundles`.
     Bundle(Box<BundleRecord>),
@@ -453,8 +455,9 @@ pub enum Record {
     Schedule(Box<ScheduleRecord>),
     /// A row of `authorities`.
     Authority(Box<AuthorityRecord>),
-    /// A row of `acts`.
-    Act(Box<ActionRecord>),
+    /// A row of `actions`.
+    #[serde(alias = "act")]
+    Action(Box<ActionRecord>),
     /// A row of `terms`.
     Terms(Box<TermsRecord>),
     /// A row of `freezes`.
@@ -556,13 +559,13 @@ impl Record {
                 (Table::WalletStates, RowKey::wallet_state(record.wallet, record.token))
             }
             Self::Transaction(_) => return None,
-            Self::Pending(record) => (Table::Pendings, RowKey::item(record.id.0)),
+            Self::Pending(record) => (Table::PendingPayments, RowKey::item(record.id.0)),
             Self::Bundle(record) => (Table::Bundles, RowKey::item(record.id.0)),
             Self::Schedule(record) => (Table::Schedules, RowKey::item(record.id.0)),
             Self::Authority(record) => {
                 (Table::Authorities, RowKey::authority(record.scope, record.role))
             }
-            Self::Act(record) => (Table::Acts, RowKey::item(record.id.0)),
+            Self::Action(record) => (Table::Actions, RowKey::item(record.id.0)),
             Self::Terms(record) => {
                 (Table::Terms, RowKey::wallet_state(record.wallet, record.token))
             }
@@ -595,7 +598,7 @@ impl Record {
             Self::Bundle(record) => &record.links,
             Self::Schedule(record) => &record.links,
             Self::Authority(record) => &record.links,
-            Self::Act(record) => &record.links,
+            Self::Action(record) => &record.links,
             Self::Terms(record) => &record.links,
             Self::Freeze(record) => &record.links,
             Self::Reversal(record) => &record.links,
@@ -622,7 +625,7 @@ impl Record {
             Self::Bundle(record) => &mut record.links,
             Self::Schedule(record) => &mut record.links,
             Self::Authority(record) => &mut record.links,
-            Self::Act(record) => &mut record.links,
+            Self::Action(record) => &mut record.links,
             Self::Terms(record) => &mut record.links,
             Self::Freeze(record) => &mut record.links,
             Self::Reversal(record) => &mut record.links,

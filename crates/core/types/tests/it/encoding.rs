@@ -23,7 +23,7 @@ use kanjo_types::block::{
 use kanjo_types::codec::{Compact, from_bytes, to_bytes};
 use kanjo_types::genesis::{Genesis, GenesisWallet};
 use kanjo_types::hash::{TAG_SIGNERS, digest};
-use kanjo_types::id::{ActId, BundleId, ClaimId, PendingId, ScheduleId};
+use kanjo_types::id::{ActionId, BundleId, ClaimId, PendingId, ScheduleId};
 use kanjo_types::money::{ReversalEvidence, attribute_commitment};
 use kanjo_types::policy::Policy;
 use kanjo_types::record::{Record, RowKey};
@@ -214,7 +214,7 @@ fn item_ids(all: &mut Vec<Vector>) {
             all.push(vector(stringify!($kind), name, &id, &derived(id.to_string())));
         )*};
     }
-    item!(PendingId BundleId ScheduleId ActId ClaimId);
+    item!(PendingId BundleId ScheduleId ActionId ClaimId);
 }
 
 macro_rules! derive_item {
@@ -296,7 +296,7 @@ fn derive(vector: &Vector) -> Vec<(String, String)> {
         "PendingId" => derive_item!(PendingId, vector),
         "BundleId" => derive_item!(BundleId, vector),
         "ScheduleId" => derive_item!(ScheduleId, vector),
-        "ActId" => derive_item!(ActId, vector),
+        "ActionId" => derive_item!(ActionId, vector),
         "ClaimId" => derive_item!(ClaimId, vector),
         "NettingId" => {
             let id: NettingId = check_round_trip(vector);
@@ -322,7 +322,7 @@ fn derive(vector: &Vector) -> Vec<(String, String)> {
             let signed: SignedTransaction = check_round_trip(vector);
             let refusal = signed.body.validate().err().map(|refused| refused.refusal);
             let is_system = signed.body.author == LEDGER;
-            assert_eq!(refusal, is_system.then_some(Refusal::LedgerOnly));
+            assert_eq!(refusal, is_system.then_some(Refusal::SystemOnly));
             let decoded = decode_signed(&hex::decode(&vector.bytes).expect("hex"));
             assert_eq!(decoded, Ok((signed.clone(), signed.body.id())));
             vec![derived("id", signed.body.id()), derived("witness", signed.witness())]
@@ -382,9 +382,9 @@ fn vectors_cover_every_operation_record_and_table() {
         .map(|vector| if vector.name == "define: create" { "00" } else { &vector.bytes[76..78] })
         .collect();
     assert_eq!(changes.len(), 10);
-    let acts = vectors.iter().filter(|vector| vector.name.starts_with("act: "));
-    let acts: BTreeSet<&str> = acts.map(|vector| &vector.bytes[2..4]).collect();
-    assert_eq!(acts.len(), 10);
+    let actions = vectors.iter().filter(|vector| vector.name.starts_with("action: "));
+    let actions: BTreeSet<&str> = actions.map(|vector| &vector.bytes[2..4]).collect();
+    assert_eq!(actions.len(), 10);
     let tables = vectors.iter().filter_map(|vector| vector.derived.get("table"));
     assert_eq!(tables.collect::<BTreeSet<_>>().len(), kanjo_types::Table::ALL.len());
 }

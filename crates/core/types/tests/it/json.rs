@@ -158,9 +158,9 @@ fn read(value: Value) -> Operation {
 #[test]
 fn omitted_fields_get_their_defaults() {
     let (_, user, from, to) = ids();
-    let order = |act: Value| {
-        json!({"type": "act",
-               "order": {"act": act, "reason": {"code": "X"}, "expires_ms": 1}})
+    let order = |action: Value| {
+        json!({"type": "action",
+               "request": {"action": action, "reason": {"code": "X"}, "expires_ms": 1}})
     };
     let cases = [
         json!({"type": "create_token", "symbol": "USD", "name": "x", "decimals": 2, "issuer": user}),
@@ -173,11 +173,11 @@ fn omitted_fields_get_their_defaults() {
         json!({"type": "propose_bundle", "parties": [user], "expires_ms": 1,
                "legs": [{"token": 1, "from": from, "to": to, "amount": "1"}]}),
         json!({"type": "schedule", "token": 1, "from": from, "to": to, "amount": "1",
-               "first_ms": 1, "when_short": "skip"}),
-        order(json!({"act": "set_terms", "token": 1, "wallet": to, "approved": true})),
-        order(json!({"act": "freeze", "token": 1, "target": "token", "direction": "both"})),
-        order(json!({"act": "reverse", "token": 1, "originals": []})),
-        json!({"type": "approve_act", "act": money::act_id()}),
+               "first_ms": 1, "on_insufficient_funds": "skip"}),
+        order(json!({"type": "set_terms", "token": 1, "wallet": to, "approved": true})),
+        order(json!({"type": "freeze", "token": 1, "target": "token", "direction": "both"})),
+        order(json!({"type": "reverse", "token": 1, "originals": []})),
+        json!({"type": "approve_action", "action": money::action_id()}),
     ];
     for case in cases {
         let operation = read(case.clone());
@@ -188,8 +188,9 @@ fn omitted_fields_get_their_defaults() {
     }
     let missing = json!({"type": "schedule", "token": 1, "from": from, "to": to, "amount": "1",
                          "first_ms": 1});
-    let error = serde_json::from_value::<Operation>(missing).expect_err("when_short is required");
-    assert!(error.to_string().contains("when_short"), "{error}");
+    let error = serde_json::from_value::<Operation>(missing)
+        .expect_err("on_insufficient_funds is required");
+    assert!(error.to_string().contains("on_insufficient_funds"), "{error}");
 }
 
 #[test]

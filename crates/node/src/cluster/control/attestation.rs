@@ -212,7 +212,7 @@ impl Appraiser {
         }
         let bus = &self.cluster.bus;
         let answer = bus
-            .call(member, Topic::Evidence, Bytes::copy_from_slice(&nonce), REQUEST_TIMEOUT)
+            .call(member, Topic::Attestation, Bytes::copy_from_slice(&nonce), REQUEST_TIMEOUT)
             .await;
         let is_good =
             self.appraise_response(member, &nonce, answer.map_err(|error| error.to_string()));

@@ -3,7 +3,7 @@
 //!
 //! | status | condition | action |
 //! |---|---|---|
-//! | standby, left, ejected | caught up, binary allowed | sign `Return`, send it to the leader |
+//! | standby, left, ejected | caught up, binary allowed | sign `Rejoin`, send it to the leader |
 //! | voting | binary not allowed, others continue | sign `Leave` |
 //! | removed | | report it and stop |
 
@@ -74,7 +74,7 @@ impl Manager {
             return;
         }
         self.state.next_attempt = Instant::now() + REQUEST_TIMEOUT;
-        let notice = Notice::Return { member: self.cluster.me };
+        let notice = Notice::Rejoin { member: self.cluster.me };
         match self.sign(membership.epoch, &notice).await {
             Ok(statement) => self.submit_notice(notice, vec![statement]).await,
             Err(error) => tracing::warn!(%error, "the sentinel did not sign the return notice"),

@@ -128,7 +128,7 @@ fn stronger_node(me: u16, cluster: &ClusterState) -> Option<u16> {
     let is_first = |one: &&Assignment| one.role == NodeRole::Coordination;
     let first = roles.iter().find(is_first).map(|one| one.node).filter(|node| *node != me)?;
     let reports = cluster.telemetry.fresh();
-    let capacity = |node: u16| reports.get(&node).map(|one| one.checks_per_s);
+    let capacity = |node: u16| reports.get(&node).map(|one| one.verifications_per_s);
     (capacity(first)? > capacity(me)?.saturating_mul(2)).then_some(first)
 }
 
@@ -501,7 +501,7 @@ impl Manager {
 
     async fn handle_request(&mut self, from: u16, body: &[u8]) -> Result<Bytes, String> {
         match codec::from_bytes(body).map_err(|error| error.to_string())? {
-            MembershipRequest::Submit { notice, statements } => {
+            MembershipRequest::Submit { notice, signatures } => {
                 if self.raft.status().role != Role::Leader {
                     return Err("this node is not the leader".to_owned());
                 }
@@ -510,7 +510,7 @@ impl Manager {
                 failover::check_notice(&notice, &membership, self.cluster.me, &reachable)?;
                 tracing::info!(from, ?notice, "received a membership notice");
                 self.sequencer
-                    .try_send(ToSequencer::Notice(notice, statements))
+                    .try_send(ToSequencer::Notice(notice, signatures))
                     .map_err(|error| error.to_string())?;
                 Ok(Bytes::new())
             }
@@ -524,14 +524,14 @@ impl Manager {
     }
 
     /// Submits a notice to the ledger through the leader.
-    pub(crate) async fn submit_notice(&mut self, notice: Notice, statements: Vec<NoticeSignature>) {
+    pub(crate) async fn submit_notice(&mut self, notice: Notice, signatures: Vec<NoticeSignature>) {
         let raft = self.raft.status();
         if raft.role == Role::Leader {
-            let _ = self.sequencer.try_send(ToSequencer::Notice(notice, statements));
+            let _ = self.sequencer.try_send(ToSequencer::Notice(notice, signatures));
             return;
         }
         let Some(leader) = raft.leader else { return };
-        let body = Bytes::from(codec::to_bytes(&MembershipRequest::Submit { notice, statements }));
+        let body = Bytes::from(codec::to_bytes(&MembershipRequest::Submit { notice, signatures }));
         if let Err(error) =
             self.cluster.bus.call(leader, Topic::Notices, body, REQUEST_TIMEOUT).await
         {

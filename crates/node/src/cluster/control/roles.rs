@@ -35,7 +35,7 @@ pub(crate) const OTHERS_MAX: usize = 1_024;
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct TelemetryReport {
     /// Signature verifications per second across all cores.
-    pub checks_per_s: u64,
+    pub verifications_per_s: u64,
     /// Free bytes on the data volume.
     pub disk_free: u64,
     /// Newest final height.
@@ -135,7 +135,7 @@ fn candidates<'a>(
         let is_active = !matches!(
             member.status,
             kanjo_types::membership::MemberStatus::Removed
-                | kanjo_types::membership::MemberStatus::Doubted
+                | kanjo_types::membership::MemberStatus::Quarantined
         );
         (is_active && !is_suspected(telemetry, number)).then(|| Candidate {
             number,
@@ -164,7 +164,7 @@ pub(crate) fn assign(
                 fits.then(|| format!("executor, {} behind", heights(one.lag)))
             }),
             NodeRole::Worker => assign_each(role, &eligible, |one| {
-                let capacity = one.telemetry.checks_per_s;
+                let capacity = one.telemetry.verifications_per_s;
                 one.executes().then(|| format!("executor, {capacity} signature checks/s"))
             }),
             NodeRole::Persistence => persistence(&eligible),
@@ -241,8 +241,8 @@ fn coordination(eligible: &[&Candidate<'_>]) -> Option<Assignment> {
         fit.iter().copied().filter(|one| one.in_time >= IN_TIME_MIN).collect();
     let (among, note) =
         if reliable.is_empty() { (fit, ", none of which votes in time") } else { (reliable, "") };
-    let best = best_by(&among, |one| one.telemetry.checks_per_s)?;
-    let capacity = best.telemetry.checks_per_s;
+    let best = best_by(&among, |one| one.telemetry.verifications_per_s)?;
+    let capacity = best.telemetry.verifications_per_s;
     let why = format!(
         "highest capacity ({capacity} signature checks/s) of {} voters that are up-to-date \
             executors{note}; timely votes: {} of 1000",

@@ -89,7 +89,7 @@ impl Telemetry {
         let suspected: BTreeSet<u16> =
             cluster.suspicions().into_iter().map(|(member, _, _)| member).collect();
         let own = TelemetryReport {
-            checks_per_s: checks_per_s(shared.config.verify_threads()),
+            verifications_per_s: verifications_per_s(shared.config.verify_threads()),
             disk_free: crate::persist::data::disk_free(&shared.config.data).unwrap_or(0),
             height: shared.tip().height,
             round_trips: round_trips.take(OTHERS_MAX).collect(),
@@ -99,7 +99,7 @@ impl Telemetry {
             binary_hash: cluster.binary_hash(),
         };
         let message = [&[VERSION], codec::to_bytes(&own).as_slice()].concat();
-        cluster.bus.publish(Topic::Measures, Bytes::from(message));
+        cluster.bus.publish(Topic::Telemetry, Bytes::from(message));
         self.by_node.lock().insert(cluster.me, (Instant::now(), own));
     }
 
@@ -140,7 +140,7 @@ pub(crate) fn mask(roles: &[NodeRole]) -> u8 {
 
 /// Returns this machine's signature verifications per second: the single-thread rate, measured once
 /// per process, times `threads`.
-fn checks_per_s(threads: usize) -> u64 {
+fn verifications_per_s(threads: usize) -> u64 {
     static ONE_THREAD: OnceLock<u64> = OnceLock::new();
     let one = *ONE_THREAD.get_or_init(benchmark);
     one.saturating_mul(threads as u64)

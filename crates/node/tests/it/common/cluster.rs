@@ -157,7 +157,7 @@ fn open_signer(dir: &Path, vote_seed: [u8; 32], genesis: &Genesis, n: usize) -> 
         guard: slot("guard"),
         counter: slot("counter"),
         unsynced: None,
-        epoch_heights: NonZeroU64::new(64).expect("not zero"),
+        counter_sync_heights: NonZeroU64::new(64).expect("not zero"),
     };
     let certificate = genesis.voters[n].certificate();
     LocalSigner::open(parts, genesis.chain_id(), &certificate, Hash([3; 32])).expect("a signer")
@@ -203,7 +203,7 @@ impl Cluster {
                 name: format!("node-{}", n + 1),
                 key,
                 kind: if n < executors { MemberKind::Executor } else { MemberKind::Witness },
-                link: Some(VoterEndpoint {
+                endpoint: Some(VoterEndpoint {
                     key: link.public(),
                     address: format!("127.0.0.1:{}", kanjo_testing::free_port()),
                     api: format!("http://{api}"),
@@ -321,7 +321,7 @@ impl Cluster {
 
     /// Returns whether member `n` reports itself as the leader.
     pub fn leads(&self, n: usize) -> bool {
-        self.client(n).cluster().is_ok_and(|status| status.leader == Some(status.me))
+        self.client(n).cluster().is_ok_and(|status| status.leader == Some(status.member))
     }
 
     pub fn transaction(&self, from: usize, to: usize, amount: u128) -> SignedTransaction {
@@ -391,7 +391,7 @@ impl Cluster {
         let Ok(status) = self.client(n).cluster() else { return Default::default() };
         let is_voter = |node: &&NodeView| node.status == MemberStatus::Voting;
         let voters = status.nodes.iter().filter(is_voter).map(|node| node.number);
-        (voters.collect(), status.engine_voters)
+        (voters.collect(), status.raft_voters)
     }
 
     pub fn running(&self) -> Vec<usize> {

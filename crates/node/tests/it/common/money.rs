@@ -32,7 +32,7 @@ pub const LATER: u64 = NOON + 10_000_000;
 pub fn policy(ledger: &TestLedger) -> Policy {
     Policy {
         freezable: true,
-        reversal: Some(ReversalRule { window_ms: 86_400_000, moved_on: ClawbackPolicy::Claim }),
+        reversal: Some(ReversalRule { window_ms: 86_400_000, clawback: ClawbackPolicy::Claim }),
         fee: Some(Fee { flat: Amount(1), basis_points: 100, receiver: ledger.wallets[0] }),
         credit: true,
         floors: true,
@@ -144,14 +144,17 @@ pub fn schedule(
         first_ms,
         every: Some(kanjo_types::money::Recurrence::Milliseconds(60_000)),
         times: Some(times),
-        when_short: OnInsufficientFunds::Skip,
+        on_insufficient_funds: OnInsufficientFunds::Skip,
         reference: String::new(),
     }
 }
 
-pub fn act(act: AdminAction, evidence: Vec<ReversalEvidence>) -> Operation {
+pub fn action(action: AdminAction, evidence: Vec<ReversalEvidence>) -> Operation {
     let reason = Reason { code: "COURT_ORDER".to_owned(), reference: "file 7".to_owned() };
-    Operation::Act { order: Box::new(ActionRequest { act, reason, expires_ms: LATER }), evidence }
+    Operation::Action {
+        request: Box::new(ActionRequest { action, reason, expires_ms: LATER }),
+        evidence,
+    }
 }
 
 /// Sends a GET that must succeed and deserializes the response.
@@ -206,7 +209,7 @@ pub fn stop_and_audit(ledger: &TestLedger, node: RunningNode) {
 }
 
 pub fn evidence(address: SocketAddr, id: TransactionId) -> ReversalEvidence {
-    read(address, &format!("/v1/transactions/{id}/evidence"))
+    read(address, &format!("/v1/transactions/{id}/reversal-evidence"))
 }
 
 pub fn proven(ledger: &TestLedger, address: SocketAddr, path: &str) -> Fact {

@@ -72,7 +72,7 @@ impl Banks {
 
     pub fn status(&self, name: &str) -> (i128, Vec<BilateralPosition>) {
         match self.request(name, &Request::Status) {
-            Response::Status { position, with, .. } => (position, with),
+            Response::Status { position, counterparties, .. } => (position, counterparties),
             other => panic!("{other:?}"),
         }
     }
@@ -96,13 +96,13 @@ impl Banks {
     /// Waits until this bank reports a delivery error that contains `fragment`.
     pub async fn wait_for_error(&self, name: &str, fragment: &str) {
         let is = |other: &BilateralPosition| {
-            other.trouble.as_ref().is_some_and(|why| why.contains(fragment))
+            other.error.as_ref().is_some_and(|why| why.contains(fragment))
         };
         self.wait_until(name, |others| others.iter().any(is)).await;
     }
 
     /// Waits until all obligations of this bank have been accepted.
     pub async fn wait_until_signed(&self, name: &str) {
-        self.wait_until(name, |others| others.iter().all(|other| other.waiting == 0)).await;
+        self.wait_until(name, |others| others.iter().all(|other| other.unaccepted == 0)).await;
     }
 }

@@ -37,7 +37,7 @@ fn signatures_hold_for_one_arrangement_only() {
     for other in [
         changed(&all, |card| card.name = "Budo".to_owned()),
         changed(&all, |card| card.bic = None),
-        changed(&all, |card| card.connects = [1; 32]),
+        changed(&all, |card| card.transport_key = [1; 32]),
         Arrangement { decimals: 0, ..all.clone() },
     ] {
         assert_ne!(id(&other), id(&all));
@@ -76,11 +76,11 @@ fn preferences_apply_to_other_banks_and_outlive_the_arrangement() {
     let yen = Arrangement { currency: "JPY".to_owned(), ..banks.all.clone() };
     assert!(PreferencesFile::read(&banks.path("Asa"), &yen).is_err(), "the currency differs");
     let preferences = read.resolve(&banks.all);
-    assert_eq!(preferences.to_one.into_iter().collect::<Vec<_>>(), [(Party(1), 7)]);
+    assert_eq!(preferences.bilateral.into_iter().collect::<Vec<_>>(), [(Party(1), 7)]);
     assert_eq!(preferences.priorities.into_iter().collect::<Vec<_>>(), [(Party(2), 3)]);
     let mut fewer = banks.all.clone();
     fewer.banks.remove(1);
-    assert!(read.resolve(&fewer).to_one.is_empty(), "the bank has left the arrangement");
+    assert!(read.resolve(&fewer).bilateral.is_empty(), "the bank has left the arrangement");
     let lifted = with(read, &limit("Botan", None)).expect("another bank");
-    assert!(lifted.to_one.is_empty() && lifted.priorities.len() == 1);
+    assert!(lifted.bilateral.is_empty() && lifted.priorities.len() == 1);
 }

@@ -35,7 +35,7 @@ impl Botan {
     /// Starts the fake terminal with Botan's keys, connected to Asa's terminal.
     async fn run(banks: &Banks) -> Arc<Mesh> {
         let [asa, botan, _] = banks.all.banks.as_slice() else { panic!("three banks") };
-        let peer = Peer { number: 0, key: asa.connects, address: asa.address.clone() };
+        let peer = Peer { number: 0, key: asa.transport_key, address: asa.address.clone() };
         let config = MeshConfig {
             chain: banks.all.roster().id().0,
             me: 1,

@@ -45,7 +45,7 @@ async fn ring_status(banks: &Banks, name: &str, is: impl Fn(&RingStatus) -> bool
 
 fn call(order: &[&str], is_masked: bool) -> Request {
     let order = order.iter().map(|name| (*name).to_owned()).collect();
-    Request::Ring(RingRequest::Call { order, is_masked })
+    Request::Ring(RingRequest::Start { order, is_masked })
 }
 
 const ORDER: [&str; 3] = ["Cha", "asa", "Botan"];
@@ -56,7 +56,7 @@ async fn a_ring_fails_if_a_bank_has_not_opted_in() {
     let refused = |id, why: &'static str| {
         let is = move |ring_status: &RingStatus| {
             ring_status.id == id
-                && ring_status.trouble.as_ref().is_some_and(|ring_status| ring_status.contains(why))
+                && ring_status.error.as_ref().is_some_and(|ring_status| ring_status.contains(why))
         };
         ring_status(&banks, "Asa", is)
     };
@@ -74,13 +74,13 @@ async fn a_ring_goes_around_where_all_banks_take_part() {
     running.iter().for_each(|one| one.service.join_rings(JoinPolicy::Any));
     let closed = |id| {
         move |ring_status: &RingStatus| {
-            ring_status.id == id && ring_status.closed.as_deref() == Some("0")
+            ring_status.id == id && ring_status.imbalance.as_deref() == Some("0")
         }
     };
     let id = begin(&banks, "Asa", &call(&ORDER, false));
     let asa = ring_status(&banks, "Asa", closed(id)).await;
     assert_eq!((asa.order.join(" "), asa.is_masked), ("Cha Asa Botan".to_owned(), false));
-    assert_eq!((asa.got.as_deref(), asa.sent.as_deref()), (Some("-200"), Some("200")));
+    assert_eq!((asa.received.as_deref(), asa.sent.as_deref()), (Some("-200"), Some("200")));
     for name in NAMES {
         ring_status(&banks, name, closed(id)).await;
     }
@@ -105,13 +105,13 @@ async fn a_ring_can_be_configured_with_successors_only() {
         [("Botan", "Cha", false), ("Cha", "Asa", false), ("Asa", "Botan", true)]
     {
         let next = Some(next.to_owned());
-        let order = RingRequest::Beside { id: 7, next, begins, is_masked: true };
+        let order = RingRequest::Manual { id: 7, next, begins, is_masked: true };
         assert_eq!(begin(&banks, name, &Request::Ring(order)), 7);
     }
     for name in NAMES {
         let ring_status =
-            ring_status(&banks, name, |ring_status| ring_status.closed.is_some()).await;
-        assert_eq!((ring_status.id, ring_status.closed.as_deref()), (7, Some("0")));
-        assert!(ring_status.order.is_empty() && ring_status.trouble.is_none());
+            ring_status(&banks, name, |ring_status| ring_status.imbalance.is_some()).await;
+        assert_eq!((ring_status.id, ring_status.imbalance.as_deref()), (7, Some("0")));
+        assert!(ring_status.order.is_empty() && ring_status.error.is_none());
     }
 }

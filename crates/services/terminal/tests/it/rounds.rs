@@ -10,7 +10,7 @@ use kanjo_terminal::service::RunningTerminal;
 use kanjo_types::genesis::{
     Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
-use kanjo_types::netting::NettingTimes;
+use kanjo_types::netting::NettingTimeouts;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{
     Access, Amount, Genesis, NettingId, Operation, Policy, PublicKey, TokenId, WalletId,
@@ -21,8 +21,8 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 const EUR: TokenId = TokenId(1);
-const TIMES: NettingTimes =
-    NettingTimes { gathering_ms: 3_000, proving_ms: 3_000, round_ms: 20_000 };
+const TIMES: NettingTimeouts =
+    NettingTimeouts { gathering_ms: 3_000, proving_ms: 3_000, round_ms: 20_000 };
 
 fn issuer() -> SecretKey {
     SecretKey::from_seed(KeyKind::Ed25519, [1; 32]).expect("any seed is a key")
@@ -86,7 +86,7 @@ async fn until(what: &str, is: impl Fn() -> bool) {
 /// Waits until this bank reports that `round` ended with an outcome containing `how`.
 async fn ended(banks: &Banks, name: &str, round: u64, how: &str) {
     let is = || {
-        let last = on_ledger(banks, name).last.unwrap_or_default();
+        let last = on_ledger(banks, name).last_round.unwrap_or_default();
         last.starts_with(&format!("round {round} ")) && last.contains(how)
     };
     let start = Instant::now();
@@ -120,7 +120,7 @@ fn arrange(banks: &Banks, genesis: &Genesis, client: &Client) {
         submit(Operation::Issue { token: EUR, to, amount: Amount(1_000) });
     }
     let (context, members) = (banks.all.context(), banks.all.members());
-    submit(Operation::CreateNetting { token: EUR, context, members, times: TIMES });
+    submit(Operation::CreateNetting { token: EUR, context, members, timeouts: TIMES });
 }
 
 async fn owe(banks: &Banks, owed: &[(&str, &str, u64)]) {
@@ -140,7 +140,8 @@ async fn banks_settle_on_the_ledger_even_if_one_is_offline() {
     let client = Client::new(&format!("http://{}", node.address())).expect("an address");
     let mut banks = Banks::new();
     banks.node = Some(client.clone());
-    banks.all.ledger = Some(LedgerConfig { chain: genesis.chain_id(), token: EUR, times: TIMES });
+    banks.all.ledger =
+        Some(LedgerConfig { chain: genesis.chain_id(), token: EUR, timeouts: TIMES });
     banks.arrange(&banks.all);
     let mut running: Vec<RunningTerminal> = Vec::new();
     for name in NAMES {
@@ -155,7 +156,7 @@ async fn banks_settle_on_the_ledger_even_if_one_is_offline() {
     owe(&banks, &[("Asa", "Botan", 500), ("Botan", "Cha", 600), ("Cha", "Asa", 100)]).await;
     let has = |name| on_ledger(&banks, name).balance;
     until("the deposits are applied", || has("Asa") == 500 && has("Botan") == 200).await;
-    done(&banks, "Cha", &Request::Net);
+    done(&banks, "Cha", &Request::OpenRound);
     for name in NAMES {
         ended(&banks, name, 1, "settled 3 debts between banks").await;
     }
@@ -169,8 +170,10 @@ async fn banks_settle_on_the_ledger_even_if_one_is_offline() {
     owe(&banks, &[("Asa", "Botan", 60), ("Cha", "Asa", 10)]).await;
     running.pop().expect("Cha").stop().await;
     let netting = NettingId::derive(banks.all.roster().id(), EUR);
-    until("the next round can open", || banks.request("Asa", &Request::Net) == Response::Done(1))
-        .await;
+    until("the next round can open", || {
+        banks.request("Asa", &Request::OpenRound) == Response::Done(1)
+    })
+    .await;
     for name in ["Asa", "Botan"] {
         ended(&banks, name, 2, "participant 3 missed the deadline").await;
     }
@@ -181,15 +184,17 @@ async fn banks_settle_on_the_ledger_even_if_one_is_offline() {
     assert_eq!(on_ledger(&banks, "Cha").netting, netting);
 
     // A restarted terminal keeps its balance and its limits.
-    done(&banks, "Asa", &Request::Wish(PreferenceChange::Limit(None, Some(5)), true));
+    done(&banks, "Asa", &Request::SetPreference(PreferenceChange::Limit(None, Some(5)), true));
     running.remove(0).stop().await;
     running.push(banks.run("Asa").await);
     assert_eq!(has("Asa"), 40);
-    assert_eq!(on_ledger(&banks, "Asa").wishes.to_all, Some(5));
+    assert_eq!(on_ledger(&banks, "Asa").preferences.multilateral, Some(5));
     owe(&banks, &[("Asa", "Botan", 4)]).await;
     owe(&banks, &[("Asa", "Botan", 3)]).await;
-    until("the third round can open", || banks.request("Asa", &Request::Net) == Response::Done(1))
-        .await;
+    until("the third round can open", || {
+        banks.request("Asa", &Request::OpenRound) == Response::Done(1)
+    })
+    .await;
     for name in ["Asa", "Botan"] {
         ended(&banks, name, 3, "settled 1 debt between banks").await;
     }

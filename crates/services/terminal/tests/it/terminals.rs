@@ -53,10 +53,10 @@ async fn instructions_survive_restarts_and_are_delivered_once() {
     banks.wait_for_error("Asa", "unreachable").await;
     asa.stop().await;
     let asa = banks.run("Asa").await;
-    assert_eq!(banks.status("Asa").1.iter().map(|with| with.waiting).sum::<u128>(), 50);
+    assert_eq!(banks.status("Asa").1.iter().map(|with| with.unaccepted).sum::<u128>(), 50);
     let botan = banks.run("Botan").await;
     banks.wait_until_signed("Asa").await;
-    banks.wait_until("Asa", |others| others.iter().all(|other| other.trouble.is_none())).await;
+    banks.wait_until("Asa", |others| others.iter().all(|other| other.error.is_none())).await;
     assert_eq!(banks.status("Botan").0, 50);
     assert!(start(&banks.path("Botan"), Some("127.0.0.1:0"), None).await.is_err(), "one at a time");
     botan.stop().await;
@@ -99,10 +99,10 @@ async fn a_journal_failure_reports_an_unknown_outcome() {
     let banks = Banks::new();
     let running = banks.run("Asa").await;
     std::fs::remove_dir_all(banks.path("Asa").join("journal")).expect("removed");
-    assert!(matches!(banks.owe("Asa", "Botan", 1, "first"), Response::Unsure(_)));
+    assert!(matches!(banks.owe("Asa", "Botan", 1, "first"), Response::OutcomeUnknown(_)));
     assert!(matches!(banks.owe("Asa", "Botan", 1, "second"), Response::Refused(_)));
     assert!(matches!(banks.request("Asa", &Request::List), Response::Refused(_)));
     let status = banks.request("Asa", &Request::Status);
-    assert!(matches!(status, Response::Status { broken: Some(_), .. }), "{status:?}");
+    assert!(matches!(status, Response::Status { fatal_error: Some(_), .. }), "{status:?}");
     drop(running);
 }

@@ -588,7 +588,7 @@ pub(super) fn referenced_columns(expression: &Expression) -> Vec<u16> {
 /// Builds a generic error for a definition that the ledger would reject.
 pub(super) fn definition_error(result: ResultCode) -> SqlError {
     let (state, message) = match result {
-        ResultCode::TooMany => (code::LIMIT_EXCEEDED, "the definition is too large"),
+        ResultCode::LimitExceeded => (code::LIMIT_EXCEEDED, "the definition is too large"),
         _ => (state::INVALID_TABLE_DEFINITION, "the definition is invalid"),
     };
     SqlError::new(state, message)

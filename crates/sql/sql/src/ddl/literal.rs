@@ -290,7 +290,7 @@ pub(super) fn evaluation_error(result: ResultCode, kind: ColumnType) -> SqlError
             SqlError::new("22001", format!("value too long for type {name}"))
         }
         ResultCode::DivisionByZero => SqlError::new(code::DIVISION_BY_ZERO, "division by zero"),
-        ResultCode::TooMuch => SqlError::new(
+        ResultCode::WorkLimit => SqlError::new(
             state::STATEMENT_TOO_COMPLEX,
             "the expression is too expensive to evaluate",
         ),

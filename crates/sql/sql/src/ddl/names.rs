@@ -15,7 +15,7 @@ const DEFAULT_SCHEMA: &str = "public";
 
 /// Names of the built-in ledger tables in the schema `public`.
 pub(crate) const RESERVED_TABLES: &[&str] = &[
-    "acts",
+    "actions",
     "attributes",
     "authorities",
     "balances",
@@ -28,7 +28,7 @@ pub(crate) const RESERVED_TABLES: &[&str] = &[
     "netting_accounts",
     "netting_limits",
     "nettings",
-    "pendings",
+    "pending_payments",
     "receipts",
     "relations",
     "reversals",
@@ -61,10 +61,10 @@ pub(super) fn ledger_table(schema: &str, name: &str) -> Option<LedgerTable> {
         "users" => LedgerTable::Users,
         "wallets" => LedgerTable::Wallets,
         "tokens" => LedgerTable::Tokens,
-        "pendings" => LedgerTable::Pendings,
+        "pending_payments" => LedgerTable::PendingPayments,
         "bundles" => LedgerTable::Bundles,
         "schedules" => LedgerTable::Schedules,
-        "acts" => LedgerTable::Acts,
+        "actions" => LedgerTable::Actions,
         "claims" => LedgerTable::Claims,
         _ => return None,
     })

@@ -11,7 +11,7 @@ use kanjo_mvcc::Content;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::{Constraint, ForeignKeyTarget, LedgerTable};
 use kanjo_types::row::Value;
-use kanjo_types::{ActId, BundleId, ClaimId, PendingId, ScheduleId, TokenId, UserId, WalletId};
+use kanjo_types::{ActionId, BundleId, ClaimId, PendingId, ScheduleId, TokenId, UserId, WalletId};
 use std::ops::Bound;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -142,14 +142,14 @@ impl DmlContext<'_> {
                 Value::Text(symbol) => return self.has_symbol(symbol),
                 _ => return Ok(false),
             },
-            LedgerTable::Pendings => {
-                (Table::Pendings, item(parse_id::<PendingId>(value), |id| id.0))
+            LedgerTable::PendingPayments => {
+                (Table::PendingPayments, item(parse_id::<PendingId>(value), |id| id.0))
             }
             LedgerTable::Bundles => (Table::Bundles, item(parse_id::<BundleId>(value), |id| id.0)),
             LedgerTable::Schedules => {
                 (Table::Schedules, item(parse_id::<ScheduleId>(value), |id| id.0))
             }
-            LedgerTable::Acts => (Table::Acts, item(parse_id::<ActId>(value), |id| id.0)),
+            LedgerTable::Actions => (Table::Actions, item(parse_id::<ActionId>(value), |id| id.0)),
             LedgerTable::Claims => (Table::Claims, item(parse_id::<ClaimId>(value), |id| id.0)),
         };
         let Some(key) = key else { return Ok(false) };

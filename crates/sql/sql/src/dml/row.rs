@@ -56,9 +56,9 @@ fn not_null_violation(relation: &Relation, column: &str) -> SqlError {
 
 /// Converts a ledger result code to an SQL error with the ledger's description.
 pub(crate) fn result_error(result: ResultCode, context: &str) -> SqlError {
-    let sentence = result.sentence();
+    let message = result.message();
     let message =
-        if context.is_empty() { sentence.to_owned() } else { format!("{context}: {sentence}") };
+        if context.is_empty() { message.to_owned() } else { format!("{context}: {message}") };
     SqlError::new(result.sqlstate(), message)
 }
 

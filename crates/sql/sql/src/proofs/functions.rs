@@ -266,7 +266,7 @@ fn fetch(client: &Client, request: ProofRequest) -> Result<String, SqlError> {
     if let Proof::Ranges(proof) = &mut file.proof
         && let Some(range) = proof.ranges.last_mut()
     {
-        range.asked = Some(asked);
+        range.filter = Some(asked);
     }
     file.to_json().map_err(|error| broken(&error))
 }

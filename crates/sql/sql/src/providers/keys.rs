@@ -4,7 +4,7 @@ use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use kanjo_types::record::RowKey;
 use kanjo_types::{
-    ActId, BundleId, ClaimId, Hash, NettingId, PendingId, ScheduleId, UserId, WalletId,
+    ActionId, BundleId, ClaimId, Hash, NettingId, PendingId, ScheduleId, UserId, WalletId,
 };
 
 /// One component of a key: a column and its byte encoding.
@@ -79,7 +79,7 @@ impl KeyEncoding {
                     Self::Pending => id(text, |id: PendingId| id.0),
                     Self::Bundle => id(text, |id: BundleId| id.0),
                     Self::Schedule => id(text, |id: ScheduleId| id.0),
-                    Self::Action => id(text, |id: ActId| id.0),
+                    Self::Action => id(text, |id: ActionId| id.0),
                     Self::Claim => id(text, |id: ClaimId| id.0),
                     Self::Netting => id(text, |id: NettingId| id.0),
                     Self::Number16 | Self::Number32 | Self::Number64 => Vec::new(),

@@ -158,11 +158,11 @@ pub(crate) fn tables() -> Vec<Arc<RowTable>> {
         tokens(),
         wallet_states(),
         balances(),
-        pendings(),
+        pending_payments(),
         bundles(),
         schedules(),
         authorities(),
-        acts(),
+        actions(),
         terms(),
         freezes(),
         reversals(),
@@ -296,7 +296,7 @@ fn balances() -> RowTable {
     }
 }
 
-fn pendings() -> RowTable {
+fn pending_payments() -> RowTable {
     let columns = vec![
         column("id", Kind::Text, of!(Pending, pending => Value::text(pending.id))),
         column(
@@ -329,8 +329,8 @@ fn pendings() -> RowTable {
         column("reference", Kind::Text, of!(Pending, pending => Value::text(&pending.reference))),
     ];
     RowTable {
-        name: "pendings",
-        table: Table::Pendings,
+        name: "pending_payments",
+        table: Table::PendingPayments,
         key: &[KeyPart { column: "id", encoding: KeyEncoding::Pending }],
         columns: with_links(columns, false),
     }
@@ -378,12 +378,16 @@ fn schedules() -> RowTable {
             }),
         ),
         column("paid", Kind::Bigint, of!(Schedule, order => Value::Bigint(order.paid.into()))),
-        column("when_short", Kind::Text, of!(Schedule, order => Value::json(&order.when_short))),
+        column(
+            "on_insufficient_funds",
+            Kind::Text,
+            of!(Schedule, order => Value::json(&order.on_insufficient_funds)),
+        ),
         optional(
-            "last",
+            "last_attempt",
             Kind::Text,
             of!(Schedule, order => {
-                Value::option(order.last.as_ref(), Value::json)
+                Value::option(order.last_attempt.as_ref(), Value::json)
             }),
         ),
         column("reference", Kind::Text, of!(Schedule, order => Value::text(&order.reference))),
@@ -437,27 +441,35 @@ fn authorities() -> RowTable {
     }
 }
 
-fn acts() -> RowTable {
+fn actions() -> RowTable {
     let columns = vec![
-        column("id", Kind::Text, of!(Act, act => Value::text(act.id))),
-        column("act", Kind::Text, of!(Act, act => Value::json(&act.act))),
-        column("reason_code", Kind::Text, of!(Act, act => Value::text(&act.reason.code))),
-        column("reason_reference", Kind::Text, of!(Act, act => Value::text(&act.reason.reference))),
-        column("maker", Kind::Text, of!(Act, act => Value::text(act.maker))),
-        column("agreed", Kind::Text, of!(Act, act => Value::json(&act.agreed))),
+        column("id", Kind::Text, of!(Action, action => Value::text(action.id))),
+        column("action", Kind::Text, of!(Action, action => Value::json(&action.action))),
+        column("reason_code", Kind::Text, of!(Action, action => Value::text(&action.reason.code))),
+        column(
+            "reason_reference",
+            Kind::Text,
+            of!(Action, action => Value::text(&action.reason.reference)),
+        ),
+        column("maker", Kind::Text, of!(Action, action => Value::text(action.maker))),
+        column("approved_by", Kind::Text, of!(Action, action => Value::json(&action.approved_by))),
         optional(
             "rejected_by",
             Kind::Text,
-            of!(Act, act => Value::option(act.rejected_by, Value::text)),
+            of!(Action, action => Value::option(action.rejected_by, Value::text)),
         ),
-        column("status", Kind::Text, of!(Act, act => Value::name(&act.status))),
-        optional("expires", Kind::Time, of!(Act, act => Value::Time(act.expires_ms))),
-        optional("authority", Kind::Text, of!(Act, act => Value::hash(act.authority))),
-        optional("token_record", Kind::Text, of!(Act, act => Value::hash(act.token_record))),
+        column("status", Kind::Text, of!(Action, action => Value::name(&action.status))),
+        optional("expires", Kind::Time, of!(Action, action => Value::Time(action.expires_ms))),
+        optional("authority", Kind::Text, of!(Action, action => Value::hash(action.authority))),
+        optional(
+            "token_record",
+            Kind::Text,
+            of!(Action, action => Value::hash(action.token_record)),
+        ),
     ];
     RowTable {
-        name: "acts",
-        table: Table::Acts,
+        name: "actions",
+        table: Table::Actions,
         key: &[KeyPart { column: "id", encoding: KeyEncoding::Action }],
         columns: with_links(columns, false),
     }
@@ -470,7 +482,7 @@ fn terms() -> RowTable {
         column("class", Kind::Bigint, of!(Terms, terms => Value::Bigint(terms.class.into()))),
         column("credit", Kind::Units, of!(Terms, terms => Value::units(terms.credit))),
         column("floor", Kind::Units, of!(Terms, terms => Value::units(terms.floor))),
-        column("act", Kind::Text, of!(Terms, terms => Value::text(terms.act))),
+        column("action", Kind::Text, of!(Terms, terms => Value::text(terms.action))),
     ]);
     RowTable {
         name: "terms",
@@ -518,7 +530,7 @@ fn freezes() -> RowTable {
             Kind::Boolean,
             of!(Freeze, freeze => Value::Boolean(freeze.freeze.is_some())),
         ),
-        column("act", Kind::Text, of!(Freeze, freeze => Value::text(freeze.act))),
+        column("action", Kind::Text, of!(Freeze, freeze => Value::text(freeze.action))),
         column("reason_code", Kind::Text, of!(Freeze, freeze => Value::text(&freeze.reason.code))),
     ];
     RowTable {
@@ -550,7 +562,7 @@ fn reversals() -> RowTable {
             Kind::Text,
             of!(Reversal, reversal => Value::text(reversal.token_record)),
         ),
-        column("act", Kind::Text, of!(Reversal, reversal => Value::text(reversal.act))),
+        column("action", Kind::Text, of!(Reversal, reversal => Value::text(reversal.action))),
         column("moves", Kind::Text, of!(Reversal, reversal => Value::json(&reversal.moves))),
     ];
     RowTable {
@@ -576,7 +588,7 @@ fn claims() -> RowTable {
                 Value::units(claim.amount.checked_sub(claim.paid).unwrap_or(Amount::ZERO))
             }),
         ),
-        column("act", Kind::Text, of!(Claim, claim => Value::text(claim.act))),
+        column("action", Kind::Text, of!(Claim, claim => Value::text(claim.action))),
     ];
     RowTable {
         name: "claims",
@@ -664,7 +676,7 @@ fn nettings() -> RowTable {
             Kind::Bigint,
             of!(Netting, netting => Value::Bigint(netting.members.into())),
         ),
-        column("times", Kind::Text, of!(Netting, netting => Value::json(&netting.times))),
+        column("timeouts", Kind::Text, of!(Netting, netting => Value::json(&netting.timeouts))),
         column("held", Kind::Units, of!(Netting, netting => Value::units(netting.held))),
         column("round", Kind::Bigint, of!(Netting, netting => Value::Bigint(netting.round))),
         optional(
@@ -708,7 +720,11 @@ fn netting_accounts() -> RowTable {
             Kind::Text,
             of!(NettingAccount, account => Value::text(Hash(account.balance.0))),
         ),
-        column("owes", Kind::Text, of!(NettingAccount, account => Value::json(&account.owes))),
+        column(
+            "settled_obligations",
+            Kind::Text,
+            of!(NettingAccount, account => Value::json(&account.settled_obligations)),
+        ),
     ];
     RowTable {
         name: "netting_accounts",
@@ -735,11 +751,11 @@ fn netting_limits() -> RowTable {
             of!(NettingLimit, limit => Value::option(limit.to, Value::text)),
         ),
         optional(
-            "most",
+            "max_amount",
             Kind::Units,
-            of!(NettingLimit, limit => Value::option(limit.most, Value::units)),
+            of!(NettingLimit, limit => Value::option(limit.max_amount, Value::units)),
         ),
-        column("left", Kind::Units, of!(NettingLimit, limit => Value::units(limit.left))),
+        column("remaining", Kind::Units, of!(NettingLimit, limit => Value::units(limit.remaining))),
     ];
     RowTable {
         name: "netting_limits",

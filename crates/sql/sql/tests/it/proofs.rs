@@ -72,12 +72,12 @@ async fn the_ledgers_own_rows_and_its_digest_are_proven() {
     assert_eq!((state.wallet, state.balance.0), (wallet, 1_000_000));
     let none = proven_text(&node, &alice, "kanjo.prove_row('tokens', 9)").await;
     assert_eq!(none, "there is no token 9");
-    let Fact::Ranges { lists } =
+    let Fact::Ranges { ranges } =
         proven(&node, &alice, "kanjo.prove_range('wallet_states')").await.fact
     else {
         panic!("lists")
     };
-    assert_eq!(lists.iter().map(|list| list.records.len()).sum::<usize>(), 3);
+    assert_eq!(ranges.iter().map(|list| list.records.len()).sum::<usize>(), 3);
     let tokens = proven_text(&node, &alice, "kanjo.prove_range('tokens', 1, 1)").await;
     assert!(tokens.contains("token 1 JPY") && !tokens.contains("EUR"), "{tokens}");
 

@@ -18,7 +18,7 @@ pub fn netting(corpus: &mut Corpus) {
     let member = |seed| Member {
         user: UserId::default(),
         key: key(seed).public(),
-        agreement: PairSecret::public(&[seed; 32]),
+        agreement_key: PairSecret::public(&[seed; 32]),
     };
     let roster = Arc::new(Roster::new(&Hash([0; 32]), vec![member(1), member(2)]));
     let bank =

@@ -165,8 +165,8 @@ fn reversal(sample: &Sample) -> Proof {
             sample.rows[1].iter().find(|((table, _), _)| *table == wanted).expect("a row");
         StateProof { at: signed(second), row: row(sample, record) }
     };
-    let (reversal, act) = (current(Table::Reversals), current(Table::Acts));
-    Proof::Reversal(Box::new(ReversalProof { original, reversal, act }))
+    let (reversal, action) = (current(Table::Reversals), current(Table::Actions));
+    Proof::Reversal(Box::new(ReversalProof { original, reversal, action }))
 }
 
 /// Adds every proof in binary and in JSON form.

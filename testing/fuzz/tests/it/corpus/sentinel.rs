@@ -69,7 +69,7 @@ fn messages(corpus: &mut Corpus) {
         name: "one".to_owned(),
         kind: MemberKind::Executor,
         vote_key: [1; 32],
-        link_key: [2; 32],
+        transport_key: [2; 32],
         address: "127.0.0.1:1".to_owned(),
         api: "http://127.0.0.1:2".to_owned(),
         attestor: None,

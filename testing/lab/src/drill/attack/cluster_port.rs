@@ -88,7 +88,7 @@ pub fn dial(
     let stream = TcpStream::connect(&node.peer_address)?;
     stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     let identity = Identity { purpose: PURPOSE_MESH, chain: scene.chain.0.0, key };
-    BlockingChannel::dial(stream, &identity, node.link_key, &[CONTROL], RESPONSE_TIMEOUT)
+    BlockingChannel::dial(stream, &identity, node.transport_key, &[CONTROL], RESPONSE_TIMEOUT)
 }
 
 /// Starts handshakes and never completes them, holding more than the node allows concurrently.

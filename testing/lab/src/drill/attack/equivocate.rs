@@ -136,7 +136,7 @@ impl CompromisedMember {
             return Err(CliError::new("child", format!("{} did not stop", self.sentinel.name)));
         }
         members.resume(&[self.index])?;
-        if member_status(scene, self.number)?.0 == MemberStatus::Doubted {
+        if member_status(scene, self.number)?.0 == MemberStatus::Quarantined {
             let reason = "the drill is over: its keys were never compromised".to_owned();
             let change = MembershipChange::Readmit { member: self.number, reason };
             scene.execute_as_operator(vec![Operation::ChangeMembership { change }])?;
@@ -200,7 +200,7 @@ fn vote_twice(scene: &Fixture, member: u16, dir: &Path, file: &MemberFile) -> Cl
     let parent = block.header.parents.first().copied().unwrap_or_default();
     let challenge = challenge(&parent, &proposal);
     let (program, certificate) =
-        (measure(&Binary::Kanjo.path()?)?.program, file.certificate.hash(scene.chain));
+        (measure(&Binary::Kanjo.path()?)?.binary_hash, file.certificate.hash(scene.chain));
     let epoch = block.certificate.epoch;
     let mut votes = 2u16.to_le_bytes().to_vec();
     for header in [block.hash, fake_hash(height)] {
@@ -223,7 +223,7 @@ fn vote_twice(scene: &Fixture, member: u16, dir: &Path, file: &MemberFile) -> Cl
     let begin = Instant::now();
     loop {
         let (status, reason) = member_status(scene, member)?;
-        if status == MemberStatus::Doubted {
+        if status == MemberStatus::Quarantined {
             tally.count(SENT, "quarantined: the member lost its vote");
             tally.notes.push(format!("reason recorded in the ledger: {reason}"));
             return Ok(tally);

@@ -65,7 +65,7 @@ pub struct Node {
     /// Address of the node-to-node port.
     pub peer_address: String,
     /// Public transport key.
-    pub link_key: [u8; 32],
+    pub transport_key: [u8; 32],
 }
 
 /// A user with a single key.
@@ -178,8 +178,8 @@ impl Fixture {
         let mut nodes = Vec::new();
         for (number, dir) in (0u16..).zip(members.dirs()) {
             let file = member::read(&dir)?;
-            let (link, link_key) = (file.certificate.address, file.certificate.link_key);
-            nodes.push(Node { number, api: file.listen, peer_address: link, link_key });
+            let (link, transport_key) = (file.certificate.address, file.certificate.transport_key);
+            nodes.push(Node { number, api: file.listen, peer_address: link, transport_key });
         }
         let scene = Self {
             chain,

@@ -116,7 +116,7 @@ pub fn run(ctx: &Context, drill: &TamperContext, count: u64) -> CliResult<ProofR
         let bytes =
             std::fs::read(&proof.path).map_err(|error| CliError::file(&proof.path, error))?;
         let original =
-            check(&bytes, genesis).map_err(|(_, why)| CliError::new("proof_fails", why))?;
+            check(&bytes, genesis).map_err(|(_, why)| CliError::new("invalid_proof", why))?;
         results.push(flip_all_bytes(ctx, proof.name, &bytes, &original, genesis, count)?);
         let text = String::from_utf8_lossy(&bytes).into_owned();
         let file =
@@ -157,7 +157,7 @@ fn accepted(original: &Statement, found: &Statement) -> Verdict {
     let is_same_time = (original.chain, &original.at) == (found.chain, &found.at);
     let is_same_answer = match (&original.fact, &found.fact) {
         (Fact::Absence { table: a, .. }, Fact::Absence { table: b, .. }) => a == b,
-        (Fact::Ranges { lists: a }, Fact::Ranges { lists: b }) => {
+        (Fact::Ranges { ranges: a }, Fact::Ranges { ranges: b }) => {
             let same = |(a, b): (&kanjo_proof::VerifiedRange, &kanjo_proof::VerifiedRange)| {
                 (a.table, &a.records) == (b.table, &b.records)
             };
@@ -337,8 +337,8 @@ mod tests {
     use kanjo_types::{ChainId, Hash, Table};
 
     fn absence(key: u8, height: u64) -> Statement {
-        let vouched = CertificateSigners { signed_by: Vec::new(), executors: 1, voters: 1 };
-        let at = VerifiedHeader { height, time_ms: 1, header: Hash([3; 32]), epoch: 0, vouched };
+        let signers = CertificateSigners { signed_by: Vec::new(), executors: 1, voters: 1 };
+        let at = VerifiedHeader { height, time_ms: 1, header: Hash([3; 32]), epoch: 0, signers };
         let fact = Fact::Absence { table: Table::Freezes, key: RowKey(Hash([key; 32])) };
         Statement { chain: ChainId::default(), at, fact }
     }

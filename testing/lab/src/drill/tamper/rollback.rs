@@ -112,7 +112,7 @@ fn retained(drill: &TamperContext) -> CliResult<VerifiedHeader> {
     let text = text.map_err(|error| CliError::file(&proof.path, error))?;
     let proof = ProofFile::from_json(&text).map_err(|error| CliError::new("bad_proof", error))?;
     let statement = proof.check(&drill.ledger.genesis);
-    Ok(statement.map_err(|error| CliError::new("proof_fails", error))?.at)
+    Ok(statement.map_err(|error| CliError::new("invalid_proof", error))?.at)
 }
 
 /// Describes how `log` contradicts a header that was final, if it does.
@@ -135,9 +135,9 @@ mod tests {
 
     #[test]
     fn a_retained_header_reveals_missing_and_replaced_blocks() {
-        let vouched = CertificateSigners { signed_by: Vec::new(), executors: 1, voters: 1 };
+        let signers = CertificateSigners { signed_by: Vec::new(), executors: 1, voters: 1 };
         let header = Hash([1; 32]);
-        let retained = VerifiedHeader { height: 1, time_ms: 5, header, epoch: 0, vouched };
+        let retained = VerifiedHeader { height: 1, time_ms: 5, header, epoch: 0, signers };
         let block = |number: u8| ([number; 32], Vec::new());
         assert_eq!(contradiction(&[block(0), block(1), block(2)], &retained), None);
         assert!(

@@ -212,11 +212,11 @@ impl LedgerBuilder {
     /// Returns the action that freezes the last user's JPY.
     fn freeze(&self) -> CliResult<Operation> {
         let target = FreezeTarget::Wallet(self.person(USERS - 1)?.wallet);
-        let act =
+        let action =
             AdminAction::Freeze { token: JPY, target, direction: Direction::Both, until_ms: None };
         let reason = Reason { code: "FRAUD".to_owned(), reference: "case 7".to_owned() };
-        let order = ActionRequest { act, reason, expires_ms: now_ms() + FAR_FUTURE_MS };
-        Ok(Operation::Act { order: Box::new(order), evidence: Vec::new() })
+        let order = ActionRequest { action, reason, expires_ms: now_ms() + FAR_FUTURE_MS };
+        Ok(Operation::Action { request: Box::new(order), evidence: Vec::new() })
     }
 
     /// Returns a reservation, a scheduled payment and a commitment to a personal attribute.
@@ -241,7 +241,7 @@ impl LedgerBuilder {
                 first_ms: due,
                 every: None,
                 times: None,
-                when_short: OnInsufficientFunds::Skip,
+                on_insufficient_funds: OnInsufficientFunds::Skip,
                 reference: "rent".to_owned(),
             },
             Operation::SetAttribute {
@@ -297,12 +297,12 @@ impl LedgerBuilder {
             let (user, wallet) = (person.user, person.wallet);
             let history = Query::History(wallet, VSM);
             queries.extend([Query::Wallet(wallet), Query::User(user), history]);
-            for table in [Table::Pendings, Table::Schedules] {
+            for table in [Table::PendingPayments, Table::Schedules] {
                 queries.push(Query::Records(table, Subject::Wallet(wallet)));
             }
             queries.push(Query::Records(Table::Attributes, Subject::User(user)));
         }
-        for table in [Table::Freezes, Table::Acts] {
+        for table in [Table::Freezes, Table::Actions] {
             queries.push(Query::Records(table, Subject::Token(JPY)));
         }
         queries

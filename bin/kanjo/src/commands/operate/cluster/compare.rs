@@ -75,10 +75,12 @@ pub fn run(ctx: &Context, args: &CompareArgs) -> CliResult {
 fn node_json(name: &str, reply: &NodeResponse) -> Value {
     match reply {
         NodeResponse::Roots(roots) => json!({
-            "name": name, "answer": "roots", "header": roots.header, "state_root": roots.state_root,
+            "name": name, "result": "roots", "header": roots.header, "state_root": roots.state_root,
         }),
-        NodeResponse::Witness => json!({ "name": name, "answer": "no_tables" }),
-        NodeResponse::Unavailable(why) => json!({ "name": name, "answer": "silent", "why": why }),
+        NodeResponse::Witness => json!({ "name": name, "result": "no_tables" }),
+        NodeResponse::Unavailable(why) => {
+            json!({ "name": name, "result": "unreachable", "reason": why })
+        }
     }
 }
 
@@ -148,7 +150,7 @@ fn query_all(
         };
         ahead *= 4;
     }
-    Err(CliError::new("too_fast", "the ledger advanced past every height that was tried")
+    Err(CliError::new("heights_passed", "the ledger advanced past every height that was tried")
         .hint("try again, preferably under lighter load"))
 }
 
@@ -227,7 +229,7 @@ fn print_report(
             NodeResponse::Witness => {
                 say!("  {}", dim(&format!("{name} is a witness: it holds no tables")))
             }
-            NodeResponse::Unavailable(why) => say!("  {} {name}: {why}", red("silent")),
+            NodeResponse::Unavailable(why) => say!("  {} {name}: {why}", red("unreachable")),
             NodeResponse::Roots(_) => {}
         }
     }

@@ -217,8 +217,8 @@ fn check_binary(dir: &Path, members: &[(PathBuf, MemberFile)]) -> CliResult {
     let genesis: Genesis = kanjo_node::persist::data::load_genesis(first)
         .map_err(|error| CliError::new("data", error))?;
     let allowed = &genesis.cluster.measurements;
-    let own = own_measurement()?.program;
-    if allowed.is_empty() || allowed.iter().any(|allowed| allowed.program == own) {
+    let own = own_measurement()?.binary_hash;
+    if allowed.is_empty() || allowed.iter().any(|allowed| allowed.binary_hash == own) {
         return Ok(());
     }
     note(&format!(
@@ -311,7 +311,7 @@ fn suggestions(
     let mut list = vec![
         (
             "show the members, the leader, and each node's role with the reason for it",
-            format!("{any}cluster status --why"),
+            format!("{any}cluster status --explain"),
         ),
         ("create a user with a wallet", format!("{any}key new alice --no-passphrase")),
         ("", format!("{any}user create alice --key alice --with-wallet")),

@@ -58,7 +58,7 @@ pub struct MemberArgs {
     old one.")]
 pub struct AllowArgs {
     /// Path of the binary, or its SHA-256 as 64 hexadecimal digits.
-    program: String,
+    binary: String,
     /// Free-form note, such as the version and who built it.
     #[arg(long, default_value = "")]
     note: String,
@@ -71,7 +71,7 @@ pub struct AllowArgs {
 #[command(after_help = "Example:\n  kanjo cluster disallow 9f3c…")]
 pub struct DisallowArgs {
     /// Path of the binary, or its SHA-256 as 64 hexadecimal digits.
-    program: String,
+    binary: String,
     /// Proceed even if fewer than a quorum of voters would run an allowed binary.
     #[arg(long)]
     force: bool,
@@ -106,19 +106,19 @@ pub fn readmit(ctx: &Context, args: &MemberArgs) -> CliResult {
 
 /// Runs `kanjo cluster allow`.
 pub fn allow(ctx: &Context, args: &AllowArgs) -> CliResult {
-    let measurement = Measurement { program: program(&args.program)?, note: args.note.clone() };
-    let done = format!("{} is allowed", measurement.program);
+    let measurement = Measurement { binary_hash: program(&args.binary)?, note: args.note.clone() };
+    let done = format!("{} is allowed", measurement.binary_hash);
     change_membership(ctx, MembershipChange::Allow { measurement }, &args.govern, &done)
 }
 
 /// Runs `kanjo cluster disallow`.
 pub fn disallow(ctx: &Context, args: &DisallowArgs) -> CliResult {
-    let program = program(&args.program)?;
+    let program = program(&args.binary)?;
     if !args.force {
         check_quorum_remains(&ctx.client()?.cluster()?, &program)?;
     }
     let done = format!("{program} is no longer allowed");
-    change_membership(ctx, MembershipChange::Disallow { program }, &args.govern, &done)
+    change_membership(ctx, MembershipChange::Disallow { binary_hash: program }, &args.govern, &done)
 }
 
 /// Checks that a quorum of voters would still run allowed binaries. Otherwise nothing could become
@@ -126,10 +126,10 @@ pub fn disallow(ctx: &Context, args: &DisallowArgs) -> CliResult {
 fn check_quorum_remains(status: &ClusterStatus, program: &Hash) -> CliResult {
     let voters = status.nodes.iter().filter(|node| node.status == MemberStatus::Voting);
     let (without, with): (Vec<_>, Vec<_>) =
-        voters.partition(|node| node.program == Some(*program) || node.allowed == Some(false));
+        voters.partition(|node| node.binary_hash == Some(*program) || node.allowed == Some(false));
     let names: Vec<&str> = without
         .iter()
-        .filter(|node| node.program == Some(*program))
+        .filter(|node| node.binary_hash == Some(*program))
         .map(|node| node.name.as_str())
         .collect();
     if with.len() < status.quorum && !names.is_empty() {
@@ -209,7 +209,7 @@ fn change_membership(
 ) -> CliResult {
     change.check().map_err(|(refusal, field)| CliError {
         field: Some(field.to_owned()),
-        ..CliError::new(refusal.code(), refusal.sentence())
+        ..CliError::new(refusal.code(), refusal.message())
     })?;
     let session = ctx.session()?;
     let signers = signers(ctx, &session, args)?;

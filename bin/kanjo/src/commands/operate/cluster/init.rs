@@ -51,8 +51,8 @@ pub fn own_measurement() -> CliResult<Measurement> {
 
 /// Returns the measurement (hash) of the `kanjo` binary at `path`, for the allow list.
 pub fn measure(path: &Path) -> CliResult<Measurement> {
-    let program = hash_binary(path).map_err(|error| CliError::file(path, error))?;
-    Ok(Measurement { program, note: format!("kanjo {}", env!("CARGO_PKG_VERSION")) })
+    let binary_hash = hash_binary(path).map_err(|error| CliError::file(path, error))?;
+    Ok(Measurement { binary_hash, note: format!("kanjo {}", env!("CARGO_PKG_VERSION")) })
 }
 
 /// Port range for [`free_endpoints`]. It lies below the ephemeral range, so that an outgoing
@@ -114,7 +114,7 @@ impl ClusterPlan {
 fn voter(new: &NewMember) -> Voter {
     let certificate = new.file.certificate.clone();
     let link = VoterEndpoint {
-        key: certificate.link_key,
+        key: certificate.transport_key,
         address: certificate.address,
         api: certificate.api,
         attestor: certificate.attestor,
@@ -123,7 +123,7 @@ fn voter(new: &NewMember) -> Voter {
         name: certificate.name,
         key: certificate.vote_key,
         kind: certificate.kind,
-        link: Some(link),
+        endpoint: Some(link),
     }
 }
 
@@ -161,7 +161,7 @@ pub struct InitArgs {
     no_passphrase: bool,
     /// Allow nodes to run any binary.
     #[arg(long)]
-    any_program: bool,
+    any_binary: bool,
     /// Initial VSM balance of the operator's wallet, in whole tokens.
     #[arg(long, value_name = "AMOUNT", default_value = "1000000000")]
     vsm_supply: String,
@@ -188,7 +188,7 @@ pub fn run(ctx: &Context, args: &InitArgs) -> CliResult {
     let plan = ClusterPlan {
         ledger,
         nodes,
-        measurements: if args.any_program { Vec::new() } else { vec![own_measurement()?] },
+        measurements: if args.any_binary { Vec::new() } else { vec![own_measurement()?] },
         threshold: args.threshold,
     };
     let genesis = plan.create(&args.dir)?;

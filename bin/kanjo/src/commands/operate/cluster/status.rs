@@ -17,13 +17,13 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Options of `kanjo cluster status`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Example:\n  kanjo cluster status --why\n  kanjo cluster status --watch\n\n\
+    after_help = "Example:\n  kanjo cluster status --explain\n  kanjo cluster status --watch\n\n\
     Entries labelled 'ledger' come from the ledger. The rest is the queried node's current view."
 )]
 pub struct StatusArgs {
     /// Explain why each node has its roles.
     #[arg(long)]
-    why: bool,
+    explain: bool,
     /// Refresh every second until Ctrl-C.
     #[arg(long)]
     watch: bool,
@@ -36,14 +36,14 @@ pub fn run(ctx: &Context, args: &StatusArgs) -> CliResult {
         let status = client.cluster();
         if !args.watch {
             let status = status?;
-            return ctx.output(&status, || print(&client, &status, args.why));
+            return ctx.output(&status, || print(&client, &status, args.explain));
         }
         match &status {
             Ok(status) if ctx.json => crate::context::print_json(status),
             Ok(status) => {
                 // Clear the screen and move the cursor to the top.
                 say!("\u{1b}[2J\u{1b}[H");
-                print(&client, status, args.why);
+                print(&client, status, args.explain);
             }
             Err(error) => crate::output::text::note(&error.to_string()),
         }
@@ -85,8 +85,8 @@ pub fn print_short(status: &ClusterStatus) {
     let mut table = Table::new(&[
         ("node", Align::Left),
         ("kind", Align::Left),
-        ("stands", Align::Left),
-        ("is", Align::Left),
+        ("status", Align::Left),
+        ("Raft role", Align::Left),
         ("API", Align::Left),
     ])
     .indented(2);
@@ -115,7 +115,7 @@ fn status_label(status: MemberStatus) -> &'static str {
         MemberStatus::Standby => "standby",
         MemberStatus::Left => "left",
         MemberStatus::Ejected => "ejected",
-        MemberStatus::Doubted => "doubted",
+        MemberStatus::Quarantined => "quarantined",
         MemberStatus::Removed => "removed",
     }
 }
@@ -127,7 +127,7 @@ fn raft_role_label(status: &ClusterStatus, node: &NodeView) -> &'static str {
     if status.learners.contains(&node.number) {
         return "learner";
     }
-    if status.engine_voters.iter().any(|set| set.contains(&node.number)) {
+    if status.raft_voters.iter().any(|set| set.contains(&node.number)) {
         return "follower";
     }
     "-"
@@ -146,15 +146,15 @@ fn print(client: &Client, status: &ClusterStatus, why: bool) {
     print_nodes(status);
     print_roles(status, why);
     print_programs(status);
-    for doubt in &status.doubts {
+    for doubt in &status.suspicions {
         let (name, seconds) = (&doubt.name, doubt.age_ms / 1_000);
-        say!("{} {name}, {seconds} s ago: {}", red("doubt"), doubt.why);
+        say!("{} {name}, {seconds} s ago: {}", red("suspect"), doubt.reason);
     }
 }
 
 fn print_self(status: &ClusterStatus) {
     let role = match status.role {
-        RaftRole::Alone => "alone",
+        RaftRole::Standalone => "standalone",
         RaftRole::Leader => "leader",
         RaftRole::Follower => "follower",
         RaftRole::Candidate => "candidate",
@@ -181,22 +181,22 @@ fn print_self(status: &ClusterStatus) {
         grouped(heights.certified),
         shown(heights.committed),
         shown(heights.log),
-        shown(heights.heard)
+        shown(heights.peer_final)
     );
-    if status.engine_voters.len() > 1 {
-        say!("  voters     changing: {:?}", status.engine_voters);
+    if status.raft_voters.len() > 1 {
+        say!("  voters     changing: {:?}", status.raft_voters);
     }
     let sentinel = &status.sentinel;
     let state = match sentinel.state.as_str() {
-        "answers" => green("answers"),
+        "available" => green("available"),
         "none" | "unknown" => sentinel.state.clone(),
         other => red(other),
     };
-    let why = sentinel.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
+    let why = sentinel.reason.as_ref().map_or_else(String::new, |why| format!(": {why}"));
     let attestor = sentinel.attestor.as_ref();
     let attestor = attestor.map_or_else(String::new, |name| format!(", attestor {name}"));
     say!("  sentinel   {state}{attestor}{why}");
-    if let (Some(program), Some(allowed)) = (&sentinel.program, sentinel.allowed) {
+    if let (Some(program), Some(allowed)) = (&sentinel.binary_hash, sentinel.allowed) {
         let word =
             if allowed { green("allowed") } else { red("NOT allowed: the node cannot vote") };
         say!("  binary     {word}, {program}");
@@ -212,21 +212,21 @@ fn print_nodes(status: &ClusterStatus) {
         ("node", Align::Left),
         ("kind", Align::Left),
         ("ledger", Align::Left),
-        ("is", Align::Left),
-        ("link", Align::Left),
+        ("Raft role", Align::Left),
+        ("connection", Align::Left),
         ("round trip", Align::Right),
         ("height", Align::Right),
         ("lag", Align::Right),
         ("on time", Align::Right),
-        ("evidence", Align::Left),
-        ("program", Align::Left),
+        ("attestation", Align::Left),
+        ("binary", Align::Left),
         ("API", Align::Left),
     ])
     .indented(2);
     let none = || "-".to_owned();
     for node in &status.nodes {
         let link = match node.connected {
-            _ if node.number == status.me => "itself".to_owned(),
+            _ if node.number == status.member => "self".to_owned(),
             Some(true) => "up".to_owned(),
             Some(false) => "down".to_owned(),
             None => none(),
@@ -240,9 +240,9 @@ fn print_nodes(status: &ClusterStatus) {
             node.round_trip_us.map_or_else(none, |micros| format!("{micros} µs")),
             node.height.map_or_else(none, grouped),
             node.lag.map_or_else(none, grouped),
-            node.in_time.map_or_else(none, |share| format!("{} %", share / 10)),
-            node.evidence.as_ref().map_or_else(none, attestation_label),
-            node.program.map_or_else(none, |program| binary_label(&program, node.allowed)),
+            node.on_time_permille.map_or_else(none, |share| format!("{} %", share / 10)),
+            node.attestation.as_ref().map_or_else(none, attestation_label),
+            node.binary_hash.map_or_else(none, |program| binary_label(&program, node.allowed)),
             node.api.clone(),
         ]);
     }
@@ -251,7 +251,7 @@ fn print_nodes(status: &ClusterStatus) {
     reasons.for_each(|node| say!("  {}: {}", node.name, node.reason));
     let down = status.nodes.iter().filter(|node| node.connected == Some(false));
     down.for_each(|node| {
-        if let Some(why) = &node.why {
+        if let Some(why) = &node.disconnect_reason {
             say!("  {}", dim(&format!("{}: {why}", node.name)));
         }
     });
@@ -278,7 +278,7 @@ fn print_roles(status: &ClusterStatus, why: bool) {
         let assigned: Vec<&RoleView> = status.roles.iter().filter(|one| one.role == role).collect();
         if why {
             for one in &assigned {
-                say!("  {:<13} {:<12} {}", role.name(), one.name, dim(&one.why));
+                say!("  {:<13} {:<12} {}", role.name(), one.name, dim(&one.reason));
             }
         } else {
             let names: Vec<&str> = assigned.iter().map(|one| one.name.as_str()).collect();
@@ -296,6 +296,6 @@ fn print_programs(status: &ClusterStatus) {
         return say!("  binaries   any (not checked)");
     }
     for measurement in &status.measurements {
-        say!("  binary     {} {}", measurement.program, dim(&measurement.note));
+        say!("  binary     {} {}", measurement.binary_hash, dim(&measurement.note));
     }
 }

@@ -26,13 +26,13 @@ impl Ledger {
     }
 
     /// Checks that every token, wallet and user that the action refers to exists.
-    pub(crate) fn check_references(&self, act: &AdminAction) -> OperationResult {
-        match act.scope() {
+    pub(crate) fn check_references(&self, action: &AdminAction) -> OperationResult {
+        match action.scope() {
             Scope::Token(token) => self.token_record(token).map(|_| ()),
             Scope::User(user) => return self.check_users_known(&[user]),
         }
         .ok_or(ResultCode::UnknownToken)?;
-        match act {
+        match action {
             AdminAction::Issue { to, .. } => {
                 self.check_wallet(*to, ResultCode::UnknownTargetWallet)
             }
@@ -67,9 +67,9 @@ impl Ledger {
     pub(crate) fn check_permitted(
         &self,
         ctx: &ExecutionContext<'_>,
-        act: &AdminAction,
+        action: &AdminAction,
     ) -> OperationResult {
-        let is_permitted = match act {
+        let is_permitted = match action {
             // Permitted even for a token without rules, whose roles may have been granted at
             // creation.
             AdminAction::Issue { .. }
@@ -83,13 +83,13 @@ impl Ledger {
             | AdminAction::SetTerms { token, .. }
             | AdminAction::Reverse { token, .. } => {
                 let policy = self.policy(*token, ctx.time_ms());
-                policy.is_some_and(|policy| permits(policy, act))
+                policy.is_some_and(|policy| permits(policy, action))
             }
         };
         if !is_permitted {
             return Err(ResultCode::PolicyForbids);
         }
-        match act {
+        match action {
             AdminAction::Freeze { until_ms: Some(until_ms), .. } if *until_ms < ctx.time_ms() => {
                 Err(ResultCode::InvalidTime)
             }
@@ -113,13 +113,13 @@ impl Ledger {
         record: &ActionRecord,
         evidence: &[ReversalEvidence],
     ) -> OperationResult {
-        self.check_permitted(ctx, &record.act)?;
-        match &record.act {
+        self.check_permitted(ctx, &record.action)?;
+        match &record.action {
             AdminAction::Issue { token, to, amount } => self.issue_to(ctx, *token, *to, *amount),
             AdminAction::Redeem { token, from, amount } => {
                 let owner = self.wallet_owner(*from, *token);
                 let owner = owner.ok_or(ResultCode::UnknownSourceWallet)?;
-                if !record.agreed.contains(&owner) {
+                if !record.approved_by.contains(&owner) {
                     return Err(ResultCode::NotWalletOwner);
                 }
                 self.redeem_from(ctx, *token, *from, *amount)
@@ -150,7 +150,7 @@ impl Ledger {
     fn freeze(
         &mut self,
         ctx: &ExecutionContext<'_>,
-        act: &ActionRecord,
+        action: &ActionRecord,
         token: TokenId,
         target: FreezeTarget,
         freeze: Freeze,
@@ -158,27 +158,27 @@ impl Ledger {
         if self.freeze_at(token, target, ctx.time_ms()) == Some(freeze) {
             return Err(ResultCode::AlreadyFrozen);
         }
-        self.stage_freeze(act, token, target, Some(freeze));
+        self.stage_freeze(action, token, target, Some(freeze));
         Ok(())
     }
 
     fn unfreeze(
         &mut self,
         ctx: &ExecutionContext<'_>,
-        act: &ActionRecord,
+        action: &ActionRecord,
         token: TokenId,
         target: FreezeTarget,
     ) -> OperationResult {
         if self.freeze_at(token, target, ctx.time_ms()).is_none() {
             return Err(ResultCode::NotFrozen);
         }
-        self.stage_freeze(act, token, target, None);
+        self.stage_freeze(action, token, target, None);
         Ok(())
     }
 
     fn stage_freeze(
         &mut self,
-        act: &ActionRecord,
+        action: &ActionRecord,
         token: TokenId,
         target: FreezeTarget,
         freeze: Option<Freeze>,
@@ -188,13 +188,13 @@ impl Ledger {
             target,
             links: Links::default(),
             freeze,
-            act: act.id,
-            reason: act.reason.clone(),
+            action: action.id,
+            reason: action.reason.clone(),
         })));
     }
 
-    fn set_terms(&mut self, act: &ActionRecord) {
-        let AdminAction::SetTerms { token, wallet, approved, class, credit, floor } = act.act
+    fn set_terms(&mut self, action: &ActionRecord) {
+        let AdminAction::SetTerms { token, wallet, approved, class, credit, floor } = action.action
         else {
             return;
         };
@@ -206,7 +206,7 @@ impl Ledger {
             class,
             credit,
             floor,
-            act: act.id,
+            action: action.id,
         })));
     }
 
@@ -237,8 +237,8 @@ impl Ledger {
 }
 
 /// Returns `true` if `policy` permits an action that is subject to the policy.
-fn permits(policy: &Policy, act: &AdminAction) -> bool {
-    match act {
+fn permits(policy: &Policy, action: &AdminAction) -> bool {
+    match action {
         AdminAction::Freeze { .. } => policy.freezable,
         AdminAction::SetTerms { approved, class, credit, floor, .. } => {
             (policy.allow_list || !approved)
@@ -248,7 +248,7 @@ fn permits(policy: &Policy, act: &AdminAction) -> bool {
         }
         AdminAction::Reverse { trail, .. } => policy
             .reversal
-            .is_some_and(|rule| trail.is_empty() || rule.moved_on == ClawbackPolicy::Follow),
+            .is_some_and(|rule| trail.is_empty() || rule.clawback == ClawbackPolicy::Follow),
         // Unfreezing is always permitted, even if the policy has changed since the freeze.
         _ => true,
     }
@@ -259,11 +259,11 @@ fn change_policy(rules: &mut TokenRules, policy: &Policy, time_ms: u64) {
     let notice_ms = rules.charter.notice_ms;
     if notice_ms == 0 || policy.stricter_than(&current).is_none() {
         rules.policy = policy.clone();
-        rules.coming = None;
+        rules.scheduled_policy = None;
     } else {
         let from_ms = time_ms.saturating_add(notice_ms);
         rules.policy = current;
-        rules.coming = Some(ScheduledPolicy { policy: policy.clone(), from_ms });
+        rules.scheduled_policy = Some(ScheduledPolicy { policy: policy.clone(), from_ms });
     }
 }
 
@@ -280,7 +280,7 @@ mod tests {
         let mut rules = *TokenRules::new(&charter).expect("not plain");
         change_policy(&mut rules, &lenient, 10);
         assert_eq!(
-            (rules.at(10), &rules.coming),
+            (rules.at(10), &rules.scheduled_policy),
             (&lenient, &None),
             "a more lenient policy applies immediately"
         );
@@ -294,7 +294,7 @@ mod tests {
         );
         change_policy(&mut rules, &freezable, 150);
         assert_eq!(
-            (rules.at(150), &rules.coming),
+            (rules.at(150), &rules.scheduled_policy),
             (&freezable, &None),
             "the announced policy was already in force"
         );

@@ -22,7 +22,7 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::DURATION_MAX_MS;
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus, AuthorityRecord, Links};
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{ActId, Hash, UserId};
+use kanjo_types::{ActionId, Hash, UserId};
 
 /// The current holders of a role.
 struct RoleHolders {
@@ -81,27 +81,27 @@ impl Ledger {
         order: &ActionRequest,
         evidence: &[ReversalEvidence],
     ) -> OperationResult {
-        let act = &order.act;
-        self.check_references(act)?;
-        let holders = self.holders(act.scope(), act.role()).ok_or(ResultCode::NotHolder)?;
-        let agreed = holders.signing(ctx);
-        if agreed.is_empty() {
+        let action = &order.action;
+        self.check_references(action)?;
+        let holders = self.holders(action.scope(), action.role()).ok_or(ResultCode::NotHolder)?;
+        let approved_by = holders.signing(ctx);
+        if approved_by.is_empty() {
             return Err(ResultCode::NotHolder);
         }
-        if !holders.meets_threshold(&agreed) {
-            self.check_permitted(ctx, act)?;
+        if !holders.meets_threshold(&approved_by) {
+            self.check_permitted(ctx, action)?;
             let latest_ms = ctx.time_ms().saturating_add(DURATION_MAX_MS);
             if !(ctx.time_ms()..=latest_ms).contains(&order.expires_ms) {
                 return Err(ResultCode::InvalidTime);
             }
         }
         let record = ActionRecord {
-            id: ActId::derive(ctx.id, ctx.number, 0),
+            id: ActionId::derive(ctx.id, ctx.number, 0),
             links: Links::default(),
-            act: act.clone(),
+            action: action.clone(),
             reason: order.reason.clone(),
             maker: ctx.author,
-            agreed,
+            approved_by,
             rejected_by: None,
             expires_ms: order.expires_ms,
             authority: Hash::ZERO,
@@ -114,11 +114,11 @@ impl Ledger {
     pub(crate) fn approve_action(
         &mut self,
         ctx: &ExecutionContext<'_>,
-        act: ActId,
+        action: ActionId,
         evidence: &[ReversalEvidence],
     ) -> OperationResult {
-        let mut record = self.action_record(act).ok_or(ResultCode::UnknownAct)?.clone();
-        let holders = self.holders(record.act.scope(), record.act.role());
+        let mut record = self.action_record(action).ok_or(ResultCode::UnknownAction)?.clone();
+        let holders = self.holders(record.action.scope(), record.action.role());
         let holders = holders.ok_or(ResultCode::NotHolder)?;
         let mut signing = holders.signing(ctx);
         if signing.is_empty() {
@@ -126,17 +126,17 @@ impl Ledger {
         }
         match record.status {
             ActionStatus::Proposed => {}
-            ActionStatus::Waiting(_) => return Err(ResultCode::ActWaiting),
-            ActionStatus::Done | ActionStatus::Rejected => return Err(ResultCode::ActClosed),
+            ActionStatus::Waiting(_) => return Err(ResultCode::ActionWaiting),
+            ActionStatus::Done | ActionStatus::Rejected => return Err(ResultCode::ActionClosed),
         }
         if ctx.time_ms() > record.expires_ms {
-            return Err(ResultCode::ActExpired);
+            return Err(ResultCode::ActionExpired);
         }
-        signing.retain(|user| !record.agreed.contains(user));
+        signing.retain(|user| !record.approved_by.contains(user));
         if signing.is_empty() {
             return Err(ResultCode::AlreadyAgreed);
         }
-        record.agreed.append(&mut signing);
+        record.approved_by.append(&mut signing);
         self.record_approvals(ctx, record, &holders, evidence)
     }
 
@@ -148,8 +148,8 @@ impl Ledger {
         holders: &RoleHolders,
         evidence: &[ReversalEvidence],
     ) -> OperationResult {
-        let is_enough = holders.meets_threshold(&record.agreed);
-        record.status = match record.act {
+        let is_enough = holders.meets_threshold(&record.approved_by);
+        record.status = match record.action {
             _ if !is_enough => ActionStatus::Proposed,
             AdminAction::Recover { .. } => {
                 ActionStatus::Waiting(ctx.time_ms().saturating_add(holders.delay_ms))
@@ -157,7 +157,7 @@ impl Ledger {
             _ => ActionStatus::Done,
         };
         let is_done = record.status == ActionStatus::Done;
-        let takes_evidence = is_done && matches!(record.act, AdminAction::Reverse { .. });
+        let takes_evidence = is_done && matches!(record.action, AdminAction::Reverse { .. });
         if !evidence.is_empty() && !takes_evidence {
             return Err(ResultCode::BadEvidence);
         }
@@ -168,18 +168,18 @@ impl Ledger {
     pub(crate) fn reject_action(
         &mut self,
         ctx: &ExecutionContext<'_>,
-        act: ActId,
+        action: ActionId,
     ) -> OperationResult {
-        let mut record = self.action_record(act).ok_or(ResultCode::UnknownAct)?.clone();
-        let holders = self.holders(record.act.scope(), record.act.role());
+        let mut record = self.action_record(action).ok_or(ResultCode::UnknownAction)?.clone();
+        let holders = self.holders(record.action.scope(), record.action.role());
         let may_reject = |user: &UserId| {
             *user == record.maker
-                || record.act.scope() == Scope::User(*user)
+                || record.action.scope() == Scope::User(*user)
                 || holders.as_ref().is_some_and(|holders| holders.users.contains(user))
         };
         let rejected_by = ctx.signers().find(may_reject).ok_or(ResultCode::NotHolder)?;
         if matches!(record.status, ActionStatus::Done | ActionStatus::Rejected) {
-            return Err(ResultCode::ActClosed);
+            return Err(ResultCode::ActionClosed);
         }
         record.rejected_by = Some(rejected_by);
         record.status = ActionStatus::Rejected;
@@ -190,29 +190,29 @@ impl Ledger {
     pub(crate) fn finish_action(
         &mut self,
         ctx: &ExecutionContext<'_>,
-        act: ActId,
+        action: ActionId,
     ) -> OperationResult {
-        let mut record = self.action_record(act).ok_or(ResultCode::UnknownAct)?.clone();
+        let mut record = self.action_record(action).ok_or(ResultCode::UnknownAction)?.clone();
         match record.status {
             ActionStatus::Waiting(ready_ms) if ready_ms <= ctx.time_ms() => {}
             ActionStatus::Waiting(_) | ActionStatus::Proposed => {
-                return Err(ResultCode::ActNotReady);
+                return Err(ResultCode::ActionNotReady);
             }
-            ActionStatus::Done | ActionStatus::Rejected => return Err(ResultCode::ActClosed),
+            ActionStatus::Done | ActionStatus::Rejected => return Err(ResultCode::ActionClosed),
         }
         // If the user has replaced its guardians meanwhile, the former ones cannot set its keys.
-        let holders = self.holders(record.act.scope(), record.act.role());
-        if !holders.is_some_and(|holders| holders.meets_threshold(&record.agreed)) {
-            return Err(ResultCode::ActNotReady);
+        let holders = self.holders(record.action.scope(), record.action.role());
+        if !holders.is_some_and(|holders| holders.meets_threshold(&record.approved_by)) {
+            return Err(ResultCode::ActionNotReady);
         }
         record.status = ActionStatus::Done;
         self.stage_action(record.clone());
         self.execute_action(ctx, &record, &[])
     }
 
-    fn action_record(&self, act: ActId) -> Option<&ActionRecord> {
-        match self.auxiliary_record(Table::Acts, RowKey::item(act.0)) {
-            Some(Record::Act(record)) => Some(record),
+    fn action_record(&self, action: ActionId) -> Option<&ActionRecord> {
+        match self.auxiliary_record(Table::Actions, RowKey::item(action.0)) {
+            Some(Record::Action(record)) => Some(record),
             _ => None,
         }
     }
@@ -220,13 +220,13 @@ impl Ledger {
     /// Stages a new version of an action, linked to the related records as they were before this
     /// transaction.
     fn stage_action(&mut self, mut record: ActionRecord) {
-        let (scope, role) = (record.act.scope(), record.act.role());
+        let (scope, role) = (record.action.scope(), record.action.role());
         record.authority = self.auxiliary_hash(Table::Authorities, RowKey::authority(scope, role));
         record.token_record = match scope {
             Scope::Token(token) => self.tokens.get(&token).map_or(Hash::ZERO, |row| row.hash()),
             Scope::User(_) => Hash::ZERO,
         };
-        self.stage_auxiliary(Record::Act(Box::new(record)));
+        self.stage_auxiliary(Record::Action(Box::new(record)));
     }
 }
 

@@ -4,7 +4,7 @@
 //! ```text
 //!  governors ──ChangeMembership──┐  admit, remove, readmit, allow, disallow
 //!                                ├──► row of epoch e + 1 ──► in force from the next block
-//!  members ──notices, TakeNotice─┘  leave, return, eject, quarantine
+//!  members ──notices, ApplyNotice─┘  leave, return, eject, quarantine
 //! ```
 //! # Invariants
 //! - Every epoch has at least one voter that is an executor.
@@ -37,13 +37,15 @@ use std::sync::Arc;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoticeError {
     /// The membership has already changed in this block.
-    #[error("the membership changed in this block already; the next block may take the notice")]
+    #[error(
+        "the membership already changed in this block, so the notice must wait for the next one"
+    )]
     AlreadyChanged,
     /// No member has this number.
     #[error("there is no member {0}")]
     UnknownMember(u16),
     /// The member's status does not allow this notice.
-    #[error("member {member} is {status:?}; the notice does not fit that")]
+    #[error("member {member} has status {status:?}, which does not allow this notice")]
     Status {
         /// The member that the notice is about.
         member: u16,
@@ -51,10 +53,10 @@ pub enum NoticeError {
         status: MemberStatus,
     },
     /// No member is listed, or the members or signers are duplicated or not in ascending order.
-    #[error("members and signers must be given, distinct and ascending")]
+    #[error("the lists of members and signers must be non-empty, distinct and ascending")]
     Order,
     /// The notice has the wrong number of signatures.
-    #[error("the notice must be signed by {needed} members, and is by {found}")]
+    #[error("the notice needs {needed} member signature(s) but has {found}")]
     Signers {
         /// The number of signatures required.
         needed: usize,
@@ -63,13 +65,13 @@ pub enum NoticeError {
     },
     /// The signer is not a voter, is itself being ejected, or is not the member that the notice is
     /// about.
-    #[error("member {0} has no say in this notice")]
+    #[error("member {0} is not allowed to sign this notice")]
     Signer(u16),
     /// The signature was made with another key, in another epoch or for another notice.
     #[error("the signature of member {0} does not verify for this notice in this epoch")]
     Signature(u16),
     /// The ejection would not lower the quorum.
-    #[error("the quorum would be {after} after {before}; an ejection must lower it")]
+    #[error("the quorum would change from {before} to {after}, but an ejection must lower it")]
     Quorum {
         /// The quorum before the ejection.
         before: usize,
@@ -77,11 +79,13 @@ pub enum NoticeError {
         after: usize,
     },
     /// No voting executor would remain.
-    #[error("the cluster would be left without a voter that executes")]
+    #[error("the cluster would be left without a voting executor")]
     LastVoter,
     /// The proof of a wrong vote is from an unknown epoch, or from before the member got its
     /// current status.
-    #[error("evidence of epoch {found}; of this member, epochs {first} to {last} count")]
+    #[error(
+        "the proof is from epoch {found}, but only epochs {first} to {last} count for this member"
+    )]
     Epoch {
         /// The epoch of the proof.
         found: u64,
@@ -91,7 +95,7 @@ pub enum NoticeError {
         last: u64,
     },
     /// The proof of a wrong vote is for a height outside its epoch, or not below this block.
-    #[error("epoch {epoch} does not decide on height {height}, or it is not below this block")]
+    #[error("height {height} is outside epoch {epoch} or not below this block")]
     Height {
         /// The epoch of the proof.
         epoch: u64,
@@ -120,7 +124,7 @@ pub fn notice_of(raw: &[u8]) -> Option<(Notice, Vec<NoticeSignature>)> {
     }
     let mut operations = decode_signed(raw).ok()?.0.body.operations;
     match (operations.pop(), operations.is_empty()) {
-        (Some(Operation::TakeNotice { notice, statements }), true) => Some((*notice, statements)),
+        (Some(Operation::ApplyNotice { notice, signatures }), true) => Some((*notice, signatures)),
         _ => None,
     }
 }
@@ -159,9 +163,9 @@ fn check_references(membership: &Membership, change: &MembershipChange) -> Opera
         MembershipChange::Remove { member, .. } | MembershipChange::Readmit { member, .. } => {
             status_of(membership, *member).map(|_| ())
         }
-        MembershipChange::Disallow { program } => {
+        MembershipChange::Disallow { binary_hash } => {
             let mut allowed = membership.measurements.iter();
-            let exists = allowed.any(|allowed| allowed.program == *program);
+            let exists = allowed.any(|allowed| allowed.binary_hash == *binary_hash);
             if exists { Ok(()) } else { Err(ResultCode::UnknownMeasurement) }
         }
         MembershipChange::Admit { .. } | MembershipChange::Allow { .. } => Ok(()),
@@ -173,7 +177,7 @@ fn admit(next: &mut Membership, certificate: &NodeCertificate) -> OperationResul
         let other = &member.certificate;
         other.name == certificate.name
             || other.vote_key == certificate.vote_key
-            || other.link_key == certificate.link_key
+            || other.transport_key == certificate.transport_key
     };
     if next.members.iter().any(is_same) {
         return Err(ResultCode::MemberExists);
@@ -194,22 +198,22 @@ fn change(next: &mut Membership, change: &MembershipChange) -> OperationResult {
     match change {
         MembershipChange::Admit { certificate } => admit(next, certificate),
         MembershipChange::Remove { member, reason } => match status_of(next, *member)? {
-            MemberStatus::Removed => Err(ResultCode::MemberStanding),
+            MemberStatus::Removed => Err(ResultCode::WrongMemberStatus),
             _ => {
                 set_status(next, *member, MemberStatus::Removed, reason);
                 Ok(())
             }
         },
         MembershipChange::Readmit { member, reason } => match status_of(next, *member)? {
-            MemberStatus::Doubted => {
+            MemberStatus::Quarantined => {
                 set_status(next, *member, MemberStatus::Standby, reason);
                 Ok(())
             }
-            _ => Err(ResultCode::MemberStanding),
+            _ => Err(ResultCode::WrongMemberStatus),
         },
         MembershipChange::Allow { measurement } => {
             let mut allowed = next.measurements.iter();
-            if allowed.any(|allowed| allowed.program == measurement.program) {
+            if allowed.any(|allowed| allowed.binary_hash == measurement.binary_hash) {
                 return Err(ResultCode::MeasurementExists);
             }
             if next.measurements.len() >= MEASUREMENTS_MAX {
@@ -218,13 +222,13 @@ fn change(next: &mut Membership, change: &MembershipChange) -> OperationResult {
             next.measurements.push(measurement.clone());
             Ok(())
         }
-        MembershipChange::Disallow { program } => {
+        MembershipChange::Disallow { binary_hash } => {
             // An empty list allows every binary, so removing the last entry would lift the
             // restriction.
             if next.measurements.len() == 1 {
                 return Err(ResultCode::LastMeasurement);
             }
-            next.measurements.retain(|allowed| allowed.program != *program);
+            next.measurements.retain(|allowed| allowed.binary_hash != *binary_hash);
             Ok(())
         }
     }
@@ -337,12 +341,12 @@ impl Ledger {
         block: BlockContext,
         position: u32,
         notice: Notice,
-        statements: Vec<NoticeSignature>,
+        signatures: Vec<NoticeSignature>,
     ) -> Result<Entry, NoticeError> {
-        let next = self.validate_notice(block, &notice, &statements)?;
+        let next = self.validate_notice(block, &notice, &signatures)?;
         // Salting with the epoch keeps the id unique if the same notice recurs in a later epoch.
         let salt = self.membership.epoch;
-        let operation = Operation::TakeNotice { notice: Box::new(notice), statements };
+        let operation = Operation::ApplyNotice { notice: Box::new(notice), signatures };
         self.write_set.clear();
         self.stage_auxiliary(Record::Membership(Box::new(next)));
         let transaction = self.system_transaction(block, salt, operation);
@@ -369,7 +373,7 @@ impl Ledger {
                 self.check_self_signed(*member, notice, statements)?;
                 set_status(&mut next, *member, MemberStatus::Left, "");
             }
-            Notice::Return { member } => {
+            Notice::Rejoin { member } => {
                 let allowed = [MemberStatus::Standby, MemberStatus::Left, MemberStatus::Ejected];
                 self.check_status(*member, &allowed)?;
                 self.check_self_signed(*member, notice, statements)?;
@@ -385,7 +389,7 @@ impl Ledger {
                     return Err(NoticeError::Quorum { before, after });
                 }
             }
-            Notice::Doubt { height, voted, vote, certified, certificate } => {
+            Notice::Quarantine { height, voted, vote, certified, certificate } => {
                 if !statements.is_empty() {
                     let found = statements.len();
                     return Err(NoticeError::Signers { needed: 0, found });
@@ -394,7 +398,7 @@ impl Ledger {
                 let headers = (*voted, *certified);
                 self.check_wrong_vote(block, *height, headers, vote, certificate)?;
                 let reason = format!("voted for another header at height {height}");
-                set_status(&mut next, vote.voter, MemberStatus::Doubted, &reason);
+                set_status(&mut next, vote.voter, MemberStatus::Quarantined, &reason);
             }
         }
         if has_executing_voter(&next) { Ok(next) } else { Err(NoticeError::LastVoter) }

@@ -10,7 +10,7 @@ use crate::ledger::Ledger;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{ClaimRecord, Links};
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{ActId, Amount, ClaimId, TokenId, WalletId};
+use kanjo_types::{ActionId, Amount, ClaimId, TokenId, WalletId};
 
 /// An amount that one wallet owes another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +60,7 @@ impl Ledger {
         &mut self,
         ctx: &ExecutionContext<'_>,
         token: TokenId,
-        act: ActId,
+        action: ActionId,
         debt: &[Debt],
     ) -> OperationResult {
         for (part, debt) in (0u32..).zip(debt) {
@@ -75,7 +75,7 @@ impl Ledger {
                 creditor: debt.creditor,
                 amount,
                 paid: Amount::ZERO,
-                act,
+                action,
             })));
         }
         Ok(())

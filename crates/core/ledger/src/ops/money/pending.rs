@@ -158,8 +158,8 @@ impl Ledger {
         let PendingRecord { token, from, .. } = *pending;
         let total = pending.amount.checked_add(pending.fee);
         let total = total.ok_or(ResultCode::BalanceOverflow)?;
-        let unpaid = pending.amount.checked_sub(paid).ok_or(ResultCode::PostTooMuch)?;
-        let unneeded = pending.fee.checked_sub(fee).ok_or(ResultCode::PostTooMuch)?;
+        let unpaid = pending.amount.checked_sub(paid).ok_or(ResultCode::ExceedsReserved)?;
+        let unneeded = pending.fee.checked_sub(fee).ok_or(ResultCode::ExceedsReserved)?;
         let extra = &mut self.stage_state(from, token).extra;
         let reserved = extra.reserved.checked_sub(total);
         extra.reserved = reserved.ok_or(ResultCode::InsufficientFunds)?;
@@ -233,7 +233,7 @@ impl Ledger {
     }
 
     fn pending(&self, id: PendingId) -> Option<&PendingRecord> {
-        match self.auxiliary_record(Table::Pendings, RowKey::item(id.0))? {
+        match self.auxiliary_record(Table::PendingPayments, RowKey::item(id.0))? {
             Record::Pending(pending) => Some(pending),
             _ => None,
         }
@@ -259,5 +259,5 @@ fn check_post(
     if !is_single {
         return Err(ResultCode::PartOfChain);
     }
-    if amount > head.amount { Err(ResultCode::PostTooMuch) } else { Ok(()) }
+    if amount > head.amount { Err(ResultCode::ExceedsReserved) } else { Ok(()) }
 }

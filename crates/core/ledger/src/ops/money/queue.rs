@@ -36,7 +36,7 @@ impl Ledger {
         &mut self,
         ctx: &ExecutionContext<'_>,
         (token, from, to): (TokenId, WalletId, Option<WalletId>),
-        most: Option<Amount>,
+        max_amount: Option<Amount>,
     ) -> OperationResult {
         self.token_record(token).ok_or(ResultCode::UnknownToken)?;
         let owner = self.owner_of(from).ok_or(ResultCode::UnknownSourceWallet)?;
@@ -46,8 +46,9 @@ impl Ledger {
         if !ctx.signed_by(&owner) {
             return Err(ResultCode::NotWalletOwner);
         }
-        let left = most.unwrap_or_default();
-        let limit = NettingLimit { token, from, to, links: Links::default(), most, left };
+        let remaining = max_amount.unwrap_or_default();
+        let limit =
+            NettingLimit { token, from, to, links: Links::default(), max_amount, remaining };
         self.stage_auxiliary(Record::NettingLimit(Box::new(limit)));
         Ok(())
     }
@@ -59,7 +60,7 @@ impl Ledger {
         (from, to): (WalletId, Option<WalletId>),
     ) -> Option<&NettingLimit> {
         match self.auxiliary_record(Table::NettingLimits, RowKey::netting_limit(token, from, to)) {
-            Some(Record::NettingLimit(limit)) => limit.most.is_some().then_some(&**limit),
+            Some(Record::NettingLimit(limit)) => limit.max_amount.is_some().then_some(&**limit),
             _ => None,
         }
     }
@@ -83,7 +84,9 @@ impl Ledger {
         waiting.sort_unstable_by_key(|one| (one.first_ms, one.id));
         let queued = |one: &ScheduleRecord| {
             let (payer, payee, amount) = (one.from, one.to, one.amount.0);
-            let OnInsufficientFunds::Wait { priority } = one.when_short else { return None };
+            let OnInsufficientFunds::Wait { priority } = one.on_insufficient_funds else {
+                return None;
+            };
             Some(QueuedPayment { payer, payee, amount, priority })
         };
         let queue: Vec<QueuedPayment<WalletId>> = waiting.iter().filter_map(queued).collect();
@@ -104,7 +107,7 @@ impl Ledger {
         self.update_netting_limits(token, &flows(paid.map(|(one, _)| one)));
         for (mut record, _) in waiting.into_iter().zip(settled()).filter(|(_, settles)| *settles) {
             let (due_ms, at_ms) = (record.first_ms, ctx.time_ms());
-            record.last = Some(ScheduleAttempt { due_ms, at_ms, result: ResultCode::Ok });
+            record.last_attempt = Some(ScheduleAttempt { due_ms, at_ms, result: ResultCode::Ok });
             record.paid = record.paid.saturating_add(1);
             record.status = ScheduleStatus::Ended;
             self.stage_schedule(record);
@@ -149,11 +152,11 @@ impl Ledger {
             if !limits.funds.contains_key(payer) {
                 limits.funds.insert(*payer, self.spendable(ctx, *payer, token).0);
                 if let Some(limit) = self.netting_limit(token, (*payer, None)) {
-                    limits.to_all.insert(*payer, limit.left.0);
+                    limits.multilateral.insert(*payer, limit.remaining.0);
                 }
             }
             if let Some(limit) = self.netting_limit(token, (*payer, Some(*payee))) {
-                limits.to_one.entry(*payer).or_default().insert(*payee, limit.left.0);
+                limits.bilateral.entry(*payer).or_default().insert(*payee, limit.remaining.0);
             }
         }
         limits
@@ -187,8 +190,8 @@ impl Ledger {
             let Some(limit) = self.netting_limit(token, *between) else { continue };
             let mut limit = limit.clone();
             let size = flow.unsigned_abs();
-            let left = limit.left.0;
-            limit.left = Amount(if *flow > 0 {
+            let left = limit.remaining.0;
+            limit.remaining = Amount(if *flow > 0 {
                 left.saturating_sub(size)
             } else {
                 left.saturating_add(size)
@@ -233,7 +236,7 @@ mod tests {
             first_ms: bench.time_ms + 10,
             every: None,
             times: None,
-            when_short: OnInsufficientFunds::Wait { priority },
+            on_insufficient_funds: OnInsufficientFunds::Wait { priority },
             reference: String::new(),
         }
     }
@@ -272,11 +275,11 @@ mod tests {
         bench: &mut TestLedger,
         from: &str,
         to: Option<&str>,
-        most: Option<u128>,
+        max_amount: Option<u128>,
     ) -> ResultCode {
         let (token, to) = (TOKEN, to.map(|to| bench.wallet(to)));
-        let (from_wallet, most) = (bench.wallet(from), most.map(Amount));
-        let operation = Operation::LimitNetting { token, from: from_wallet, to, most };
+        let (from_wallet, max_amount) = (bench.wallet(from), max_amount.map(Amount));
+        let operation = Operation::LimitNetting { token, from: from_wallet, to, max_amount };
         bench.run(&[from], vec![operation]).result
     }
 
@@ -289,9 +292,9 @@ mod tests {
         assert_eq!(net(&mut bench, &ids[..2]), ResultCode::NothingSettles);
         assert_eq!(net(&mut bench, &ids), ResultCode::Ok);
         for id in &ids {
-            let ScheduleRecord { status, paid, last, .. } = record(&bench, *id);
+            let ScheduleRecord { status, paid, last_attempt, .. } = record(&bench, *id);
             assert_eq!((status, paid), (ScheduleStatus::Ended, 1));
-            assert_eq!(last.map(|last| last.result), Some(ResultCode::Ok));
+            assert_eq!(last_attempt.map(|last_attempt| last_attempt.result), Some(ResultCode::Ok));
         }
         assert_eq!(balances(&bench), [0; 3]);
         assert_eq!(net(&mut bench, &ids), ResultCode::NothingSettles, "not twice");
@@ -333,7 +336,8 @@ mod tests {
     fn limits_apply_across_nettings_until_they_are_reset() {
         let mut bench = bench(Policy::default());
         let other = bench.wallet("ann");
-        let foreign = Operation::LimitNetting { token: TOKEN, from: other, to: None, most: None };
+        let foreign =
+            Operation::LimitNetting { token: TOKEN, from: other, to: None, max_amount: None };
         assert_eq!(bench.run(&["bob"], vec![foreign]).result, ResultCode::NotWalletOwner);
         let ids = wait(
             &mut bench,
@@ -371,7 +375,7 @@ mod tests {
 
         let receiver = bench.wallet("bank");
         let fee = Some(Fee { flat: Amount(1), basis_points: 0, receiver });
-        let reversal = Some(ReversalRule { window_ms: 1_000, moved_on: ClawbackPolicy::Claim });
+        let reversal = Some(ReversalRule { window_ms: 1_000, clawback: ClawbackPolicy::Claim });
         for policy in
             [Policy { fee, ..Policy::default() }, Policy { reversal, ..Policy::default() }]
         {

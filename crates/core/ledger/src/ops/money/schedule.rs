@@ -31,7 +31,7 @@ impl Ledger {
             first_ms,
             every,
             times,
-            when_short,
+            on_insufficient_funds,
             reference,
         } = operation
         else {
@@ -55,13 +55,13 @@ impl Ledger {
             first_ms: *first_ms,
             every: *every,
             times: *times,
-            when_short: *when_short,
+            on_insufficient_funds: *on_insufficient_funds,
             reference: reference.clone(),
             date: 0,
             tries: 0,
             next_ms: *first_ms,
             paid: 0,
-            last: None,
+            last_attempt: None,
             status: ScheduleStatus::Active,
         });
         Ok(())
@@ -121,14 +121,14 @@ impl Ledger {
 /// Records the result of a run in the schedule and determines its next run, if any.
 fn record_run(record: &mut ScheduleRecord, result: ResultCode, now_ms: u64) {
     let due_ms = date_ms(record, record.date).unwrap_or(record.next_ms);
-    record.last = Some(ScheduleAttempt { due_ms, at_ms: now_ms, result });
+    record.last_attempt = Some(ScheduleAttempt { due_ms, at_ms: now_ms, result });
     let retries = record.tries;
     record.tries = retries.saturating_add(1);
     let next_date = next_date(record);
     if result.is_ok() {
         record.paid = record.paid.saturating_add(1);
     } else {
-        match record.when_short {
+        match record.on_insufficient_funds {
             OnInsufficientFunds::Skip => {}
             OnInsufficientFunds::Stop => {
                 record.status = ScheduleStatus::Stopped;
@@ -213,7 +213,7 @@ mod tests {
     fn schedule(
         first_ms: u64,
         every: Option<Recurrence>,
-        when_short: OnInsufficientFunds,
+        on_insufficient_funds: OnInsufficientFunds,
     ) -> ScheduleRecord {
         ScheduleRecord {
             id: ScheduleId::default(),
@@ -225,13 +225,13 @@ mod tests {
             first_ms,
             every,
             times: None,
-            when_short,
+            on_insufficient_funds,
             reference: String::new(),
             date: 0,
             tries: 0,
             next_ms: first_ms,
             paid: 0,
-            last: None,
+            last_attempt: None,
             status: ScheduleStatus::Active,
         }
     }
@@ -292,7 +292,7 @@ mod tests {
             assert_eq!(record.next_ms, date);
             record_run(&mut record, ResultCode::Ok, late);
             let run = ScheduleAttempt { due_ms: date, at_ms: late, result: ResultCode::Ok };
-            assert_eq!(record.last, Some(run));
+            assert_eq!(record.last_attempt, Some(run));
         }
         assert_eq!((record.paid, record.next_ms), (3, at(2024, 4, 30, 9)));
     }
@@ -320,7 +320,7 @@ mod tests {
         record_run(&mut record, short, first + HOUR_MS + 1);
         assert_eq!(progress(&record), (0, 2, first + 2 * HOUR_MS + 1, Active));
         let run = ScheduleAttempt { due_ms: first, at_ms: first + HOUR_MS + 1, result: short };
-        assert_eq!(record.last, Some(run));
+        assert_eq!(record.last_attempt, Some(run));
         record_run(&mut record, short, first + 2 * HOUR_MS + 1);
         assert_eq!(progress(&record), (1, 0, tomorrow, Active));
         record_run(&mut record, ResultCode::Ok, tomorrow);

@@ -16,7 +16,8 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 const BANKS: [&str; 3] = ["ann", "bob", "cat"];
-const TIMES: NettingTimes = NettingTimes { gathering_ms: 100, proving_ms: 100, round_ms: 1_000 };
+const TIMES: NettingTimeouts =
+    NettingTimeouts { gathering_ms: 100, proving_ms: 100, round_ms: 1_000 };
 
 struct Fixture {
     bench: TestLedger,
@@ -26,7 +27,7 @@ struct Fixture {
 
 fn member(user: UserId, number: u8) -> NettingMember {
     let key = secret(number).public();
-    NettingMember { user, key, agreement: PairSecret::public(&[number + 50; 32]) }
+    NettingMember { user, key, agreement_key: PairSecret::public(&[number + 50; 32]) }
 }
 
 fn secret(number: u8) -> SecretKey {
@@ -56,7 +57,7 @@ impl Fixture {
             token: TOKEN,
             context,
             members: members.clone(),
-            times: TIMES,
+            timeouts: TIMES,
         };
         assert_eq!(bench.run(&["ann"], vec![create.clone()]).result, ResultCode::NotIssuer);
         bench.run_ok(&["bank"], vec![create.clone()]);
@@ -117,7 +118,9 @@ impl Fixture {
         for number in 0..3 {
             let account = self.bench.ledger.netting_account(self.id, number).expect("a member");
             balances.insert(Party(number), account.balance);
-            for SettledObligations { to, count, total } in account.owes.iter().copied() {
+            for SettledObligations { to, count, total } in
+                account.settled_obligations.iter().copied()
+            {
                 settled.insert((Party(number), Party(to)), SettledPrefix { count, total });
             }
         }
@@ -173,7 +176,7 @@ fn round_settles_atomically_and_pays_out_the_right_amounts() {
     let settlement = fixture.prove();
     let operation = fixture.settle("bob", &settlement);
     assert_eq!(fixture.result("bob", operation.clone()), ResultCode::Ok);
-    assert_eq!(fixture.result("bob", operation), ResultCode::OtherBalance, "not twice");
+    assert_eq!(fixture.result("bob", operation), ResultCode::NettingBalanceChanged, "not twice");
     fixture.banks.iter_mut().for_each(|bank| bank.settle(&settlement).expect("known"));
     let balances: Vec<i128> = fixture.banks.iter().map(Terminal::balance).collect();
     assert_eq!(balances, [40, 40, 40]);
@@ -207,14 +210,14 @@ fn late_stale_or_unsigned_settlements_fail() {
     };
     fixture
         .bench
-        .run_ok(&["bank"], vec![Operation::Act { order: order(freeze, 0), evidence: vec![] }]);
+        .run_ok(&["bank"], vec![Operation::Action { request: order(freeze, 0), evidence: vec![] }]);
     let operation = fixture.settle("ann", &settlement);
     assert_eq!(fixture.result("ann", operation.clone()), ResultCode::TokenFrozen);
     fixture.bench.time_ms += 5;
 
     // Paying in changes the balance that the proof was made for.
     fixture.paid_in("ann", 1);
-    assert_eq!(fixture.result("ann", operation), ResultCode::OtherBalance);
+    assert_eq!(fixture.result("ann", operation), ResultCode::NettingBalanceChanged);
 
     let open = fixture.open("bob");
     assert_eq!(fixture.result("bob", open.clone()), ResultCode::RoundOpen);

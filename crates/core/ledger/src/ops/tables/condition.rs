@@ -53,7 +53,7 @@ impl Ledger {
     /// Returns the digest that [`Condition::RangeIs`] must carry for the current rows of the range.
     ///
     /// # Errors
-    /// [`ResultCode::TooMany`] if the range has more than [`RANGE_ROWS_MAX`] live rows.
+    /// [`ResultCode::LimitExceeded`] if the range has more than [`RANGE_ROWS_MAX`] live rows.
     pub fn range_digest(
         &self,
         relation: RelationId,
@@ -76,7 +76,7 @@ impl Ledger {
         let found = rows.filter(|row| live(&row.record).is_some());
         let found: Vec<_> = found.take(RANGE_ROWS_MAX + 1).map(|row| (row.key, row.hash)).collect();
         if found.len() > RANGE_ROWS_MAX {
-            return (Err(ResultCode::TooMany), scanned);
+            return (Err(ResultCode::LimitExceeded), scanned);
         }
         (Ok(range_digest(found.into_iter())), scanned)
     }

@@ -82,10 +82,10 @@ impl Ledger {
             let rows = rows.take(limit).count();
             read = read.saturating_add(rows);
             if rows == limit {
-                return Err((ResultCode::TooMany, *operation));
+                return Err((ResultCode::LimitExceeded, *operation));
             }
             if read > super::READ_ROWS_MAX {
-                return Err((ResultCode::TooMuch, *operation));
+                return Err((ResultCode::WorkLimit, *operation));
             }
         }
         Ok(read)
@@ -256,8 +256,9 @@ impl<'a> ConstraintChecker<'a> {
                 }
             };
             let written = self.if_written(row.key);
-            let missing =
-                || (ResultCode::ForeignMissing, Violation::constraint(relation, name), written);
+            let missing = || {
+                (ResultCode::ForeignKeyViolation, Violation::constraint(relation, name), written)
+            };
             let link = link.ok_or_else(missing)?;
             if written.is_some() {
                 links.entry(row.key).or_default().push(link);

@@ -57,7 +57,7 @@ impl Ledger {
             return Err(ResultCode::DefinitionChanged);
         }
         if next > RELATIONS_MAX {
-            return Err(ResultCode::TooMany);
+            return Err(ResultCode::LimitExceeded);
         }
         self.check_name_free(schema, name)?;
         let mut kind = kind.clone();
@@ -73,7 +73,7 @@ impl Ledger {
                 self.register_new_constraints(ctx, number, names.map(str::to_owned).collect());
             }
             RelationKind::View(query) if query.len() > QUERY_BYTES_MAX => {
-                return Err(ResultCode::TooMany);
+                return Err(ResultCode::LimitExceeded);
             }
             RelationKind::View(_) => {}
         }
@@ -118,7 +118,7 @@ impl Ledger {
                 let before = record.indexes.len();
                 record.indexes.retain(|index| index.name != *name);
                 if record.indexes.len() == before {
-                    return Err(ResultCode::UnknownPart);
+                    return Err(ResultCode::UnknownConstraint);
                 }
             }
             RelationChange::SetGrants { grants } => {
@@ -232,7 +232,7 @@ impl Ledger {
         let number = record.number;
         let definition = table_mut(record)?;
         let position = definition.constraints.iter().position(|of| of.name() == name);
-        definition.constraints.remove(position.ok_or(ResultCode::UnknownPart)?);
+        definition.constraints.remove(position.ok_or(ResultCode::UnknownConstraint)?);
         for other in self.referencing_tables(number) {
             let of_other =
                 if other == number { Some(&*definition) } else { self.current_table(other) };
@@ -299,7 +299,7 @@ impl Ledger {
 fn check_definition(definition: &Definition) -> OperationResult {
     definition.check()?;
     if codec::length(definition) > DEFINITION_BYTES_MAX {
-        return Err(ResultCode::TooMany);
+        return Err(ResultCode::LimitExceeded);
     }
     for column in &definition.columns {
         if let Some(default) = &column.default {
@@ -346,7 +346,7 @@ fn add_index(record: &mut RelationRecord, index: &Index) -> OperationResult {
         return Err(ResultCode::BadDefinition);
     }
     if record.indexes.len() >= CONSTRAINTS_MAX {
-        return Err(ResultCode::TooMany);
+        return Err(ResultCode::LimitExceeded);
     }
     record.indexes.push(index.clone());
     Ok(())

@@ -49,8 +49,8 @@ impl Ledger {
                 self.owner_of(wallet).map(|_| LinkTarget::Wallet(wallet))
             }
             LedgerTable::Tokens => self.token_named(value).map(LinkTarget::Token),
-            LedgerTable::Pendings => {
-                self.item(Table::Pendings, id_of::<kanjo_types::PendingId>(value)?.0)
+            LedgerTable::PendingPayments => {
+                self.item(Table::PendingPayments, id_of::<kanjo_types::PendingId>(value)?.0)
             }
             LedgerTable::Bundles => {
                 self.item(Table::Bundles, id_of::<kanjo_types::BundleId>(value)?.0)
@@ -58,7 +58,9 @@ impl Ledger {
             LedgerTable::Schedules => {
                 self.item(Table::Schedules, id_of::<kanjo_types::ScheduleId>(value)?.0)
             }
-            LedgerTable::Acts => self.item(Table::Acts, id_of::<kanjo_types::ActId>(value)?.0),
+            LedgerTable::Actions => {
+                self.item(Table::Actions, id_of::<kanjo_types::ActionId>(value)?.0)
+            }
             LedgerTable::Claims => {
                 self.item(Table::Claims, id_of::<kanjo_types::ClaimId>(value)?.0)
             }

@@ -103,7 +103,7 @@ impl RelationWrites {
     /// Counts scanned rows against [`READ_ROWS_MAX`].
     fn read(&mut self, rows: usize) -> Result<(), ResultCode> {
         self.read = self.read.saturating_add(rows);
-        if self.read > READ_ROWS_MAX { Err(ResultCode::TooMuch) } else { Ok(()) }
+        if self.read > READ_ROWS_MAX { Err(ResultCode::WorkLimit) } else { Ok(()) }
     }
 }
 

@@ -19,13 +19,13 @@ pub fn node_key(number: u16) -> SecretKey {
 /// Returns the certificate of node `number`.
 pub fn node(number: u16, kind: MemberKind) -> NodeCertificate {
     let PublicKey::Ed25519(vote_key) = node_key(number).public() else { panic!("Ed25519") };
-    let mut link_key = [0x71u8; 32];
-    link_key[..2].copy_from_slice(&number.to_le_bytes());
+    let mut transport_key = [0x71u8; 32];
+    transport_key[..2].copy_from_slice(&number.to_le_bytes());
     NodeCertificate {
         name: format!("node-{number}"),
         kind,
         vote_key,
-        link_key,
+        transport_key,
         address: format!("host-{number}:1"),
         api: format!("http://host-{number}"),
         attestor: None,
@@ -37,9 +37,9 @@ pub fn genesis_voters(executors: u16, witnesses: u16) -> Vec<Voter> {
     let voter = |number| {
         let kind = if number < executors { MemberKind::Executor } else { MemberKind::Witness };
         let node = node(number, kind);
-        let (key, attestor) = (node.link_key, node.attestor);
+        let (key, attestor) = (node.transport_key, node.attestor);
         let link = VoterEndpoint { key, address: node.address, api: node.api, attestor };
-        Voter { kind, link: Some(link), ..Voter::standalone(&node.name, node.vote_key) }
+        Voter { kind, endpoint: Some(link), ..Voter::standalone(&node.name, node.vote_key) }
     };
     (0..executors + witnesses).map(voter).collect()
 }
@@ -76,7 +76,7 @@ pub fn wrong_vote_notice(ledger: &Ledger, height: u64, voter: u16) -> Notice {
     let membership = ledger.membership_at(height);
     let others = membership.voters().map(|(number, _)| number).filter(|number| *number != voter);
     let (voted, certified) = (Hash([1; 32]), Hash([2; 32]));
-    Notice::Doubt {
+    Notice::Quarantine {
         height,
         voted,
         vote: vote(membership.epoch, height, &voted, voter),

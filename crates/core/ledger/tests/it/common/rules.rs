@@ -16,8 +16,8 @@ pub fn records(ledger: &Ledger, table: Table) -> impl Iterator<Item = &Record> {
     rows.map(|row| &row.record)
 }
 
-pub fn pendings(ledger: &Ledger) -> impl Iterator<Item = &PendingRecord> {
-    records(ledger, Table::Pendings).map(|record| match record {
+pub fn pending_payments(ledger: &Ledger) -> impl Iterator<Item = &PendingRecord> {
+    records(ledger, Table::PendingPayments).map(|record| match record {
         Record::Pending(pending) => &**pending,
         other => panic!("{other:?} among the pending payments"),
     })
@@ -32,7 +32,8 @@ pub fn claims(ledger: &Ledger) -> impl Iterator<Item = &ClaimRecord> {
 
 fn reserved(ledger: &Ledger) -> Sums {
     let mut sums = Sums::new();
-    for pending in pendings(ledger).filter(|pending| pending.status == PendingStatus::Open) {
+    for pending in pending_payments(ledger).filter(|pending| pending.status == PendingStatus::Open)
+    {
         let sum = sums.entry((pending.from, pending.token)).or_default();
         *sum += pending.amount.0 + pending.fee.0;
     }
@@ -50,9 +51,10 @@ fn owed(ledger: &Ledger) -> Sums {
 
 /// Asserts that all payments of a linked chain have the same status and expiry.
 fn check_chains(ledger: &Ledger) {
-    for head in pendings(ledger).filter(|pending| pending.chain == pending.id) {
+    for head in pending_payments(ledger).filter(|pending| pending.chain == pending.id) {
         for member in &head.members {
-            let row = ledger.auxiliary(Table::Pendings).get(&RowKey::item(member.0)).unwrap();
+            let row =
+                ledger.auxiliary(Table::PendingPayments).get(&RowKey::item(member.0)).unwrap();
             let Record::Pending(member) = &row.record else { panic!("no pending payment") };
             assert_eq!(member.chain, head.id);
             let same = match (member.status, head.status) {

@@ -6,7 +6,7 @@ use crate::common::evidence_of;
 use kanjo_types::money::{
     ActionRequest, AdminAction, Direction, FreezeTarget, Grant, Reason, ReversalEvidence, Role,
 };
-use kanjo_types::{ActId, Amount, Hash, Operation, ResultCode, TransactionId};
+use kanjo_types::{ActionId, Amount, Hash, Operation, ResultCode, TransactionId};
 
 fn role(text: &str) -> Role {
     match text {
@@ -47,9 +47,9 @@ impl ScenarioState {
             .collect()
     }
 
-    pub fn action_id(&self, text: &str) -> ActId {
-        let (id, operation) = self.created_by(text, |one| matches!(one, Operation::Act { .. }));
-        ActId::derive(id, operation, 0)
+    pub fn action_id(&self, text: &str) -> ActionId {
+        let (id, operation) = self.created_by(text, |one| matches!(one, Operation::Action { .. }));
+        ActionId::derive(id, operation, 0)
     }
 
     /// Parses an operation that orders an action or responds to one.
@@ -58,19 +58,22 @@ impl ScenarioState {
         let code = words.clause("because").unwrap_or("TEST").to_owned();
         let expires = words.clause("agreeing by").map(ledger_time);
         match words.0[..] {
-            ["approves", act] => {
-                Operation::ApproveAct { act: self.action_id(act), evidence: vec![] }
+            ["approves", action] => {
+                Operation::ApproveAction { action: self.action_id(action), evidence: vec![] }
             }
-            ["approves", act, "with", "evidence"] => {
-                let record = self.action_record(act).expect("a recorded action");
-                let AdminAction::Reverse { originals, trail, .. } = record.act else {
+            ["approves", action, "with", "evidence"] => {
+                let record = self.action_record(action).expect("a recorded action");
+                let AdminAction::Reverse { originals, trail, .. } = record.action else {
                     panic!("{text}")
                 };
                 let evidence = originals.iter().chain(&trail).map(|id| self.evidence(*id));
-                Operation::ApproveAct { evidence: evidence.collect(), act: self.action_id(act) }
+                Operation::ApproveAction {
+                    evidence: evidence.collect(),
+                    action: self.action_id(action),
+                }
             }
-            ["rejects", act] => Operation::RejectAct { act: self.action_id(act) },
-            ["finishes", act] => Operation::FinishAct { act: self.action_id(act) },
+            ["rejects", action] => Operation::RejectAction { action: self.action_id(action) },
+            ["finishes", action] => Operation::FinishAction { action: self.action_id(action) },
             ["names", "guardians", ..] => {
                 let (delay, _) = words.measure("after").expect("after which delay");
                 let threshold = words.clause("threshold");
@@ -80,24 +83,24 @@ impl ScenarioState {
                 Operation::SetGuardians { grant, delay_ms: seconds(delay) }
             }
             _ => {
-                let (act, evidence) = self.act(who, text, &mut words);
+                let (action, evidence) = self.action(who, text, &mut words);
                 let reason = Reason { code, reference: String::new() };
                 let expires_ms = expires.unwrap_or(self.time_ms + 60_000);
-                Operation::Act {
-                    order: Box::new(ActionRequest { act, reason, expires_ms }),
+                Operation::Action {
+                    request: Box::new(ActionRequest { action, reason, expires_ms }),
                     evidence,
                 }
             }
         }
     }
 
-    fn act(
+    fn action(
         &mut self,
         who: &str,
         text: &str,
         words: &mut Words<'_>,
     ) -> (AdminAction, Vec<ReversalEvidence>) {
-        let act = match words.0[0] {
+        let action = match words.0[0] {
             "reverses" => return self.reversal(words),
             "freezes" | "unfreezes" => self.freeze(words),
             "sets" => self.terms(words),
@@ -142,7 +145,7 @@ impl ScenarioState {
                 _ => panic!("{}: '{text}' is not understood", self.location),
             },
         };
-        (act, Vec::new())
+        (action, Vec::new())
     }
 
     /// Parses `freezes wallet bob in JPY both until 50`, `unfreezes user bob in JPY` or `freezes

@@ -10,7 +10,7 @@ use kanjo_types::record::{RowKey, StateExtra};
 use kanjo_types::{Amount, Record, Table};
 
 impl ScenarioState {
-    /// Checks an assertion such as `balances: bob/1 5 JPY` or `pendings: p1 posted 3`. See the
+    /// Checks an assertion such as `balances: bob/1 5 JPY` or `pending: p1 posted 3`. See the
     /// README.
     pub fn check(&mut self, what: &str, words: &[&str]) {
         if self.table_check(what, words) {
@@ -78,10 +78,10 @@ impl ScenarioState {
     /// Describes the status of a named object, in as much detail as `expected` has.
     fn status_text(&mut self, what: &str, name: &str, expected: &[&str]) -> String {
         match what {
-            "pendings" => self.pending_text(name),
+            "pending" => self.pending_text(name),
             "bundles" => self.bundle_text(name),
             "schedules" => self.schedule_text(name, expected),
-            "acts" => match self.action_record(name).map(|act| act.status) {
+            "actions" => match self.action_record(name).map(|action| action.status) {
                 None => "unknown".to_owned(),
                 Some(ActionStatus::Proposed) => "proposed".to_owned(),
                 Some(ActionStatus::Waiting(ready_ms)) => {
@@ -106,7 +106,8 @@ impl ScenarioState {
 
     fn pending_text(&mut self, name: &str) -> String {
         let key = RowKey::item(self.pending_id(name).0);
-        let Some(Record::Pending(pending)) = self.auxiliary_record(Table::Pendings, key) else {
+        let Some(Record::Pending(pending)) = self.auxiliary_record(Table::PendingPayments, key)
+        else {
             return "unknown".to_owned();
         };
         match pending.status {
@@ -136,7 +137,7 @@ impl ScenarioState {
         let Some(Record::Schedule(schedule)) = self.auxiliary_record(Table::Schedules, key) else {
             return "unknown".to_owned();
         };
-        let ScheduleRecord { status, paid, next_ms, last, .. } = *schedule;
+        let ScheduleRecord { status, paid, next_ms, last_attempt, .. } = *schedule;
         let status = match status {
             ScheduleStatus::Active => "active",
             ScheduleStatus::Ended => "ended",
@@ -149,9 +150,9 @@ impl ScenarioState {
             let value = match *asked {
                 "paid" => paid.to_string(),
                 "next" => since(next_ms),
-                "last" => last.map_or("none", |run| run.result.code()).to_owned(),
-                "for" => last.map_or("none".to_owned(), |run| since(run.due_ms)),
-                "at" => last.map_or("none".to_owned(), |run| since(run.at_ms)),
+                "last" => last_attempt.map_or("none", |run| run.result.code()).to_owned(),
+                "for" => last_attempt.map_or("none".to_owned(), |run| since(run.due_ms)),
+                "at" => last_attempt.map_or("none".to_owned(), |run| since(run.at_ms)),
                 other => panic!("{}: '{other}'", self.location),
             };
             text.push(format!("{asked} {value}"));
@@ -161,8 +162,8 @@ impl ScenarioState {
 
     pub fn action_record(&mut self, name: &str) -> Option<ActionRecord> {
         let key = RowKey::item(self.action_id(name).0);
-        match self.auxiliary_record(Table::Acts, key) {
-            Some(Record::Act(act)) => Some(*act),
+        match self.auxiliary_record(Table::Actions, key) {
+            Some(Record::Action(action)) => Some(*action),
             _ => None,
         }
     }

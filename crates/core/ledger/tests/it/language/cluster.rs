@@ -16,7 +16,7 @@ fn binary_hash(name: &str) -> Hash {
 }
 
 fn measurement(name: &str) -> Measurement {
-    Measurement { program: binary_hash(name), note: name.to_owned() }
+    Measurement { binary_hash: binary_hash(name), note: name.to_owned() }
 }
 
 fn numbers(words: &[&str]) -> Vec<u16> {
@@ -59,7 +59,7 @@ impl ScenarioState {
         let witness = words.flag("witness");
         let name = words.clause("called");
         let vote_key = words.clause("with vote key of");
-        let link_key = words.clause("with link key of");
+        let transport_key = words.clause("with link key of");
         let reason = words.clause("because").unwrap_or_default().replace("\\n", "\n");
         let change = match words.0[..] {
             ["admits", number] => {
@@ -70,7 +70,9 @@ impl ScenarioState {
                 };
                 name.iter().for_each(|name| (*name).clone_into(&mut node.name));
                 vote_key.iter().for_each(|number| node.vote_key = other(number).vote_key);
-                link_key.iter().for_each(|number| node.link_key = other(number).link_key);
+                transport_key
+                    .iter()
+                    .for_each(|number| node.transport_key = other(number).transport_key);
                 MembershipChange::Admit { certificate: Box::new(node) }
             }
             ["removes", number] => {
@@ -80,7 +82,7 @@ impl ScenarioState {
                 MembershipChange::Readmit { member: number.parse().unwrap(), reason }
             }
             ["allows", name] => MembershipChange::Allow { measurement: measurement(name) },
-            ["forbids", name] => MembershipChange::Disallow { program: binary_hash(name) },
+            ["forbids", name] => MembershipChange::Disallow { binary_hash: binary_hash(name) },
             _ => panic!("{}: '{text}' is not understood", self.location),
         };
         Operation::ChangeMembership { change }
@@ -91,7 +93,7 @@ impl ScenarioState {
     fn notice(&mut self, who: &str, says: &str) -> (Notice, Vec<NoticeSignature>) {
         let notice = match says.split_whitespace().collect::<Vec<_>>()[..] {
             [member, "leaves"] => Notice::Leave { member: member.parse().unwrap() },
-            [member, "returns"] => Notice::Return { member: member.parse().unwrap() },
+            [member, "returns"] => Notice::Rejoin { member: member.parse().unwrap() },
             [ref members @ .., "gone"] => Notice::Eject { members: numbers(members) },
             [member, "voted", "otherwise", "at", height] => {
                 let (height, member) = (height.parse().unwrap(), member.parse().unwrap());
@@ -127,7 +129,7 @@ impl ScenarioState {
             Some(MemberStatus::Standby) => "standby",
             Some(MemberStatus::Left) => "left",
             Some(MemberStatus::Ejected) => "ejected",
-            Some(MemberStatus::Doubted) => "doubted",
+            Some(MemberStatus::Quarantined) => "quarantined",
             Some(MemberStatus::Removed) => "removed",
         }
         .to_owned()

@@ -262,7 +262,7 @@ impl ScenarioState {
             other => panic!("{other}"),
         });
         let times = words.clause("times").map(|times| times.parse().unwrap());
-        let when_short = match short.split_whitespace().collect::<Vec<_>>()[..] {
+        let on_insufficient_funds = match short.split_whitespace().collect::<Vec<_>>()[..] {
             ["skips"] => OnInsufficientFunds::Skip,
             ["stops"] => OnInsufficientFunds::Stop,
             ["waits"] => OnInsufficientFunds::Wait { priority: 0 },
@@ -284,7 +284,7 @@ impl ScenarioState {
                 first_ms: ledger_time(at.expect("at which time")),
                 every,
                 times,
-                when_short,
+                on_insufficient_funds,
                 reference: if long { LONG.to_owned() } else { String::new() },
             },
             ["cancels", schedule] => {
@@ -308,7 +308,7 @@ impl ScenarioState {
                 token: self.token(symbol),
                 from: self.wallet(from),
                 to: to.map(|to| self.wallet(to)),
-                most: (most != "off").then(|| amount(most)),
+                max_amount: (most != "off").then(|| amount(most)),
             },
             ["nets", ref names @ ..] => {
                 let names = names.iter().filter(|name| **name != "+");
@@ -324,8 +324,9 @@ impl ScenarioState {
     /// Resolves a claim reference: `r1#2` is the second claim of reversal `r1`.
     pub fn claim_id(&self, text: &str) -> ClaimId {
         let (reversal, part) = text.split_once('#').unwrap_or((text, "1"));
-        let makes =
-            |one: &Operation| matches!(one, Operation::Act { .. } | Operation::ApproveAct { .. });
+        let makes = |one: &Operation| {
+            matches!(one, Operation::Action { .. } | Operation::ApproveAction { .. })
+        };
         let (id, operation) = self.created_by(reversal, makes);
         ClaimId::derive(id, operation, part.parse::<u32>().unwrap() - 1)
     }

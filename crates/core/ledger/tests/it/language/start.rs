@@ -127,7 +127,7 @@ impl ScenarioState {
         for (wallet, amount) in &deferred.holdings {
             let wallet = self.wallet(wallet);
             if approving {
-                let act = AdminAction::SetTerms {
+                let action = AdminAction::SetTerms {
                     token,
                     wallet,
                     approved: true,
@@ -136,8 +136,8 @@ impl ScenarioState {
                     floor: Amount::ZERO,
                 };
                 let reason = Reason { code: "START".to_owned(), reference: String::new() };
-                let order = Box::new(ActionRequest { act, reason, expires_ms: START_MS });
-                operations.push(Operation::Act { order, evidence: Vec::new() });
+                let request = Box::new(ActionRequest { action, reason, expires_ms: START_MS });
+                operations.push(Operation::Action { request, evidence: Vec::new() });
             }
             operations.push(Operation::Issue { token, to: wallet, amount: *amount });
         }
@@ -163,14 +163,14 @@ impl ScenarioState {
                 ["floors"] => policy.floors = true,
                 ["cap", value] => policy.supply_cap = Some(amount(value)),
                 ["notice", time, "s"] => policy.notice_ms = seconds(time),
-                ["reversal", time, "s", moved_on] => {
-                    let moved_on = match moved_on {
+                ["reversal", time, "s", clawback] => {
+                    let clawback = match clawback {
                         "refuse" => ClawbackPolicy::Refuse,
                         "claim" => ClawbackPolicy::Claim,
                         "follow" => ClawbackPolicy::Follow,
                         other => panic!("{}: {other}", self.location),
                     };
-                    policy.reversal = Some(ReversalRule { window_ms: seconds(time), moved_on });
+                    policy.reversal = Some(ReversalRule { window_ms: seconds(time), clawback });
                 }
                 ["fee", flat, "+", points, "bp", "to", receiver] => {
                     policy.fee = Some(Fee {

@@ -395,4 +395,4 @@ impl ScenarioState {
 
 /// Codes that no small scenario can produce. See `tests/tables.rs` for the limits on tables.
 pub const NOT_COVERED_BY_SCENARIOS: [ResultCode; 2] =
-    [ResultCode::TooMany, ResultCode::TokensExhausted];
+    [ResultCode::LimitExceeded, ResultCode::TokensExhausted];

@@ -40,19 +40,19 @@ impl Run {
         if matches!(plan.kind, Kind::Approve | Kind::Reject | Kind::Finish) {
             return self.respond_to_action(plan);
         }
-        let (act, evidence) = self.act(plan, token, time_ms)?;
-        let signers = self.holders_of(act.scope(), act.role());
+        let (action, evidence) = self.action(plan, token, time_ms)?;
+        let signers = self.holders_of(action.scope(), action.role());
         // One signer may be too few. The action is then only proposed, without a proof, for others
         // to approve.
         let evidence = if plan.flag && signers.len() > 1 { Vec::new() } else { evidence };
         let signers = if plan.flag { vec![one_of(&signers, plan.pick)?] } else { signers };
         let reason = Reason { code: "RANDOM".to_owned(), reference: String::new() };
         let expires_ms = time_ms + u64::from(plan.pick) * SECOND_MS;
-        let order = Box::new(ActionRequest { act, reason, expires_ms });
-        Some((Operation::Act { order, evidence }, signers))
+        let request = Box::new(ActionRequest { action, reason, expires_ms });
+        Some((Operation::Action { request, evidence }, signers))
     }
 
-    fn act(
+    fn action(
         &self,
         plan: &Plan,
         token: TokenId,
@@ -73,7 +73,7 @@ impl Run {
             3 => FreezeTarget::User(self.user(from)),
             _ => FreezeTarget::Token,
         };
-        let act = match plan.kind {
+        let action = match plan.kind {
             Kind::Freeze => AdminAction::Freeze {
                 token,
                 target,
@@ -133,7 +133,7 @@ impl Run {
                 }
             },
         };
-        Some((act, Vec::new()))
+        Some((action, Vec::new()))
     }
 
     /// Lifts one of the existing freezes.
@@ -166,31 +166,31 @@ impl Run {
             Kind::Finish => matches!(one.status, ActionStatus::Waiting(_)),
             _ => one.status == ActionStatus::Proposed,
         };
-        let acts: Vec<&ActionRecord> = records(&self.chain.ledger, Table::Acts)
+        let actions: Vec<&ActionRecord> = records(&self.chain.ledger, Table::Actions)
             .filter_map(|record| match record {
-                Record::Act(one) if live(one) || plan.pick < 10 => Some(&**one),
+                Record::Action(one) if live(one) || plan.pick < 10 => Some(&**one),
                 _ => None,
             })
             .collect();
-        let record = one_of(&acts, plan.pick)?;
-        let act = record.id;
-        let holders = self.holders_of(record.act.scope(), record.act.role());
+        let record = one_of(&actions, plan.pick)?;
+        let action = record.id;
+        let holders = self.holders_of(record.action.scope(), record.action.role());
         let mut signers: Vec<UserId> =
-            holders.into_iter().filter(|user| !record.agreed.contains(user)).collect();
+            holders.into_iter().filter(|user| !record.approved_by.contains(user)).collect();
         signers.extend(one_of(&self.users, plan.from));
         let operation = match plan.kind {
             Kind::Approve => {
-                let ids = match &record.act {
+                let ids = match &record.action {
                     AdminAction::Reverse { originals, trail, .. } => {
                         originals.iter().chain(trail).collect()
                     }
                     _ => Vec::new(),
                 };
                 let evidence = ids.into_iter().filter_map(|id| evidence_of(&self.chain, *id));
-                Operation::ApproveAct { act, evidence: evidence.collect() }
+                Operation::ApproveAction { action, evidence: evidence.collect() }
             }
-            Kind::Reject => Operation::RejectAct { act },
-            _ => Operation::FinishAct { act },
+            Kind::Reject => Operation::RejectAction { action },
+            _ => Operation::FinishAction { action },
         };
         Some((operation, signers))
     }

@@ -23,9 +23,9 @@ fn takes_from_others(operation: &Operation) -> bool {
         operation,
         Operation::AgreeBundle { .. }
             | Operation::ProposeBundle { .. }
-            | Operation::Act { .. }
-            | Operation::ApproveAct { .. }
-            | Operation::FinishAct { .. }
+            | Operation::Action { .. }
+            | Operation::ApproveAction { .. }
+            | Operation::FinishAction { .. }
             | Operation::SettleClaim { .. }
     )
 }
@@ -36,8 +36,8 @@ fn agreed_earlier(entry: &Entry) -> Vec<WalletId> {
     let payer = |record: &Record| match record {
         Record::Pending(one) if matches!(one.status, PendingStatus::Posted(_)) => Some(one.from),
         Record::Schedule(one) => {
-            let ScheduleRecord { from, last, .. } = **one;
-            last.filter(|run| run.result.is_ok()).map(|_| from)
+            let ScheduleRecord { from, last_attempt, .. } = **one;
+            last_attempt.filter(|run| run.result.is_ok()).map(|_| from)
         }
         _ => None,
     };

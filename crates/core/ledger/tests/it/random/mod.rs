@@ -98,7 +98,7 @@ fn kinds() -> impl Strategy<Value = Kind> {
         4 => Just(Kind::Schedule), 1 => Just(Kind::Cancel), 1 => Just(Kind::Interest),
         3 => Just(Kind::Net), 1 => Just(Kind::Limit),
     ];
-    let acts = prop_oneof![
+    let actions = prop_oneof![
         1 => Just(Kind::SetAttribute), 2 => Just(Kind::EraseAttribute),
         1 => Just(Kind::Guardians), 1 => Just(Kind::Recover), 2 => Just(Kind::Freeze),
         3 => Just(Kind::Unfreeze), 3 => Just(Kind::Terms), 1 => Just(Kind::SetPolicy),
@@ -106,7 +106,7 @@ fn kinds() -> impl Strategy<Value = Kind> {
         6 => Just(Kind::Approve), 1 => Just(Kind::Reject), 3 => Just(Kind::Finish),
         6 => Just(Kind::Settle),
     ];
-    prop_oneof![5 => money, 3 => acts]
+    prop_oneof![5 => money, 3 => actions]
 }
 
 fn amounts() -> impl Strategy<Value = u128> {

@@ -2,7 +2,7 @@
 
 use super::run::Run;
 use super::{Kind, Plan, SECOND_MS, USERS};
-use crate::common::rules::{claims, pendings, records};
+use crate::common::rules::{claims, pending_payments, records};
 use kanjo_types::money::{Condition, Grant, Leg, OnInsufficientFunds, Recurrence, Role};
 use kanjo_types::record::Table;
 use kanjo_types::record::auxiliary::{BundleStatus, PendingStatus, ScheduleStatus};
@@ -133,7 +133,7 @@ impl Run {
             first_ms: time_ms + u64::from(pick % 16) * SECOND_MS + 1,
             every,
             times: every.filter(|_| flag).map(|_| u32::from(pick % 3) + 1),
-            when_short: match pick % 3 {
+            on_insufficient_funds: match pick % 3 {
                 _ if every.is_none() => OnInsufficientFunds::Wait { priority: pick % 3 },
                 0 => OnInsufficientFunds::Skip,
                 1 => OnInsufficientFunds::Stop,
@@ -163,8 +163,9 @@ impl Run {
     fn limit(&self, plan: &Plan, token: TokenId) -> OperationWithSigners {
         let Plan { from, to, pick, flag, .. } = *plan;
         let (payer, receiver) = (self.wallet(from, pick), self.wallet(to, pick.wrapping_mul(7)));
-        let (to, most) = (flag.then_some(receiver), (pick % 4 > 0).then_some(Amount(plan.amount)));
-        let limit = Operation::LimitNetting { token, from: payer, to, most };
+        let (to, max_amount) =
+            (flag.then_some(receiver), (pick % 4 > 0).then_some(Amount(plan.amount)));
+        let limit = Operation::LimitNetting { token, from: payer, to, max_amount };
         Some((limit, vec![self.user(from)]))
     }
 
@@ -249,7 +250,7 @@ impl Run {
     }
 
     fn settle_pending(&self, plan: &Plan, amount: Amount) -> OperationWithSigners {
-        let heads: Vec<(PendingId, UserId)> = pendings(&self.chain.ledger)
+        let heads: Vec<(PendingId, UserId)> = pending_payments(&self.chain.ledger)
             .filter(|one| one.chain == one.id || plan.pick > 250)
             .filter(|one| one.status == PendingStatus::Open || plan.pick < 20)
             .map(|one| (one.id, one.agent.unwrap_or_else(|| self.owner(one.to))))

@@ -38,7 +38,7 @@ pub struct Run {
 /// Returns the charter of a token. Token 1 has no rules.
 pub fn charter(run_wallet: impl Fn(u8) -> WalletId, token: u8) -> Policy {
     let limit = |amount: u128| Some(Amount(amount));
-    let reversal = |window_ms, moved_on| Some(ReversalRule { window_ms, moved_on });
+    let reversal = |window_ms, clawback| Some(ReversalRule { window_ms, clawback });
     let fee = |flat, basis_points, user| {
         Some(Fee { flat: Amount(flat), basis_points, receiver: run_wallet(user) })
     };
@@ -99,10 +99,10 @@ fn genesis() -> Genesis {
     genesis
 }
 
-fn ordered(act: AdminAction) -> Operation {
+fn ordered(action: AdminAction) -> Operation {
     let reason = Reason { code: "START".to_owned(), reference: String::new() };
-    let order = Box::new(ActionRequest { act, reason, expires_ms: START_MS });
-    Operation::Act { order, evidence: Vec::new() }
+    let request = Box::new(ActionRequest { action, reason, expires_ms: START_MS });
+    Operation::Action { request, evidence: Vec::new() }
 }
 
 impl Run {
@@ -148,7 +148,7 @@ impl Run {
                 grants: Vec::new(),
             });
             for user in 0..USERS {
-                let act = AdminAction::SetTerms {
+                let action = AdminAction::SetTerms {
                     token: TokenId(u32::from(token)),
                     wallet: self.wallet(user, 0),
                     approved: token == 2,
@@ -156,7 +156,7 @@ impl Run {
                     credit: Amount(if user == 1 && token != 4 { 40 } else { 0 }),
                     floor: Amount::ZERO,
                 };
-                operations.push(ordered(act));
+                operations.push(ordered(action));
                 if user < 5 {
                     operations.push(Operation::Issue {
                         token: TokenId(u32::from(token)),

@@ -9,10 +9,13 @@ use proptest::option::of;
 use proptest::sample::select;
 
 pub fn rules() -> impl Strategy<Value = Option<Box<TokenRules>>> {
-    let coming =
+    let scheduled_policy =
         (policy(), any::<u64>()).prop_map(|(policy, from_ms)| ScheduledPolicy { policy, from_ms });
-    let rules = (policy(), policy(), of(coming))
-        .prop_map(|(charter, policy, coming)| Box::new(TokenRules { charter, policy, coming }));
+    let rules = (policy(), policy(), of(scheduled_policy)).prop_map(
+        |(charter, policy, scheduled_policy)| {
+            Box::new(TokenRules { charter, policy, scheduled_policy })
+        },
+    );
     of(rules)
 }
 
@@ -42,7 +45,7 @@ fn payments() -> impl Strategy<Value = Record> {
 }
 
 fn agreements() -> impl Strategy<Value = Record> {
-    prop_oneof![bundle(), authority(), act_record(), attribute()]
+    prop_oneof![bundle(), authority(), action_record(), attribute()]
 }
 
 fn administration() -> impl Strategy<Value = Record> {
@@ -92,12 +95,12 @@ fn schedule() -> impl Strategy<Value = Record> {
     let run = (any::<(u64, u64)>(), select(ResultCode::ALL))
         .prop_map(|((due_ms, at_ms), result)| ScheduleAttempt { due_ms, at_ms, result });
     let payment = (token(), wallet(), wallet(), amount(), text(20));
-    let plan = (of(every()), any::<Option<u32>>(), when_short());
+    let plan = (of(every()), any::<Option<u32>>(), on_insufficient_funds());
     let progress = (any::<(u64, u32, u8, u64, u32)>(), of(run), status);
     (schedule_id(), links(), payment, plan, progress).prop_map(
         |(id, links, (token, from, to, amount, reference), plan, progress)| {
-            let (every, times, when_short) = plan;
-            let ((first_ms, date, tries, next_ms, paid), last, status) = progress;
+            let (every, times, on_insufficient_funds) = plan;
+            let ((first_ms, date, tries, next_ms, paid), last_attempt, status) = progress;
             Record::Schedule(Box::new(ScheduleRecord {
                 id,
                 links,
@@ -108,13 +111,13 @@ fn schedule() -> impl Strategy<Value = Record> {
                 first_ms,
                 every,
                 times,
-                when_short,
+                on_insufficient_funds,
                 reference,
                 date,
                 tries,
                 next_ms,
                 paid,
-                last,
+                last_attempt,
                 status,
             }))
         },
@@ -123,9 +126,9 @@ fn schedule() -> impl Strategy<Value = Record> {
 
 fn claim() -> impl Strategy<Value = Record> {
     let sums = (token(), wallet(), wallet(), amount(), amount());
-    (claim_id(), links(), sums, act_id()).prop_map(
-        |(id, links, (token, debtor, creditor, amount, paid), act)| {
-            let record = ClaimRecord { id, links, token, debtor, creditor, amount, paid, act };
+    (claim_id(), links(), sums, action_id()).prop_map(
+        |(id, links, (token, debtor, creditor, amount, paid), action)| {
+            let record = ClaimRecord { id, links, token, debtor, creditor, amount, paid, action };
             Record::Claim(Box::new(record))
         },
     )
@@ -152,25 +155,25 @@ fn authority() -> impl Strategy<Value = Record> {
     )
 }
 
-fn act_record() -> impl Strategy<Value = Record> {
+fn action_record() -> impl Strategy<Value = Record> {
     let status = prop_oneof![
         Just(ActionStatus::Proposed),
         any::<u64>().prop_map(ActionStatus::Waiting),
         Just(ActionStatus::Done),
         Just(ActionStatus::Rejected),
     ];
-    let what = (act_id(), links(), act(), reason(), any::<u64>());
+    let what = (action_id(), links(), action(), reason(), any::<u64>());
     let who = (user(), vec(user(), 0..3), of(user()));
     (what, who, hash(), hash(), status).prop_map(
         |(what, (maker, agreed, rejected_by), authority, token_record, status)| {
-            let (id, links, act, reason, expires_ms) = what;
-            Record::Act(Box::new(ActionRecord {
+            let (id, links, action, reason, expires_ms) = what;
+            Record::Action(Box::new(ActionRecord {
                 id,
                 links,
-                act,
+                action,
                 reason,
                 maker,
-                agreed,
+                approved_by: agreed,
                 rejected_by,
                 expires_ms,
                 authority,
@@ -192,8 +195,8 @@ fn attribute() -> impl Strategy<Value = Record> {
 
 fn terms() -> impl Strategy<Value = Record> {
     let what = (any::<bool>(), any::<u8>(), amount(), amount());
-    (wallet(), token(), links(), what, act_id()).prop_map(
-        |(wallet, token, links, (approved, class, credit, floor), act)| {
+    (wallet(), token(), links(), what, action_id()).prop_map(
+        |(wallet, token, links, (approved, class, credit, floor), action)| {
             Record::Terms(Box::new(TermsRecord {
                 wallet,
                 token,
@@ -202,7 +205,7 @@ fn terms() -> impl Strategy<Value = Record> {
                 class,
                 credit,
                 floor,
-                act,
+                action,
             }))
         },
     )
@@ -211,9 +214,9 @@ fn terms() -> impl Strategy<Value = Record> {
 fn freeze() -> impl Strategy<Value = Record> {
     let freeze = (direction(), any::<Option<u64>>())
         .prop_map(|(direction, until_ms)| Freeze { direction, until_ms });
-    (token(), freeze_target(), links(), of(freeze), act_id(), reason()).prop_map(
-        |(token, target, links, freeze, act, reason)| {
-            let record = FreezeRecord { token, target, links, freeze, act, reason };
+    (token(), freeze_target(), links(), of(freeze), action_id(), reason()).prop_map(
+        |(token, target, links, freeze, action, reason)| {
+            let record = FreezeRecord { token, target, links, freeze, action, reason };
             Record::Freeze(Box::new(record))
         },
     )
@@ -223,9 +226,9 @@ fn reversed() -> impl Strategy<Value = Record> {
     let kind = select(vec![ReversalKind::Reversed, ReversalKind::Followed]);
     let a_move = (wallet(), hash(), amount(), amount())
         .prop_map(|(wallet, undone, taken, given)| ReversalMove { wallet, undone, taken, given });
-    let relations = (hash(), hash(), act_id());
+    let relations = (hash(), hash(), action_id());
     (hash(), token(), links(), kind, relations, vec(a_move, 0..3)).prop_map(
-        |(original, token, links, kind, (original_record, token_record, act), moves)| {
+        |(original, token, links, kind, (original_record, token_record, action), moves)| {
             Record::Reversal(Box::new(ReversalRecord {
                 original: TransactionId(original),
                 token,
@@ -233,7 +236,7 @@ fn reversed() -> impl Strategy<Value = Record> {
                 kind,
                 original_record,
                 token_record,
-                act,
+                action,
                 moves,
             }))
         },

@@ -40,17 +40,17 @@ pub fn cluster() -> impl Strategy<Value = Cluster> {
 }
 
 fn measurement() -> impl Strategy<Value = Measurement> {
-    (hash(), text(8)).prop_map(|(program, note)| Measurement { program, note })
+    (hash(), text(8)).prop_map(|(binary_hash, note)| Measurement { binary_hash, note })
 }
 
 fn node() -> impl Strategy<Value = NodeCertificate> {
     let keys = (bytes::<32>(), bytes::<32>());
     (text(8), kind(), keys, text(12), text(12), attestor()).prop_map(
-        |(name, kind, (vote_key, link_key), address, api, attestor)| NodeCertificate {
+        |(name, kind, (vote_key, transport_key), address, api, attestor)| NodeCertificate {
             name,
             kind,
             vote_key,
-            link_key,
+            transport_key,
             address,
             api,
             attestor,
@@ -64,7 +64,7 @@ fn status() -> impl Strategy<Value = MemberStatus> {
         MemberStatus::Standby,
         MemberStatus::Left,
         MemberStatus::Ejected,
-        MemberStatus::Doubted,
+        MemberStatus::Quarantined,
         MemberStatus::Removed,
     ])
 }
@@ -98,17 +98,17 @@ fn change() -> impl Strategy<Value = MembershipChange> {
         (any::<u16>(), text(8))
             .prop_map(|(member, reason)| MembershipChange::Readmit { member, reason }),
         measurement().prop_map(|measurement| MembershipChange::Allow { measurement }),
-        hash().prop_map(|program| MembershipChange::Disallow { program }),
+        hash().prop_map(|binary_hash| MembershipChange::Disallow { binary_hash }),
     ]
 }
 
 fn notice() -> impl Strategy<Value = Notice> {
     prop_oneof![
         any::<u16>().prop_map(|member| Notice::Leave { member }),
-        any::<u16>().prop_map(|member| Notice::Return { member }),
+        any::<u16>().prop_map(|member| Notice::Rejoin { member }),
         vec(any::<u16>(), 0..4).prop_map(|members| Notice::Eject { members }),
         (any::<u64>(), hash(), vote(), hash(), certificate()).prop_map(
-            |(height, voted, vote, certified, certificate)| Notice::Doubt {
+            |(height, voted, vote, certified, certificate)| Notice::Quarantine {
                 height,
                 voted,
                 vote,
@@ -124,9 +124,9 @@ pub fn operation() -> impl Strategy<Value = Operation> {
         .prop_map(|(member, signature)| NoticeSignature { member, signature });
     prop_oneof![
         change().prop_map(|change| Operation::ChangeMembership { change }),
-        (notice(), vec(statement, 0..3)).prop_map(|(notice, statements)| Operation::TakeNotice {
+        (notice(), vec(statement, 0..3)).prop_map(|(notice, signatures)| Operation::ApplyNotice {
             notice: Box::new(notice),
-            statements,
+            signatures,
         }),
     ]
 }

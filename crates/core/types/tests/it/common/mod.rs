@@ -308,7 +308,7 @@ pub fn genesis() -> impl Strategy<Value = Genesis> {
         },
     );
     let voter = (text(8), bytes::<32>(), cluster::kind(), option::of(cluster::link()))
-        .prop_map(|(name, key, kind, link)| Voter { name, key, kind, link });
+        .prop_map(|(name, key, kind, link)| Voter { name, key, kind, endpoint: link });
     let user = (text(8), access()).prop_map(|(name, access)| GenesisUser { name, access });
     let token = (text(8), text(8), any::<u8>(), text(8), money::policy()).prop_map(
         |(symbol, name, decimals, issuer, policy)| GenesisToken {

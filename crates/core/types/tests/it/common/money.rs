@@ -1,7 +1,7 @@
 //! Proptest strategies for policies, operations, administrative actions and reversal proofs.
 
 use super::*;
-use kanjo_types::id::{ActId, BundleId, ClaimId, PendingId, ScheduleId};
+use kanjo_types::id::{ActionId, BundleId, ClaimId, PendingId, ScheduleId};
 use kanjo_types::money::{
     ActionRequest, AdminAction, Condition, Direction, FreezeTarget, Grant, Leg,
     OnInsufficientFunds, Reason, Recurrence, ReversalEvidence, Role, Scope,
@@ -22,8 +22,8 @@ pub fn schedule_id() -> impl Strategy<Value = ScheduleId> {
     bytes::<16>().prop_map(ScheduleId)
 }
 
-pub fn act_id() -> impl Strategy<Value = ActId> {
-    bytes::<16>().prop_map(ActId)
+pub fn action_id() -> impl Strategy<Value = ActionId> {
+    bytes::<16>().prop_map(ActionId)
 }
 
 pub fn claim_id() -> impl Strategy<Value = ClaimId> {
@@ -31,10 +31,10 @@ pub fn claim_id() -> impl Strategy<Value = ClaimId> {
 }
 
 pub fn policy() -> impl Strategy<Value = Policy> {
-    let moved_on =
+    let clawback =
         select(vec![ClawbackPolicy::Refuse, ClawbackPolicy::Claim, ClawbackPolicy::Follow]);
-    let reversal = (any::<u64>(), moved_on)
-        .prop_map(|(window_ms, moved_on)| ReversalRule { window_ms, moved_on });
+    let reversal = (any::<u64>(), clawback)
+        .prop_map(|(window_ms, clawback)| ReversalRule { window_ms, clawback });
     let fee = (amount(), any::<u16>(), wallet()).prop_map(|(flat, basis_points, receiver)| Fee {
         flat,
         basis_points,
@@ -93,7 +93,7 @@ pub fn every() -> impl Strategy<Value = Recurrence> {
     ]
 }
 
-pub fn when_short() -> impl Strategy<Value = OnInsufficientFunds> {
+pub fn on_insufficient_funds() -> impl Strategy<Value = OnInsufficientFunds> {
     prop_oneof![
         Just(OnInsufficientFunds::Skip),
         Just(OnInsufficientFunds::Stop),
@@ -139,7 +139,7 @@ fn transaction_ids() -> impl Strategy<Value = Vec<TransactionId>> {
     vec(hash().prop_map(TransactionId), 0..4)
 }
 
-pub fn act() -> impl Strategy<Value = AdminAction> {
+pub fn action() -> impl Strategy<Value = AdminAction> {
     prop_oneof![
         (token(), wallet(), amount()).prop_map(|(token, to, amount)| AdminAction::Issue {
             token,
@@ -187,8 +187,8 @@ pub fn act() -> impl Strategy<Value = AdminAction> {
 }
 
 pub fn order() -> impl Strategy<Value = ActionRequest> {
-    (act(), reason(), any::<u64>()).prop_map(|(act, reason, expires_ms)| ActionRequest {
-        act,
+    (action(), reason(), any::<u64>()).prop_map(|(action, reason, expires_ms)| ActionRequest {
+        action,
         reason,
         expires_ms,
     })
@@ -255,21 +255,28 @@ fn bundles_and_schedules() -> impl Strategy<Value = Operation> {
         Operation::ProposeBundle { parties, conditions, legs, expires_ms }
     });
     let payment = (token(), wallet(), wallet(), amount(), any::<u64>());
-    let schedule = (payment, of(every()), any::<Option<u32>>(), when_short(), text(20)).prop_map(
-        |((token, from, to, amount, first_ms), every, times, when_short, reference)| {
-            Operation::Schedule {
-                token,
-                from,
-                to,
-                amount,
-                first_ms,
+    let schedule = (payment, of(every()), any::<Option<u32>>(), on_insufficient_funds(), text(20))
+        .prop_map(
+            |(
+                (token, from, to, amount, first_ms),
                 every,
                 times,
-                when_short,
+                on_insufficient_funds,
                 reference,
-            }
-        },
-    );
+            )| {
+                Operation::Schedule {
+                    token,
+                    from,
+                    to,
+                    amount,
+                    first_ms,
+                    every,
+                    times,
+                    on_insufficient_funds,
+                    reference,
+                }
+            },
+        );
     prop_oneof![
         propose,
         bundle_id().prop_map(|bundle| Operation::AgreeBundle { bundle }),
@@ -289,10 +296,10 @@ fn admin_operations() -> impl Strategy<Value = Operation> {
         (user(), text(10)).prop_map(|(user, name)| Operation::EraseAttribute { user, name }),
         (grant(), any::<u64>())
             .prop_map(|(grant, delay_ms)| Operation::SetGuardians { grant, delay_ms }),
-        order().prop_map(|order| Operation::Act { order: Box::new(order), evidence: vec![] }),
-        act_id().prop_map(|act| Operation::ApproveAct { act, evidence: vec![] }),
-        act_id().prop_map(|act| Operation::RejectAct { act }),
-        act_id().prop_map(|act| Operation::FinishAct { act }),
+        order().prop_map(|order| Operation::Action { request: Box::new(order), evidence: vec![] }),
+        action_id().prop_map(|action| Operation::ApproveAction { action, evidence: vec![] }),
+        action_id().prop_map(|action| Operation::RejectAction { action }),
+        action_id().prop_map(|action| Operation::FinishAction { action }),
     ]
 }
 
@@ -308,8 +315,8 @@ pub fn system_operation() -> impl Strategy<Value = Operation> {
 pub fn reversal() -> impl Strategy<Value = Operation> {
     prop_oneof![
         (order(), vec(evidence(), 0..3))
-            .prop_map(|(order, evidence)| Operation::Act { order: Box::new(order), evidence }),
-        (act_id(), vec(evidence(), 0..3))
-            .prop_map(|(act, evidence)| Operation::ApproveAct { act, evidence }),
+            .prop_map(|(order, evidence)| Operation::Action { request: Box::new(order), evidence }),
+        (action_id(), vec(evidence(), 0..3))
+            .prop_map(|(action, evidence)| Operation::ApproveAction { action, evidence }),
     ]
 }

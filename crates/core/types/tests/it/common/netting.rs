@@ -12,15 +12,15 @@ fn netting() -> impl Strategy<Value = NettingId> {
 }
 
 fn member() -> impl Strategy<Value = NettingMember> {
-    (user(), bytes::<32>(), bytes::<32>()).prop_map(|(user, key, agreement)| NettingMember {
+    (user(), bytes::<32>(), bytes::<32>()).prop_map(|(user, key, agreement_key)| NettingMember {
         user,
         key: PublicKey::Ed25519(key),
-        agreement,
+        agreement_key,
     })
 }
 
-fn times() -> impl Strategy<Value = NettingTimes> {
-    any::<(u64, u64, u64)>().prop_map(|(gathering_ms, proving_ms, round_ms)| NettingTimes {
+fn times() -> impl Strategy<Value = NettingTimeouts> {
+    any::<(u64, u64, u64)>().prop_map(|(gathering_ms, proving_ms, round_ms)| NettingTimeouts {
         gathering_ms,
         proving_ms,
         round_ms,
@@ -39,7 +39,7 @@ pub fn operation() -> impl Strategy<Value = Operation> {
             token,
             context,
             members,
-            times
+            timeouts: times
         }),
         (who(), wallet(), amount()).prop_map(|((netting, member), from, amount)| {
             Operation::PayIntoNetting { netting, member, from, amount }
@@ -58,9 +58,11 @@ pub fn operation() -> impl Strategy<Value = Operation> {
         }),
         (token(), vec(schedule_id(), 0..3))
             .prop_map(|(token, schedules)| Operation::NetPayments { token, schedules }),
-        (token(), wallet(), of(wallet()), of(amount())).prop_map(|(token, from, to, most)| {
-            Operation::LimitNetting { token, from, to, most }
-        }),
+        (token(), wallet(), of(wallet()), of(amount())).prop_map(
+            |(token, from, to, max_amount)| {
+                Operation::LimitNetting { token, from, to, max_amount }
+            }
+        ),
     ]
 }
 
@@ -70,7 +72,7 @@ pub fn record() -> impl Strategy<Value = Record> {
     let progress = (any::<u64>(), any::<u64>(), some_bytes(), any::<u64>(), hash());
     let netting_record = (netting(), links(), what, progress).prop_map(
         |(id, links, (token, roster, context, members, times, held), progress)| {
-            let (round, opened_ms, said, settled, settlement) = progress;
+            let (round, opened_ms, message_counts, settled, settlement) = progress;
             Record::Netting(Box::new(NettingRecord {
                 id,
                 links,
@@ -78,11 +80,11 @@ pub fn record() -> impl Strategy<Value = Record> {
                 roster,
                 context,
                 members,
-                times,
+                timeouts: times,
                 held,
                 round,
                 opened_ms,
-                said,
+                message_counts,
                 settled,
                 settlement,
             }))
@@ -91,13 +93,22 @@ pub fn record() -> impl Strategy<Value = Record> {
     let owed = (any::<(u16, u64)>(), commitment())
         .prop_map(|((to, count), total)| SettledObligations { to, count, total });
     let account = (netting(), any::<u16>(), links(), member(), commitment(), vec(owed, 0..3));
-    let account = account.prop_map(|(netting, number, links, member, balance, owes)| {
-        let account = NettingAccount { netting, number, links, member, balance, owes };
-        Record::NettingAccount(Box::new(account))
-    });
+    let account =
+        account.prop_map(|(netting, number, links, member, balance, settled_obligations)| {
+            let account =
+                NettingAccount { netting, number, links, member, balance, settled_obligations };
+            Record::NettingAccount(Box::new(account))
+        });
     let limit = (token(), wallet(), of(wallet()), links(), of(amount()), amount());
-    let limit = limit.prop_map(|(token, from, to, links, most, left)| {
-        Record::NettingLimit(Box::new(NettingLimit { token, from, to, links, most, left }))
+    let limit = limit.prop_map(|(token, from, to, links, max_amount, remaining)| {
+        Record::NettingLimit(Box::new(NettingLimit {
+            token,
+            from,
+            to,
+            links,
+            max_amount,
+            remaining,
+        }))
     });
     prop_oneof![netting_record, account, limit]
 }

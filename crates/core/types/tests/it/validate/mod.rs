@@ -236,14 +236,14 @@ fn memberships() -> Vec<Scenario> {
     let longer = format!("{longest}x");
     let reason = |reason: &str| MembershipChange::Remove { member: 1, reason: reason.to_owned() };
     let allow = |note: &str| MembershipChange::Allow {
-        measurement: Measurement { program: kanjo_types::Hash([1; 32]), note: note.to_owned() },
+        measurement: Measurement { binary_hash: kanjo_types::Hash([1; 32]), note: note.to_owned() },
     };
     let admit = |change: &dyn Fn(&mut NodeCertificate)| {
         let mut certificate = NodeCertificate {
             name: longest.clone(),
             kind: MemberKind::Witness,
             vote_key,
-            link_key: [1; 32],
+            transport_key: [1; 32],
             address: "a:1".to_owned(),
             api: "b".to_owned(),
             attestor: None,
@@ -253,7 +253,7 @@ fn memberships() -> Vec<Scenario> {
     };
     let change = |change| Operation::ChangeMembership { change };
     let notice = Box::new(Notice::Leave { member: 0 });
-    let taken = Operation::TakeNotice { notice, statements: vec![] };
+    let taken = Operation::ApplyNotice { notice, signatures: vec![] };
     vec![
         ("admit", change(admit(&|_| ())), None),
         ("no name", change(admit(&|node| node.name.clear())), invalid("name")),
@@ -261,8 +261,16 @@ fn memberships() -> Vec<Scenario> {
         ("no address", change(admit(&|node| node.address.clear())), invalid("address")),
         ("tab in address", change(admit(&|node| node.api.push('\t'))), invalid("api")),
         ("small order", change(admit(&|node| node.vote_key = [0; 32])), invalid("vote_key")),
-        ("no link key", change(admit(&|node| node.link_key = [0; 32])), invalid("link_key")),
-        ("low order", change(admit(&|node| node.link_key = low_order()[4])), invalid("link_key")),
+        (
+            "no link key",
+            change(admit(&|node| node.transport_key = [0; 32])),
+            invalid("transport_key"),
+        ),
+        (
+            "low order",
+            change(admit(&|node| node.transport_key = low_order()[4])),
+            invalid("transport_key"),
+        ),
         ("software", change(admit(&|node| node.attestor = Some(software()))), None),
         ("tpm2", change(admit(&|node| node.attestor = Some(tpm2(&[0, 23])))), None),
         (
@@ -284,7 +292,7 @@ fn memberships() -> Vec<Scenario> {
         ("newline in a reason", change(reason("a\nb")), invalid("reason")),
         ("note", change(allow(&longest)), None),
         ("longer note", change(allow(&longer)), invalid("note")),
-        ("notice", taken, Some((Refusal::LedgerOnly, "type"))),
+        ("notice", taken, Some((Refusal::SystemOnly, "type"))),
     ]
 }
 
@@ -324,7 +332,7 @@ fn every_stateless_refusal_has_a_scenario() {
         scenarios().into_iter().filter_map(|(_, _, expected)| Some(expected?.0)).collect();
     let expected: BTreeSet<Refusal> =
         Refusal::ALL.iter().copied().filter(|r| (6..=25).contains(&(*r as u8))).collect();
-    assert_eq!(seen, expected, "ZeroAmount … LedgerOnly");
+    assert_eq!(seen, expected, "ZeroAmount … SystemOnly");
 }
 
 #[test]
@@ -354,10 +362,10 @@ fn parties_come_first_and_once_and_without_the_author() {
 fn keys_of_all_operations_are_counted_together() {
     let sixteen = || shared(1, keys(16));
     let recover = |access| {
-        let act = AdminAction::Recover { user: UserId([1; 16]), access: Box::new(access) };
+        let action = AdminAction::Recover { user: UserId([1; 16]), access: Box::new(access) };
         let reason = Reason { code: "LOST".to_owned(), reference: String::new() };
-        let order = Box::new(ActionRequest { act, reason, expires_ms: 0 });
-        Operation::Act { order, evidence: vec![] }
+        let request = Box::new(ActionRequest { action, reason, expires_ms: 0 });
+        Operation::Action { request, evidence: vec![] }
     };
     // 511 × 16 + 14 = 8,190.
     let mut operations: Vec<Operation> = (0..511)

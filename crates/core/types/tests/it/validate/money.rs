@@ -4,9 +4,9 @@
 use super::{ALICE, BOB, Scenario, off_curve, token};
 use kanjo_types::access::Access;
 use kanjo_types::block::{Header, Receipt};
-use kanjo_types::id::{ActId, BundleId, ClaimId, NettingId, PendingId, ScheduleId};
+use kanjo_types::id::{ActionId, BundleId, ClaimId, NettingId, PendingId, ScheduleId};
 use kanjo_types::money::*;
-use kanjo_types::netting::{NettingMember, NettingTimes};
+use kanjo_types::netting::{NettingMember, NettingTimeouts};
 use kanjo_types::policy::{
     ClassLimits, ClawbackPolicy, DURATION_MAX_MS, Fee, Policy, ReversalRule,
 };
@@ -45,7 +45,7 @@ fn fee(flat: u128, basis_points: u16) -> Policy {
 }
 
 fn window(window_ms: u64) -> Policy {
-    let reversal = Some(ReversalRule { window_ms, moved_on: ClawbackPolicy::Follow });
+    let reversal = Some(ReversalRule { window_ms, clawback: ClawbackPolicy::Follow });
     Policy { reversal, ..Policy::default() }
 }
 
@@ -78,21 +78,21 @@ fn policies() -> Vec<Scenario> {
     for (name, policy, field) in cases {
         let create = field.map(|field| (Refusal::InvalidPolicy, field));
         all.push((name, with_policy(policy.clone()), create));
-        let act = AdminAction::SetPolicy { token: TOKEN, policy: Box::new(policy) };
-        // The same field, nested under `order.act`.
-        let within = field.map(|field| (Refusal::InvalidPolicy, below_act(field)));
-        all.push((name, order(act), within));
+        let action = AdminAction::SetPolicy { token: TOKEN, policy: Box::new(policy) };
+        // The same field, nested under `request.action`.
+        let within = field.map(|field| (Refusal::InvalidPolicy, below_action(field)));
+        all.push((name, order(action), within));
     }
     all
 }
 
-fn below_act(field: &'static str) -> &'static str {
+fn below_action(field: &'static str) -> &'static str {
     match field {
-        "policy.fee" => "order.act.policy.fee",
-        "policy.fee.basis_points" => "order.act.policy.fee.basis_points",
-        "policy.reversal.window_ms" => "order.act.policy.reversal.window_ms",
-        "policy.classes" => "order.act.policy.classes",
-        "policy.notice_ms" => "order.act.policy.notice_ms",
+        "policy.fee" => "request.action.policy.fee",
+        "policy.fee.basis_points" => "request.action.policy.fee.basis_points",
+        "policy.reversal.window_ms" => "request.action.policy.reversal.window_ms",
+        "policy.classes" => "request.action.policy.classes",
+        "policy.notice_ms" => "request.action.policy.notice_ms",
         other => panic!("{other}"),
     }
 }
@@ -137,13 +137,17 @@ fn roles() -> Vec<Scenario> {
         (
             "a holder twice",
             set(grant(Issuer, vec![UserId([1; 16]); 2], 1)),
-            role("order.act.grant.holders"),
+            role("request.action.grant.holders"),
         ),
         ("threshold zero", granting(vec![grant(Issuer, users(2), 0)]), role(threshold)),
         ("3 of 2", granting(vec![grant(Issuer, users(2), 3)]), role(threshold)),
         ("2 of 2 by action", set(grant(Issuer, users(2), 2)), None),
-        ("3 of 2 by action", set(grant(Issuer, users(2), 3)), role("order.act.grant.threshold")),
-        ("a guardian of a token by action", set(one(Guardian)), role("order.act.grant.role")),
+        (
+            "3 of 2 by action",
+            set(grant(Issuer, users(2), 3)),
+            role("request.action.grant.threshold"),
+        ),
+        ("a guardian of a token by action", set(one(Guardian)), role("request.action.grant.role")),
         ("guardians", guardians(grant(Guardian, users(3), 2), longest), None),
         ("guardians without delay", guardians(one(Guardian), 0), None),
         ("delay too long", guardians(one(Guardian), longest + 1), role("delay_ms")),
@@ -221,7 +225,7 @@ fn payments() -> Vec<Scenario> {
 fn schedule(
     every: Option<Recurrence>,
     times: Option<u32>,
-    when_short: OnInsufficientFunds,
+    on_insufficient_funds: OnInsufficientFunds,
 ) -> Operation {
     Operation::Schedule {
         token: TOKEN,
@@ -231,7 +235,7 @@ fn schedule(
         first_ms: u64::MAX,
         every,
         times,
-        when_short,
+        on_insufficient_funds,
         reference: String::new(),
     }
 }
@@ -245,7 +249,7 @@ fn changed_schedule(to: WalletId, amount: u128, reference: &str) -> Operation {
         first_ms: 0,
         every: None,
         times: None,
-        when_short: OnInsufficientFunds::Skip,
+        on_insufficient_funds: OnInsufficientFunds::Skip,
         reference: reference.to_owned(),
     }
 }
@@ -276,16 +280,20 @@ fn schedules() -> Vec<Scenario> {
         ("never", schedule(Some(Months(1)), Some(0), Skip), invalid("times")),
         ("times without every", schedule(None, Some(2), Skip), invalid("times")),
         ("retry", retry(60_000, 1), None),
-        ("retry too soon", retry(59_999, 1), invalid("when_short")),
-        ("retry never", retry(60_000, 0), invalid("when_short")),
+        ("retry too soon", retry(59_999, 1), invalid("on_insufficient_funds")),
+        ("retry never", retry(60_000, 0), invalid("on_insufficient_funds")),
         ("wait", schedule(None, None, Wait { priority: 255 }), None),
         (
             "wait on a recurring payment",
             schedule(Some(Months(1)), None, wait),
-            invalid("when_short"),
+            invalid("on_insufficient_funds"),
         ),
         ("wait with the maximum amount", waiting(1 << 106), None),
-        ("wait above the maximum amount", waiting((1 << 106) + 1), invalid("when_short")),
+        (
+            "wait above the maximum amount",
+            waiting((1 << 106) + 1),
+            invalid("on_insufficient_funds"),
+        ),
         (
             "scheduled zero amount",
             changed_schedule(BOB, 0, ""),
@@ -311,14 +319,14 @@ fn schedules() -> Vec<Scenario> {
 
 // ---- Administrative actions ----
 
-fn order_for(act: AdminAction, code: &str, reference: &str) -> Operation {
+fn order_for(action: AdminAction, code: &str, reference: &str) -> Operation {
     let reason = Reason { code: code.to_owned(), reference: reference.to_owned() };
-    let order = Box::new(ActionRequest { act, reason, expires_ms: 0 });
-    Operation::Act { order, evidence: vec![] }
+    let request = Box::new(ActionRequest { action, reason, expires_ms: 0 });
+    Operation::Action { request, evidence: vec![] }
 }
 
-fn order(act: AdminAction) -> Operation {
-    order_for(act, "COURT_ORDER", "file 7")
+fn order(action: AdminAction) -> Operation {
+    order_for(action, "COURT_ORDER", "file 7")
 }
 
 fn issue(amount: u128) -> AdminAction {
@@ -390,16 +398,16 @@ pub fn evidence() -> ReversalEvidence {
 fn with_evidence(operation: Operation, count: usize) -> Operation {
     let evidence = vec![evidence(); count];
     match operation {
-        Operation::Act { order, .. } => Operation::Act { order, evidence },
-        Operation::ApproveAct { act, .. } => Operation::ApproveAct { act, evidence },
+        Operation::Action { request, .. } => Operation::Action { request, evidence },
+        Operation::ApproveAction { action, .. } => Operation::ApproveAction { action, evidence },
         other => other,
     }
 }
 
-fn acts() -> Vec<Scenario> {
-    let reason = refused(Refusal::InvalidReason, "order.reason.code");
+fn actions() -> Vec<Scenario> {
+    let reason = refused(Refusal::InvalidReason, "request.reason.code");
     let invalid_terms = |field| refused(Refusal::InvalidTerms, field);
-    let amount = refused(Refusal::ZeroAmount, "order.act.amount");
+    let amount = refused(Refusal::ZeroAmount, "request.action.amount");
     let redeem = |amount| AdminAction::Redeem { token: TOKEN, from: ALICE, amount: Amount(amount) };
     let recover =
         |access| order(AdminAction::Recover { user: UserId([1; 16]), access: Box::new(access) });
@@ -417,22 +425,22 @@ fn acts() -> Vec<Scenario> {
         (
             "line break in the reason",
             line_break,
-            refused(Refusal::InvalidReference, "order.reason.reference"),
+            refused(Refusal::InvalidReference, "request.reason.reference"),
         ),
         ("reason takes precedence over the action", order_for(issue(0), "", ""), reason),
         ("issue nothing by action", order(issue(0)), amount),
         ("redeem by action", order(redeem(1)), None),
         ("redeem nothing by action", order(redeem(0)), amount),
         ("last class", terms(7, 0, 0), None),
-        ("class 8", terms(8, 0, 0), invalid_terms("order.act.class")),
+        ("class 8", terms(8, 0, 0), invalid_terms("request.action.class")),
         ("credit", terms(0, u128::MAX, 0), None),
         ("floor", terms(0, 0, u128::MAX), None),
-        ("credit and floor", terms(0, 1, 1), invalid_terms("order.act.floor")),
+        ("credit and floor", terms(0, 1, 1), invalid_terms("request.action.floor")),
         ("new keys", recover(Access::Single(super::key(1))), None),
         (
             "keys off their curve",
             recover(Access::Single(off_curve())),
-            refused(Refusal::InvalidKeys, "order.act.access"),
+            refused(Refusal::InvalidKeys, "request.action.access"),
         ),
         ("audit", order(audit), None),
         ("freeze", order(freeze), None),
@@ -441,10 +449,10 @@ fn acts() -> Vec<Scenario> {
 }
 
 fn reversals() -> Vec<Scenario> {
-    let originals = refused(Refusal::InvalidReversal, "order.act.originals");
+    let originals = refused(Refusal::InvalidReversal, "request.action.originals");
     let evidence = refused(Refusal::InvalidReversal, "evidence");
     let one = || order(reverse(transactions(0, 1), vec![]));
-    let approve = || Operation::ApproveAct { act: ActId([1; 16]), evidence: vec![] };
+    let approve = || Operation::ApproveAction { action: ActionId([1; 16]), evidence: vec![] };
     let twice = [transactions(0, 1), transactions(0, 1)].concat();
     vec![
         ("reverse one", one(), None),
@@ -514,7 +522,7 @@ fn interests() -> Vec<Scenario> {
 }
 
 fn plain() -> Vec<Scenario> {
-    let ledger_only = refused(Refusal::LedgerOnly, "type");
+    let system_only = refused(Refusal::SystemOnly, "type");
     let (pending, schedule) = (PendingId([1; 16]), ScheduleId([1; 16]));
     let condition = Condition::NotAfter { time_ms: 0 };
     let run = Operation::RunSchedule { schedule, version: 1 };
@@ -523,20 +531,20 @@ fn plain() -> Vec<Scenario> {
         ("agree", Operation::AgreeBundle { bundle: BundleId([1; 16]) }, None),
         ("decline", Operation::DeclineBundle { bundle: BundleId([1; 16]) }, None),
         ("cancel", Operation::CancelSchedule { schedule }, None),
-        ("reject", Operation::RejectAct { act: ActId([1; 16]) }, None),
-        ("finish", Operation::FinishAct { act: ActId([1; 16]) }, None),
+        ("reject", Operation::RejectAction { action: ActionId([1; 16]) }, None),
+        ("finish", Operation::FinishAction { action: ActionId([1; 16]) }, None),
         ("settle", Operation::SettleClaim { claim: ClaimId([1; 16]) }, None),
-        ("expiry submitted by a user", Operation::ExpirePending { pending }, ledger_only),
-        ("schedule run submitted by a user", run, ledger_only),
+        ("expiry submitted by a user", Operation::ExpirePending { pending }, system_only),
+        ("schedule run submitted by a user", run, system_only),
     ]
 }
 
 fn netting(count: u8, [gathering_ms, proving_ms, round_ms]: [u64; 3]) -> Operation {
     let member =
-        |user| NettingMember { user, key: PublicKey::Ed25519([7; 32]), agreement: [8; 32] };
+        |user| NettingMember { user, key: PublicKey::Ed25519([7; 32]), agreement_key: [8; 32] };
     let members = users(count).into_iter().map(member).collect();
-    let times = NettingTimes { gathering_ms, proving_ms, round_ms };
-    Operation::CreateNetting { token: TOKEN, context: Hash::ZERO, members, times }
+    let times = NettingTimeouts { gathering_ms, proving_ms, round_ms };
+    Operation::CreateNetting { token: TOKEN, context: Hash::ZERO, members, timeouts: times }
 }
 
 fn nettings() -> Vec<Scenario> {
@@ -557,7 +565,7 @@ fn nettings() -> Vec<Scenario> {
         token: TOKEN,
         schedules: ids.iter().map(|id| ScheduleId([*id; 16])).collect(),
     };
-    let limit = |to| Operation::LimitNetting { token: TOKEN, from: ALICE, to, most: None };
+    let limit = |to| Operation::LimitNetting { token: TOKEN, from: ALICE, to, max_amount: None };
     let pay_in = |amount| Operation::PayIntoNetting {
         netting: id,
         member,
@@ -597,7 +605,7 @@ pub fn scenarios() -> Vec<Scenario> {
         roles(),
         payments(),
         schedules(),
-        acts(),
+        actions(),
         reversals(),
         attributes(),
         interests(),

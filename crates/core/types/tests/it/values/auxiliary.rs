@@ -40,7 +40,7 @@ fn pending(status: PendingStatus, members: Vec<kanjo_types::PendingId>) -> Recor
 
 fn schedule(
     every: Option<Recurrence>,
-    when_short: OnInsufficientFunds,
+    on_insufficient_funds: OnInsufficientFunds,
     status: ScheduleStatus,
 ) -> Record {
     let (_, _, from, to) = ids();
@@ -56,13 +56,13 @@ fn schedule(
         first_ms: LATER_MS,
         every,
         times: every.map(|_| 12),
-        when_short,
+        on_insufficient_funds,
         reference: "rent".to_owned(),
         date: 1,
         tries: 2,
         next_ms: LATER_MS + 3_600_000,
         paid: 1,
-        last: every.map(|_| run),
+        last_attempt: every.map(|_| run),
         status,
     }))
 }
@@ -78,7 +78,7 @@ fn payments() -> Vec<(&'static str, Record)> {
         creditor: ids().2,
         amount: Amount(700),
         paid: Amount(250),
-        act: act_id(),
+        action: action_id(),
     };
     vec![
         ("pending payment", pending(PendingStatus::Open, vec![other])),
@@ -123,15 +123,15 @@ fn authority(scope: Scope, role: Role, delay_ms: u64) -> Record {
     }))
 }
 
-fn act_record(act: kanjo_types::money::AdminAction, status: ActionStatus) -> Record {
+fn action_record(action: kanjo_types::money::AdminAction, status: ActionStatus) -> Record {
     let bank = ids().1;
-    Record::Act(Box::new(ActionRecord {
-        id: act_id(),
+    Record::Action(Box::new(ActionRecord {
+        id: action_id(),
         links: links(2),
-        act,
+        action,
         reason: reason(),
         maker: bank,
-        agreed: vec![bank],
+        approved_by: vec![bank],
         rejected_by: (status == ActionStatus::Rejected).then_some(bank),
         expires_ms: LATER_MS,
         authority: filled(0xa5),
@@ -144,8 +144,8 @@ fn administration() -> Vec<(&'static str, Record)> {
     let (_, user, wallet, _) = ids();
     let token = TokenId(1);
     let freeze = |target, freeze| {
-        let (act, reason) = (act_id(), reason());
-        let record = FreezeRecord { token, target, links: links(2), freeze, act, reason };
+        let (action, reason) = (action_id(), reason());
+        let record = FreezeRecord { token, target, links: links(2), freeze, action, reason };
         Record::Freeze(Box::new(record))
     };
     let outgoing = Freeze { direction: Direction::Outgoing, until_ms: Some(LATER_MS) };
@@ -157,7 +157,7 @@ fn administration() -> Vec<(&'static str, Record)> {
         class: 1,
         credit: Amount::ZERO,
         floor: Amount(500),
-        act: act_id(),
+        action: action_id(),
     };
     let attribute = |erased_ms| {
         Record::Attribute(Box::new(AttributeRecord {
@@ -169,15 +169,15 @@ fn administration() -> Vec<(&'static str, Record)> {
             erased_ms,
         }))
     };
-    let mut acts = acts().into_iter().map(|(_, act)| act);
-    let mut act = |status| act_record(acts.next().expect("an act"), status);
+    let mut actions = actions().into_iter().map(|(_, action)| action);
+    let mut action = |status| action_record(actions.next().expect("an action"), status);
     vec![
         ("authority of a token", authority(Scope::Token(token), Role::Reverser, 0)),
         ("guardians", authority(Scope::User(user), Role::Guardian, 604_800_000)),
-        ("proposed act", act(ActionStatus::Proposed)),
-        ("waiting act", act(ActionStatus::Waiting(LATER_MS))),
-        ("done act", act(ActionStatus::Done)),
-        ("rejected act", act(ActionStatus::Rejected)),
+        ("proposed action", action(ActionStatus::Proposed)),
+        ("waiting action", action(ActionStatus::Waiting(LATER_MS))),
+        ("done action", action(ActionStatus::Done)),
+        ("rejected action", action(ActionStatus::Rejected)),
         ("terms", Record::Terms(Box::new(terms))),
         ("frozen wallet", freeze(FreezeTarget::Wallet(wallet), Some(outgoing))),
         ("frozen user", freeze(FreezeTarget::User(user), Some(outgoing))),
@@ -200,7 +200,7 @@ fn reversals() -> Vec<(&'static str, Record)> {
             kind,
             original_record: filled(0xd4),
             token_record: filled(0xd5),
-            act: act_id(),
+            action: action_id(),
             moves,
         }))
     };

@@ -12,7 +12,7 @@ use kanjo_types::transaction::Operation;
 use kanjo_types::{Hash, PublicKey, Record};
 
 pub fn measurement() -> Measurement {
-    Measurement { program: filled(0xe1), note: "kanjo 1.0.0".to_owned() }
+    Measurement { binary_hash: filled(0xe1), note: "kanjo 1.0.0".to_owned() }
 }
 
 pub fn software() -> Attestor {
@@ -39,7 +39,7 @@ pub fn node() -> NodeCertificate {
         name: "node-4".to_owned(),
         kind: MemberKind::Executor,
         vote_key,
-        link_key: [0xc4; 32],
+        transport_key: [0xc4; 32],
         address: "node-4.example:7100".to_owned(),
         api: "https://node-4.example".to_owned(),
         attestor: Some(tpm2()),
@@ -88,7 +88,7 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
         ),
         (
             "change_membership: disallow",
-            change(MembershipChange::Disallow { program: filled(0xe1) }),
+            change(MembershipChange::Disallow { binary_hash: filled(0xe1) }),
         ),
     ]
 }
@@ -101,13 +101,13 @@ pub fn notices() -> Vec<(&'static str, Operation)> {
             member: *member,
             signature: secret(KeyKind::Ed25519, 101 + *member as u8).sign(&digest),
         };
-        let statements = signers.iter().map(sign).collect();
-        Operation::TakeNotice { notice: Box::new(notice), statements }
+        let signatures = signers.iter().map(sign).collect();
+        Operation::ApplyNotice { notice: Box::new(notice), signatures }
     };
     let (voted, answer, height) = (filled(0xd1), filled(0xd2), header().height);
     let digest = vote_digest(0, height, &voted, &answer);
     let signature = secret(KeyKind::Ed25519, 102).sign(&digest);
-    let doubt = Notice::Doubt {
+    let doubt = Notice::Quarantine {
         height,
         voted,
         vote: Vote { voter: 1, answer, signature },
@@ -115,9 +115,9 @@ pub fn notices() -> Vec<(&'static str, Operation)> {
         certificate: certificate(),
     };
     vec![
-        ("take_notice: leave", take(Notice::Leave { member: 1 }, &[1])),
-        ("take_notice: return", take(Notice::Return { member: 1 }, &[1])),
-        ("take_notice: eject", take(Notice::Eject { members: vec![2] }, &[0, 1])),
-        ("take_notice: doubt", take(doubt, &[])),
+        ("apply_notice: leave", take(Notice::Leave { member: 1 }, &[1])),
+        ("apply_notice: rejoin", take(Notice::Rejoin { member: 1 }, &[1])),
+        ("apply_notice: eject", take(Notice::Eject { members: vec![2] }, &[0, 1])),
+        ("apply_notice: quarantine", take(doubt, &[])),
     ]
 }

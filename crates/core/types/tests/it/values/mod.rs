@@ -66,7 +66,7 @@ pub fn genesis() -> Genesis {
                 name: format!("node-{n}"),
                 key: vote_key(100 + n),
                 kind: if n == 3 { MemberKind::Witness } else { MemberKind::Executor },
-                link: Some(VoterEndpoint {
+                endpoint: Some(VoterEndpoint {
                     key: [0xc0 + n; 32],
                     address: format!("node-{n}.example:7100"),
                     api: format!("https://node-{n}.example"),
@@ -213,9 +213,10 @@ pub fn records() -> Vec<(&'static str, Record)> {
         transaction,
         issuer_record,
     };
-    let coming = Some(ScheduledPolicy { policy: Policy::default(), from_ms: money::LATER_MS });
+    let scheduled_policy =
+        Some(ScheduledPolicy { policy: Policy::default(), from_ms: money::LATER_MS });
     let (charter, policy) = (money::policy(), money::policy());
-    let rules = Some(Box::new(TokenRules { charter, policy, coming }));
+    let rules = Some(Box::new(TokenRules { charter, policy, scheduled_policy }));
     let ruled_token = TokenRecord { rules, ..token_record.clone() };
     let extra = StateExtra {
         reserved: Amount(1_250),

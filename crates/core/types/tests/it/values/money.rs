@@ -7,7 +7,7 @@ use kanjo_types::money::{
 };
 use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::transaction::LEDGER;
-use kanjo_types::{ActId, BundleId, ClaimId, PendingId, ScheduleId};
+use kanjo_types::{ActionId, BundleId, ClaimId, PendingId, ScheduleId};
 
 pub const LATER_MS: u64 = 1_767_312_000_000;
 
@@ -23,8 +23,8 @@ pub fn schedule_id() -> ScheduleId {
     ScheduleId::derive(TransactionId(filled(0xc1)), 2, 0)
 }
 
-pub fn act_id() -> ActId {
-    ActId::derive(TransactionId(filled(0xc1)), 3, 0)
+pub fn action_id() -> ActionId {
+    ActionId::derive(TransactionId(filled(0xc1)), 3, 0)
 }
 
 pub fn claim_id() -> ClaimId {
@@ -55,7 +55,7 @@ pub fn policy() -> Policy {
     Policy {
         supply_cap: Some(Amount(1_000_000_000)),
         freezable: true,
-        reversal: Some(ReversalRule { window_ms: 259_200_000, moved_on: ClawbackPolicy::Claim }),
+        reversal: Some(ReversalRule { window_ms: 259_200_000, clawback: ClawbackPolicy::Claim }),
         fee: Some(Fee { flat: Amount(3), basis_points: 25, receiver: ids().2 }),
         allow_list: false,
         credit: true,
@@ -98,7 +98,7 @@ pub fn reason() -> Reason {
     Reason { code: "COURT_ORDER".to_owned(), reference: "file 7/2026".to_owned() }
 }
 
-pub fn acts() -> Vec<(&'static str, AdminAction)> {
+pub fn actions() -> Vec<(&'static str, AdminAction)> {
     let (_, user, wallet, _) = ids();
     let (token, amount) = (TokenId(1), Amount(1_250));
     let (direction, until_ms) = (Direction::Outgoing, Some(LATER_MS));
@@ -106,12 +106,12 @@ pub fn acts() -> Vec<(&'static str, AdminAction)> {
     let (credit, floor) = (Amount::ZERO, Amount(500));
     let (originals, trail) = (vec![TransactionId(filled(1))], vec![TransactionId(filled(2))]);
     vec![
-        ("act: issue", AdminAction::Issue { token, to: wallet, amount }),
-        ("act: redeem", AdminAction::Redeem { token, from: wallet, amount }),
-        ("act: freeze a wallet", freeze(FreezeTarget::Wallet(wallet))),
-        ("act: freeze a user", freeze(FreezeTarget::User(user))),
+        ("action: issue", AdminAction::Issue { token, to: wallet, amount }),
+        ("action: redeem", AdminAction::Redeem { token, from: wallet, amount }),
+        ("action: freeze a wallet", freeze(FreezeTarget::Wallet(wallet))),
+        ("action: freeze a user", freeze(FreezeTarget::User(user))),
         (
-            "act: freeze the token",
+            "action: freeze the token",
             AdminAction::Freeze {
                 token,
                 target: FreezeTarget::Token,
@@ -119,16 +119,16 @@ pub fn acts() -> Vec<(&'static str, AdminAction)> {
                 until_ms: None,
             },
         ),
-        ("act: unfreeze", AdminAction::Unfreeze { token, target: FreezeTarget::Token }),
+        ("action: unfreeze", AdminAction::Unfreeze { token, target: FreezeTarget::Token }),
         (
-            "act: set_terms",
+            "action: set_terms",
             AdminAction::SetTerms { token, wallet, approved: true, class: 1, credit, floor },
         ),
-        ("act: reverse", AdminAction::Reverse { token, originals, trail }),
-        ("act: set_policy", AdminAction::SetPolicy { token, policy: Box::new(policy()) }),
-        ("act: set_role", AdminAction::SetRole { token, grant: grant(Role::Reverser) }),
-        ("act: recover", AdminAction::Recover { user, access: Box::new(alice()) }),
-        ("act: audit", AdminAction::Audit { token, height: 7, header: header().hash() }),
+        ("action: reverse", AdminAction::Reverse { token, originals, trail }),
+        ("action: set_policy", AdminAction::SetPolicy { token, policy: Box::new(policy()) }),
+        ("action: set_role", AdminAction::SetRole { token, grant: grant(Role::Reverser) }),
+        ("action: recover", AdminAction::Recover { user, access: Box::new(alice()) }),
+        ("action: audit", AdminAction::Audit { token, height: 7, header: header().hash() }),
     ]
 }
 
@@ -151,14 +151,14 @@ pub fn evidence() -> ReversalEvidence {
 
 /// Returns the user operations that may appear at any position in a transaction.
 pub fn operations() -> Vec<(&'static str, Operation)> {
-    let order = |act| Box::new(ActionRequest { act, reason: reason(), expires_ms: LATER_MS });
+    let order = |action| Box::new(ActionRequest { action, reason: reason(), expires_ms: LATER_MS });
     let mut all = vec![("require", Operation::Require { condition: conditions()[0] })];
     all.extend(payments());
     all.extend(attributes());
-    for (name, act) in acts() {
-        all.push((name, Operation::Act { order: order(act), evidence: vec![] }));
+    for (name, action) in actions() {
+        all.push((name, Operation::Action { request: order(action), evidence: vec![] }));
     }
-    let act = act_id();
+    let action = action_id();
     let delay_ms = 604_800_000;
     let (grant, rate_ppm, days, year) = (grant(Role::Guardian), 15_000, 90, 365);
     let (_, _, from, to) = ids();
@@ -166,9 +166,9 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
         Operation::PayInterest { token: TokenId(1), from, to: vec![to], rate_ppm, days, year };
     all.extend([
         ("set_guardians", Operation::SetGuardians { grant, delay_ms }),
-        ("approve_act", Operation::ApproveAct { act, evidence: vec![evidence()] }),
-        ("reject_act", Operation::RejectAct { act }),
-        ("finish_act", Operation::FinishAct { act }),
+        ("approve_action", Operation::ApproveAction { action, evidence: vec![evidence()] }),
+        ("reject_action", Operation::RejectAction { action }),
+        ("finish_action", Operation::FinishAction { action }),
         ("settle_claim", Operation::SettleClaim { claim: claim_id() }),
         ("pay_interest", interest),
     ]);
@@ -223,7 +223,7 @@ fn payments() -> Vec<(&'static str, Operation)> {
 fn plan(
     every: Option<Recurrence>,
     times: Option<u32>,
-    when_short: OnInsufficientFunds,
+    on_insufficient_funds: OnInsufficientFunds,
 ) -> Operation {
     let (_, _, from, to) = ids();
     Operation::Schedule {
@@ -234,7 +234,7 @@ fn plan(
         first_ms: LATER_MS,
         every,
         times,
-        when_short,
+        on_insufficient_funds,
         reference: "rent".to_owned(),
     }
 }

@@ -8,8 +8,8 @@ use kanjo_types::signature::KeyKind;
 use kanjo_types::{Amount, NettingId, Operation, Record, TokenId, UserId, WalletId};
 
 const TOKEN: TokenId = TokenId(1);
-const TIMES: NettingTimes =
-    NettingTimes { gathering_ms: 5_000, proving_ms: 5_000, round_ms: 60_000 };
+const TIMES: NettingTimeouts =
+    NettingTimeouts { gathering_ms: 5_000, proving_ms: 5_000, round_ms: 60_000 };
 
 /// Returns the id of the netting for a fixed roster digest.
 pub fn netting_id() -> NettingId {
@@ -21,7 +21,7 @@ fn members() -> Vec<NettingMember> {
     let user = UserId::derive(chain, &alice(), 0);
     let member = |user, seed| {
         let key = secret(KeyKind::Ed25519, seed).public();
-        NettingMember { user, key, agreement: [seed; 32] }
+        NettingMember { user, key, agreement_key: [seed; 32] }
     };
     vec![member(user, 0xd2), member(ids().1, 0xd3)]
 }
@@ -31,7 +31,7 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
     let (netting, member) = (netting_id(), 1);
     let (context, amount) = (filled(0xd4), Amount(700));
     let create =
-        Operation::CreateNetting { token: TOKEN, context, members: members(), times: TIMES };
+        Operation::CreateNetting { token: TOKEN, context, members: members(), timeouts: TIMES };
     let proof = vec![0xd5; 4];
     vec![
         ("create netting", create),
@@ -52,8 +52,8 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
     ]
 }
 
-fn limit(to: Option<WalletId>, most: Option<Amount>) -> Operation {
-    Operation::LimitNetting { token: TOKEN, from: ids().2, to, most }
+fn limit(to: Option<WalletId>, max_amount: Option<Amount>) -> Operation {
+    Operation::LimitNetting { token: TOKEN, from: ids().2, to, max_amount }
 }
 
 pub fn records() -> Vec<(&'static str, Record)> {
@@ -65,11 +65,11 @@ pub fn records() -> Vec<(&'static str, Record)> {
         roster: filled(0xd1),
         context: filled(0xd4),
         members: 2,
-        times: TIMES,
+        timeouts: TIMES,
         held: Amount(1_250),
         round: 3,
         opened_ms: LATER_MS,
-        said: vec![2, 1],
+        message_counts: vec![2, 1],
         settled: 1,
         settlement: filled(0xd8),
     };
@@ -79,15 +79,19 @@ pub fn records() -> Vec<(&'static str, Record)> {
         links,
         member: members()[1],
         balance: Commitment([0xd9; 32]),
-        owes: vec![SettledObligations { to: 0, count: 12, total: Commitment([0xda; 32]) }],
+        settled_obligations: vec![SettledObligations {
+            to: 0,
+            count: 12,
+            total: Commitment([0xda; 32]),
+        }],
     };
     let limit = NettingLimit {
         token: TOKEN,
         from: ids().2,
         to: Some(ids().3),
         links,
-        most: Some(Amount(700)),
-        left: Amount(250),
+        max_amount: Some(Amount(700)),
+        remaining: Amount(250),
     };
     vec![
         ("netting", Record::Netting(Box::new(netting))),

@@ -11,9 +11,9 @@ fn three_and_a_witness() -> Membership {
     membership(members)
 }
 
-fn report(checks_per_s: u64, disk_gib: u64, height: u64) -> TelemetryReport {
+fn report(verifications_per_s: u64, disk_gib: u64, height: u64) -> TelemetryReport {
     TelemetryReport {
-        checks_per_s,
+        verifications_per_s,
         disk_free: disk_gib << 30,
         height,
         ..TelemetryReport::default()
@@ -93,7 +93,7 @@ fn suspected_and_quarantined_members_have_no_role() {
     reports.entry(3).and_modify(|one| one.suspected = Vec::new());
     // Two of four are not a majority.
     assert_eq!(nodes_with(&assign(&membership, &reports), NodeRole::Coordination), [1]);
-    membership.members[1].status = MemberStatus::Doubted;
+    membership.members[1].status = MemberStatus::Quarantined;
     assert!(assign(&membership, &reports).iter().all(|one| one.node != 1));
 }
 

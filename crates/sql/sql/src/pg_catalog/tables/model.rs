@@ -342,10 +342,10 @@ fn ledger_table(
         LedgerTable::Users => ("users", false),
         LedgerTable::Wallets => ("wallets", false),
         LedgerTable::Tokens => ("tokens", is_text),
-        LedgerTable::Pendings => ("pendings", false),
+        LedgerTable::PendingPayments => ("pending_payments", false),
         LedgerTable::Bundles => ("bundles", false),
         LedgerTable::Schedules => ("schedules", false),
-        LedgerTable::Acts => ("acts", false),
+        LedgerTable::Actions => ("actions", false),
         LedgerTable::Claims => ("claims", false),
     })
 }

@@ -100,7 +100,7 @@ fn action_forbidden_by_the_policy_cannot_be_proposed() {
 #[test]
 fn entities_referenced_by_an_action_must_exist() {
     let reversal =
-        Some(ReversalRule { window_ms: 1, moved_on: kanjo_types::policy::ClawbackPolicy::Claim });
+        Some(ReversalRule { window_ms: 1, clawback: kanjo_types::policy::ClawbackPolicy::Claim });
     let mut bench = TestLedger::new(&NAMES, Policy { reversal, ..freezable() });
     let (token, wallet, user) = (TOKEN, WalletId([9; 16]), UserId([9; 16]));
     let amount = Amount(1);
@@ -125,13 +125,13 @@ fn entities_referenced_by_an_action_must_exist() {
         // The signer holds no role, but existence is checked before roles.
         assert_eq!(code(&bench.order(&["ann"], action.clone())), result, "{action:?}");
     }
-    let unknown = ActId([9; 16]);
+    let unknown = ActionId([9; 16]);
     for operation in [
-        Operation::ApproveAct { act: unknown, evidence: vec![] },
-        Operation::RejectAct { act: unknown },
-        Operation::FinishAct { act: unknown },
+        Operation::ApproveAction { action: unknown, evidence: vec![] },
+        Operation::RejectAction { action: unknown },
+        Operation::FinishAction { action: unknown },
     ] {
-        assert_eq!(code(&bench.run(&["bank"], vec![operation])), ResultCode::UnknownAct);
+        assert_eq!(code(&bench.run(&["bank"], vec![operation])), ResultCode::UnknownAction);
     }
     let guardians = |grant| vec![Operation::SetGuardians { grant, delay_ms: 0 }];
     let nobody = Grant { role: Role::Guardian, ..nobody };
@@ -155,7 +155,7 @@ fn several_issuers_agree_to_issue_and_redeem() {
     assert_eq!(bench.balance("dee"), 10);
     let direct = Operation::Issue { token, to, amount: Amount(10) };
     assert_eq!(code(&bench.run(&["bob"], vec![direct])), ResultCode::ApprovalNeeded);
-    let approve = |action| vec![Operation::ApproveAct { act: action, evidence: vec![] }];
+    let approve = |action| vec![Operation::ApproveAction { action, evidence: vec![] }];
     let redeem = AdminAction::Redeem { token, from: to, amount: Amount(4) };
     let proposed = action_of(&bench.order(&["bob"], redeem)).id;
     assert_eq!(code(&bench.run(&["cid"], approve(proposed))), ResultCode::NotWalletOwner);
@@ -163,18 +163,18 @@ fn several_issuers_agree_to_issue_and_redeem() {
     assert_eq!(bench.balance("dee"), 6);
     let late = action_of(&bench.order(&["bob"], issue.clone()));
     bench.time_ms = late.expires_ms;
-    assert_eq!(code(&bench.run(&["cid"], approve(late.id))), ResultCode::ActExpired);
+    assert_eq!(code(&bench.run(&["cid"], approve(late.id))), ResultCode::ActionExpired);
     let withdrawn = action_of(&bench.order(&["bob"], issue.clone())).id;
-    let reject = vec![Operation::RejectAct { act: withdrawn }];
+    let reject = vec![Operation::RejectAction { action: withdrawn }];
     assert_eq!(code(&bench.run(&["bank"], reject.clone())), ResultCode::NotHolder);
     assert_eq!(code(&bench.run(&["dee"], reject.clone())), ResultCode::Ok);
-    assert_eq!(code(&bench.run(&["dee"], reject)), ResultCode::ActClosed);
+    assert_eq!(code(&bench.run(&["dee"], reject)), ResultCode::ActionClosed);
     // An approval by a former holder does not count.
     let proposed = action_of(&bench.order(&["bob"], issue)).id;
     let grant = bench.grant(Role::Issuer, &["cid", "dee"], 2);
     bench.order(&["bank"], AdminAction::SetRole { token, grant });
     let still = action_of(&bench.run(&["cid"], approve(proposed)));
-    assert_eq!((still.status, still.agreed.len()), (ActionStatus::Proposed, 2));
+    assert_eq!((still.status, still.approved_by.len()), (ActionStatus::Proposed, 2));
     assert_eq!(action_of(&bench.run(&["dee"], approve(proposed))).status, ActionStatus::Done);
     assert_eq!(bench.balance("dee"), 16);
 }
@@ -189,7 +189,7 @@ fn proposal_expiry_must_be_within_bounds() {
     let mut propose = |after_ms: i64| {
         let expires_ms = (bench.time_ms + 1).saturating_add_signed(after_ms);
         let order = crate::testing::order(audit.clone(), expires_ms);
-        bench.run(&["bob"], vec![Operation::Act { order, evidence: vec![] }]).result
+        bench.run(&["bob"], vec![Operation::Action { request: order, evidence: vec![] }]).result
     };
     let longest = i64::try_from(DURATION_MAX_MS).expect("small");
     assert_eq!(propose(-1), ResultCode::InvalidTime);
@@ -209,15 +209,15 @@ fn guardians_recover_a_user_unless_it_objects() {
         AdminAction::Recover { user: bench.user("ann"), access: Box::new(Access::clone(&eve)) };
     assert_eq!(code(&bench.order(&["eve"], recover.clone())), ResultCode::NotHolder);
     let vetoed = action_of(&bench.order(&["bob", "cid"], recover.clone())).id;
-    bench.run_ok(&["ann"], vec![Operation::RejectAct { act: vetoed }]);
+    bench.run_ok(&["ann"], vec![Operation::RejectAction { action: vetoed }]);
     let record = action_of(&bench.order(&["bob", "cid"], recover));
     assert_eq!(record.status, ActionStatus::Waiting(bench.time_ms + 50));
-    let finish = |action| vec![Operation::FinishAct { act: action }];
-    assert_eq!(bench.run(&["dee"], finish(record.id)).result, ResultCode::ActNotReady);
-    let approve = Operation::ApproveAct { act: record.id, evidence: vec![] };
-    assert_eq!(bench.run(&["bob"], vec![approve]).result, ResultCode::ActWaiting);
+    let finish = |action| vec![Operation::FinishAction { action }];
+    assert_eq!(bench.run(&["dee"], finish(record.id)).result, ResultCode::ActionNotReady);
+    let approve = Operation::ApproveAction { action: record.id, evidence: vec![] };
+    assert_eq!(bench.run(&["bob"], vec![approve]).result, ResultCode::ActionWaiting);
     bench.time_ms += 50;
-    assert_eq!(bench.run(&["dee"], finish(vetoed)).result, ResultCode::ActClosed);
+    assert_eq!(bench.run(&["dee"], finish(vetoed)).result, ResultCode::ActionClosed);
     bench.run_ok(&["dee"], finish(record.id));
     let ann = bench.ledger.users().get(&bench.user("ann")).expect("known");
     assert_eq!((ann.version, &ann.access), (2, &eve));

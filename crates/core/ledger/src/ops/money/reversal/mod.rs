@@ -21,7 +21,7 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{ClawbackPolicy, ReversalRule};
 use kanjo_types::record::auxiliary::{Links, ReversalKind, ReversalMove, ReversalRecord};
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{ActId, Amount, Hash, TokenId, TransactionId, WalletId};
+use kanjo_types::{ActionId, Amount, Hash, TokenId, TransactionId, WalletId};
 use std::collections::BTreeMap;
 
 /// The amount that each wallet must return (positive) or receives (negative).
@@ -36,7 +36,7 @@ impl Ledger {
     pub(crate) fn reverse(
         &mut self,
         ctx: &ExecutionContext<'_>,
-        act: ActId,
+        action: ActionId,
         token: TokenId,
         (originals, trail): (&[TransactionId], &[TransactionId]),
         evidence: &[ReversalEvidence],
@@ -54,12 +54,12 @@ impl Ledger {
         let followed = self.follow(token, &mut net, &originals, &trail)?;
         for original in &originals {
             let moves = original.changes.iter().map(undone).collect();
-            self.stage_reversal(act, token, original, ReversalKind::Reversed, moves);
+            self.stage_reversal(action, token, original, ReversalKind::Reversed, moves);
         }
         for (payment, moves) in trail.iter().zip(followed) {
-            self.stage_reversal(act, token, payment, ReversalKind::Followed, moves);
+            self.stage_reversal(action, token, payment, ReversalKind::Followed, moves);
         }
-        self.claw_back(ctx, act, token, rule.moved_on, &net)
+        self.claw_back(ctx, action, token, rule.clawback, &net)
     }
 
     fn check_original(
@@ -180,7 +180,7 @@ impl Ledger {
 
     fn stage_reversal(
         &mut self,
-        act: ActId,
+        action: ActionId,
         token: TokenId,
         transaction: &ProvenEffects,
         kind: ReversalKind,
@@ -194,7 +194,7 @@ impl Ledger {
             kind,
             original_record: transaction.record,
             token_record,
-            act,
+            action,
             moves,
         })));
     }
@@ -204,12 +204,12 @@ impl Ledger {
     fn claw_back(
         &mut self,
         ctx: &ExecutionContext<'_>,
-        act: ActId,
+        action: ActionId,
         token: TokenId,
-        moved_on: ClawbackPolicy,
+        clawback: ClawbackPolicy,
         net: &NetPositions,
     ) -> OperationResult {
-        let (shortfalls, mut collected) = self.collect(token, moved_on, net)?;
+        let (shortfalls, mut collected) = self.collect(token, clawback, net)?;
         let mut missing: WalletAmounts = Vec::new();
         for (wallet, delta) in net.iter().filter(|(_, delta)| delta.loss() > 0) {
             let now = collected.min(delta.loss());
@@ -222,14 +222,14 @@ impl Ledger {
                 missing.push((*wallet, delta.loss() - now));
             }
         }
-        self.create_claims(ctx, token, act, &match_debts(&shortfalls, &missing))
+        self.create_claims(ctx, token, action, &match_debts(&shortfalls, &missing))
     }
 
     /// Debits what the wallets must return. Returns their shortfalls and the total collected.
     fn collect(
         &mut self,
         token: TokenId,
-        moved_on: ClawbackPolicy,
+        clawback: ClawbackPolicy,
         net: &NetPositions,
     ) -> Result<(WalletAmounts, u128), ResultCode> {
         let (mut shortfalls, mut collected) = (WalletAmounts::new(), 0u128);
@@ -240,7 +240,7 @@ impl Ledger {
             write.balance = Amount(write.balance.0 - available);
             collected = collected.checked_add(available).ok_or(ResultCode::BalanceOverflow)?;
             if available < delta.gain() {
-                if moved_on != ClawbackPolicy::Claim {
+                if clawback != ClawbackPolicy::Claim {
                     return Err(ResultCode::FundsMoved);
                 }
                 shortfalls.push((*wallet, delta.gain() - available));

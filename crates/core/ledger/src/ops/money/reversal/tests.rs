@@ -11,19 +11,19 @@ use kanjo_types::{ClaimId, Operation};
 const NAMES: [&str; 6] = ["bank", "ann", "bob", "cid", "dee", "eve"];
 const WINDOW_MS: u64 = 1_000;
 
-fn bench(moved_on: ClawbackPolicy) -> TestLedger {
-    let reversal = Some(ReversalRule { window_ms: WINDOW_MS, moved_on });
+fn bench(clawback: ClawbackPolicy) -> TestLedger {
+    let reversal = Some(ReversalRule { window_ms: WINDOW_MS, clawback });
     let mut bench = TestLedger::new(&NAMES, Policy { reversal, ..Policy::default() });
     bench.issue("ann", 100);
     bench
 }
 
 fn reverse(bench: &TestLedger, originals: &[TransactionId], trail: &[TransactionId]) -> Operation {
-    let act =
+    let action =
         AdminAction::Reverse { token: TOKEN, originals: originals.to_vec(), trail: trail.to_vec() };
     let mut evidence = bench.evidence_of(originals);
     evidence.extend(bench.evidence_of(trail));
-    Operation::Act { order: order(act, 0), evidence }
+    Operation::Action { request: order(action, 0), evidence }
 }
 
 fn reversed(bench: &mut TestLedger, originals: &[TransactionId], trail: &[TransactionId]) -> Entry {
@@ -138,7 +138,7 @@ fn irreversible_transactions_are_rejected() {
 
 #[test]
 fn fees_come_back_with_the_payment() {
-    let reversal = Some(ReversalRule { window_ms: WINDOW_MS, moved_on: ClawbackPolicy::Refuse });
+    let reversal = Some(ReversalRule { window_ms: WINDOW_MS, clawback: ClawbackPolicy::Refuse });
     // Wallet ids derive from the genesis, which does not include the token.
     let receiver = TestLedger::new(&NAMES, Policy::default()).wallet("eve");
     let fee = Some(Fee { flat: Amount(2), basis_points: 1_000, receiver });
@@ -239,7 +239,7 @@ fn tampered_proof_is_rejected() {
     let paid = bench.pay("ann", "bob", 30);
     let good = bench.evidence(paid);
     let other = bench.evidence(other);
-    let act = || AdminAction::Reverse { token: TOKEN, originals: vec![paid], trail: vec![] };
+    let action = || AdminAction::Reverse { token: TOKEN, originals: vec![paid], trail: vec![] };
     type Change<'a> = &'a dyn Fn(&mut ReversalEvidence);
     let changes: [(&str, Change<'_>); 14] = [
         ("another block", &|evidence| evidence.header = other.header.clone()),
@@ -260,15 +260,15 @@ fn tampered_proof_is_rejected() {
     for (name, change) in changes {
         let mut evidence = good.clone();
         change(&mut evidence);
-        let operation = Operation::Act { order: order(act(), 0), evidence: vec![evidence] };
+        let operation = Operation::Action { request: order(action(), 0), evidence: vec![evidence] };
         let entry = bench.run(&["bank"], vec![operation]);
         assert_eq!(entry.result, ResultCode::BadEvidence, "{name}");
     }
     for evidence in [vec![], vec![good.clone(), other]] {
-        let operation = Operation::Act { order: order(act(), 0), evidence };
+        let operation = Operation::Action { request: order(action(), 0), evidence };
         assert_eq!(bench.run(&["bank"], vec![operation]).result, ResultCode::BadEvidence);
     }
-    let operation = Operation::Act { order: order(act(), 0), evidence: vec![good] };
+    let operation = Operation::Action { request: order(action(), 0), evidence: vec![good] };
     assert_eq!(bench.run(&["bank"], vec![operation]).result, ResultCode::Ok);
 }
 
@@ -279,12 +279,13 @@ fn reversal_proof_is_supplied_with_the_final_approval() {
         token: TOKEN,
         grant: bench.grant(Role::Reverser, &["bank", "dee", "eve"], 2),
     };
-    let operation = Operation::Act { order: order(set_role, 0), evidence: vec![] };
+    let operation = Operation::Action { request: order(set_role, 0), evidence: vec![] };
     bench.run_ok(&["bank"], vec![operation]);
     let paid = bench.pay("ann", "bob", 30);
-    let act = AdminAction::Reverse { token: TOKEN, originals: vec![paid], trail: vec![] };
+    let action = AdminAction::Reverse { token: TOKEN, originals: vec![paid], trail: vec![] };
     let expires_ms = bench.time_ms + 100;
-    let proposed = |evidence| Operation::Act { order: order(act.clone(), expires_ms), evidence };
+    let proposed =
+        |evidence| Operation::Action { request: order(action.clone(), expires_ms), evidence };
     let early = bench.evidence_of(&[paid]);
     let entry = bench.run(&["dee"], vec![proposed(early)]);
     assert_eq!(entry.result, ResultCode::BadEvidence);
@@ -292,8 +293,8 @@ fn reversal_proof_is_supplied_with_the_final_approval() {
     assert_eq!(entry.result, ResultCode::Ok);
     let record = action_of(&entry);
     assert_eq!(record.status, ActionStatus::Proposed);
-    assert_eq!((record.maker, &record.agreed), (bench.user("ann"), &vec![bench.user("dee")]));
-    let approve = |evidence| vec![Operation::ApproveAct { act: record.id, evidence }];
+    assert_eq!((record.maker, &record.approved_by), (bench.user("ann"), &vec![bench.user("dee")]));
+    let approve = |evidence| vec![Operation::ApproveAction { action: record.id, evidence }];
     assert_eq!(bench.run(&["ann"], approve(vec![])).result, ResultCode::NotHolder);
     assert_eq!(bench.run(&["dee"], approve(vec![])).result, ResultCode::AlreadyAgreed);
     assert_eq!(bench.run(&["eve"], approve(vec![])).result, ResultCode::BadEvidence);
@@ -303,7 +304,7 @@ fn reversal_proof_is_supplied_with_the_final_approval() {
     assert_eq!(action_of(&entry).status, ActionStatus::Done);
     assert_eq!(action_of(&entry).links.version, 2);
     assert_eq!(balances(&bench), [0, 100, 0, 0, 0, 0]);
-    assert_eq!(bench.run(&["bank"], approve(vec![])).result, ResultCode::ActClosed);
+    assert_eq!(bench.run(&["bank"], approve(vec![])).result, ResultCode::ActionClosed);
 }
 
 #[test]

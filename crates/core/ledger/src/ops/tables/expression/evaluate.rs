@@ -54,7 +54,7 @@ pub fn holds(
 /// # Errors
 /// - [`ResultCode::ArithmeticOverflow`] or [`ResultCode::DivisionByZero`] from arithmetic.
 /// - [`ResultCode::OutOfRange`] or [`ResultCode::TextTooLong`] from casts.
-/// - [`ResultCode::TooMuch`] if the work budget is exhausted.
+/// - [`ResultCode::WorkLimit`] if the work budget is exhausted.
 /// - [`ResultCode::BadDefinition`] if the expression is ill-typed.
 pub fn evaluate(
     expression: &Expression,

@@ -44,7 +44,7 @@ impl WorkBudget {
     pub(crate) fn charge(&mut self, units: usize) -> Result<(), ResultCode> {
         let left = self.0.checked_sub(units as u64);
         self.0 = left.unwrap_or(0);
-        if left.is_some() { Ok(()) } else { Err(ResultCode::TooMuch) }
+        if left.is_some() { Ok(()) } else { Err(ResultCode::WorkLimit) }
     }
 }
 

@@ -213,5 +213,5 @@ fn work_budget_is_enforced() {
             break;
         }
     }
-    assert_eq!(found, Err(ResultCode::TooMuch));
+    assert_eq!(found, Err(ResultCode::WorkLimit));
 }
