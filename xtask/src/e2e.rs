@@ -1,7 +1,8 @@
 //! The slow test suites, run on the release build.
 //!
-//! A slow test is marked `#[ignore = "slow: cargo xtask e2e SUITE"]` and lives in a module that
-//! its suite selects. Suites that scale an ordinary test up do so through environment variables.
+//! A slow test is marked `#[ignore = "slow: cargo xtask e2e SUITE"]` and lives in a module whose
+//! name starts with the prefix of its suite; a test below checks that. The simulator suite instead
+//! scales an ordinary test up.
 
 use crate::process::{cargo, run};
 use anyhow::Result;
@@ -22,15 +23,19 @@ pub enum Suite {
     Sim,
 }
 
+/// The packages whose binaries and tests the process suites use. Selecting all of them for every
+/// suite resolves features the same way each time, so nothing is compiled twice.
+const PROCESS_PACKAGES: [&str; 4] = ["kanjo", "kanjo-sentinel", "kanjo-lab", "kanjo-chaos"];
+
 impl Suite {
-    /// Returns the package, the test name filter and the environment of the suite.
-    fn selection(self) -> (&'static str, &'static str, &'static [(&'static str, &'static str)]) {
+    /// Returns the prefix of the names of the suite's tests.
+    fn prefix(self) -> &'static str {
         match self {
-            Self::Crash => ("kanjo", "crash::", &[("KANJO_CRASH_ROUNDS", "200")]),
-            Self::Cluster => ("kanjo", "cluster", &[]),
-            Self::Chaos => ("kanjo", "chaos::", &[]),
-            Self::Drills => ("kanjo-lab", "drill", &[]),
-            Self::Sim => ("kanjo-sim", "seeds::", &[("KANJO_SIM_SEEDS", "300")]),
+            Self::Crash => "crash::",
+            Self::Cluster => "cluster_",
+            Self::Chaos => "chaos::",
+            Self::Drills => "drill_",
+            Self::Sim => "seeds::",
         }
     }
 }
@@ -38,9 +43,62 @@ impl Suite {
 /// Runs one suite, or all of them.
 pub fn run_suites(only: Option<Suite>) -> Result<()> {
     for suite in only.as_ref().map_or(Suite::value_variants(), std::slice::from_ref) {
-        let (package, filter, env) = suite.selection();
-        let mut test = cargo(&["test", "--release", "--package", package, "--test", "*", filter]);
-        run(test.args(["--", "--include-ignored"]).envs(env.iter().copied()))?;
+        let mut test = cargo(&["test", "--release", "--no-fail-fast", "--test", "*"]);
+        if matches!(suite, Suite::Sim) {
+            test.args(["--package", "kanjo-sim", suite.prefix()]).env("KANJO_SIM_SEEDS", "300");
+        } else {
+            test.args(PROCESS_PACKAGES.iter().flat_map(|package| ["--package", package]));
+            // Each test loads the whole machine. Cargo builds the selected packages' binaries first.
+            test.args([suite.prefix(), "--", "--ignored", "--test-threads", "1"]);
+            test.env("KANJO_PREBUILT", "1");
+        }
+        run(&mut test)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::process::workspace_root;
+    use std::path::{Path, PathBuf};
+
+    fn rust_files(dir: &Path, files: &mut Vec<PathBuf>) {
+        for entry in std::fs::read_dir(dir).unwrap() {
+            let path = entry.unwrap().path();
+            if path.is_dir() && !path.ends_with("target") && !path.ends_with("node_modules") {
+                rust_files(&path, files);
+            } else if path.extension().is_some_and(|extension| extension == "rs") {
+                files.push(path);
+            }
+        }
+    }
+
+    #[test]
+    fn every_slow_test_is_selected_by_its_suite() {
+        let mut files = Vec::new();
+        for dir in ["bin", "crates", "testing"] {
+            rust_files(&workspace_root().join(dir), &mut files);
+        }
+        let mut selected = Vec::new();
+        for file in files {
+            for marked in std::fs::read_to_string(&file).unwrap().split("#[ignore = \"slow").skip(1)
+            {
+                let name =
+                    marked.split('"').next().unwrap().trim_start_matches(": cargo xtask e2e ");
+                let suite = Suite::from_str(name, false).expect("the name of a suite");
+                let module = format!("{}::", file.file_stem().unwrap().display());
+                assert!(module.starts_with(suite.prefix()), "{file:?} is not in suite {name}");
+                // The file is PACKAGE/tests/it/MODULE.rs.
+                let manifest = file.ancestors().nth(3).unwrap().join("Cargo.toml");
+                let manifest = std::fs::read_to_string(manifest).unwrap();
+                let is_built = |package| manifest.contains(&format!("name = \"{package}\""));
+                assert!(PROCESS_PACKAGES.into_iter().any(is_built), "no suite builds {file:?}");
+                selected.push(name.to_owned());
+            }
+        }
+        for suite in ["crash", "cluster", "chaos", "drills"] {
+            assert!(selected.iter().any(|name| name == suite), "suite {suite} has no test");
+        }
+    }
 }

@@ -11,7 +11,7 @@
 pub mod allocator;
 mod approvals;
 mod args;
-pub mod attestor;
+mod attestor;
 mod attributes;
 pub mod cli;
 mod commands;
@@ -21,15 +21,13 @@ pub mod error;
 pub mod external;
 mod home;
 pub mod interrupt;
+pub mod launch;
 pub mod load;
 pub mod output;
-pub mod processes;
 mod sql;
 mod submit;
 
-pub use commands::{
-    ClusterPlan, GenesisPlan, NodePlan, free_endpoints, measure, vsm_and_jpy, wait_ready,
-};
+pub use commands::{ClusterPlan, GenesisPlan, measure, vsm_and_jpy};
 
 use clap::Parser;
 use cli::{Cli, Command, Global};

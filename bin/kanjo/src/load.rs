@@ -1,16 +1,19 @@
-//! Load generator for `demo` and `bench`: sends prepared requests over a few connections and
-//! measures their latency.
+//! The load generator of the demo, the benchmarks, the drills, the chaos runs and the process tests.
 //!
-//! Requests are built and signed before timing starts. Each connection has one request in flight,
-//! and the node responds once all of its payments are final and durable. That response time is the
-//! latency of each payment in the request. At a fixed rate, latency is measured from the scheduled
-//! send time, which avoids coordinated omission.
+//! [`drive`] is the core: it runs concurrent connections, numbers their requests and paces them.
+//! [`run`] uses it to send prepared requests and measure their latency. Fault tests call [`drive`]
+//! directly, because they generate requests as they go and expect some to fail.
+//!
+//! Each connection has one request in flight, and the node responds once all of its payments are
+//! final and durable. That response time is the latency of each payment in the request. At a fixed
+//! rate, latency is measured from the scheduled send time, which avoids coordinated omission.
 
 use crate::error::{CliError, CliResult};
 use hdrhistogram::Histogram;
 use kanjo_api::SubmitOutcome;
 use kanjo_client::Client;
 use std::borrow::Cow;
+use std::ops::ControlFlow;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -81,8 +84,6 @@ fn histogram() -> CliResult<Histogram<u64>> {
 struct LoadState<'a, S: Source + ?Sized> {
     options: &'a LoadOptions<'a>,
     source: &'a S,
-    start: Instant,
-    next: AtomicUsize,
     payments: AtomicU64,
     failed: AtomicU64,
     first_failure: Mutex<Option<String>>,
@@ -128,37 +129,77 @@ impl Pace {
     }
 }
 
+/// A connection's turn to send one request.
+#[derive(Debug, Clone, Copy)]
+pub struct Turn {
+    /// Number of the request, counted from 0 across all connections.
+    pub position: usize,
+    due: Option<Instant>,
+}
+
+impl Turn {
+    /// Sleeps until the request is due, and returns the time from which its latency counts.
+    pub fn wait(self) -> Instant {
+        let Some(due) = self.due else { return Instant::now() };
+        std::thread::sleep(due.saturating_duration_since(Instant::now()));
+        due
+    }
+}
+
+/// Runs one thread per element of `connections`, which calls `send` with that element until `send`
+/// breaks or fails. Returns the elements once all threads have ended.
+///
+/// # Errors
+/// Returns the first connection's error, if any failed.
+///
+/// # Panics
+/// Passes on a panic of `send`.
+pub fn drive<C: Send>(
+    connections: Vec<C>,
+    pace: Option<Pace>,
+    send: impl Fn(&mut C, Turn) -> CliResult<ControlFlow<()>> + Sync,
+) -> CliResult<Vec<C>> {
+    let (start, next) = (Instant::now(), AtomicUsize::new(0));
+    let work = |mut connection: C| loop {
+        let position = next.fetch_add(1, Ordering::Relaxed);
+        let turn = Turn { position, due: pace.map(|pace| start + pace.due(position)) };
+        if send(&mut connection, turn)?.is_break() {
+            return Ok(connection);
+        }
+    };
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = connections.into_iter().map(|it| scope.spawn(|| work(it))).collect();
+        let joined = threads.into_iter().map(|thread| thread.join());
+        joined
+            .map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
+    })
+}
+
 /// Sends all requests from `source`, calling `progress` for each response.
+///
+/// # Errors
+/// Fails if a request gets no valid response. Refused payments only count in [`Outcome::failed`].
 pub fn run<S: Source + ?Sized>(
     options: &LoadOptions<'_>,
     source: &S,
     progress: &(dyn Fn(LoadProgress) + Sync),
 ) -> CliResult<Outcome> {
-    let start = Instant::now();
     let shared = LoadState {
         options,
         source,
-        start,
-        next: AtomicUsize::new(0),
         payments: AtomicU64::new(0),
         failed: AtomicU64::new(0),
         first_failure: Mutex::new(None),
         progress,
     };
-    let results: Vec<CliResult<Histogram<u64>>> = std::thread::scope(|scope| {
-        let threads: Vec<_> =
-            (0..options.connections.max(1)).map(|_| scope.spawn(|| work(&shared))).collect();
-        let joined = threads.into_iter().map(|thread| {
-            thread
-                .join()
-                .unwrap_or_else(|_| Err(CliError::new("load", "a sending thread panicked")))
-        });
-        joined.collect()
-    });
-    let elapsed = start.elapsed();
     let mut latency_us = histogram()?;
-    for result in results {
-        latency_us.add(result?).map_err(|error| CliError::new("histogram", error))?;
+    let connections = vec![latency_us.clone(); options.connections.max(1)];
+    let start = Instant::now();
+    let parts = drive(connections, options.pace, |latency, turn| send(&shared, latency, turn))?;
+    let elapsed = start.elapsed();
+    for part in parts {
+        latency_us.add(part).map_err(|error| CliError::new("histogram", error))?;
     }
     let first_failure = shared.first_failure.into_inner().unwrap_or_default();
     Ok(Outcome {
@@ -170,35 +211,26 @@ pub fn run<S: Source + ?Sized>(
     })
 }
 
-fn work<S: Source + ?Sized>(shared: &LoadState<'_, S>) -> CliResult<Histogram<u64>> {
-    let mut latency = histogram()?;
-    loop {
-        let position = shared.next.fetch_add(1, Ordering::Relaxed);
-        let Some(request) = shared.source.request(position)? else { return Ok(latency) };
-        let clients = shared.options.clients;
-        let client = clients
-            .get(position % clients.len().max(1))
-            .ok_or_else(|| CliError::new("load", "no nodes to send payments to"))?;
-        let from = match shared.options.pace {
-            None => Instant::now(),
-            Some(pace) => {
-                let due = shared.start + pace.due(position);
-                std::thread::sleep(due.saturating_duration_since(Instant::now()));
-                due
-            }
-        };
-        let answer = client.submit_frames(&request.bytes)?;
-        let us = u64::try_from(from.elapsed().as_micros()).unwrap_or(u64::MAX).max(1);
-        latency.saturating_record(us);
-        if request.payments > 1 {
-            latency
-                .record_n(us.min(latency.high()), request.payments - 1)
-                .map_err(|error| CliError::new("histogram", error))?;
-        }
-        count(shared, &request, &answer.outcomes)?;
-        let total = shared.payments.load(Ordering::Relaxed);
-        (shared.progress)(LoadProgress { total, payments: request.payments, latency_us: us });
-    }
+fn send<S: Source + ?Sized>(
+    shared: &LoadState<'_, S>,
+    latency: &mut Histogram<u64>,
+    turn: Turn,
+) -> CliResult<ControlFlow<()>> {
+    let Some(request) = shared.source.request(turn.position)? else {
+        return Ok(ControlFlow::Break(()));
+    };
+    let clients = shared.options.clients;
+    let client = clients
+        .get(turn.position % clients.len().max(1))
+        .ok_or_else(|| CliError::new("load", "no nodes to send payments to"))?;
+    let from = turn.wait();
+    let answer = client.submit_frames(&request.bytes)?;
+    let us = u64::try_from(from.elapsed().as_micros()).unwrap_or(u64::MAX).max(1);
+    latency.saturating_record_n(us, request.payments.max(1));
+    count(shared, &request, &answer.outcomes)?;
+    let total = shared.payments.load(Ordering::Relaxed);
+    (shared.progress)(LoadProgress { total, payments: request.payments, latency_us: us });
+    Ok(ControlFlow::Continue(()))
 }
 
 fn count<S: Source + ?Sized>(
@@ -259,28 +291,15 @@ pub fn on_threads<T: Send>(
     count: usize,
     work: impl Fn(usize) -> CliResult<T> + Sync,
 ) -> CliResult<Vec<T>> {
-    let next = AtomicUsize::new(0);
-    let one = || -> CliResult<Vec<(usize, T)>> {
-        let mut results = Vec::new();
-        loop {
-            let position = next.fetch_add(1, Ordering::Relaxed);
-            if position >= count {
-                return Ok(results);
-            }
-            results.push((position, work(position)?));
+    let workers = std::iter::repeat_with(Vec::new).take(threads.max(1)).collect();
+    let parts = drive(workers, None, |results, Turn { position, .. }| {
+        if position >= count {
+            return Ok(ControlFlow::Break(()));
         }
-    };
-    let parts: Vec<CliResult<Vec<(usize, T)>>> = std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..threads.max(1)).map(|_| scope.spawn(one)).collect();
-        let joined = threads.into_iter().map(|thread| {
-            thread.join().unwrap_or_else(|_| Err(CliError::new("worker", "a thread panicked")))
-        });
-        joined.collect()
-    });
-    let mut all = Vec::with_capacity(count);
-    for part in parts {
-        all.extend(part?);
-    }
+        results.push((position, work(position)?));
+        Ok(ControlFlow::Continue(()))
+    })?;
+    let mut all: Vec<(usize, T)> = parts.into_iter().flatten().collect();
     all.sort_unstable_by_key(|(position, _)| *position);
     Ok(all.into_iter().map(|(_, results)| results).collect())
 }

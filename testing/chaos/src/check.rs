@@ -199,28 +199,29 @@ pub(crate) fn check(
     history_log: &ClientHistory,
     findings: &mut Violations,
 ) -> Result<CheckStats, HarnessError> {
-    let executors: Vec<_> = cluster.nodes.iter().filter(|node| node.is_executor).collect();
+    let executors: Vec<_> = cluster.nodes.iter().filter(|node| node.member.is_executor()).collect();
     let height = cluster.heights().into_iter().flatten().min().unwrap_or(0);
     let mut recorded: Option<BTreeMap<TransactionId, Inclusion>> = None;
     let mut history: Option<Vec<Hash>> = None;
     for node in &executors {
-        let reader = HistoryClient::connect(&node.name, &node.api)?;
+        let reader = HistoryClient::connect(node.member.name(), node.member.api())?;
         wait_for_index(&reader, history_log);
         let (found, unknown) = reader.check_payments(history_log);
         findings.merge(found);
         if recorded.get_or_insert_with(|| unknown.clone()) != &unknown {
             findings.add(
                 "replicas differ",
-                format!("{} disagrees on the payments with unknown outcome", node.name),
+                format!("{} disagrees on the payments with unknown outcome", node.member.name()),
             );
         }
         let own = reader.history(height).map_err(|error| HarnessError::new("blocks", error))?;
         if own.len() as u64 != height + 1 {
-            let what = format!("{} lists {} blocks up to {height}", node.name, own.len());
+            let what = format!("{} lists {} blocks up to {height}", node.member.name(), own.len());
             findings.add("history", what);
         }
         if history.get_or_insert_with(|| own.clone()) != &own {
-            findings.add("DIVERGENT HISTORIES", format!("{} has different blocks", node.name));
+            findings
+                .add("DIVERGENT HISTORIES", format!("{} has different blocks", node.member.name()));
         }
     }
     let recorded = recorded.unwrap_or_default();
@@ -235,11 +236,15 @@ pub(crate) fn check(
         }
     }
     for node in &executors {
-        balances(&HistoryClient::connect(&node.name, &node.api)?, &expected, findings);
+        balances(
+            &HistoryClient::connect(node.member.name(), node.member.api())?,
+            &expected,
+            findings,
+        );
     }
     if let Some(node) = executors.first() {
         check_exactly_once(
-            &HistoryClient::connect(&node.name, &node.api)?,
+            &HistoryClient::connect(node.member.name(), node.member.api())?,
             height,
             &expected,
             findings,

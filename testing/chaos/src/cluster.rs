@@ -1,20 +1,23 @@
-//! Runs nodes and sentinels as child processes and restarts them, as a service manager would.
+//! Supervises the cluster's processes and restarts them, as a service manager would.
 
 use crate::HarnessError;
 use crate::proxy::Network;
 use crate::small_disk::SmallDisk;
+use kanjo::launch::{self, Binaries, Component, Member};
+use kanjo::{ClusterPlan, GenesisPlan};
 use kanjo_api::cluster::ClusterStatus;
 use kanjo_client::{Client, Limits};
 use kanjo_types::Genesis;
 use kanjo_types::membership::MemberStatus;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use std::fs::{File, OpenOptions};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+/// Timeout for a process to stop at the end of a run.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Delay before restarting a process that exited.
 const RESTART_AFTER: Duration = Duration::from_millis(500);
 /// Log segment size: small, so that a node notices a full disk quickly.
@@ -27,35 +30,9 @@ const LOG_FILTER: &str = "warn,kanjo_node=info";
 /// The log message of a node that rolls back uncommitted blocks in memory.
 const ROLLBACK_MESSAGE: &str = "rolled back blocks in memory";
 
-/// The binaries under test.
-#[derive(Clone, Debug)]
-pub struct Binaries {
-    /// Path of `kanjo`.
-    pub kanjo: PathBuf,
-    /// Path of `kanjo-sentinel`.
-    pub sentinel: PathBuf,
-}
-
-/// One of the two processes of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Component {
-    Node,
-    Sentinel,
-}
-
-impl Component {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Node => "node",
-            Self::Sentinel => "sentinel",
-        }
-    }
-}
-
-/// A supervised process and its desired state.
+/// The desired state of a supervised process.
 #[derive(Default)]
-struct Process {
-    child: Option<Child>,
+struct Desired {
     /// Whether the process should be running, and so is restarted if it exits.
     should_run: bool,
     /// Whether the process was asked to stop, so that its exit is expected.
@@ -65,15 +42,9 @@ struct Process {
 
 /// A member of the cluster.
 pub(crate) struct Node {
-    pub(crate) name: String,
-    pub(crate) is_executor: bool,
-    pub(crate) dir: PathBuf,
-    logs: PathBuf,
-    pub(crate) api: String,
-    link: SocketAddr,
-    sentinel_args: Vec<String>,
-    node: Process,
-    sentinel: Process,
+    pub(crate) member: Member,
+    node: Desired,
+    sentinel: Desired,
     pub(crate) disk: Option<SmallDisk>,
     /// Whether its disk is full, in which case its sentinel may exit.
     pub(crate) is_full: bool,
@@ -81,7 +52,6 @@ pub(crate) struct Node {
 
 /// All members and the network between them.
 pub(crate) struct Cluster {
-    binaries: Binaries,
     pub(crate) nodes: Vec<Node>,
     pub(crate) network: Network,
     pub(crate) genesis: Genesis,
@@ -95,47 +65,35 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Creates the members' directories under `dir` without starting them.
     pub(crate) fn create(
-        binaries: Binaries,
+        binaries: &Binaries,
         dir: &Path,
         executors: usize,
         witnesses: usize,
-        operator: &str,
+        ledger: GenesisPlan,
     ) -> Result<Self, HarnessError> {
-        let home = dir.join("home");
-        let mut init = Command::new(&binaries.kanjo);
-        init.args(["--json", "--home"]).arg(&home).args(["cluster", "init"]).arg(dir.join("c"));
-        init.args(["--operator", operator]);
-        let mut places = Vec::new();
-        for index in 0..executors + witnesses {
-            let is_executor = index < executors;
-            let name = format!("{}{}", if is_executor { "n" } else { "w" }, index + 1);
-            let (link, api) = (kanjo_testing::free_port(), kanjo_testing::free_port());
-            init.arg(if is_executor { "--executor" } else { "--witness" });
-            init.arg(format!("{name}=127.0.0.1:{link},127.0.0.1:{api}"));
-            places.push((name, is_executor, link, api));
-        }
-        let made = init.output().map_err(|error| HarnessError::new("kanjo cluster init", error))?;
-        if !made.status.success() {
-            let reported = String::from_utf8_lossy(&made.stderr).into_owned();
-            return Err(HarnessError::new("kanjo cluster init", reported));
-        }
-        let logs = dir.join("logs");
-        std::fs::create_dir_all(&logs).map_err(|error| HarnessError::new("logs", error))?;
+        let plan = ClusterPlan::local(ledger, executors, witnesses, &binaries.kanjo)?;
+        let (launch::Cluster { members }, genesis) = launch::Cluster::create(&plan, dir, binaries)?;
+        let peers = members.iter().map(|member| member.file.certificate.address.parse());
+        let peers: Result<Vec<SocketAddr>, _> = peers.collect();
+        let network = Network::start(&peers.map_err(|error| HarnessError::new("address", error))?)?;
         let mut nodes = Vec::new();
-        for (name, is_executor, link, api) in places {
-            let link = SocketAddr::from((Ipv4Addr::LOCALHOST, link));
-            nodes.push(Node::load(&dir.join("c"), &logs, name, is_executor, link, api)?);
+        for (index, mut member) in members.into_iter().enumerate() {
+            member.node_args.extend(["--segment-bytes", SEGMENT_BYTES].map(str::to_owned));
+            for (other, peer) in plan.nodes.iter().enumerate() {
+                if let Some(proxy) = network.address(index, other) {
+                    member
+                        .node_args
+                        .extend(["--link-via".to_owned(), format!("{}={proxy}", peer.name)]);
+                }
+            }
+            if std::env::var_os("KANJO_LOG").is_none() {
+                member.node_env.push(("KANJO_LOG".to_owned(), LOG_FILTER.to_owned()));
+            }
+            let (node, sentinel) = (Desired::default(), Desired::default());
+            nodes.push(Node { member, node, sentinel, disk: None, is_full: false });
         }
-        let links: Vec<SocketAddr> = nodes.iter().map(|node| node.link).collect();
-        let genesis = nodes.first().map(|node| node.dir.join("genesis.json")).unwrap_or_default();
-        let genesis = std::fs::read_to_string(&genesis)
-            .map_err(|error| HarnessError::new("genesis", error))
-            .and_then(|text| {
-                serde_json::from_str(&text).map_err(|error| HarnessError::new("genesis", error))
-            })?;
-        let network = Network::start(&links)?;
-        let findings = Vec::new();
-        Ok(Self { binaries, nodes, network, genesis, home, findings, full_disk_exits: 0 })
+        let home = dir.join("home");
+        Ok(Self { nodes, network, genesis, home, findings: Vec::new(), full_disk_exits: 0 })
     }
 
     /// Moves each node's directory to its own resizable file system.
@@ -144,14 +102,17 @@ impl Cluster {
     /// Fails, leaving the nodes unchanged, if this machine does not permit it.
     pub(crate) fn mount_small_disks(&mut self) -> Result<(), HarnessError> {
         for node in &mut self.nodes {
-            node.disk = Some(SmallDisk::mount(&node.dir)?);
+            // The logs stay writable, because this process opens them outside the namespace.
+            let disk = SmallDisk::mount(&node.member.dir)?;
+            node.member.wrapper = [vec!["nsenter".into()], disk.nsenter_args()].concat();
+            node.disk = Some(disk);
         }
         Ok(())
     }
 
     pub(crate) fn start(&mut self, index: usize, component: Component) {
         if let Some(node) = self.nodes.get_mut(index) {
-            let process = node.process(component);
+            let process = node.desired(component);
             process.should_run = true;
             process.stop_requested = false;
             process.restart_at = Some(Instant::now());
@@ -168,22 +129,19 @@ impl Cluster {
     /// Sends SIGKILL. The process stays down until it is started explicitly.
     pub(crate) fn kill(&mut self, index: usize, component: Component) {
         let Some(node) = self.nodes.get_mut(index) else { return };
-        let process = node.process(component);
+        let process = node.desired(component);
         process.should_run = false;
         process.restart_at = None;
-        if let Some(mut child) = process.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        node.member.kill(component);
     }
 
     pub(crate) fn signal(&mut self, index: usize, component: Component, signal: Signal) {
         let Some(node) = self.nodes.get_mut(index) else { return };
-        let process = node.process(component);
+        let process = node.desired(component);
         if signal == Signal::TERM {
             (process.should_run, process.stop_requested) = (false, true);
         }
-        let id = process.child.as_ref().and_then(|child| i32::try_from(child.id()).ok());
+        let id = node.member.process(component).as_ref().and_then(|it| i32::try_from(it.id()).ok());
         if let Some(pid) = id.and_then(Pid::from_raw) {
             // The process may have just exited.
             let _ = kill_process(pid, signal);
@@ -201,77 +159,43 @@ impl Cluster {
 
     fn supervise_one(&mut self, index: usize, component: Component) {
         let Some(node) = self.nodes.get_mut(index) else { return };
-        let (name, is_full) = (node.name.clone(), node.is_full);
-        let process = node.process(component);
-        let ended = process.child.as_mut().and_then(|child| child.try_wait().ok().flatten());
-        if let Some(status) = ended {
-            process.child = None;
-            process.restart_at = process.should_run.then(|| Instant::now() + RESTART_AFTER);
-            let unexpected = !process.stop_requested;
-            if unexpected && is_full && component == Component::Sentinel {
+        if let Some(mut process) =
+            node.member.process(component).take_if(|it| it.exit_status().is_some())
+            && let Some(status) = process.exit_status()
+        {
+            let desired = node.desired(component);
+            desired.restart_at = desired.should_run.then(|| Instant::now() + RESTART_AFTER);
+            let unexpected = !desired.stop_requested;
+            if unexpected && node.is_full && component == Component::Sentinel {
                 self.full_disk_exits += 1;
             } else if unexpected || !status.success() {
-                let tail = node.tail(component);
-                let what = component.name();
+                // With `--json`, a node reports its error on standard output.
+                let output: String =
+                    std::iter::from_fn(|| process.next_line(RESTART_AFTER)).collect();
+                let (name, tail) = (process.name(), node.tail(component));
                 self.findings
-                    .push(format!("{what} of {name} exited unexpectedly: {status}\n{tail}"));
+                    .push(format!("{name} exited unexpectedly: {status}\n{tail}    {output}"));
             }
         }
-        let Some(node) = self.nodes.get_mut(index) else { return };
-        let process = node.process(component);
-        let is_due = process.restart_at.is_some_and(|at| at <= Instant::now());
-        if process.should_run && process.child.is_none() && is_due {
-            process.restart_at = None;
-            match self.spawn(index, component) {
-                Ok(child) => {
-                    if let Some(node) = self.nodes.get_mut(index) {
-                        node.process(component).child = Some(child);
-                    }
-                }
-                Err(error) => self.findings.push(error.to_string()),
+        let is_down = node.member.process(component).is_none();
+        let desired = node.desired(component);
+        if desired.should_run
+            && is_down
+            && desired.restart_at.is_some_and(|at| at <= Instant::now())
+        {
+            desired.restart_at = None;
+            if let Err(error) = node.member.start(component) {
+                self.findings.push(error.message);
             }
         }
-    }
-
-    fn spawn(&self, index: usize, component: Component) -> Result<Child, HarnessError> {
-        let Some(node) = self.nodes.get(index) else {
-            return Err(HarnessError::new("node", "no node at this index"));
-        };
-        let binary = match component {
-            Component::Node => &self.binaries.kanjo,
-            Component::Sentinel => &self.binaries.sentinel,
-        };
-        let mut command = node.command(binary);
-        match component {
-            Component::Sentinel => {
-                command.args(&node.sentinel_args);
-            }
-            Component::Node => {
-                command.args(["node", "--json", "--stop-with-stdin", "--data"]).arg(&node.dir);
-                command.args(["--segment-bytes", SEGMENT_BYTES]);
-                if std::env::var_os("KANJO_LOG").is_none() {
-                    command.env("KANJO_LOG", LOG_FILTER);
-                }
-                for (other, there) in self.nodes.iter().enumerate() {
-                    if let Some(address) = self.network.address(index, other) {
-                        command.args(["--link-via", &format!("{}={address}", there.name)]);
-                    }
-                }
-            }
-        }
-        let what = || format!("starting the {} of {}", component.name(), node.name);
-        let log = node.log(component).map_err(|error| HarnessError::new(what(), error))?;
-        let out = log.try_clone().map_err(|error| HarnessError::new(what(), error))?;
-        command.stdin(Stdio::piped()).stdout(out).stderr(log);
-        command.spawn().map_err(|error| HarnessError::new(what(), error))
     }
 
     /// Returns whether the process is no longer running.
     pub(crate) fn has_ended(&self, index: usize, component: Component) -> bool {
         let node = self.nodes.get(index);
         node.is_none_or(|node| match component {
-            Component::Node => node.node.child.is_none(),
-            Component::Sentinel => node.sentinel.child.is_none(),
+            Component::Node => node.member.node.is_none(),
+            Component::Sentinel => node.member.sentinel.is_none(),
         })
     }
 
@@ -284,7 +208,7 @@ impl Cluster {
             attempts: 1,
             ..Limits::default()
         };
-        Client::with_limits(&node.api, limits).ok()?.cluster().ok()
+        Client::with_limits(node.member.api(), limits).ok()?.cluster().ok()
     }
 
     /// Returns the number of in-memory rollbacks logged by all nodes.
@@ -307,21 +231,25 @@ impl Cluster {
         let mut heights = Vec::new();
         for (index, node) in self.nodes.iter().enumerate() {
             let Some(status) = self.status(index) else {
-                wrong.push(format!("{} does not respond", node.name));
+                wrong.push(format!("{} does not respond", node.member.name()));
                 continue;
             };
             heights.push(status.heights.certified);
             let itself = status.nodes.get(index);
             if itself.is_none_or(|itself| itself.status != MemberStatus::Voting) {
                 let how = itself.map(|itself| itself.status);
-                wrong.push(format!("{} is {how:?}, {:?}", node.name, status.role));
+                wrong.push(format!("{} is {how:?}, {:?}", node.member.name(), status.role));
             }
             if status.sentinel.state != "answers" {
                 let why = status.sentinel.reason.unwrap_or_default();
-                wrong.push(format!("{}: sentinel {} {why}", node.name, status.sentinel.state));
+                wrong.push(format!(
+                    "{}: sentinel {} {why}",
+                    node.member.name(),
+                    status.sentinel.state
+                ));
             }
             if status.raft_voters.len() != 1 {
-                wrong.push(format!("{}: voters {:?}", node.name, status.raft_voters));
+                wrong.push(format!("{}: voters {:?}", node.member.name(), status.raft_voters));
             }
         }
         let (lowest, highest) = (heights.iter().min(), heights.iter().max());
@@ -350,8 +278,12 @@ impl Cluster {
         let Some(node) = self.nodes.get(index) else {
             return Err(HarnessError::new(what(), "no such node"));
         };
-        let mut command = node.command(&self.binaries.kanjo);
-        command.args(["--json", "--home"]).arg(&self.home).args(["--node", &node.api]).args(args);
+        let mut command = node.member.command(&node.member.binaries.kanjo);
+        command
+            .args(["--json", "--home"])
+            .arg(&self.home)
+            .args(["--node", node.member.api()])
+            .args(args);
         let output = command.stdin(Stdio::null()).output();
         let output = output.map_err(|error| HarnessError::new(what(), error))?;
         let text = String::from_utf8_lossy(&output.stdout);
@@ -362,109 +294,35 @@ impl Cluster {
         Ok((output.status.success(), serde_json::from_str(&text).unwrap_or_else(|_| reported())))
     }
 
-    /// Stops all nodes, then all sentinels, by closing their standard input.
+    /// Stops all nodes, then all sentinels, and records each unclean exit as a violation.
     pub(crate) fn stop(&mut self) {
+        self.supervise();
         for component in [Component::Node, Component::Sentinel] {
             for node in &mut self.nodes {
-                let process = node.process(component);
-                (process.should_run, process.stop_requested) = (false, true);
-                if let Some(child) = process.child.as_mut() {
-                    drop(child.stdin.take());
+                node.desired(component).should_run = false;
+                node.member.process(component).iter_mut().for_each(launch::Process::request_stop);
+            }
+            for node in &mut self.nodes {
+                if let Some(mut process) = node.member.process(component).take()
+                    && let Err(error) = process.stop(STOP_TIMEOUT)
+                {
+                    self.findings.push(format!("{}\n{}", error.message, node.tail(component)));
                 }
             }
-            let deadline = Instant::now() + Duration::from_secs(20);
-            while Instant::now() < deadline
-                && !(0..self.nodes.len()).all(|index| self.has_ended(index, component))
-            {
-                self.supervise();
-                std::thread::sleep(Duration::from_millis(20));
-            }
-            for index in 0..self.nodes.len() {
-                if !self.has_ended(index, component) {
-                    let name = self.nodes.get(index).map_or("", |node| &node.name);
-                    let what = component.name();
-                    self.findings.push(format!("the {what} of {name} did not stop in 20 s"));
-                    self.kill(index, component);
-                }
-            }
-        }
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for index in 0..self.nodes.len() {
-            self.kill(index, Component::Node);
-            self.kill(index, Component::Sentinel);
         }
     }
 }
 
 impl Node {
-    fn load(
-        cluster: &Path,
-        logs: &Path,
-        name: String,
-        is_executor: bool,
-        link: SocketAddr,
-        api: u16,
-    ) -> Result<Self, HarnessError> {
-        let dir = cluster.join(&name);
-        let path = dir.join("member.json");
-        let fail = |error: &dyn std::fmt::Display| HarnessError::new("member.json", error);
-        let text = std::fs::read_to_string(&path).map_err(|error| fail(&error))?;
-        let member: Value = serde_json::from_str(&text).map_err(|error| fail(&error))?;
-        let field = |path: &str| {
-            let value = member.pointer(path).and_then(Value::as_str);
-            value.map(str::to_owned).ok_or_else(|| fail(&format!("{path} is missing")))
-        };
-        let within = |relative: String| dir.join(relative).display().to_string();
-        let sentinel_args = vec![
-            "run".to_owned(),
-            "--stop-with-stdin".to_owned(),
-            "--dir".to_owned(),
-            within(field("/sentinel/dir")?),
-            "--socket".to_owned(),
-            within(field("/sentinel/socket")?),
-            "--node-key".to_owned(),
-            field("/certificate/transport_key")?,
-        ];
-        Ok(Self {
-            logs: logs.to_owned(),
-            api: format!("http://127.0.0.1:{api}"),
-            node: Process::default(),
-            sentinel: Process::default(),
-            disk: None,
-            is_full: false,
-            name,
-            is_executor,
-            dir,
-            link,
-            sentinel_args,
-        })
-    }
-
-    fn process(&mut self, component: Component) -> &mut Process {
+    fn desired(&mut self, component: Component) -> &mut Desired {
         match component {
             Component::Node => &mut self.node,
             Component::Sentinel => &mut self.sentinel,
         }
     }
 
-    fn command(&self, binary: &Path) -> Command {
-        self.disk.as_ref().map_or_else(|| Command::new(binary), |disk| disk.command(binary))
-    }
-
-    fn log_path(&self, component: Component) -> PathBuf {
-        self.logs.join(format!("{}-{}.log", self.name, component.name()))
-    }
-
-    fn log(&self, component: Component) -> std::io::Result<File> {
-        OpenOptions::new().create(true).append(true).open(self.log_path(component))
-    }
-
     fn read_log(&self, component: Component) -> String {
-        let bytes = std::fs::read(self.log_path(component)).unwrap_or_default();
+        let bytes = std::fs::read(self.member.log(component)).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }
 

@@ -27,7 +27,6 @@ mod proxy;
 mod run;
 mod small_disk;
 
-pub use cluster::Binaries;
 pub use faults::{Fault, FaultGroup};
 pub use run::{Options, run};
 
@@ -44,8 +43,16 @@ pub struct HarnessError {
 }
 
 impl HarnessError {
-    pub(crate) fn new(context: impl Display, cause: impl Display) -> Self {
+    /// Creates an error from what was being done and why it failed.
+    pub fn new(context: impl Display, cause: impl Display) -> Self {
         Self { context: context.to_string(), cause: cause.to_string() }
+    }
+}
+
+impl From<kanjo::error::CliError> for HarnessError {
+    fn from(error: kanjo::error::CliError) -> Self {
+        let hint = error.hint.map(|hint| format!(" ({hint})")).unwrap_or_default();
+        Self::new(error.code, error.message + &hint)
     }
 }
 

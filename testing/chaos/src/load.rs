@@ -1,23 +1,29 @@
-//! Load generator: clients that pay continuously, each with its own failover order, and record
+//! The workload: clients that pay continuously, each with its own failover order, and record
 //! every response.
 
 use crate::HarnessError;
-use kanjo_api::{SubmitOutcome, frames};
+use kanjo::error::CliResult;
+use kanjo::load::{Pace, drive};
+use kanjo::{GenesisPlan, vsm_and_jpy};
+use kanjo_api::SubmitOutcome;
 use kanjo_client::{Client, ClientError, Limits, TransactionBuilder};
 use kanjo_store::faults::SeededRng;
+use kanjo_types::genesis::GenesisWallet;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::transaction::SignedTransaction;
 use kanjo_types::{
     Access, Amount, ChainId, Genesis, Operation, ResultCode, TokenId, TransactionId, UserId,
-    WalletId, codec,
+    WalletId,
 };
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+/// Name of the operator in the genesis.
+const OPERATOR: &str = "operator";
 /// The token that is transferred.
 pub(crate) const TOKEN: TokenId = TokenId(1);
 /// Number of accounts that pay each other.
@@ -31,7 +37,9 @@ pub(crate) const VALID_FOR: Duration = Duration::from_secs(25);
 
 /// Requests per client before it is replaced by one with a new failover order.
 const REQUESTS_PER_CLIENT: u32 = 50;
-/// Back-off after a failure, or when the load is ahead of its target rate.
+/// Mean number of payments in a request, rounded up.
+const PAYMENTS_PER_REQUEST: u64 = 3;
+/// Back-off after a failure.
 const BACKOFF: Duration = Duration::from_millis(20);
 
 fn key(number: u64) -> Result<SecretKey, HarnessError> {
@@ -43,8 +51,19 @@ fn key(number: u64) -> Result<SecretKey, HarnessError> {
 }
 
 /// Returns the key of the ledger's operator.
-pub(crate) fn operator_key() -> Result<SecretKey, HarnessError> {
+fn operator_key() -> Result<SecretKey, HarnessError> {
     key(u64::MAX)
+}
+
+/// Returns a ledger whose operator holds enough to fund all accounts twice.
+pub(crate) fn genesis_plan() -> Result<GenesisPlan, HarnessError> {
+    let operator = (OPERATOR.to_owned(), Access::Single(operator_key()?.public()));
+    let mut plan = GenesisPlan::new("Kanjo chaos run", vec![operator])?;
+    plan.tokens = vsm_and_jpy(OPERATOR);
+    let supply = Amount(INITIAL_BALANCE * u128::from(2 * ACCOUNTS));
+    let balances = BTreeMap::from([("VSM".to_owned(), supply)]);
+    plan.wallets = vec![GenesisWallet { owner: OPERATOR.to_owned(), number: 0, balances }];
+    Ok(plan)
 }
 
 /// A paying account.
@@ -179,72 +198,96 @@ pub(crate) struct SentPayment {
     pub(crate) outcome: ClientOutcome,
 }
 
-/// State shared by the client threads.
+/// State shared by all connections.
 struct SharedState {
     accounts: Arc<Accounts>,
-    sent: Mutex<Vec<SentPayment>>,
-    /// Times at which payments were acknowledged, in milliseconds since the start.
-    acknowledged_ms: Mutex<Vec<u64>>,
+    apis: Vec<String>,
     started_at: Instant,
     stop: AtomicBool,
     /// Number of payments acknowledged.
     count: AtomicU64,
-    /// Maximum average rate. After a stall, clients exceed it until they have caught up.
-    payments_per_s: u64,
 }
 
-/// The running load generator.
+/// One simulated application.
+struct Connection {
+    rng: SeededRng,
+    client: Client,
+    requests: u32,
+    history: ClientHistory,
+}
+
+/// The running workload.
 pub(crate) struct LoadGenerator {
     shared: Arc<SharedState>,
-    clients: Vec<JoinHandle<()>>,
+    thread: JoinHandle<CliResult<Vec<Connection>>>,
 }
 
 /// Everything the clients sent and observed.
+#[derive(Default)]
 pub(crate) struct ClientHistory {
     pub(crate) sent: Vec<SentPayment>,
+    /// Times at which payments were acknowledged, in milliseconds since the start.
     pub(crate) acknowledged_ms: Vec<u64>,
 }
 
-/// Returns a client for `apis` that starts at index `first` and fails over, as an application's
-/// would.
-pub(crate) fn client(apis: &[String], first: usize) -> Result<Client, HarnessError> {
-    let turn = first % apis.len().max(1);
-    let (before, after) = apis.split_at_checked(turn).unwrap_or((&[], apis));
-    let urls: Vec<&str> = after.iter().chain(before).map(String::as_str).collect();
+/// Returns a client that fails over between `apis` in order, as an application's would.
+pub(crate) fn client(apis: &[String]) -> CliResult<Client> {
     let limits = Limits {
         connect: Duration::from_secs(1),
         submit: Duration::from_secs(5),
         attempts: 10,
         ..Limits::default()
     };
-    Client::with_limits(&urls.join(","), limits).map_err(|error| HarnessError::new("client", error))
+    Ok(Client::with_limits(&apis.join(","), limits)?)
+}
+
+/// Returns a client with a random failover order. With one order for all, every client that failed
+/// over from a node would end up on the same next one.
+fn shuffled_client(apis: &[String], rng: &mut SeededRng) -> CliResult<Client> {
+    let mut order = apis.to_vec();
+    order.sort_by_cached_key(|_| rng.next_u64());
+    client(&order)
 }
 
 impl LoadGenerator {
+    /// Starts `clients` clients that together send about `payments_per_s` on average. After a stall
+    /// they exceed that rate until they have caught up.
     pub(crate) fn start(
         accounts: &Arc<Accounts>,
         apis: &[String],
-        (threads, payments_per_s): (usize, u64),
+        (clients, payments_per_s): (usize, u64),
         seed: u64,
     ) -> Result<Self, HarnessError> {
         let shared = Arc::new(SharedState {
             accounts: accounts.clone(),
-            sent: Mutex::default(),
-            acknowledged_ms: Mutex::default(),
+            apis: apis.to_vec(),
             started_at: Instant::now(),
             stop: AtomicBool::new(false),
             count: AtomicU64::new(0),
-            payments_per_s,
         });
-        let mut clients = Vec::new();
-        for number in 0..threads {
-            let (shared, apis) = (shared.clone(), apis.to_vec());
-            let seed = seed.wrapping_mul(31).wrapping_add(number as u64 + 1);
-            let work = move || shared.work(&apis, &mut SeededRng::new(seed));
-            let thread = std::thread::Builder::new().name(format!("client-{number}")).spawn(work);
-            clients.push(thread.map_err(|error| HarnessError::new("client", error))?);
+        let mut connections = Vec::new();
+        for number in 1..=clients {
+            let mut rng = SeededRng::new(seed.wrapping_mul(31).wrapping_add(number as u64));
+            let client = shuffled_client(apis, &mut rng)?;
+            connections.push(Connection {
+                rng,
+                client,
+                requests: 0,
+                history: ClientHistory::default(),
+            });
         }
-        Ok(Self { shared, clients })
+        let (state, pace) =
+            (shared.clone(), Pace { rate: payments_per_s, each: PAYMENTS_PER_REQUEST });
+        let thread = std::thread::spawn(move || {
+            drive(connections, Some(pace), |connection, turn| {
+                turn.wait();
+                if state.stop.load(Ordering::Acquire) {
+                    return Ok(ControlFlow::Break(()));
+                }
+                state.pay(connection).map(ControlFlow::Continue)
+            })
+        });
+        Ok(Self { shared, thread })
     }
 
     pub(crate) fn started_at(&self) -> Instant {
@@ -257,103 +300,65 @@ impl LoadGenerator {
     }
 
     /// Stops the clients and returns their history.
-    pub(crate) fn stop(self) -> ClientHistory {
+    pub(crate) fn stop(self) -> Result<ClientHistory, HarnessError> {
         self.shared.stop.store(true, Ordering::Release);
-        for client in self.clients {
-            // A panic has already been printed to stderr.
-            let _ = client.join();
+        let connections =
+            self.thread.join().map_err(|_| HarnessError::new("load", "a client panicked"));
+        let mut all = ClientHistory::default();
+        for Connection { history, .. } in connections?? {
+            all.sent.extend(history.sent);
+            all.acknowledged_ms.extend(history.acknowledged_ms);
         }
-        let sent = std::mem::take(&mut *self.shared.sent.lock());
-        let acknowledged_ms = std::mem::take(&mut *self.shared.acknowledged_ms.lock());
-        ClientHistory { sent, acknowledged_ms }
+        Ok(all)
     }
 }
 
 impl SharedState {
-    /// Runs successive clients, each with a newly shuffled node order. Otherwise all clients that
-    /// failed over from a node would end up on the same next one.
-    fn work(&self, apis: &[String], rng: &mut SeededRng) {
-        while !self.stop.load(Ordering::Acquire) {
-            let mut order = apis.to_vec();
-            for index in (1..order.len()).rev() {
-                let other = usize::try_from(rng.below(index as u64 + 1)).unwrap_or(index);
-                order.swap(index, other);
-            }
-            match client(&order, 0) {
-                Ok(client) => self.pay(&client, rng),
-                Err(error) => return eprintln!("{error}"),
-            }
+    /// Sends one request and records its outcomes.
+    fn pay(&self, connection: &mut Connection) -> CliResult {
+        let Connection { rng, client, requests, history } = connection;
+        *requests += 1;
+        if requests.is_multiple_of(REQUESTS_PER_CLIENT) {
+            *client = shuffled_client(&self.apis, rng)?;
         }
-    }
-
-    fn pay(&self, client: &Client, rng: &mut SeededRng) {
-        for _ in 0..REQUESTS_PER_CLIENT {
-            if self.stop.load(Ordering::Acquire) {
-                return;
-            }
-            let count = if rng.below(3) == 0 { 2 + rng.below(10) } else { 1 };
-            let payments: Vec<Payment> =
-                (0..count).filter_map(|_| self.accounts.payment(rng)).collect();
-            let answers = submit(client, &payments);
-            let has_failed = answers.iter().any(|told| !matches!(told, ClientOutcome::Recorded(_)));
-            self.record(payments, answers);
-            if has_failed || self.is_ahead() {
-                std::thread::sleep(BACKOFF);
-            }
-        }
-    }
-
-    fn is_ahead(&self) -> bool {
-        let elapsed_ms = u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let due = elapsed_ms.saturating_mul(self.payments_per_s) / 1_000;
-        self.count.load(Ordering::Relaxed) > due
-    }
-
-    fn record(&self, payments: Vec<Payment>, answers: Vec<ClientOutcome>) {
+        let count = if rng.below(3) == 0 { 2 + rng.below(10) } else { 1 };
+        let payments: Vec<Payment> =
+            (0..count).filter_map(|_| self.accounts.payment(rng)).collect();
+        let outcomes = submit(client, &payments);
         let recorded =
-            answers.iter().filter(|told| matches!(told, ClientOutcome::Recorded(_))).count() as u64;
+            outcomes.iter().filter(|it| matches!(it, ClientOutcome::Recorded(_))).count();
         if recorded > 0 {
-            let now = u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
-            let mut times = self.acknowledged_ms.lock();
-            if times.last() != Some(&now) {
-                times.push(now);
-            }
-            self.count.fetch_add(recorded, Ordering::Relaxed);
+            let now_ms = u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
+            history.acknowledged_ms.push(now_ms);
+            self.count.fetch_add(recorded as u64, Ordering::Relaxed);
         }
-        let sent = payments.into_iter().zip(answers);
-        let sent = sent.map(|(payment, told)| SentPayment {
-            id: payment.id,
-            transfers: payment.transfers,
-            outcome: told,
-        });
-        self.sent.lock().extend(sent);
+        if recorded < outcomes.len() {
+            std::thread::sleep(BACKOFF);
+        }
+        for (Payment { id, transfers, .. }, outcome) in payments.into_iter().zip(outcomes) {
+            history.sent.push(SentPayment { id, transfers, outcome });
+        }
+        Ok(())
     }
 }
 
 fn submit(client: &Client, payments: &[Payment]) -> Vec<ClientOutcome> {
-    let answer = match payments {
-        [one] => client.submit(&one.signed).map(|outcome| vec![outcome]),
-        many => {
-            let mut bytes = Vec::new();
-            for payment in many {
-                frames::append(&codec::to_bytes(&payment.signed), &mut bytes);
-            }
-            client.submit_frames(&bytes).map(|answer| answer.outcomes)
-        }
-    };
-    match answer {
-        Ok(outcomes) if outcomes.len() == payments.len() => {
-            payments.iter().zip(outcomes).map(|(payment, outcome)| told(payment, outcome)).collect()
-        }
+    let signed: Vec<SignedTransaction> = payments.iter().map(|it| it.signed.clone()).collect();
+    match kanjo_harness::load::submit(client, &signed) {
+        Ok(outcomes) if outcomes.len() == payments.len() => payments
+            .iter()
+            .zip(outcomes)
+            .map(|(payment, outcome)| classify_outcome(payment, outcome))
+            .collect(),
         Ok(outcomes) => {
-            let why = format!("{} outcomes for {} payments", outcomes.len(), payments.len());
-            vec![ClientOutcome::Unknown(why); payments.len()]
+            let reason = format!("{} outcomes for {} payments", outcomes.len(), payments.len());
+            vec![ClientOutcome::Unknown(reason); payments.len()]
         }
         Err(error) => vec![classify_error(&error); payments.len()],
     }
 }
 
-fn told(payment: &Payment, outcome: SubmitOutcome) -> ClientOutcome {
+fn classify_outcome(payment: &Payment, outcome: SubmitOutcome) -> ClientOutcome {
     match outcome {
         SubmitOutcome::Recorded { id, height, position, result, .. } if id == payment.id => {
             ClientOutcome::Recorded(Inclusion { height, position, result })
@@ -379,9 +384,9 @@ fn classify_error(error: &ClientError) -> ClientOutcome {
 }
 
 /// Counts the occurrences of each label.
-pub(crate) fn count_labels<'a>(told: impl Iterator<Item = &'a str>) -> BTreeMap<String, u64> {
+pub(crate) fn count_labels<'a>(labels: impl Iterator<Item = &'a str>) -> BTreeMap<String, u64> {
     let mut counts = BTreeMap::new();
-    for one in told {
+    for one in labels {
         *counts.entry(one.to_owned()).or_insert(0) += 1;
     }
     counts

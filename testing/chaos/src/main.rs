@@ -1,7 +1,8 @@
 //! `cargo xtask chaos [--minutes N] [--nodes N] [--witnesses N] [--seed S] [--faults …] [--json]`.
 
 use clap::Parser;
-use kanjo_chaos::{Binaries, Fault, FaultGroup, Options, Report, run};
+use kanjo::launch::Binaries;
+use kanjo_chaos::{Fault, FaultGroup, HarnessError, Options, Report, run};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -52,40 +53,30 @@ struct Arguments {
     json: bool,
 }
 
-fn sibling_binary(name: &str) -> Result<PathBuf, String> {
-    let own = std::env::current_exe().map_err(|error| error.to_string())?;
-    let binary = own.with_file_name(name);
-    if binary.is_file() {
-        return Ok(binary);
-    }
-    Err(format!("{} is missing: run cargo build --release --workspace --bins", binary.display()))
-}
-
-fn selected_faults(arguments: &Arguments) -> Result<Vec<Fault>, String> {
+fn selected_faults(arguments: &Arguments) -> Result<Vec<Fault>, HarnessError> {
     if arguments.only.is_empty() {
         let all = Fault::ALL.iter().filter(|(group, _)| arguments.faults.contains(group));
         return Ok(all.map(|(_, fault)| *fault).collect());
     }
     let find = |name: &String| {
         let found = Fault::ALL.iter().find(|(_, fault)| fault.name() == *name);
-        found.map(|(_, fault)| *fault).ok_or_else(|| format!("unknown fault '{name}'"))
+        found.map(|(_, fault)| *fault).ok_or_else(|| {
+            let known: Vec<String> = Fault::ALL.iter().map(|(_, fault)| fault.name()).collect();
+            HarnessError::new("--only", format!("'{name}' is not one of {}", known.join(", ")))
+        })
     };
     arguments.only.iter().map(find).collect()
 }
 
-fn options(arguments: &Arguments) -> Result<Options, String> {
-    let binary = |given: &Option<PathBuf>, name| match given {
-        Some(path) => Ok(path.clone()),
-        None => sibling_binary(name),
-    };
+fn options(arguments: &Arguments) -> Result<Options, HarnessError> {
     if arguments.nodes < 2 || arguments.nodes + arguments.witnesses < 3 {
-        return Err("at least two executors and three nodes in total are required".to_owned());
+        return Err(HarnessError::new(
+            "--nodes",
+            "at least two executors and three members in total are required",
+        ));
     }
     Ok(Options {
-        binaries: Binaries {
-            kanjo: binary(&arguments.kanjo, "kanjo")?,
-            sentinel: binary(&arguments.sentinel, "kanjo-sentinel")?,
-        },
+        binaries: Binaries::find(arguments.kanjo.clone(), arguments.sentinel.clone())?,
         executors: arguments.nodes,
         witnesses: arguments.witnesses,
         seed: arguments.seed,
@@ -125,8 +116,7 @@ fn show(report: &Report) {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let report =
-        options(&arguments).and_then(|options| run(&options).map_err(|error| error.to_string()));
+    let report = options(&arguments).and_then(|options| run(&options));
     match report {
         Ok(report) => {
             if arguments.json {

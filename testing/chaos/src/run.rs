@@ -2,13 +2,14 @@
 //! invariants at the end.
 
 use crate::check::{Violations, check};
-use crate::cluster::{Binaries, Cluster, Component};
+use crate::cluster::Cluster;
 use crate::faults::{Fault, FaultSequence};
 use crate::load::{
     Accounts, ClientHistory, ClientOutcome, LoadGenerator, VALID_FOR, client, count_labels,
-    operator_key,
+    genesis_plan,
 };
 use crate::{HarnessError, Report};
+use kanjo::launch::{Binaries, Component};
 use kanjo_store::faults::SeededRng;
 use kanjo_types::membership::MemberStatus;
 use rustix::process::Signal;
@@ -88,10 +89,13 @@ struct Run<'a> {
 
 impl<'a> Run<'a> {
     fn start(options: &'a Options, dir: &Path) -> Result<Self, HarnessError> {
-        let operator = operator_key()?.public().to_string();
-        let binaries = options.binaries.clone();
-        let mut cluster =
-            Cluster::create(binaries, dir, options.executors, options.witnesses, &operator)?;
+        let mut cluster = Cluster::create(
+            &options.binaries,
+            dir,
+            options.executors,
+            options.witnesses,
+            genesis_plan()?,
+        )?;
         let mut report = Report { seed: options.seed, ..Report::default() };
         let is_disk = |fault: &Fault| matches!(fault, Fault::FullFollower | Fault::FullLeader);
         if options.faults.iter().any(is_disk)
@@ -103,8 +107,8 @@ impl<'a> Run<'a> {
         let apis: Vec<String> = cluster
             .nodes
             .iter()
-            .filter(|node| node.is_executor)
-            .map(|node| node.api.clone())
+            .filter(|node| node.member.is_executor())
+            .map(|node| node.member.api().to_owned())
             .collect();
         let deadline = Instant::now() + RECOVERY_TIMEOUT;
         while !cluster.health_problems().is_empty() {
@@ -116,7 +120,7 @@ impl<'a> Run<'a> {
             cluster.supervise();
             std::thread::sleep(POLL_INTERVAL);
         }
-        let accounts = Arc::new(Accounts::create(&cluster.genesis, &client(&apis, 0)?)?);
+        let accounts = Arc::new(Accounts::create(&cluster.genesis, &client(&apis)?)?);
         let load = LoadGenerator::start(
             &accounts,
             &apis,
@@ -248,7 +252,7 @@ impl<'a> Run<'a> {
         let victim = self.victim(fault);
         let longest = u64::try_from(self.options.hold_max.as_millis()).unwrap_or(u64::MAX);
         let hold = self.random_duration(500, longest.max(501));
-        let name = self.cluster.nodes.get(victim).map_or("", |node| &node.name).to_owned();
+        let name = self.cluster.nodes.get(victim).map_or("", |node| node.member.name()).to_owned();
         self.log(&format!("{} of {name} for {} ms", fault.name(), hold.as_millis()));
         let no_majority_from = (!fault.leaves_majority()).then(|| self.now_ms());
         match fault {
@@ -313,7 +317,7 @@ impl<'a> Run<'a> {
     fn kill_two(&mut self, first: usize, hold: Duration) {
         let nodes = self.cluster.nodes.len();
         let executors: Vec<usize> = (0..nodes)
-            .filter(|at| self.cluster.nodes.get(*at).is_some_and(|n| n.is_executor))
+            .filter(|at| self.cluster.nodes.get(*at).is_some_and(|n| n.member.is_executor()))
             .collect();
         let second = executors.iter().copied().find(|at| *at != first).unwrap_or(0);
         self.cluster.kill(first, Component::Node);
@@ -361,13 +365,19 @@ impl<'a> Run<'a> {
     // ---- Disks ----
 
     fn fill(&mut self, victim: usize, hold: Duration) {
-        let api = self.cluster.nodes.get(victim).map(|node| node.api.clone()).unwrap_or_default();
-        let is_executor = self.cluster.nodes.get(victim).is_some_and(|node| node.is_executor);
+        let api = self
+            .cluster
+            .nodes
+            .get(victim)
+            .map(|node| node.member.api().to_owned())
+            .unwrap_or_default();
+        let is_executor =
+            self.cluster.nodes.get(victim).is_some_and(|node| node.member.is_executor());
         if !self.set_disk_full(victim, true) {
             return;
         }
         let until = Instant::now() + hold;
-        let status_client = client(std::slice::from_ref(&api), 0);
+        let status_client = client(std::slice::from_ref(&api));
         let mut reported_after = None;
         while Instant::now() < until {
             self.wait(Duration::from_millis(200));
@@ -471,9 +481,8 @@ impl<'a> Run<'a> {
 
     fn finish(mut self) -> Result<Report, HarnessError> {
         self.cluster.network.heal();
-        let history = self.load.take().map(LoadGenerator::stop);
-        let history =
-            history.unwrap_or(ClientHistory { sent: Vec::new(), acknowledged_ms: Vec::new() });
+        let history = self.load.take().map(LoadGenerator::stop).transpose()?;
+        let history = history.unwrap_or_default();
         let end_ms = self.now_ms();
         self.log("load stopped");
         self.compute_stats(&history, end_ms);
@@ -559,10 +568,12 @@ impl<'a> Run<'a> {
 
     fn verify(&mut self) -> Result<(), HarnessError> {
         for place in 0..self.cluster.nodes.len() {
-            let Some(node) = self.cluster.nodes.get(place).filter(|node| node.is_executor) else {
+            let Some(node) = self.cluster.nodes.get(place).filter(|node| node.member.is_executor())
+            else {
                 continue;
             };
-            let (name, data) = (node.name.clone(), node.dir.display().to_string());
+            let (name, data) =
+                (node.member.name().to_owned(), node.member.dir.display().to_string());
             let (done, output) = self.cluster.run_cli(place, &["verify", "--data", &data])?;
             if !done {
                 self.findings.add("VERIFY", format!("{name}: {output}"));

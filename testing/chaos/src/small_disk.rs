@@ -8,6 +8,7 @@
 //! The mount is invisible to other processes and disappears with the holder.
 
 use crate::HarnessError;
+use std::ffi::OsString;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -68,15 +69,14 @@ impl SmallDisk {
         Ok(Self { holder, dir: dir.to_owned(), has_user_namespace: !is_root })
     }
 
-    /// Returns a command that runs `program` in the namespace of this file system.
-    pub(crate) fn command(&self, program: &Path) -> Command {
-        let mut command = Command::new("nsenter");
-        command.args(["--target", &self.holder.id().to_string(), "--mount"]);
+    /// Returns the options with which `nsenter` runs a program in the namespace of this file system.
+    pub(crate) fn nsenter_args(&self) -> Vec<OsString> {
+        let holder = self.holder.id().to_string();
+        let mut args = vec!["--target", &holder, "--mount"];
         if self.has_user_namespace {
-            command.args(["--user", "--preserve-credentials"]);
+            args.extend(["--user", "--preserve-credentials"]);
         }
-        command.arg(program);
-        command
+        args.into_iter().map(OsString::from).collect()
     }
 
     /// Makes the disk full: existing data can be read and overwritten, but nothing can be added.
@@ -102,7 +102,8 @@ impl SmallDisk {
     }
 
     fn resize(&self, bytes: u64) -> Result<(), HarnessError> {
-        let mut command = self.command(Path::new("mount"));
+        let mut command = Command::new("nsenter");
+        command.args(self.nsenter_args()).arg("mount");
         command.args(["-o", &format!("remount,size={bytes}")]).arg(&self.dir);
         let done = command.output().map_err(|error| HarnessError::new("mount", error))?;
         if done.status.success() {

@@ -36,9 +36,7 @@ pub use netting::{NettingCommand, netting};
 #[cfg(feature = "sql")]
 pub use operate::access::{AccessCommand, access, key_and_user};
 pub use operate::archive::{ArchiveArgs, archive};
-pub use operate::cluster::{
-    ClusterCommand, ClusterPlan, NodePlan, cluster, free_endpoints, measure, wait_ready,
-};
+pub use operate::cluster::{ClusterCommand, ClusterPlan, cluster, measure, wait_ready};
 pub use operate::dev::{DevArgs, dev};
 pub use operate::gateway::{GatewayArgs, gateway};
 pub use operate::init::{GenesisPlan, InitArgs, init, vsm_and_jpy};

@@ -1,8 +1,7 @@
 //! Remote attestation in a multi-process cluster in which one sentinel uses a TPM. Its votes count,
 //! the other members appraise its quotes, and a changed PCR is reported as a suspected fault.
 
-use crate::common;
-use crate::common::{Harness, signal};
+use kanjo_harness::{Harness, signal};
 use kanjo_sentinel::tpm::Tpm;
 use kanjo_testing::Swtpm;
 use kanjo_types::Hash;
@@ -10,7 +9,7 @@ use serde_json::Value;
 
 /// Waits until the status of node `at` satisfies `condition`.
 fn wait(harness: &Harness, at: usize, what: &str, condition: impl Fn(&Value) -> bool) {
-    common::wait(what, || condition(&harness.status(at)));
+    kanjo_harness::wait(what, || condition(&harness.status(at)));
 }
 
 fn attestation(status: &Value, of: usize) -> &Value {

@@ -2,7 +2,7 @@
 //! command line: payments through every node, state comparison, leader failover, catch-up, leaving,
 //! proofs and shutdown.
 
-use crate::common::{Harness, RunningProcess, find, is_alive, signal, wait};
+use kanjo_harness::{Harness, RunningProcess, find, is_alive, signal, wait};
 use serde_json::Value;
 
 #[test]

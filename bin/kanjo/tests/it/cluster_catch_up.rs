@@ -2,9 +2,8 @@
 //! the cluster is under full load. `KANJO_TEST_PAYMENTS` sets the number of payments to catch up
 //! with. Times are printed but never asserted.
 
-use crate::common;
-use crate::common::load::Load;
-use crate::common::{Harness, JoiningNode, wait_for};
+use kanjo_harness::load::Load;
+use kanjo_harness::{Harness, TestMember, wait_for};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -34,28 +33,29 @@ fn wait_until_voting(harness: &Harness, name: &str) {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask e2e cluster"]
 fn nodes_catch_up_under_load() {
     let temporary = tempfile::tempdir().expect("a directory");
     let mut harness = Harness::new(temporary.path());
     let dev = harness.dev(&["--no-gateway"]);
     harness.cli(0, &["key", "new", "alice", "--no-passphrase"]);
     let alice = harness.cli(0, &["user", "create", "alice", "--key", "alice", "--with-wallet"]);
-    let wallet = common::find(&alice, "wallet").expect("a wallet").clone();
+    let wallet = kanjo_harness::find(&alice, "wallet").expect("a wallet").clone();
     let load = Load::new(&harness, &harness.apis.join(","), &wallet);
     let count = payments();
     let took = pay(&load, count);
     println!("{count} payments in {took:?}, height {}", height(&harness, 0));
 
     // An empty node joins an idle cluster.
-    let mut fourth = JoiningNode::join(&mut harness, "node-4", 1, &[]);
-    fourth.admit(&harness, 0);
+    let mut fourth = TestMember::join(&mut harness, "node-4", 1, &[]);
+    fourth.admit(&harness, &harness.apis[0]);
     let start = Instant::now();
     fourth.start();
     wait_until_voting(&harness, "node-4");
     println!("an empty node caught up and started voting after {:?}", start.elapsed());
 
     // The node stays offline until it is ejected, then returns while the cluster is under load.
-    fourth.kill();
+    fourth.take_node().kill();
     harness.wait_for_status(0, "node-4", "ejected");
     let took = pay(&load, count);
     println!("{count} more payments in {took:?}, height {}", height(&harness, 0));
@@ -78,7 +78,7 @@ fn nodes_catch_up_under_load() {
     });
     let paid = load.paid.load(Ordering::Relaxed).to_string();
     (0..4).for_each(|at| {
-        common::wait("all nodes show all payments", || harness.balance(at) == paid);
+        kanjo_harness::wait("all nodes show all payments", || harness.balance(at) == paid);
     });
     harness.assert_identical(0, 4);
     fourth.stop();

@@ -2,7 +2,7 @@
 //! witness are admitted, catch up and start voting automatically; members are killed, restarted and
 //! permanently removed.
 
-use crate::common::{Harness, JoiningNode, RunningProcess, balance, signal, wait};
+use kanjo_harness::{Harness, RunningProcess, TestMember, balance, signal, wait};
 use serde_json::Value;
 
 /// The message that a removed node logs.
@@ -20,6 +20,7 @@ fn start(harness: &mut Harness) -> (RunningProcess, String) {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask e2e cluster"]
 fn a_cluster_grows_and_shrinks() {
     let temporary = tempfile::tempdir().expect("a directory");
     let mut harness = Harness::new(temporary.path());
@@ -29,14 +30,14 @@ fn a_cluster_grows_and_shrinks() {
     (0..20).for_each(|_| harness.pay_at(&gateway, "1"));
 
     // Add an empty node.
-    let mut fourth = JoiningNode::join(&mut harness, "node-4", 1, &[]);
-    let mut early = harness.command(&["node", "--data", &fourth.data.display().to_string()]);
+    let mut fourth = TestMember::join(&mut harness, "node-4", 1, &[]);
+    let mut early = harness.command(&["node", "--data", &fourth.dir().display().to_string()]);
     let early = early.output().expect("it runs");
     assert!(!early.status.success(), "a node cannot join without being admitted");
     assert!(String::from_utf8_lossy(&early.stdout).contains("not_admitted"), "{early:?}");
-    fourth.admit_at(&harness, &gateway);
+    fourth.admit(&harness, &gateway);
     assert_eq!(harness.member_status(0, "node-4"), "standby");
-    assert!(!fourth.data.join("log").exists(), "it starts without a log");
+    assert!(!fourth.dir().join("log").exists(), "it starts without a log");
     fourth.start();
     harness.wait_for_status(0, "node-4", "voting");
     harness.pay(3, "1");
@@ -45,7 +46,7 @@ fn a_cluster_grows_and_shrinks() {
     assert_eq!(harness.status(0)["quorum"], 3);
 
     // Kill and restart it.
-    fourth.kill();
+    fourth.take_node().kill();
     (0..5).for_each(|_| harness.pay_at(&gateway, "1"));
     fourth.start();
     wait("it has caught up", || {
@@ -56,8 +57,8 @@ fn a_cluster_grows_and_shrinks() {
     harness.assert_identical(0, 4);
 
     // Add a witness.
-    let mut witness = JoiningNode::join(&mut harness, "witness-1", 3, &["--witness"]);
-    witness.admit_at(&harness, &gateway);
+    let mut witness = TestMember::join(&mut harness, "witness-1", 3, &["--witness"]);
+    witness.admit(&harness, &gateway);
     witness.start();
     harness.wait_for_status(0, "witness-1", "voting");
     harness.assert_identical(0, 4);
@@ -71,10 +72,10 @@ fn a_cluster_grows_and_shrinks() {
     harness.wait_until_ejected(0, "node-3");
 
     // A member removed while offline gets no peer connections, but must still discover its removal.
-    witness.kill();
+    witness.take_node().kill();
     harness.cli_at(&gateway, &["cluster", "remove", "witness-1", "--reason", "no longer needed"]);
     witness.start();
-    assert!(!witness.node.take().expect("it ran").wait_for_exit(), "it exits with an error");
+    assert!(!witness.take_node().wait_for_exit(), "it exits with an error");
     assert!(witness.log_contains(REMOVED), "{}", witness.read_log());
     harness.pay_at(&gateway, "1");
     harness.assert_identical_without(0, 2, "node-3");
@@ -83,11 +84,11 @@ fn a_cluster_grows_and_shrinks() {
 }
 
 /// Removes the fourth node. It must log the reason and exit, and must never vote again.
-fn remove_fourth_node(harness: &Harness, gateway: &str, mut fourth: JoiningNode) {
+fn remove_fourth_node(harness: &Harness, gateway: &str, mut fourth: TestMember) {
     let reason = "machine sold";
     harness.cli_at(gateway, &["cluster", "remove", "node-4", "--reason", reason]);
     assert_eq!(harness.member_status(0, "node-4"), "removed");
-    let mut node = fourth.node.take().expect("it ran");
+    let mut node = fourth.take_node();
     assert!(!node.wait_for_exit(), "it exits with an error, unlike after a planned stop");
     assert!(fourth.log_contains(REMOVED) && fourth.log_contains(reason), "{}", fourth.read_log());
     harness.pay_at(gateway, "1");
@@ -95,9 +96,9 @@ fn remove_fourth_node(harness: &Harness, gateway: &str, mut fourth: JoiningNode)
     harness.assert_identical(0, 3);
 
     // Restarting it does not bring it back.
-    std::fs::remove_file(&fourth.log).expect("a log");
+    std::fs::remove_file(fourth.log()).expect("a log");
     fourth.start();
-    assert!(!fourth.node.take().expect("it ran").wait_for_exit(), "it exits with an error again");
+    assert!(!fourth.take_node().wait_for_exit(), "it exits with an error again");
     assert!(fourth.log_contains(REMOVED), "{}", fourth.read_log());
     assert_eq!(harness.member_status(0, "node-4"), "removed");
 }

@@ -1,7 +1,7 @@
 //! Rolling upgrade: nodes restart one by one with a new binary while a client makes payments. A
 //! node that runs a disallowed binary cannot vote.
 
-use crate::common::{Harness, RunningProcess, program, wait};
+use kanjo_harness::{Harness, RunningProcess, TestMember, program, wait};
 use serde_json::Value;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -11,25 +11,16 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 
 struct Nodes {
     harness: Harness,
-    sentinels: Vec<RunningProcess>,
-    running: [Option<RunningProcess>; 3],
+    members: [TestMember; 3],
 }
 
 impl Nodes {
-    fn data(&self, at: usize) -> PathBuf {
-        self.harness.dir.join(NAMES[at])
-    }
-
-    fn log(&self, at: usize) -> PathBuf {
-        self.data(at).join("node.log")
-    }
-
     fn start(&mut self, at: usize, program: &Path) {
-        self.running[at] = Some(Harness::node(program, &self.data(at), &self.log(at)));
+        self.members[at].start_with(program);
     }
 
     fn take(&mut self, at: usize) -> RunningProcess {
-        self.running[at].take().expect("it runs")
+        self.members[at].take_node()
     }
 
     /// Stops a node gracefully and restarts it with the given binary.
@@ -73,7 +64,7 @@ impl Nodes {
             let node = &self.harness.status(other)["nodes"][at];
             node["binary_hash"] == program && node["allowed"] == false
         });
-        let log = std::fs::read_to_string(self.log(at)).expect("a log");
+        let log = self.members[at].read_log();
         for expected_line in ["this node has no vote", &format!("kanjo cluster allow {program}")] {
             assert!(log.contains(expected_line), "{expected_line}: {log}");
         }
@@ -89,8 +80,8 @@ fn start(temporary: &Path) -> Nodes {
     let created = harness.run(&args);
     let api = |node: &Value| node["member"]["certificate"]["api"].as_str().unwrap().to_owned();
     harness.apis = created["nodes"].as_array().expect("nodes").iter().map(api).collect();
-    let sentinels = NAMES.map(|name| Harness::sentinel(&harness.dir.join(name)));
-    let mut nodes = Nodes { harness, sentinels: sentinels.into(), running: [None, None, None] };
+    let members = NAMES.map(|name| TestMember::open(&harness.dir.join(name)));
+    let mut nodes = Nodes { harness, members };
     (0..3).for_each(|at| nodes.start(at, &program()));
     let harness = &nodes.harness;
     wait("a leader is known", || harness.status(0)["leader"].is_u64());
@@ -112,6 +103,7 @@ fn new_binary(temporary: &Path) -> (PathBuf, String) {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask e2e cluster"]
 fn a_rolling_upgrade_does_not_stop_the_cluster() {
     let temporary = tempfile::tempdir().expect("a directory");
     let mut nodes = start(temporary.path());
@@ -171,6 +163,5 @@ fn a_rolling_upgrade_does_not_stop_the_cluster() {
     nodes.restart(2, &new);
     nodes.wait_for_status(0, 2, "voting");
     nodes.harness.assert_identical(0, 3);
-    nodes.running.iter_mut().filter_map(Option::take).for_each(RunningProcess::stop);
-    nodes.sentinels.into_iter().for_each(RunningProcess::stop);
+    nodes.members.into_iter().for_each(TestMember::stop);
 }

@@ -2,11 +2,15 @@
 //! start-up. Every acknowledged transaction must survive with the same outcome, and none may be
 //! applied partially or twice.
 //!
-//! `cargo xtask crash N` runs N rounds (`KANJO_CRASH_ROUNDS`). `KANJO_CRASH_SEED` replays a run's
-//! random choices, including the kill times, but not the node's progress at those times.
+//! `cargo xtask e2e crash` runs 200 rounds, or `KANJO_CRASH_ROUNDS`. `KANJO_CRASH_SEED` replays a
+//! run's random choices, including the kill times, but not the node's progress at those times.
 
-use kanjo_api::{SubmitOutcome, frames};
+use kanjo::launch::{Process, node_command};
+use kanjo::load::drive;
+use kanjo_api::SubmitOutcome;
 use kanjo_client::{Client, ClientError, Limits, Page, TransactionBuilder};
+use kanjo_harness::load::submit;
+use kanjo_harness::{WAIT_TIMEOUT, program};
 use kanjo_proof::{Fact, ProofFile};
 use kanjo_store::faults::SeededRng;
 use kanjo_types::genesis::{
@@ -15,13 +19,12 @@ use kanjo_types::genesis::{
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{
     Access, Amount, ChainId, Genesis, Hash, Operation, Policy, PublicKey, ResultCode,
-    SignedTransaction, TokenId, TransactionId, UserId, WalletId, codec,
+    SignedTransaction, TokenId, TransactionId, UserId, WalletId,
 };
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{BufRead, BufReader};
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -213,109 +216,58 @@ impl Ledger {
         }
     }
 
-    /// Sends requests until the node dies or `stop` is set.
-    fn send_until(&self, client: &Client, seed: u64, stop: &AtomicBool) -> Submissions {
-        let mut rng = SeededRng::new(seed);
-        let mut sent = Submissions::default();
-        for _ in 0..5_000 {
-            if stop.load(Ordering::Relaxed) {
-                break;
+    /// Sends the connection's next request. Breaks once the node has died.
+    fn send(&self, connection: &mut Connection) -> ControlFlow<()> {
+        let transactions = self.next_request(&mut connection.rng);
+        match submit(&connection.client, &transactions) {
+            Ok(outcomes) => {
+                assert_eq!(outcomes.len(), transactions.len());
+                connection.acknowledged.extend(transactions.into_iter().zip(outcomes));
+                ControlFlow::Continue(())
             }
-            let transactions = self.next_request(&mut rng);
-            let answer = match &transactions[..] {
-                [one] => client.submit(one).map(|outcome| vec![outcome]),
-                many => client.submit_frames(&framed(many)).map(|answer| answer.outcomes),
-            };
-            match answer {
-                Ok(outcomes) => {
-                    assert_eq!(outcomes.len(), transactions.len());
-                    sent.acknowledged.extend(transactions.into_iter().zip(outcomes));
-                }
-                Err(error) => {
-                    assert!(
-                        error.is_temporary() || matches!(error, ClientError::BadResponse { .. }),
-                        "{error}"
-                    );
-                    sent.unknown.extend(transactions);
-                    break;
-                }
+            Err(error) => {
+                assert!(
+                    error.is_temporary() || matches!(error, ClientError::BadResponse { .. }),
+                    "{error}"
+                );
+                connection.unknown.extend(transactions);
+                ControlFlow::Break(())
             }
         }
-        sent
     }
 }
 
-#[derive(Default)]
-struct Submissions {
+/// One connection of the load, with what it has sent.
+struct Connection {
+    client: Client,
+    rng: SeededRng,
     acknowledged: Vec<(SignedTransaction, SubmitOutcome)>,
     unknown: Vec<SignedTransaction>,
 }
 
-fn framed(transactions: &[SignedTransaction]) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    for transaction in transactions {
-        frames::append(&codec::to_bytes(transaction), &mut bytes);
-    }
-    bytes
+/// Starts the node without waiting until it listens.
+fn spawn(data: &Path) -> Process {
+    let mut command = node_command(Command::new(program()), data);
+    command.args(["--listen", "127.0.0.1:0", "--verify-threads", "2"]);
+    command.args(["--segment-bytes", "131072", "--checkpoint-interval-s", "1"]);
+    let log = data.with_extension("stderr");
+    Process::spawn("the node", command, Some(&log)).expect("the node is spawned")
 }
 
-/// A node process. It is killed on drop, and exits when its standard input closes.
-struct Node {
-    child: Child,
-    url: String,
+/// Starts the node and waits until it listens.
+fn start(data: &Path) -> Process {
+    let mut node = spawn(data);
+    if let Err(error) = node.wait_ready(WAIT_TIMEOUT) {
+        let stderr = std::fs::read_to_string(data.with_extension("stderr"));
+        panic!("{}\n{}", error.message, stderr.unwrap_or_default());
+    }
+    node
 }
 
-fn spawn(data: &Path) -> Child {
-    let log = File::options().create(true).append(true).open(data.with_extension("stderr"));
-    Command::new(env!("CARGO_BIN_EXE_kanjo"))
-        .args(["--json", "node", "--listen", "127.0.0.1:0", "--stop-with-stdin"])
-        .args(["--segment-bytes", "131072", "--checkpoint-interval-s", "1"])
-        .args(["--verify-threads", "2", "--data"])
-        .arg(data)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(log.expect("a file for messages"))
-        .spawn()
-        .expect("the node is spawned")
-}
-
-impl Node {
-    /// Starts the node and waits until it announces its address.
-    fn start(data: &Path) -> Self {
-        let mut child = spawn(data);
-        let mut line = String::new();
-        let stdout = child.stdout.take().expect("piped");
-        BufReader::new(stdout).read_line(&mut line).expect("read");
-        let announcement: serde_json::Value = serde_json::from_str(&line).unwrap_or_else(|error| {
-            let stderr = std::fs::read_to_string(data.with_extension("stderr"));
-            let _ = child.kill();
-            panic!("the node did not start: {error}: {line:?}\n{}", stderr.unwrap_or_default())
-        });
-        let url = announcement["api"].as_str().expect("an address").to_owned();
-        Self { child, url }
-    }
-
-    fn client(&self) -> Client {
-        // Disable retries, which would hide lost responses.
-        Client::with_limits(&self.url, Limits { attempts: 1, ..Limits::default() })
-            .expect("a client")
-    }
-
-    fn kill(mut self) {
-        kill(&mut self.child);
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        kill(&mut self.child);
-    }
-}
-
-/// Kills the child with SIGKILL and reaps it.
-fn kill(child: &mut Child) {
-    let _ = child.kill();
-    let _ = child.wait();
+/// Returns a client without retries, which would hide lost responses.
+fn client(node: &Process) -> Client {
+    let limits = Limits { attempts: 1, ..Limits::default() };
+    Client::with_limits(node.api().expect("an address"), limits).expect("a client")
 }
 
 fn look_up(client: &Client, id: TransactionId) -> Option<SubmitOutcome> {
@@ -517,46 +469,44 @@ impl Ledger {
     }
 
     /// Runs load from several threads and kills the node in the middle of it.
-    fn load_and_kill(&mut self, node: Node, rng: &mut SeededRng) {
+    fn load_and_kill(&mut self, mut node: Process, rng: &mut SeededRng) {
         let stop = AtomicBool::new(false);
         let alive_ms = if rng.below(4) == 0 { rng.below(25) } else { 25 + rng.below(350) };
-        let seeds: Vec<u64> = (0..THREADS).map(|_| rng.next_u64()).collect();
-        let (mut sent, mut seen) = (Submissions::default(), None);
-        std::thread::scope(|scope| {
-            let (ledger, stop) = (&*self, &stop);
-            let loading: Vec<_> = seeds
-                .into_iter()
-                .map(|seed| {
-                    let client = node.client();
-                    scope.spawn(move || ledger.send_until(&client, seed, stop))
+        let connection = |_| Connection {
+            client: client(&node),
+            rng: SeededRng::new(rng.next_u64()),
+            acknowledged: Vec::new(),
+            unknown: Vec::new(),
+        };
+        let connections = (0..THREADS).map(connection).collect();
+        let (connections, seen) = std::thread::scope(|scope| {
+            let load = scope.spawn(|| {
+                drive(connections, None, |connection, _| {
+                    let is_over = stop.load(Ordering::Relaxed);
+                    Ok(if is_over { ControlFlow::Break(()) } else { self.send(connection) })
                 })
-                .collect();
-            let client = node.client();
+            });
+            let client = client(&node);
             std::thread::sleep(Duration::from_millis(alive_ms / 2));
-            if let (Ok(status), Ok(proof)) =
-                (client.status(), client.proof_of_state(ledger.wallets[0], TOKEN, None))
-            {
-                seen = Some((status, proof));
-            }
+            let status = client.status().ok();
+            let seen = status.zip(client.proof_of_state(self.wallets[0], TOKEN, None).ok());
             std::thread::sleep(Duration::from_millis(alive_ms / 2));
             node.kill();
             stop.store(true, Ordering::Relaxed);
-            for thread in loading {
-                let of_thread = thread.join().expect("a load thread");
-                sent.acknowledged.extend(of_thread.acknowledged);
-                sent.unknown.extend(of_thread.unknown);
-            }
+            (load.join().expect("the load thread").expect("the load"), seen)
         });
         if let Some((status, proof)) = seen {
             self.model.headers.push((status.height, status.header_hash));
             self.model.proofs.push(proof);
         }
-        self.model.acknowledged = sent.acknowledged;
-        self.model.unknown = sent.unknown;
+        for connection in connections {
+            self.model.acknowledged.extend(connection.acknowledged);
+            self.model.unknown.extend(connection.unknown);
+        }
     }
 
     fn verify(&self) {
-        let output = Command::new(env!("CARGO_BIN_EXE_kanjo"))
+        let output = Command::new(program())
             .args(["--json", "verify", "--data"])
             .arg(&self.data)
             .output()
@@ -586,22 +536,22 @@ fn crash(rounds: u64, seed: u64) {
         }
         // Kill the node during start-up, including its very first start.
         for _ in 0..rng.below(3) {
-            let mut child = spawn(&ledger.data);
+            let mut node = spawn(&ledger.data);
             std::thread::sleep(Duration::from_micros(rng.below(60_000)));
-            kill(&mut child);
+            node.kill();
             early_kills += 1;
         }
-        let node = Node::start(&ledger.data);
+        let node = start(&ledger.data);
         let last = round + 1 == rounds || (round + 1) % ROUNDS_PER_LEDGER == 0;
-        ledger.check(&node.client(), &mut rng, last);
+        ledger.check(&client(&node), &mut rng, last);
         ledger.load_and_kill(node, &mut rng);
         acknowledged += ledger.model.acknowledged.len();
         unknown += ledger.model.unknown.len();
         if last || (round + 1) % ROUNDS_PER_AUDIT == 0 {
             // Restart and resolve the unanswered transactions, so that the model is exact for the
             // audit.
-            let node = Node::start(&ledger.data);
-            ledger.check(&node.client(), &mut rng, last);
+            let mut node = start(&ledger.data);
+            ledger.check(&client(&node), &mut rng, last);
             node.kill();
             ledger.verify();
             println!(
@@ -620,7 +570,7 @@ fn a_few_kills_lose_nothing_acknowledged() {
 }
 
 #[test]
-#[ignore = "takes minutes: run it with 'cargo xtask crash'"]
+#[ignore = "slow: cargo xtask e2e crash"]
 fn hundreds_of_kills_lose_nothing_acknowledged() {
     let rounds = number_from_env("KANJO_CRASH_ROUNDS", 200);
     crash(rounds, number_from_env("KANJO_CRASH_SEED", 1));

@@ -1,52 +1,17 @@
 //! End-to-end tests of a new user's first steps with the real binary: the demo, and every command
 //! that `kanjo dev` suggests.
 
+use kanjo_harness::RunningProcess;
 use serde_json::Value;
-use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 
 const KANJO: &str = env!("CARGO_BIN_EXE_kanjo");
 
-/// A node process that is killed on drop.
-struct Node(Child, BufReader<ChildStdout>);
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn start(directory: &Path, args: &[&str]) -> Node {
-    let mut process = Command::new(KANJO)
-        .args(args)
-        .current_dir(directory)
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("starts");
-    let out = BufReader::new(process.stdout.take().expect("piped"));
-    Node(process, out)
-}
-
-fn lines_until(node: &mut Node, last: &str) -> Vec<String> {
-    let mut lines = Vec::new();
-    loop {
-        let mut line = String::new();
-        assert!(node.1.read_line(&mut line).expect("read") > 0, "ended early: {lines:?}");
-        lines.push(line.trim().to_owned());
-        if line.contains(last) {
-            return lines;
-        }
-    }
-}
-
-fn stop(mut node: Node) {
-    let id = node.0.id().to_string();
-    let signalled = Command::new("kill").args(["-TERM", &id]).status().expect("kill runs");
-    assert!(signalled.success());
-    assert!(node.0.wait().expect("ends").success(), "SIGTERM ends it cleanly");
+fn start(directory: &Path, args: &[&str]) -> RunningProcess {
+    let mut command = Command::new(KANJO);
+    command.args(args).current_dir(directory);
+    RunningProcess::spawn(command)
 }
 
 fn run(directory: &Path, args: &[&str]) -> Output {
@@ -70,8 +35,8 @@ fn every_suggested_command_works_verbatim() {
     let directory = tempfile::tempdir().expect("temp dir");
     let at = directory.path();
     let dev = ["dev", "--data", "ledger", "--listen", "127.0.0.1:0"];
-    let mut node = start(at, &dev);
-    let lines = lines_until(&mut node, "Ctrl-C stops the node");
+    let node = start(at, &dev);
+    let lines = node.lines_until("Ctrl-C stops the node");
     let mut commands: Vec<String> =
         lines.into_iter().filter(|line| line.starts_with(KANJO)).collect();
     let verify = commands.pop().expect("suggestions");
@@ -85,13 +50,13 @@ fn every_suggested_command_works_verbatim() {
     let answers: Vec<String> = commands.iter().map(|command| shell(command)).collect();
     assert!(answers.iter().any(|text| text.contains("12.500000")), "the payment is shown");
     assert!(answers.last().expect("answers").contains("Verified against the genesis"));
-    stop(node);
+    node.terminate();
     assert!(shell(&verify).contains("Verified from genesis: no errors"));
 
-    let mut node = start(at, &dev);
-    let lines = lines_until(&mut node, "Ctrl-C stops the node");
+    let node = start(at, &dev);
+    let lines = node.lines_until("Ctrl-C stops the node");
     assert!(lines.iter().any(|line| line.contains("resumed at height 3")), "{lines:?}");
-    stop(node);
+    node.terminate();
 }
 
 #[test]
@@ -115,8 +80,8 @@ fn the_demo_exits_and_prints_one_json_object() {
 fn a_multisig_user_pays_only_with_enough_signatures() {
     let directory = tempfile::tempdir().expect("temp dir");
     let at = directory.path();
-    let mut node = start(at, &["dev", "--data", "ledger", "--listen", "127.0.0.1:0", "--json"]);
-    let announced = lines_until(&mut node, "}").join("");
+    let node = start(at, &["dev", "--data", "ledger", "--listen", "127.0.0.1:0", "--json"]);
+    let announced = node.lines_until("}").join("");
     let announced: Value = serde_json::from_str(&announced).expect("JSON");
     let api = announced["api"].as_str().expect("an address").to_owned();
     let call = |args: &str| {
@@ -154,7 +119,7 @@ fn a_multisig_user_pays_only_with_enough_signatures() {
     refused("pay board operator 1000 --token VSM", "insufficient_funds");
     refused("pay board nobody 1 --token VSM", "unknown_wallet_name");
     refused("pay board operator 1 --token ABC", "unknown_token");
-    stop(node);
+    node.terminate();
     refused("status", "unreachable");
 }
 
@@ -162,15 +127,15 @@ fn a_multisig_user_pays_only_with_enough_signatures() {
 fn a_tampered_proof_is_rejected_offline() {
     let directory = tempfile::tempdir().expect("temp dir");
     let at = directory.path();
-    let mut node = start(at, &["dev", "--data", "ledger", "--listen", "127.0.0.1:0", "--json"]);
-    let announced = lines_until(&mut node, "}").join("");
+    let node = start(at, &["dev", "--data", "ledger", "--listen", "127.0.0.1:0", "--json"]);
+    let announced = node.lines_until("}").join("");
     let announced: Value = serde_json::from_str(&announced).expect("JSON");
     let api = announced["api"].as_str().expect("an address").to_owned();
     let proof = ["proof", "state", "operator", "VSM", "--out", "proof.json"];
     let mut all = vec!["--node", &api, "--home", "ledger/home"];
     all.extend(proof);
     assert!(run(at, &all).status.success());
-    stop(node);
+    node.terminate();
     let check = ["proof", "check", "proof.json", "--genesis", "ledger/genesis.json"];
     assert_eq!(run(at, &check).status.code(), Some(0));
     let proof = std::fs::read_to_string(at.join("proof.json")).expect("read");
@@ -216,8 +181,8 @@ fn imported_obligations_are_signed_by_both_terminals_once() {
             .expect("written");
     }
     let start = |name| {
-        let mut terminal = start(directory.path(), &["terminal", "run", "--data", name]);
-        lines_until(&mut terminal, "Ctrl-C");
+        let terminal = start(directory.path(), &["terminal", "run", "--data", name]);
+        terminal.lines_until("Ctrl-C");
         terminal
     };
     let (asa, botan) = (start("asa"), start("botan"));
@@ -236,6 +201,6 @@ fn imported_obligations_are_signed_by_both_terminals_once() {
         assert!(waited.elapsed() < std::time::Duration::from_secs(60), "nobody signs");
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
-    stop(asa);
-    stop(botan);
+    asa.terminate();
+    botan.terminate();
 }

@@ -1,10 +1,10 @@
 //! End-to-end tests of every group of money commands, with the real binary against its own node.
 //! They cover text and JSON output, including errors.
 
+use kanjo_harness::{RunningProcess, signal};
 use serde_json::Value;
-use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -12,17 +12,9 @@ const KANJO: &str = env!("CARGO_BIN_EXE_kanjo");
 
 /// A running development ledger and a home directory with every user's key.
 struct Fixture {
+    node: RunningProcess,
     directory: TempDir,
     api: String,
-    node: Child,
-    _out: BufReader<ChildStdout>,
-}
-
-impl Drop for Fixture {
-    fn drop(&mut self) {
-        let _ = self.node.kill();
-        let _ = self.node.wait();
-    }
 }
 
 /// Splits a command line into arguments, honouring double quotes.
@@ -47,21 +39,12 @@ impl Fixture {
     /// operator.
     fn with(users: &[&str]) -> Self {
         let directory = tempfile::tempdir().expect("temp dir");
-        let mut node = Command::new(KANJO)
-            .args(["dev", "--data", "ledger", "--listen", "127.0.0.1:0", "--json"])
-            .current_dir(directory.path())
-            .env_remove("KANJO_HOME")
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("starts");
-        let mut out = BufReader::new(node.stdout.take().expect("piped"));
-        let mut line = String::new();
-        out.read_line(&mut line).expect("announced");
-        let announced: Value = serde_json::from_str(&line).expect("JSON");
-        let api = announced["api"].as_str().expect("an address").to_owned();
-        let fixture = Self { directory, api, node, _out: out };
+        let mut command = Command::new(KANJO);
+        command.args(["dev", "--data", "ledger", "--listen", "127.0.0.1:0", "--json"]);
+        command.current_dir(directory.path()).env_remove("KANJO_HOME").stderr(Stdio::null());
+        let node = RunningProcess::start(command);
+        let api = node.process.api().expect("an address").to_owned();
+        let fixture = Self { node, directory, api };
         for user in users {
             fixture.run_ok(&format!("key new {user} --no-passphrase"));
             fixture.run_ok(&format!("user create {user} --key {user} --with-wallet"));
@@ -146,9 +129,8 @@ impl Fixture {
 
     /// Stops the node and verifies the whole ledger.
     fn stop_and_verify(mut self) {
-        let id = self.node.id().to_string();
-        assert!(Command::new("kill").args(["-TERM", &id]).status().expect("kill").success());
-        assert!(self.node.wait().expect("ends").success());
+        signal("-TERM", self.node.pid());
+        assert!(self.node.wait_for_exit());
         let verified = self.run_ok("verify --data ledger");
         assert!(verified.contains("Verified from genesis: no errors"), "{verified}");
     }

@@ -66,7 +66,7 @@ pub fn run(
     args: &EmoneyArgs,
     shape: &WorkloadConfig,
     dir: &Path,
-    nodes: u64,
+    nodes: usize,
 ) -> CliResult {
     if args.file.is_some() || shape.payments != shape.accounts {
         return Err(CliError::usage("--nodes cannot be used with --file or --payments"));

@@ -31,9 +31,9 @@ pub struct PhaseResults {
 /// Results of a cluster benchmark.
 pub struct ClusterResults {
     /// Number of executors.
-    pub nodes: u64,
+    pub nodes: usize,
     /// Number of witnesses.
-    pub witnesses: u64,
+    pub witnesses: usize,
     /// Whether all payments were sent to one node.
     pub all_to_one: bool,
     /// Names of the members.

@@ -8,12 +8,13 @@
 
 use super::accounts::{self, Workload, WorkloadConfig};
 use super::metrics::MetricsSample;
-use super::node_process::NodeProcess;
+use super::node;
 use super::{bar, prepare};
 use clap::Args;
 use kanjo::GenesisPlan;
 use kanjo::context::{Context, print_json};
 use kanjo::error::{CliError, CliResult};
+use kanjo::launch::Process;
 use kanjo::load::{self, LoadOptions};
 use kanjo::output::format;
 use kanjo::output::text::{bold, grouped};
@@ -84,7 +85,7 @@ struct Ledger<'a> {
     connections: usize,
     data: PathBuf,
     bench: Workload,
-    node: NodeProcess,
+    node: Process,
     history: u64,
 }
 
@@ -113,7 +114,7 @@ pub fn run(ctx: &Context, args: &GrowthArgs) -> CliResult {
                 lines.push(line);
             }
         }
-        ledger.node.stop()?;
+        ledger.node.stop(node::TIMEOUT)?;
         if args.data.is_none() {
             std::fs::remove_dir_all(&data).map_err(|error| CliError::file(&data, error))?;
         }
@@ -144,14 +145,14 @@ impl<'a> Ledger<'a> {
             connections: usize::try_from(args.connections).unwrap_or(1),
             data: data.to_owned(),
             bench: Workload::new(&genesis, operator, &shape)?,
-            node: NodeProcess::start(data)?,
+            node: node::start(data, &[])?,
             history: 0,
         })
     }
 
     fn client(&self) -> CliResult<Client> {
         let limits = Limits { submit: Duration::from_secs(600), ..Limits::default() };
-        Ok(Client::with_limits(self.node.api(), limits)?)
+        Ok(Client::with_limits(self.node.api()?, limits)?)
     }
 
     /// Runs one round in which every account pays once, and adds its measurements to `totals`.
@@ -214,10 +215,10 @@ impl<'a> Ledger<'a> {
         let disk = |dir: &Path| disk_bytes(dir).map_err(|error| CliError::file(dir, error));
         let disk_bytes = disk(&self.data)?;
         // The old node must exit before the new one opens the same data directory.
-        self.node.finish()?;
+        self.node.stop(node::TIMEOUT)?;
         let stop = from.elapsed();
         let from = Instant::now();
-        self.node = NodeProcess::start(&self.data)?;
+        self.node = node::start(&self.data, &[])?;
         let start = from.elapsed();
         let started = MetricsSample::fetch_from_child(&self.client()?, &self.node)?;
         let (p50_us, p99_us) = totals.latency();

@@ -1,17 +1,13 @@
-//! The cluster under test: nodes and their sentinels, each a child process.
+//! The cluster under test: a [`Cluster`] with the queries that benchmarks and drills need.
 
 use super::metrics::{MetricsSample, process_cpu};
-use kanjo::attestor::AttestorChoice;
 use kanjo::error::{CliError, CliResult};
-use kanjo::external::Binary;
+use kanjo::launch::{Binaries, Cluster, Component, Member, Process};
 use kanjo::output::text::grouped;
-use kanjo::processes::Process;
-use kanjo::{ClusterPlan, GenesisPlan, NodePlan, free_endpoints, measure, wait_ready};
+use kanjo::{ClusterPlan, GenesisPlan};
 use kanjo_api::cluster::{TableRoots, TablesResponse};
 use kanjo_client::{Client, Limits};
-use kanjo_node::member::{self, MemberFile};
 use kanjo_types::Genesis;
-use kanjo_types::membership::MemberKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -20,22 +16,12 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum number of attempts to read table roots from all nodes at the same height.
 const COMPARISONS_MAX: u32 = 20;
 
-/// One cluster member: a node and its sentinel.
-pub struct Member {
-    /// The member's configuration file.
-    pub file: MemberFile,
-    /// Client for the member's API.
-    pub client: Client,
-    dir: PathBuf,
-    node: Process,
-    sentinel: Process,
-}
-
-/// A running cluster, stopped on drop.
+/// A running cluster, stopped on drop. Methods identify a member by its index, which is also its
+/// member number.
 pub struct TestCluster {
-    all: Vec<Member>,
-    /// Path of the sentinel binary.
-    sentinel: PathBuf,
+    cluster: Cluster,
+    /// A client for each member.
+    clients: Vec<Client>,
 }
 
 /// Short timeouts for requests to a node that may be down.
@@ -62,30 +48,13 @@ pub struct CpuUsage {
     pub sentinel: f64,
 }
 
-impl Member {
-    /// Returns the member's name.
-    pub fn name(&self) -> &str {
-        &self.file.certificate.name
-    }
-
-    fn is_executor(&self) -> bool {
-        self.file.certificate.kind == MemberKind::Executor
-    }
-
-    fn cpu_usage(&self) -> CliResult<CpuUsage> {
-        let metrics = MetricsSample::fetch(&self.client)?;
-        let certificate = metrics.stages.get("certificate").copied().unwrap_or_default();
-        Ok(CpuUsage {
-            node: process_cpu(self.node.id()),
-            certificate,
-            sentinel: process_cpu(self.sentinel.id()),
-        })
-    }
+/// Returns the member number for an index.
+fn number(index: usize) -> CliResult<u16> {
+    u16::try_from(index).map_err(|_| no_such_member(index))
 }
 
-/// Returns the member number for an index. In a new cluster they are equal.
-fn number(index: usize) -> u16 {
-    u16::try_from(index).unwrap_or(u16::MAX)
+fn no_such_member(index: usize) -> CliError {
+    CliError::new("member", format!("the cluster has no member {index}"))
 }
 
 /// Polls the heights of all members, independently of the thread that starts and stops them.
@@ -107,46 +76,29 @@ impl TestCluster {
     pub fn start(
         ledger: GenesisPlan,
         dir: &Path,
-        nodes: u64,
-        witnesses: u64,
+        nodes: usize,
+        witnesses: usize,
         sentinel: Option<&PathBuf>,
         limits: Limits,
     ) -> CliResult<(Self, Genesis)> {
-        let binary = kanjo::processes::sentinel_binary(sentinel)?;
-        let executors = (1..=nodes).map(|n| (format!("node-{n}"), MemberKind::Executor));
-        let witnesses = (1..=witnesses).map(|n| (format!("witness-{n}"), MemberKind::Witness));
-        let all: Vec<(String, MemberKind)> = executors.chain(witnesses).collect();
-        let places = free_endpoints(all.len())?;
-        let attestor = AttestorChoice::SOFTWARE;
-        let plan = |((name, kind), places)| NodePlan {
-            name,
-            kind,
-            endpoints: places,
-            attestor: attestor.clone(),
-        };
-        let nodes: Vec<NodePlan> = all.into_iter().zip(places).map(plan).collect();
-        let dirs: Vec<PathBuf> = nodes.iter().map(|node| dir.join(&node.name)).collect();
-        let measurements = vec![measure(&Binary::Kanjo.path()?)?];
-        let genesis = ClusterPlan { ledger, nodes, measurements, threshold: 1 }.create(dir)?;
-        let mut members = Vec::new();
-        for dir in &dirs {
-            let file = member::read(dir)?;
-            let sentinel = Process::sentinel(&binary, dir, &file)?;
-            let node = Process::node(&Binary::Kanjo.path()?, dir, &file, &[])?;
-            let client = Client::with_limits(&file.certificate.api, limits)?;
-            members.push(Member { file, client, dir: dir.clone(), node, sentinel });
-        }
-        members.iter_mut().try_for_each(|member| member.node.first_line().map(|_| ()))?;
-        let members = Self { all: members, sentinel: binary };
-        let apis: Vec<String> =
-            members.all.iter().map(|member| member.file.certificate.api.clone()).collect();
-        wait_ready(&apis)?;
-        Ok((members, genesis))
+        let binaries = Binaries::find(None, sentinel.cloned())?;
+        let plan = ClusterPlan::local(ledger, nodes, witnesses, &binaries.kanjo)?;
+        let (mut cluster, genesis) = Cluster::create(&plan, dir, &binaries)?;
+        cluster.start()?;
+        let clients =
+            cluster.members.iter().map(|member| Client::with_limits(member.api(), limits));
+        let clients = clients.collect::<Result<_, _>>()?;
+        Ok((Self { cluster, clients }, genesis))
+    }
+
+    /// Returns the member at `index`.
+    pub fn member(&mut self, index: usize) -> CliResult<&mut Member> {
+        self.cluster.members.get_mut(index).ok_or_else(|| no_such_member(index))
     }
 
     /// Returns a poller for the heights of all members.
     pub fn heights(&self) -> CliResult<HeightPoller> {
-        let each = (0..self.all.len()).map(|index| self.quick_client(index));
+        let each = (0..self.cluster.members.len()).map(|index| self.quick_client(index));
         Ok(HeightPoller(
             self.names().into_iter().zip(each.collect::<CliResult<Vec<_>>>()?).collect(),
         ))
@@ -154,19 +106,22 @@ impl TestCluster {
 
     /// Returns a client for each executor.
     pub fn executors(&self) -> Vec<Client> {
-        let executors = self.all.iter().filter(|member| member.is_executor());
-        executors.map(|member| member.client.clone()).collect()
+        let members = self.cluster.members.iter().zip(&self.clients);
+        members
+            .filter(|(member, _)| member.is_executor())
+            .map(|(_, client)| client.clone())
+            .collect()
     }
 
     /// Returns the members' names, in order.
     pub fn names(&self) -> Vec<String> {
-        self.all.iter().map(|member| member.name().to_owned()).collect()
+        self.cluster.members.iter().map(|member| member.name().to_owned()).collect()
     }
 
     /// Returns the name of the leader, or an empty string if there is none.
     pub fn leader(&self) -> CliResult<String> {
-        let Some(first) = self.all.first() else { return Ok(String::new()) };
-        let status = first.client.cluster()?;
+        let Some(first) = self.clients.first() else { return Ok(String::new()) };
+        let status = first.cluster()?;
         let leads = |number: &u16| Some(*number) == status.leader;
         let node = status.nodes.iter().find(|node| leads(&node.number));
         Ok(node.map(|node| node.name.clone()).unwrap_or_default())
@@ -175,46 +130,40 @@ impl TestCluster {
     /// Stops a member's node and sentinel. If `planned`, the member first leaves the quorum and
     /// shuts down cleanly; otherwise both get SIGKILL.
     pub fn halt(&mut self, index: usize, planned: bool) -> CliResult {
-        let Some(member) = self.all.get_mut(index) else { return Ok(()) };
+        let client = self.clients.get(index).ok_or_else(|| no_such_member(index))?.clone();
+        let member = self.member(index)?;
         if planned {
-            member.client.leave(&member.file.certificate.name)?;
+            client.leave(member.name())?;
         }
-        let timeout = if planned { STOP_TIMEOUT } else { Duration::ZERO };
-        for process in [&mut member.node, &mut member.sentinel] {
-            if planned {
-                process.request_stop();
-            }
-            if !process.wait(|| timeout) && planned {
-                return Err(CliError::new("child", format!("{} did not stop", process.name)));
+        for component in [Component::Node, Component::Sentinel] {
+            match member.process(component).take() {
+                Some(mut process) if planned => process.stop(STOP_TIMEOUT)?,
+                Some(mut process) => process.kill(),
+                None => {}
             }
         }
         Ok(())
     }
 
     /// Restarts the given members concurrently on their existing data.
-    pub fn resume(&mut self, places: &[usize]) -> CliResult {
-        for index in places {
-            let Some(member) = self.all.get_mut(*index) else { continue };
-            member.sentinel = Process::sentinel(&self.sentinel, &member.dir, &member.file)?;
-            member.node = Process::node(&Binary::Kanjo.path()?, &member.dir, &member.file, &[])?;
+    pub fn resume(&mut self, indexes: &[usize]) -> CliResult {
+        for &index in indexes {
+            self.member(index)?.start(Component::Sentinel)?;
+            self.member(index)?.start(Component::Node)?;
         }
-        for index in places {
-            let Some(member) = self.all.get_mut(*index) else { continue };
-            member.node.first_line()?;
-        }
-        Ok(())
+        indexes.iter().try_for_each(|&index| self.member(index)?.wait_ready())
     }
 
     /// Returns whether the first member reports the member at `index` as a voter. Fails if the
     /// first member does not respond.
     pub fn is_voter(&self, index: usize) -> CliResult<bool> {
-        Ok(self.quick_client(0)?.cluster()?.voting_rights(number(index)) == (true, true))
+        Ok(self.quick_client(0)?.cluster()?.voting_rights(number(index)?) == (true, true))
     }
 
     /// Returns whether the first member reports the member at `index` as out of the quorum. Only
     /// then does a majority of the remaining members suffice.
     pub fn is_out(&self, index: usize) -> CliResult<bool> {
-        Ok(self.quick_client(0)?.cluster()?.has_left_quorum(number(index)))
+        Ok(self.quick_client(0)?.cluster()?.has_left_quorum(number(index)?))
     }
 
     /// Returns whether the member at `index` is a voter and has caught up with the first member.
@@ -227,16 +176,13 @@ impl TestCluster {
     }
 
     fn quick_client(&self, index: usize) -> CliResult<Client> {
-        let member =
-            self.all.get(index).ok_or_else(|| CliError::new("member", "no such member"))?;
-        Ok(Client::with_limits(&member.file.certificate.api, QUICK_LIMITS)?)
+        let member = self.cluster.members.get(index).ok_or_else(|| no_such_member(index))?;
+        Ok(Client::with_limits(member.api(), QUICK_LIMITS)?)
     }
 
     /// Returns the executors' API addresses, comma-separated, starting with the one at `index`.
     pub fn addresses_from(&self, index: usize) -> String {
-        let executors = self.all.iter().filter(|member| member.is_executor());
-        let mut all: Vec<&str> =
-            executors.map(|member| member.file.certificate.api.as_str()).collect();
+        let mut all: Vec<&str> = self.cluster.executors().map(Member::api).collect();
         let turn = index.checked_rem(all.len()).unwrap_or(0);
         all.rotate_left(turn);
         all.join(",")
@@ -244,12 +190,19 @@ impl TestCluster {
 
     /// Returns the members' data directories, in order.
     pub fn dirs(&self) -> Vec<PathBuf> {
-        self.all.iter().map(|member| member.dir.clone()).collect()
+        self.cluster.members.iter().map(|member| member.dir.clone()).collect()
     }
 
     /// Returns each member's CPU time so far, in order.
     pub fn cpu_usage(&self) -> CliResult<Vec<CpuUsage>> {
-        self.all.iter().map(Member::cpu_usage).collect()
+        let cpu =
+            |process: &Option<Process>| process.as_ref().map_or(0.0, |it| process_cpu(it.id()));
+        let usage = |(member, client): (&Member, &Client)| {
+            let metrics = MetricsSample::fetch(client)?;
+            let certificate = metrics.stages.get("certificate").copied().unwrap_or_default();
+            Ok(CpuUsage { node: cpu(&member.node), certificate, sentinel: cpu(&member.sentinel) })
+        };
+        self.cluster.members.iter().zip(&self.clients).map(usage).collect()
     }
 
     /// Returns the table roots of all executors at a common height. Fails if they differ.
@@ -285,24 +238,8 @@ impl TestCluster {
         Err(CliError::new("compare", "the nodes never reported roots for the same height"))
     }
 
-    /// Stops all nodes concurrently, then all sentinels.
+    /// Stops the cluster. Fails if a process does not stop cleanly.
     pub fn stop(mut self) -> CliResult {
-        self.all.iter_mut().for_each(|member| member.node.request_stop());
-        let mut killed = Vec::new();
-        for member in &mut self.all {
-            if !member.node.wait(|| STOP_TIMEOUT) {
-                killed.push(member.node.name.clone());
-            }
-        }
-        self.all.iter_mut().for_each(|member| member.sentinel.request_stop());
-        for member in &mut self.all {
-            if !member.sentinel.wait(|| STOP_TIMEOUT) {
-                killed.push(member.sentinel.name.clone());
-            }
-        }
-        if killed.is_empty() {
-            return Ok(());
-        }
-        Err(CliError::new("child", format!("{} did not stop in 5 minutes", killed.join(", "))))
+        self.cluster.stop(|waited| waited >= STOP_TIMEOUT).into_iter().next().map_or(Ok(()), Err)
     }
 }

@@ -1,7 +1,7 @@
 //! Resource usage scraped from a node's metrics: CPU time per stage, log bytes and memory.
 
-use super::node_process::NodeProcess;
 use kanjo::error::{CliError, CliResult};
+use kanjo::launch::Process;
 use kanjo::output::format;
 use kanjo_client::Client;
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ impl MetricsSample {
 
     /// Fetches the metrics of a child node, falling back to `/proc` for its total CPU time. Fails
     /// if the node reports no per-stage CPU time.
-    pub fn fetch_from_child(client: &Client, node: &NodeProcess) -> CliResult<Self> {
+    pub fn fetch_from_child(client: &Client, node: &Process) -> CliResult<Self> {
         let mut measure = Self::fetch(client)?;
         if measure.cpu == 0.0 {
             measure.cpu = process_cpu(node.id());

@@ -16,7 +16,7 @@ pub mod growth;
 pub mod members;
 pub mod metrics;
 mod netting;
-mod node_process;
+mod node;
 mod paced;
 mod payment_file;
 pub mod prepare;
@@ -32,7 +32,6 @@ use kanjo::error::{CliError, CliResult};
 use kanjo::load::{self, LoadOptions};
 use kanjo_client::{Client, Limits};
 use metrics::MetricsSample;
-use node_process::NodeProcess;
 use prepare::PreparedPayments;
 use report::NodeResults;
 use std::path::PathBuf;
@@ -101,12 +100,12 @@ pub struct EmoneyArgs {
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Benchmark a cluster with this many executors, at several rates.
-    #[arg(long, value_name = "N", value_parser = to(64))]
-    nodes: Option<u64>,
+    #[arg(long, value_name = "N", value_parser = count(1, 64))]
+    nodes: Option<usize>,
     /// Number of witnesses in the cluster.
     #[arg(long, value_name = "N", default_value_t = 0, requires = "nodes",
-        value_parser = clap::value_parser!(u64).range(0..=64))]
-    witnesses: u64,
+        value_parser = count(0, 64))]
+    witnesses: usize,
     /// Send all payments to the first node instead of spreading them over all nodes.
     #[arg(long, requires = "nodes")]
     all_to_one: bool,
@@ -122,6 +121,11 @@ pub struct EmoneyArgs {
 /// Returns a parser for integers from 1 to `max`.
 fn to(max: u64) -> clap::builder::RangedU64ValueParser<u64> {
     clap::value_parser!(u64).range(1..=max)
+}
+
+/// Returns a parser for counts from `min` to `max`.
+pub fn count(min: u64, max: u64) -> clap::builder::RangedU64ValueParser<usize> {
+    clap::builder::RangedU64ValueParser::new().range(min..=max)
 }
 
 /// Runs `kanjo bench`.
@@ -168,10 +172,10 @@ fn measure(
     let operator = accounts::operator()?;
     let plan = accounts::plan(&operator)?;
     let genesis = GenesisPlan::create(&plan, data)?;
-    let node = NodeProcess::start(data)?;
+    let mut node = node::start(data, &[])?;
     // Requests may queue behind many others, and responses to batches are large.
     let limits = Limits { submit: Duration::from_secs(600), ..Limits::default() };
-    let client = Client::with_limits(node.api(), limits)?;
+    let client = Client::with_limits(node.api()?, limits)?;
     let bench = accounts::Workload::new(&genesis, operator, shape)?;
 
     let start = Instant::now();
@@ -193,7 +197,7 @@ fn measure(
     let after = MetricsSample::fetch_from_child(&client, &node)?;
     let received = prepare::received(&bench, &client)?;
     let stop = Instant::now();
-    node.stop()?;
+    node.stop(node::TIMEOUT)?;
     Ok(NodeResults {
         setup,
         reused,

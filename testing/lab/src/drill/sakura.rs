@@ -34,8 +34,8 @@ use std::time::{Duration, Instant};
 
 /// Numbers of executors and witnesses. With two executors offline, one of each still forms a
 /// quorum.
-const NODES: u64 = 3;
-const WITNESSES: u64 = 1;
+const NODES: usize = 3;
+const WITNESSES: usize = 1;
 /// Indices of the two nodes that go offline. The first node stays up and takes all traffic.
 const OFFLINE_NODES: [usize; 2] = [2, 1];
 /// Payments per request, and number of receiving wallets.
@@ -245,7 +245,7 @@ impl PassRunner<'_> {
         watch: &Recorder,
     ) -> CliResult<(Outcome, Outage)> {
         let Self { ctx, args, schedule, planned } = *self;
-        let spread = if planned { usize::try_from(NODES).unwrap_or(1) } else { 1 };
+        let spread = if planned { NODES } else { 1 };
         let clients = (0..spread).map(|index| {
             let addresses = members.addresses_from(index);
             // In the single-node pass, the client never fails over.

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 const SUM: &str = "5832054000";
 
 #[test]
+#[ignore = "slow: cargo xtask e2e drills"]
 fn nothing_is_lost_while_two_of_three_nodes_stop_and_recover() {
     let temporary = tempfile::tempdir().expect("a directory");
     let report = temporary.path().join("reports/sakura.md");

@@ -14,6 +14,7 @@ fn sum(items: &[Value], field: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask e2e drills"]
 fn no_change_of_files_blocks_or_proofs_goes_unnoticed() {
     let dir = tempfile::tempdir().expect("temp dir");
     let report = dir.path().join("reports/tamper.md");

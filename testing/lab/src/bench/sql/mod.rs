@@ -15,7 +15,7 @@ mod target;
 mod workload;
 
 use super::accounts::{self, Workload, WorkloadConfig};
-use super::node_process::NodeProcess;
+use super::node;
 use super::{bar, prepare, to};
 use clap::Args;
 use client::{Session, to_cli_error};
@@ -24,6 +24,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use kanjo::GenesisPlan;
 use kanjo::context::{Context, print_json};
 use kanjo::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo::launch::Process;
 use kanjo_client::keys::{KeyFile, KeyStore, Protection};
 use kanjo_client::{Client, Limits};
 use kanjo_types::signature::KeyKind;
@@ -84,11 +85,11 @@ pub fn run(ctx: &Context, args: &SqlArgs) -> CliResult {
     let plan = accounts::plan(&operator)?;
     let genesis = GenesisPlan::create(&plan, &dir.join("node"))?;
     let bench = Workload::new(&genesis, operator, &shape)?;
-    let node = start_node(dir)?;
+    let mut node = start_node(dir)?;
 
     let start = bar(ctx, "Accounts", args.rows);
     let limits = Limits { submit: Duration::from_secs(600), ..Limits::default() };
-    let created = prepare::accounts(&bench, &Client::with_limits(node.api(), limits)?, &start);
+    let created = prepare::accounts(&bench, &Client::with_limits(node.api()?, limits)?, &start);
     start.finish_and_clear();
     created?;
 
@@ -124,7 +125,7 @@ pub fn run(ctx: &Context, args: &SqlArgs) -> CliResult {
         sum_ok: sums.iter().all(|ok| *ok),
     };
     drop(session);
-    node.stop()?;
+    node.stop(node::TIMEOUT)?;
     if ctx.json {
         print_json(&report.to_json())
     } else {
@@ -138,15 +139,15 @@ pub fn run(ctx: &Context, args: &SqlArgs) -> CliResult {
 }
 
 /// Starts a node that serves SQL and holds the operator's key as a custodial key.
-fn start_node(dir: &Path) -> CliResult<NodeProcess> {
+fn start_node(dir: &Path) -> CliResult<Process> {
     let seed = accounts::operator_seed();
     let key = KeyFile::from_seed(ROLE, KeyKind::Ed25519, &seed, Protection::Plain)?;
     let key = KeyStore::new(dir.join("keys")).save(&key)?;
     let role = format!("{ROLE}={}", key.display());
-    NodeProcess::start_with(&dir.join("node"), &["--sql", "127.0.0.1:0", "--sql-role", &role])
+    node::start(&dir.join("node"), &["--sql", "127.0.0.1:0", "--sql-role", &role])
 }
 
-fn config(node: &NodeProcess) -> CliResult<tokio_postgres::Config> {
+fn config(node: &Process) -> CliResult<tokio_postgres::Config> {
     let url = node.sql().ok_or_else(|| CliError::new("sql", "the node does not serve SQL"))?;
     let config = url.parse::<tokio_postgres::Config>();
     let mut config = config.map_err(|error| CliError::new("sql", error))?;

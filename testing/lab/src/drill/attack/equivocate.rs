@@ -15,10 +15,10 @@ use super::tally::{StopSignal, Tally};
 use crate::bench::members::TestCluster;
 use kanjo::error::{CliError, CliResult};
 use kanjo::external::Binary;
+use kanjo::launch::{Component, Member};
 use kanjo::measure;
-use kanjo::processes::Process;
 use kanjo_consensus::entry::{ENTRY_FORMAT, ENTRY_HEAD_BYTES};
-use kanjo_node::member::{self, MemberFile};
+use kanjo_node::member::MemberFile;
 use kanjo_sentinel::{ProposalRequest, Refusal, Signer, SignerError, VoteRequest};
 use kanjo_store::disk::RealDisk;
 use kanjo_store::log::{BlockLog, LogOptions};
@@ -27,7 +27,7 @@ use kanjo_types::block::{challenge, integrity_answer, vote_digest};
 use kanjo_types::membership::{MemberStatus, MembershipChange};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{Hash, Operation};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -49,45 +49,30 @@ const PROPOSAL: std::ops::Range<usize> = 12..ENTRY_HEAD_BYTES;
 pub struct CompromisedMember {
     index: usize,
     number: u16,
-    sentinel: Process,
     signer: Mutex<Box<dyn Signer>>,
 }
 
 impl CompromisedMember {
-    /// Takes over a follower and casts two conflicting votes in its name. `program` is the path of
-    /// the sentinel binary.
-    pub fn compromise(
-        scene: &Fixture,
-        members: &mut TestCluster,
-        program: Option<&PathBuf>,
-    ) -> CliResult<(Self, Tally)> {
-        let (leader, names, dirs) = (members.leader()?, members.names(), members.dirs());
+    /// Takes over a follower and casts two conflicting votes in its name.
+    pub fn compromise(scene: &Fixture, members: &mut TestCluster) -> CliResult<(Self, Tally)> {
+        let (leader, names) = (members.leader()?, members.names());
         let place = names.iter().rposition(|name| *name != leader);
         let place = place.ok_or_else(|| CliError::new("attack", "the cluster has no follower"))?;
-        let dir = dirs
-            .get(place)
-            .ok_or_else(|| CliError::new("attack", "the member has no data directory"))?;
-        let program = kanjo::processes::sentinel_binary(program)?;
         members.halt(place, false)?;
-        let taken = Self::impersonate(scene, place, dir, &program);
+        let taken = Self::impersonate(scene, place, members.member(place)?);
         if taken.is_err() {
             members.resume(&[place])?;
         }
         taken
     }
 
-    fn impersonate(
-        scene: &Fixture,
-        place: usize,
-        dir: &Path,
-        program: &Path,
-    ) -> CliResult<(Self, Tally)> {
-        let file = member::read(dir)?;
-        let number = u16::try_from(place).map_err(|error| CliError::new("attack", error))?;
-        let tally = vote_twice(scene, number, dir, &file)?;
-        let sentinel = Process::sentinel(program, dir, &file)?;
-        let signer = Mutex::new(file.signer(dir, scene.chain)?);
-        Ok((Self { index: place, number, sentinel, signer }, tally))
+    fn impersonate(scene: &Fixture, index: usize, member: &mut Member) -> CliResult<(Self, Tally)> {
+        let number = u16::try_from(index).map_err(|error| CliError::new("attack", error))?;
+        let tally = vote_twice(scene, number, &member.dir, &member.file)?;
+        member.start(Component::Sentinel)?;
+        let signer = member.file.signer(&member.dir, scene.chain);
+        let signer = Mutex::new(signer.inspect_err(|_| member.kill(Component::Sentinel))?);
+        Ok((Self { index, number, signer }, tally))
     }
 
     /// Requests conflicting signatures from the member's sentinel until `until` signals the end.
@@ -129,11 +114,10 @@ impl CompromisedMember {
 
     /// Restarts the member's real node and sentinel, has governors readmit it, and waits until it
     /// has caught up.
-    pub fn restore(mut self, scene: &Fixture, members: &mut TestCluster) -> CliResult {
+    pub fn restore(self, scene: &Fixture, members: &mut TestCluster) -> CliResult {
         drop(self.signer);
-        self.sentinel.request_stop();
-        if !self.sentinel.wait(|| STOP_TIMEOUT) {
-            return Err(CliError::new("child", format!("{} did not stop", self.sentinel.name)));
+        if let Some(mut sentinel) = members.member(self.index)?.sentinel.take() {
+            sentinel.stop(STOP_TIMEOUT)?;
         }
         members.resume(&[self.index])?;
         if member_status(scene, self.number)?.0 == MemberStatus::Quarantined {

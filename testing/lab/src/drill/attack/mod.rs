@@ -48,7 +48,7 @@ pub const HELP: &str = "Example:\n  kanjo drill attack --report docs/reports/att
     honest payment was lost.";
 
 /// Number of executors.
-const NODES: u64 = 3;
+const NODES: usize = 3;
 /// Seconds of payments before measurement starts.
 const WARM_UP_SECONDS: u64 = 1;
 /// Upper bound on how long slow connections are monitored; longer than any drill.
@@ -174,15 +174,14 @@ fn run_member_attack(
     members: &mut TestCluster,
     attack: &'static Attack,
 ) -> CliResult<(TrafficStats, Tally)> {
-    let (compromised, double_vote) =
-        match CompromisedMember::compromise(scene, members, args.sentinel.as_ref()) {
-            Ok(compromised) => compromised,
-            // Record the failure as this attack's result, so that the other attacks are still reported.
-            Err(fail) => {
-                let failed = |_: &StopSignal| -> CliResult<Tally> { Err(fail.clone()) };
-                return traffic.run(attack.name, args.seconds, Some(&failed));
-            }
-        };
+    let (compromised, double_vote) = match CompromisedMember::compromise(scene, members) {
+        Ok(compromised) => compromised,
+        // Record the failure as this attack's result, so that the other attacks are still reported.
+        Err(fail) => {
+            let failed = |_: &StopSignal| -> CliResult<Tally> { Err(fail.clone()) };
+            return traffic.run(attack.name, args.seconds, Some(&failed));
+        }
+    };
     let ask = |until: &StopSignal| compromised.request_double_signatures(scene, until);
     let (honest, asked) = traffic.run(attack.name, args.seconds, Some(&ask))?;
     let mut tally = double_vote.merge(asked);

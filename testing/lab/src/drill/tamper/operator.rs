@@ -6,17 +6,16 @@
 use super::world::SEGMENT_BYTES;
 use kanjo::error::{CliError, CliResult};
 use kanjo::external::Binary;
+use kanjo::launch::{Process, node_command};
 use kanjo_client::{Client, ClientError, Limits, Page, Subject};
 use kanjo_node::audit::{self, Finding};
 use kanjo_types::{Table, TokenId, TransactionId, UserId, WalletId};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::fs::File;
-use std::io::{BufRead, BufReader, Read};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
-use std::sync::mpsc::{Receiver, channel};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// Timeout for a node to start or stop.
@@ -101,62 +100,34 @@ fn strip_dir(dir: &Path, text: &str) -> String {
 
 /// Starts a node on `dir`, runs `queries` and stops it cleanly.
 pub fn run_node(dir: &Path, queries: &[Query]) -> CliResult<NodeRun> {
-    let fail =
-        |error: std::io::Error| CliError::new("child", format!("cannot start a node: {error}"));
     let log = dir.with_extension("log");
-    let errors = File::create(&log).map_err(|error| CliError::file(&log, error))?;
-    let binary = Binary::Kanjo.path()?;
-    let child = Command::new(binary)
-        .args(["node", "--json", "--stop-with-stdin", "--listen", "127.0.0.1:0"])
-        .args(["--verify-threads", "1", "--segment-bytes", &SEGMENT_BYTES.to_string(), "--data"])
-        .arg(dir)
-        .env("NO_COLOR", "1")
-        .env_remove("KANJO_LOG")
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(errors)
-        .spawn()
-        .map_err(fail)?;
-    let mut node = NodeGuard(child);
-    let output = node.0.stdout.take().map(read_startup_output);
-    let output =
-        output.and_then(|output| output.recv_timeout(PROCESS_TIMEOUT).ok()).unwrap_or_default();
-    let announced: Option<Value> = serde_json::from_str(&output).ok();
-    let Some(api) = announced.as_ref().and_then(|output| output.get("api")?.as_str()) else {
-        drop(node);
-        let refused = Some(strip_dir(dir, &start_failure_reason(announced.as_ref(), &log)));
-        return Ok(NodeRun { start_error: refused, ..NodeRun::default() });
-    };
+    // Only this run's messages count.
+    File::create(&log).map_err(|error| CliError::file(&log, error))?;
+    let mut command = node_command(Command::new(Binary::Kanjo.path()?), dir);
+    command.args(["--listen", "127.0.0.1:0", "--verify-threads", "1"]);
+    command.args(["--segment-bytes", &SEGMENT_BYTES.to_string()]);
+    command.env("NO_COLOR", "1").env_remove("KANJO_LOG");
+    let mut node = Process::spawn("the node", command, Some(&log))?;
+    if node.wait_ready(PROCESS_TIMEOUT).is_err() {
+        node.kill();
+        let reason = strip_dir(dir, &start_failure_reason(node.announcement(), &log));
+        return Ok(NodeRun { start_error: Some(reason), ..NodeRun::default() });
+    }
     let limits = Limits { attempts: 1, read: INDEX_TIMEOUT, ..Limits::default() };
-    let client = Client::with_limits(api, limits)?;
+    let client = Client::with_limits(node.api()?, limits)?;
     let said = queries.iter().map(|query| query.run(&client, dir)).collect();
     // A stopping node waits briefly for open connections.
     drop(client);
-    let stop_error = node.stop().err().map(|stop_error| {
+    let stop_error = node.stop(PROCESS_TIMEOUT).err().map(|stop_error| {
         let last = last_message(&log).unwrap_or_default();
-        strip_dir(dir, &format!("{stop_error}: {last}"))
+        strip_dir(dir, &format!("{}: {last}", stop_error.message))
     });
     let warned = first_warning(&log).map(|warning| strip_dir(dir, &warning));
     Ok(NodeRun { start_error: None, replies: said, warning: warned, stop_error })
 }
 
-/// Reads a node's first output on a thread: one line if it started, or an error document up to end
-/// of file if not.
-fn read_startup_output(out: ChildStdout) -> Receiver<String> {
-    let (sender, output) = channel();
-    std::thread::spawn(move || {
-        let (mut out, mut text) = (BufReader::new(out), String::new());
-        if out.read_line(&mut text).is_ok() && !text.contains("\"api\"") {
-            let _ = out.read_to_string(&mut text);
-        }
-        // The receiver is gone if the node timed out.
-        let _ = sender.send(text);
-    });
-    output
-}
-
-fn start_failure_reason(output: Option<&Value>, log: &Path) -> String {
-    let message = output.and_then(|output| output.pointer("/error/message")?.as_str());
+fn start_failure_reason(output: &Value, log: &Path) -> String {
+    let message = output.pointer("/error/message").and_then(Value::as_str);
     let message = message.map(str::to_owned).or_else(|| last_message(log));
     message.unwrap_or_else(|| "the node did not start and gave no reason".to_owned())
 }
@@ -175,35 +146,6 @@ fn first_warning(log: &Path) -> Option<String> {
     let text = std::fs::read_to_string(log).ok()?;
     let mut warnings = text.lines().filter_map(|line| line.split_once(" WARN "));
     warnings.next().map(|(_, warning)| warning.trim().to_owned())
-}
-
-/// A node process that is killed on drop.
-struct NodeGuard(Child);
-
-impl NodeGuard {
-    fn stop(mut self) -> Result<(), String> {
-        drop(self.0.stdin.take());
-        let start = Instant::now();
-        while start.elapsed() < PROCESS_TIMEOUT {
-            match self.0.try_wait() {
-                Ok(Some(status)) if status.success() => return Ok(()),
-                Ok(Some(status)) => return Err(format!("the node exited with {status}")),
-                Ok(None) => std::thread::sleep(Duration::from_millis(2)),
-                Err(error) => return Err(error.to_string()),
-            }
-        }
-        Err("the node did not stop".to_owned())
-    }
-}
-
-impl Drop for NodeGuard {
-    fn drop(&mut self) {
-        // After a clean stop the process has already exited.
-        if matches!(self.0.try_wait(), Ok(None)) {
-            let _ = self.0.kill();
-            let _ = self.0.wait();
-        }
-    }
 }
 
 impl Query {
@@ -266,9 +208,9 @@ mod tests {
             .expect("written");
         assert_eq!(last_message(&log).as_deref(), Some("the node panicked: c is wrong"));
         std::fs::write(&log, "09:00Z  WARN a\n09:01Z  WARN b\n").expect("written");
-        assert_eq!(start_failure_reason(None, &log), "09:01Z  WARN b");
+        assert_eq!(start_failure_reason(&Value::Null, &log), "09:01Z  WARN b");
         assert_eq!(first_warning(&log).as_deref(), Some("a"));
         let output = json!({ "error": { "message": "e" } });
-        assert_eq!(start_failure_reason(Some(&output), &log), "e");
+        assert_eq!(start_failure_reason(&output, &log), "e");
     }
 }

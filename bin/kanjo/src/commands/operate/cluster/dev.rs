@@ -7,28 +7,30 @@
 //! ```
 //! Each child exits when its stdin closes, so no child outlives this process, even if it is killed.
 
-use super::init::{ClusterPlan, NodePlan, assign_attestors, free_endpoints, own_measurement};
-use super::status::{print_short, wait_ready};
-use crate::attestor::{AttestorArgs, AttestorChoice};
+use super::init::{ClusterPlan, assign_attestors, own_measurement};
+use super::status::print_short;
+use crate::attestor::AttestorArgs;
 use crate::commands::operate::init::{development_plan, save_genesis_names};
 use crate::commands::operate::node::ShutdownSignal;
 use crate::context::{Context, NODE_DEFAULT};
 use crate::error::{CliError, CliResult};
 use crate::home::Home;
+use crate::launch::{Binaries, Cluster, Member, Process, gateway_command};
 use crate::output::text::{bold, dim, note};
-use crate::processes::Process;
 use crate::say;
 use crate::sql::ClusterServeArgs;
 use clap::Args;
-use kanjo_node::member::{self, MemberFile};
+use kanjo_node::member;
 use kanjo_types::Genesis;
-use kanjo_types::membership::MemberKind;
 use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
-/// Timeout for a node or sentinel to stop.
+/// Timeout for the gateway to start.
+const GATEWAY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for a process to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 /// Interval at which child processes are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -68,153 +70,96 @@ pub struct DevArgs {
     stop_with_stdin: bool,
 }
 
-/// A node of the running cluster.
-struct RunningNode {
-    dir: PathBuf,
-    file: MemberFile,
-    node: Process,
-    /// URL of the node's SQL server, if it runs one.
-    sql: Option<String>,
-}
-
-impl RunningNode {
-    fn start(dir: PathBuf, file: MemberFile, sql: &[&str]) -> CliResult<Self> {
-        let executes = file.certificate.kind == MemberKind::Executor;
-        let own = std::env::current_exe().map_err(|error| CliError::new("binary", error))?;
-        let node = Process::node(&own, &dir, &file, if executes { sql } else { &[] })?;
-        Ok(Self { dir, file, node, sql: None })
-    }
-
-    /// Waits until the node reports that it has started.
-    fn wait(&mut self) -> CliResult {
-        let line = self.node.first_line().map_err(|fail| {
-            let log = self.dir.join("node.log");
-            fail.hint(format!("see {} and sentinel.log in the same directory", log.display()))
-        })?;
-        let told: serde_json::Value = serde_json::from_str(&line).unwrap_or_default();
-        self.sql = told.get("sql").and_then(|url| url.as_str()).map(str::to_owned);
-        Ok(())
-    }
-}
-
 /// Runs `kanjo cluster dev`.
 pub fn run(ctx: &Context, args: &DevArgs) -> CliResult {
-    let sentinel_binary = crate::processes::sentinel_binary(args.sentinel.as_ref())?;
+    let own = std::env::current_exe().map_err(|error| CliError::new("binary", error))?;
+    let binaries = Binaries::find(Some(own), args.sentinel.clone())?;
     let home = if ctx.home_given { ctx.home.clone() } else { Home::new(args.dir.join("home")) };
     let ctx = &ctx.with_home(home);
-    let told = ShutdownSignal::listen(args.stop_with_stdin)?;
-    let mut members = members(&args.dir)?;
-    let is_new = members.is_empty();
+    let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
+    let mut cluster = Cluster::open(&member_dirs(&args.dir), &binaries)?;
+    let is_new = cluster.members.is_empty();
     if is_new {
-        create(ctx, args)?;
-        members = self::members(&args.dir)?;
+        cluster = create(ctx, args, &binaries)?;
     } else {
-        check_binary(&args.dir, &members)?;
+        check_binary(&args.dir, &cluster.members)?;
     }
-    let mut sentinels = Vec::new();
-    for (dir, file) in &members {
-        sentinels.push(Process::sentinel(&sentinel_binary, dir, file)?);
+    let sql = sql_options(ctx, args, &cluster.members)?;
+    for member in cluster.members.iter_mut().filter(|member| member.is_executor()) {
+        member.node_args.clone_from(&sql);
     }
-    let sql = sql_options(ctx, args, &members)?;
-    let sql: Vec<&str> = sql.iter().map(String::as_str).collect();
-    let mut running = Vec::new();
-    for (dir, file) in members {
-        running.push(RunningNode::start(dir, file, &sql)?);
+    cluster.start()?;
+    let mut gateway = start_gateway(args, &binaries.kanjo, &cluster.apis())?;
+    announce(ctx, args, &cluster.members, gateway.as_ref().map(Process::api).transpose()?, is_new)?;
+    while !shutdown.is_requested() {
+        report_exits(&mut cluster, &mut gateway);
+        std::thread::sleep(POLL_INTERVAL);
     }
-    running.iter_mut().try_for_each(RunningNode::wait)?;
-    let apis: Vec<String> = running.iter().map(|one| one.file.certificate.api.clone()).collect();
-    wait_ready(&apis)?;
-    let mut gateway = Gateway::start(args, &apis)?;
-    let url = gateway.as_ref().map(|gateway| gateway.url.as_str());
-    announce(ctx, args, &running, url, is_new)?;
-    supervise(&mut running, &mut sentinels, gateway.as_mut(), &told);
-    stop(ctx, running, sentinels, gateway, &told);
+    stop(ctx, cluster, gateway, &shutdown);
     Ok(())
 }
 
 /// Returns the SQL command-line options for the nodes.
-fn sql_options(
-    ctx: &Context,
-    args: &DevArgs,
-    members: &[(PathBuf, MemberFile)],
-) -> CliResult<Vec<String>> {
-    let Some((first, _)) = members.first() else { return Ok(Vec::new()) };
-    let genesis = kanjo_node::persist::data::load_genesis(first)
+fn sql_options(ctx: &Context, args: &DevArgs, members: &[Member]) -> CliResult<Vec<String>> {
+    let Some(first) = members.first() else { return Ok(Vec::new()) };
+    let genesis = kanjo_node::persist::data::load_genesis(&first.dir)
         .map_err(|error| CliError::new("data", error))?;
     args.sql.options(&ctx.home, genesis.chain_id())
 }
 
-/// The gateway process and its URL.
-struct Gateway {
-    url: String,
-    process: Process,
+/// Starts the gateway on the requested address. Without one, tries the clients' default address and
+/// then any free port.
+fn start_gateway(args: &DevArgs, kanjo: &Path, apis: &[String]) -> CliResult<Option<Process>> {
+    if args.no_gateway {
+        return Ok(None);
+    }
+    let start = |listen| {
+        let command = gateway_command(Command::new(kanjo), apis, listen);
+        let log = args.dir.join("gateway.log");
+        let mut gateway = Process::spawn("the gateway", command, Some(&log))?;
+        gateway.wait_ready(GATEWAY_TIMEOUT).map(|()| Some(gateway))
+    };
+    if let Some(listen) = args.gateway {
+        return start(listen);
+    }
+    let anywhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let usual = NODE_DEFAULT.trim_start_matches("http://").parse().unwrap_or(anywhere);
+    let is_free = TcpListener::bind(usual).is_ok();
+    // Another process may take the port between the check and the start.
+    if is_free && let Ok(started) = start(usual) {
+        return Ok(started);
+    }
+    start(anywhere)
 }
 
-impl Gateway {
-    /// Starts the gateway on the requested address. Without one, tries the clients' default address
-    /// and then any free port.
-    fn start(args: &DevArgs, apis: &[String]) -> CliResult<Option<Self>> {
-        if args.no_gateway {
-            return Ok(None);
-        }
-        let start = |listen| Self::start_at(listen, apis, &args.dir).map(Some);
-        if let Some(listen) = args.gateway {
-            return start(listen);
-        }
-        let anywhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let usual = NODE_DEFAULT.trim_start_matches("http://").parse().unwrap_or(anywhere);
-        let is_free = TcpListener::bind(usual).is_ok();
-        // Another process may take the port between the check and the start.
-        if is_free && let Ok(started) = start(usual) {
-            return Ok(started);
-        }
-        start(anywhere)
-    }
-
-    fn start_at(listen: SocketAddr, apis: &[String], dir: &Path) -> CliResult<Self> {
-        let mut process = Process::gateway(apis, listen, dir)?;
-        let line = process.first_line()?;
-        let told: serde_json::Value = serde_json::from_str(&line).unwrap_or_default();
-        let url = told.get("api").and_then(|api| api.as_str()).unwrap_or_default().to_owned();
-        Ok(Self { url, process })
-    }
-}
-
-/// Returns the members whose directories are in `dir`, sorted by directory name.
-fn members(dir: &Path) -> CliResult<Vec<(PathBuf, MemberFile)>> {
-    let Ok(entries) = std::fs::read_dir(dir) else { return Ok(Vec::new()) };
+/// Returns the members' directories in `dir`, sorted by name.
+fn member_dirs(dir: &Path) -> Vec<PathBuf> {
+    let Ok(entries) = std::fs::read_dir(dir) else { return Vec::new() };
     let mut dirs: Vec<PathBuf> = entries
         .filter_map(|entry| entry.ok().map(|entry| entry.path()))
         .filter(|path| member::is_member(path) && path.join("genesis.json").exists())
         .collect();
     dirs.sort();
-    dirs.into_iter().map(|dir| Ok((dir.clone(), member::read(&dir)?))).collect()
+    dirs
 }
 
-fn create(ctx: &Context, args: &DevArgs) -> CliResult {
+fn create(ctx: &Context, args: &DevArgs, binaries: &Binaries) -> CliResult<Cluster> {
     if args.nodes == 0 {
         return Err(CliError::usage("a cluster needs at least one executor node: --nodes 1"));
     }
     let ledger = development_plan(ctx, "Kanjo development cluster")?;
-    let executors = (1..=args.nodes).map(|n| (format!("node-{n}"), MemberKind::Executor));
-    let witnesses = (1..=args.witnesses).map(|n| (format!("witness-{n}"), MemberKind::Witness));
-    let endpoints = free_endpoints(args.nodes + args.witnesses)?;
-    let nodes = executors.chain(witnesses).zip(endpoints);
-    let attestor = AttestorChoice::SOFTWARE;
-    let plan =
-        |((name, kind), endpoints)| NodePlan { name, kind, endpoints, attestor: attestor.clone() };
-    let mut nodes: Vec<NodePlan> = nodes.map(plan).collect();
-    assign_attestors(&mut nodes, &args.attestors)?;
-    let plan = ClusterPlan { ledger, nodes, measurements: vec![own_measurement()?], threshold: 1 };
-    let genesis = plan.create(&args.dir)?;
-    save_genesis_names(ctx, &genesis)
+    let mut plan = ClusterPlan::local(ledger, args.nodes, args.witnesses, &binaries.kanjo)?;
+    assign_attestors(&mut plan.nodes, &args.attestors)?;
+    let (cluster, genesis) = Cluster::create(&plan, &args.dir, binaries)?;
+    save_genesis_names(ctx, &genesis)?;
+    Ok(cluster)
 }
 
 /// Warns if the genesis does not list this binary's hash, as happens when another build created the
 /// cluster. Votes from a binary that is not allowed do not count.
-fn check_binary(dir: &Path, members: &[(PathBuf, MemberFile)]) -> CliResult {
-    let Some((first, _)) = members.first() else { return Ok(()) };
-    let genesis: Genesis = kanjo_node::persist::data::load_genesis(first)
+fn check_binary(dir: &Path, members: &[Member]) -> CliResult {
+    let Some(first) = members.first() else { return Ok(()) };
+    let genesis: Genesis = kanjo_node::persist::data::load_genesis(&first.dir)
         .map_err(|error| CliError::new("data", error))?;
     let allowed = &genesis.cluster.measurements;
     let own = own_measurement()?.binary_hash;
@@ -234,20 +179,21 @@ fn check_binary(dir: &Path, members: &[(PathBuf, MemberFile)]) -> CliResult {
 fn announce(
     ctx: &Context,
     args: &DevArgs,
-    running: &[RunningNode],
+    running: &[Member],
     gateway: Option<&str>,
     is_new: bool,
 ) -> CliResult {
     let first =
         running.first().ok_or_else(|| CliError::usage("a cluster needs at least one node"))?;
-    let api = &first.file.certificate.api;
+    let api = first.api();
     let client = kanjo_client::Client::new(api)?;
     let status = client.cluster()?;
     if ctx.json {
-        let node = |one: &RunningNode| {
+        let node = |one: &Member| {
             json!({
-                "name": one.file.certificate.name, "api": one.file.certificate.api,
-                "data": one.dir, "pid": one.node.id(), "sql": one.sql,
+                "name": one.name(), "api": one.api(),
+                "data": one.dir, "pid": one.node.as_ref().map(Process::id),
+                "sql": one.node.as_ref().and_then(Process::sql),
             })
         };
         let nodes: Vec<_> = running.iter().map(node).collect();
@@ -266,8 +212,8 @@ fn announce(
         say!("  gateway    {}  {}", bold(gateway), dim("serves the same API as a node"));
     }
     for one in running {
-        if let Some(url) = &one.sql {
-            say!("  SQL        {url}  {}", dim(&format!("of {}", one.file.certificate.name)));
+        if let Some(url) = one.node.as_ref().and_then(Process::sql) {
+            say!("  SQL        {url}  {}", dim(&format!("of {}", one.name())));
         }
     }
     say!("  directory  {} ({state})", args.dir.display());
@@ -296,12 +242,11 @@ fn announce(
 fn suggestions(
     ctx: &Context,
     args: &DevArgs,
-    running: &[RunningNode],
+    running: &[Member],
     gateway: Option<&str>,
 ) -> Vec<(String, String)> {
-    let executors: Vec<&RunningNode> =
-        running.iter().filter(|one| one.file.certificate.kind == MemberKind::Executor).collect();
-    let first = executors.first().map_or("", |one| one.file.certificate.api.as_str());
+    let executors: Vec<&Member> = running.iter().filter(|one| one.is_executor()).collect();
+    let first = executors.first().map_or("", |one| one.api());
     let prefix = ctx.program_with_home();
     let via = |api: &str| match api {
         NODE_DEFAULT => prefix.clone(),
@@ -322,9 +267,11 @@ fn suggestions(
         ("", format!("{first}pay operator alice 1 --token VSM")),
         ("check that all nodes have the same state", format!("{any}cluster compare")),
     ];
-    if let Some(last) = executors.last().filter(|_| executors.len() > 2) {
+    if let Some(last) = executors.last().filter(|_| executors.len() > 2)
+        && let Some(node) = &last.node
+    {
         let dir = last.dir.display();
-        list.push(("kill a node; payments continue", format!("kill -9 {}", last.node.id())));
+        list.push(("kill a node; payments continue", format!("kill -9 {}", node.id())));
         list.push((
             "restart it; it catches up automatically",
             format!("{} node --data {dir}", ctx.program()),
@@ -342,54 +289,31 @@ fn suggestions(
     list.into_iter().map(|(what, command)| (what.to_owned(), command)).collect()
 }
 
-/// Blocks until shutdown is requested, reporting any child process that exits in the meantime.
-fn supervise(
-    running: &mut [RunningNode],
-    sentinels: &mut [Process],
-    mut gateway: Option<&mut Gateway>,
-    told: &ShutdownSignal,
-) {
-    while !told.is_requested() {
-        for one in running.iter_mut() {
-            if let Some(status) = one.node.poll_exit() {
-                let name = &one.node.name;
-                note(&format!(
-                    "{name} exited ({status}); restart it: kanjo node --data {}",
-                    one.dir.display()
-                ));
-            }
-        }
-        let gateway = gateway.as_deref_mut().map(|gateway| &mut gateway.process);
-        for other in sentinels.iter_mut().chain(gateway) {
-            if let Some(status) = other.poll_exit() {
-                note(&format!("{} exited ({status})", other.name));
-            }
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
-}
-
-/// Stops the gateway first, so that no new requests arrive, then all nodes at once, so that none
-/// has to leave the others' quorum, and finally the sentinels. A second Ctrl-C skips the waiting.
-fn stop(
-    ctx: &Context,
-    running: Vec<RunningNode>,
-    sentinels: Vec<Process>,
-    gateway: Option<Gateway>,
-    told: &ShutdownSignal,
-) {
-    let timeout = || if told.signals() > 1 { Duration::ZERO } else { STOP_TIMEOUT };
-    let stop_all = |mut processes: Vec<Process>| {
-        processes.iter_mut().for_each(Process::request_stop);
-        for process in &mut processes {
-            if !process.wait(timeout) {
-                note(&format!("{} did not stop in time and was killed", process.name));
-            }
+/// Reports each child process that has exited since the last call.
+fn report_exits(cluster: &mut Cluster, gateway: &mut Option<Process>) {
+    let report = |slot: &mut Option<Process>, advice: &str| {
+        if let Some(status) = slot.as_mut().and_then(Process::exit_status)
+            && let Some(process) = slot.take()
+        {
+            note(&format!("{} exited ({status}){advice}", process.name()));
         }
     };
-    stop_all(gateway.into_iter().map(|gateway| gateway.process).collect());
-    stop_all(running.into_iter().map(|one| one.node).collect());
-    stop_all(sentinels);
+    for member in &mut cluster.members {
+        let advice = format!("; restart it: kanjo node --data {}", member.dir.display());
+        report(&mut member.node, &advice);
+        report(&mut member.sentinel, "");
+    }
+    report(gateway, "");
+}
+
+/// Stops the gateway first, so that no new requests arrive, and then the cluster. A second Ctrl-C
+/// skips the waiting.
+fn stop(ctx: &Context, mut cluster: Cluster, gateway: Option<Process>, shutdown: &ShutdownSignal) {
+    let give_up = |waited| waited >= STOP_TIMEOUT || shutdown.signals() > 1;
+    let gateway_error = gateway.and_then(|mut gateway| gateway.stop_unless(give_up).err());
+    for error in gateway_error.into_iter().chain(cluster.stop(give_up)) {
+        note(&error.message);
+    }
     if !ctx.json {
         say!();
         say!("Stopped. Run 'kanjo cluster dev' again to resume.");

@@ -89,6 +89,28 @@ pub fn free_endpoints(count: usize) -> CliResult<Vec<Endpoints>> {
 }
 
 impl ClusterPlan {
+    /// Plans a cluster on free loopback ports, with software attestors, that allows only the binary
+    /// `kanjo`. Its members are `node-1`, `node-2` … followed by `witness-1` ….
+    pub fn local(
+        ledger: GenesisPlan,
+        executors: usize,
+        witnesses: usize,
+        kanjo: &Path,
+    ) -> CliResult<Self> {
+        let endpoints = free_endpoints(executors + witnesses)?;
+        let executors = (1..=executors).map(|n| (format!("node-{n}"), MemberKind::Executor));
+        let witnesses = (1..=witnesses).map(|n| (format!("witness-{n}"), MemberKind::Witness));
+        let nodes = executors.chain(witnesses).zip(endpoints).map(|((name, kind), endpoints)| {
+            NodePlan { name, kind, endpoints, attestor: AttestorChoice::SOFTWARE }
+        });
+        Ok(Self {
+            ledger,
+            nodes: nodes.collect(),
+            measurements: vec![measure(kanjo)?],
+            threshold: 1,
+        })
+    }
+
     /// Creates each node's directory under `dir` and returns the genesis.
     pub fn create(&self, dir: &Path) -> CliResult<Genesis> {
         let mut genesis = self.ledger.genesis()?;

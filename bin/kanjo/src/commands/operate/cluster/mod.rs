@@ -6,7 +6,7 @@ mod govern;
 mod init;
 mod status;
 
-pub use init::{ClusterPlan, NodePlan, free_endpoints, measure};
+pub use init::{ClusterPlan, measure};
 pub use status::wait_ready;
 
 use crate::context::Context;

@@ -1,20 +1,40 @@
-//! Closed-loop load generator: concurrent payments from the operator to one wallet.
+//! Workloads for [`kanjo::load`].
 
-use super::Harness;
+use crate::Harness;
+use kanjo::error::CliResult;
+use kanjo::load::{self, LoadOptions, Request, Source};
 use kanjo_api::{SubmitOutcome, frames};
-use kanjo_client::{Client, Limits, TransactionBuilder};
+use kanjo_client::{Client, ClientError, Limits, TransactionBuilder};
 use kanjo_types::signature::{KeyKind, SecretKey};
-use kanjo_types::{Amount, ChainId, Genesis, Operation, TokenId, UserId, WalletId, codec};
+use kanjo_types::{
+    Amount, ChainId, Genesis, Operation, SignedTransaction, TokenId, UserId, WalletId, codec,
+};
 use serde_json::Value;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Number of payments per request.
-const PAYMENTS_PER_REQUEST: u64 = 500;
+const PAYMENTS_PER_REQUEST: usize = 500;
 /// Number of requests in flight.
-const CONNECTIONS: u64 = 4;
+const CONNECTIONS: usize = 4;
 
-/// A load generator that pays as the operator.
+/// Submits one transaction as JSON, or several as frames, so that fault tests cover both endpoints.
+///
+/// # Errors
+/// Fails if the request gets no response, or is refused as a whole.
+pub fn submit(
+    client: &Client,
+    transactions: &[SignedTransaction],
+) -> Result<Vec<SubmitOutcome>, ClientError> {
+    if let [one] = transactions {
+        return client.submit(one).map(|outcome| vec![outcome]);
+    }
+    let mut bytes = Vec::new();
+    transactions.iter().for_each(|it| frames::append(&codec::to_bytes(it), &mut bytes));
+    client.submit_frames(&bytes).map(|response| response.outcomes)
+}
+
+/// Closed-loop load: concurrent payments of one base unit from the operator to one wallet.
 pub struct Load {
     client: Client,
     key: SecretKey,
@@ -71,20 +91,25 @@ impl Load {
 
     /// Makes payments until `should_stop` returns true, asserting that each one succeeds.
     pub fn run(&self, should_stop: impl Fn() -> bool + Sync) {
-        std::thread::scope(|scope| {
-            for _ in 0..CONNECTIONS {
-                scope.spawn(|| {
-                    while !should_stop() {
-                        let answer = self.client.submit_frames(&self.frame()).expect("answered");
-                        for outcome in &answer.outcomes {
-                            let is_done = matches!(outcome,
-                                SubmitOutcome::Recorded { result, .. } if result.is_ok());
-                            assert!(is_done, "{outcome:?}");
-                        }
-                        self.paid.fetch_add(PAYMENTS_PER_REQUEST, Ordering::Relaxed);
-                    }
-                });
-            }
+        let clients = std::slice::from_ref(&self.client);
+        let options = LoadOptions { clients, connections: CONNECTIONS, pace: None };
+        let outcome = load::run(&options, &Until(self, should_stop), &|response| {
+            self.paid.fetch_add(response.payments, Ordering::Relaxed);
         });
+        assert_eq!(outcome.expect("every request is answered").first_failure, None);
+    }
+}
+
+/// The requests of a load, until the function returns true.
+struct Until<'a, F>(&'a Load, F);
+
+impl<F: Fn() -> bool + Sync> Source for Until<'_, F> {
+    fn request(&self, _position: usize) -> CliResult<Option<Request<'_>>> {
+        let Self(load, should_stop) = self;
+        Ok((!should_stop()).then(|| Request {
+            bytes: load.frame().into(),
+            transactions: PAYMENTS_PER_REQUEST,
+            payments: PAYMENTS_PER_REQUEST as u64,
+        }))
     }
 }

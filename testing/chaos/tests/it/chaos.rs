@@ -1,13 +1,12 @@
 //! Short fault-injection runs against a multi-process cluster under load. `cargo xtask chaos` is
 //! the long run, and [`kanjo_chaos`] documents the invariants.
 
-use crate::common;
-use kanjo_chaos::{Binaries, Fault, Options, run};
+use kanjo_chaos::{Fault, Options, run};
 use std::time::Duration;
 
 fn options(faults: Vec<Fault>) -> Options {
     Options {
-        binaries: Binaries { kanjo: common::program(), sentinel: common::sentinel() },
+        binaries: kanjo_harness::binaries(),
         executors: 3,
         witnesses: 1,
         seed: 1,
@@ -23,6 +22,7 @@ fn options(faults: Vec<Fault>) -> Options {
 
 /// A paused leader resumes holding blocks that the cluster did not commit.
 #[test]
+#[ignore = "slow: cargo xtask e2e chaos"]
 fn a_paused_leader_rolls_back_uncommitted_blocks_in_memory() {
     let faults = vec![Fault::PauseLeader; 4];
     let hold_max = Duration::from_secs(8);
@@ -32,6 +32,7 @@ fn a_paused_leader_rolls_back_uncommitted_blocks_in_memory() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask e2e chaos"]
 fn acknowledged_payments_survive_kills_partitions_and_full_disks() {
     let faults = vec![
         Fault::KillLeader,

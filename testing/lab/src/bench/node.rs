@@ -1,0 +1,20 @@
+//! The single node under test, run as a child process.
+
+use kanjo::error::CliResult;
+use kanjo::external::Binary;
+use kanjo::launch::{Process, node_command};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+/// Timeout for a start, which loads the whole state, and for a stop, which checkpoints it.
+pub const TIMEOUT: Duration = Duration::from_secs(900);
+
+/// Starts a node on the data directory `data` and a free loopback port, and waits until it listens.
+pub fn start(data: &Path, extra_args: &[&str]) -> CliResult<Process> {
+    let mut command = node_command(Command::new(Binary::Kanjo.path()?), data);
+    command.args(["--listen", "127.0.0.1:0"]).args(extra_args);
+    let mut node = Process::spawn("the node", command, None)?;
+    node.wait_ready(TIMEOUT)?;
+    Ok(node)
+}
