@@ -5,6 +5,7 @@
 //! for another.
 
 use crate::codec;
+use crate::fast_path::FastPath;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest, Sha256};
@@ -156,6 +157,10 @@ const BATCH_VALUES_MAX: usize = 256;
 /// Returns `SHA-256(prefix ‖ input)` for each input, using SIMD where the CPU supports it.
 #[must_use]
 pub fn sha256_all(prefix: &[u8], inputs: &[&[u8]]) -> Vec<Hash> {
+    if !FastPath::MultiBufferHashing.enter() {
+        let hash = |input| Sha256::new().chain_update(prefix).chain_update(input).finalize();
+        return inputs.iter().map(|input| Hash(hash(input).into())).collect();
+    }
     kanjo_sha256::digests(prefix, inputs).into_iter().map(Hash).collect()
 }
 

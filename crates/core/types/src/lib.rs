@@ -31,6 +31,7 @@ pub mod block;
 pub mod codec;
 pub mod erased_serde;
 pub mod expression;
+pub mod fast_path;
 mod few;
 pub mod genesis;
 pub mod hash;

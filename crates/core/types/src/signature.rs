@@ -11,6 +11,7 @@
 //! points, and [`verify_batch`] accepts exactly the signatures that [`verify`] accepts.
 
 use crate::access::PublicKey;
+use crate::fast_path::FastPath;
 use crate::hash::Hash;
 use borsh::{BorshDeserialize, BorshSerialize};
 use ed25519_zebra as zebra;
@@ -118,7 +119,8 @@ fn sec1(bytes: &[u8]) -> [u8; 33] {
 #[must_use]
 pub fn is_key(key: &PublicKey) -> bool {
     match key {
-        PublicKey::Ed25519(bytes) => kanjo_ed25519::is_key(bytes),
+        PublicKey::Ed25519(bytes) if FastPath::KeyCache.enter() => kanjo_ed25519::is_key(bytes),
+        PublicKey::Ed25519(bytes) => kanjo_ed25519::is_key_uncached(bytes),
         PublicKey::P256(bytes) => p256_key(bytes).is_some(),
         PublicKey::Secp256k1(bytes) => k256_key(bytes).is_some(),
     }
@@ -126,6 +128,9 @@ pub fn is_key(key: &PublicKey) -> bool {
 
 /// Decompresses and caches Ed25519 keys in a batch, which makes [`is_key`] fast for each of them.
 pub fn cache_keys<'a>(keys: impl Iterator<Item = &'a PublicKey>) {
+    if !FastPath::KeyCache.enter() {
+        return;
+    }
     let encodings = keys.filter_map(|key| match key {
         PublicKey::Ed25519(bytes) => Some(*bytes),
         _ => None,
@@ -146,7 +151,7 @@ impl KeyHint {
     #[must_use]
     pub fn for_key(key: &PublicKey) -> Self {
         match key {
-            PublicKey::Ed25519(bytes) => {
+            PublicKey::Ed25519(bytes) if FastPath::KeyCache.enter() => {
                 Self(kanjo_ed25519::cached_key_x(bytes).unwrap_or_default())
             }
             _ => Self::default(),
@@ -249,6 +254,10 @@ pub fn verify_batch(checks: &[SignatureCheck]) -> Vec<bool> {
 /// Verifies like [`verify_batch`], where `hints[i]` is the hint for the key of `checks[i]`.
 #[must_use]
 pub fn verify_batch_with_hints(checks: &[SignatureCheck], hints: &[KeyHint]) -> Vec<bool> {
+    let singly = |check: &SignatureCheck| verify(&check.key, &check.digest, &check.signature);
+    if !FastPath::BatchVerification.enter() {
+        return checks.iter().map(singly).collect();
+    }
     let mut batch = Vec::with_capacity(checks.len());
     let mut xs = Vec::with_capacity(hints.len());
     let hints = hints.iter().copied().chain(std::iter::repeat(KeyHint::default()));
@@ -261,7 +270,7 @@ pub fn verify_batch_with_hints(checks: &[SignatureCheck], hints: &[KeyHint]) -> 
     let mut batch = kanjo_ed25519::verify_batch_with_hints(&batch, &xs).into_iter();
     let result = |check: &SignatureCheck| match check.key {
         PublicKey::Ed25519(_) => batch.next().unwrap_or(false),
-        _ => verify(&check.key, &check.digest, &check.signature),
+        _ => singly(check),
     };
     checks.iter().map(result).collect()
 }

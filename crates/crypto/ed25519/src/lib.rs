@@ -105,6 +105,12 @@ pub fn is_key(key: &[u8; 32]) -> bool {
     if key_cache::recall(key).is_some() {
         return true;
     }
+    is_key_uncached(key)
+}
+
+/// Like [`is_key`], but always decompresses the key, using `curve25519-dalek`.
+#[must_use]
+pub fn is_key_uncached(key: &[u8; 32]) -> bool {
     let point = curve25519_dalek::edwards::CompressedEdwardsY(*key).decompress();
     point.is_some_and(|point| !point.is_small_order())
 }

@@ -5,6 +5,11 @@
 //! record version with its links, the transaction, receipt and state roots, the supplies and the
 //! fees. The node's derived state (checkpoints, index) is not trusted. The audit reports the first
 //! error.
+//!
+//! # Invariants
+//! - The audit takes no [fast path](kanjo_types::fast_path) on any of its threads, so it checks
+//!   them independently: it executes one transaction at a time, verifies each signature with the
+//!   reference library and hashes with `sha2`.
 
 pub(crate) mod member;
 
@@ -14,10 +19,7 @@ use crate::persist::data::{self, DataError};
 use crate::persist::recovery::check_nothing_lost;
 use kanjo_ledger::block::{genesis_block, is_empty, roots_of};
 use kanjo_ledger::ops::governance::membership::notice_of;
-use kanjo_ledger::{
-    BlockContext, DecodedTransaction, Ledger, SignatureMismatch, VerifiedTransaction, decode_all,
-    verify as verify_signatures, verify_one,
-};
+use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction, prepare, verify_one};
 use kanjo_proof::light_client::{LightClient, SignedHeader};
 use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::StateTree;
@@ -28,15 +30,15 @@ use kanjo_types::block::{HEADER_VERSION, Header};
 use kanjo_types::membership::Membership;
 use kanjo_types::stored::{Block, Entry, decode_block};
 use kanjo_types::transaction::{LEDGER, RefusalError};
-use kanjo_types::{ChainId, Genesis, Hash};
+use kanjo_types::{ChainId, Genesis, Hash, fast_path};
 use serde::Serialize;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Number of transactions whose signatures are verified as one batch.
-const SIGNATURE_BATCH: usize = 2_048;
+/// Number of transactions whose signatures are verified in parallel before they are executed.
+const CHUNK_LEN: usize = 2_048;
 /// Minimum number of signatures that justifies another thread.
-const SIGNATURES_MIN: usize = 256;
+const SIGNATURES_MIN: usize = 32;
 
 /// Byte range of the author in an encoded transaction, after the version and the chain id.
 const AUTHOR_RANGE: std::ops::Range<usize> = 33..49;
@@ -130,6 +132,14 @@ pub fn verify_on(
     disk: Arc<dyn Disk>,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
+    fast_path::disabled(|| audit(dir, disk, progress))
+}
+
+fn audit(
+    dir: &Path,
+    disk: Arc<dyn Disk>,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Report, AuditError> {
     let genesis = data::load_genesis(dir)?;
     let chain = genesis.chain_id();
     let mut report = Report {
@@ -188,22 +198,25 @@ impl Report {
     }
 }
 
-/// The result of verifying a transaction's signatures.
-type SignatureResult = Result<VerifiedTransaction, Box<SignatureMismatch>>;
+/// Decodes a transaction and verifies its signatures against its signers' current keys.
+fn check_signatures(ledger: &Ledger, entry: &Entry) -> Result<VerifiedTransaction, Finding> {
+    let finding =
+        |record, error: RefusalError| with_position(entry, finding_for(record, error.to_string()));
+    let prepared = prepare(entry.raw.clone(), ledger.chain());
+    let prepared = prepared.map_err(|error| finding("transaction", error))?;
+    let keys = ledger.author_keys(prepared.transaction());
+    verify_one(prepared, keys).map_err(|error| finding("signature", error))
+}
 
-/// Verifies transactions against their signers' current keys, on all cores.
-fn check_signatures(ledger: &Ledger, entries: &[Entry]) -> Result<Vec<SignatureResult>, Finding> {
-    let check = |entries: &[Entry]| -> Result<Vec<SignatureResult>, Finding> {
-        let raws = entries.iter().map(|entry| entry.raw.clone()).collect();
-        let mut items = Vec::with_capacity(entries.len());
-        for (entry, decoded) in entries.iter().zip(decode_all(raws, ledger.chain())) {
-            let prepared = decoded.and_then(DecodedTransaction::check).map_err(|error| {
-                with_position(entry, finding_for("transaction", error.to_string()))
-            })?;
-            items.push((prepared, None));
-        }
-        ledger.look_up(&mut items);
-        Ok(verify_signatures(items))
+/// Runs [`check_signatures`] on all cores. Yields `None` for a transaction that does not pass.
+fn check_signatures_parallel(
+    ledger: &Ledger,
+    entries: &[Entry],
+) -> Vec<Option<VerifiedTransaction>> {
+    let check = |part: &[Entry]| -> Vec<_> {
+        fast_path::disabled(|| {
+            part.iter().map(|entry| check_signatures(ledger, entry).ok()).collect()
+        })
     };
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let each = entries.len().div_ceil(cores).max(SIGNATURES_MIN);
@@ -211,14 +224,12 @@ fn check_signatures(ledger: &Ledger, entries: &[Entry]) -> Result<Vec<SignatureR
         return check(entries);
     }
     std::thread::scope(|scope| {
-        let check = &check;
         let parts = entries.chunks(each).map(|part| scope.spawn(move || check(part)));
         let parts: Vec<_> = parts.collect();
-        let mut all = Vec::with_capacity(entries.len());
-        for part in parts {
-            all.extend(part.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
-        }
-        Ok(all)
+        let joined = parts.into_iter().map(|part| part.join());
+        joined
+            .flat_map(|part| part.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
     })
 }
 
@@ -264,7 +275,8 @@ pub(crate) fn check_all<T: Send>(
     report: &mut Report,
     progress: &mut dyn FnMut(Progress),
 ) {
-    let checked = read_ahead(0..total, read, |height, read| {
+    let read = |height| fast_path::disabled(|| read(height));
+    let checked = read_ahead(0..total, &read, |height, read| {
         let transactions = read.and_then(|read| check(height, &read));
         report.transactions += u64::from(transactions.map_err(|finding| (height, finding))?);
         report.blocks += 1;
@@ -410,7 +422,7 @@ impl Auditor {
         // Membership notices are checked one by one, because they have no author signature.
         let rest = block.entries.get(due..).unwrap_or_default();
         for group in rest.chunk_by(|a, b| !is_system(a) && !is_system(b)) {
-            for chunk in group.chunks(SIGNATURE_BATCH) {
+            for chunk in group.chunks(CHUNK_LEN) {
                 match chunk {
                     [entry] if is_system(entry) => self.check_notice(context, entry)?,
                     _ => self.execute_chunk(context, chunk)?,
@@ -478,52 +490,22 @@ impl Auditor {
     }
 
     fn execute_chunk(&mut self, context: BlockContext, entries: &[Entry]) -> Result<(), Finding> {
-        let mut outcomes = check_signatures(&self.ledger, entries)?.into_iter();
-        let mut entries = entries.iter();
-        while let Some(first) = entries.as_slice().first() {
-            let next = outcomes.as_slice().iter().map_while(|outcome| outcome.as_ref().ok());
-            let position = first.record.position;
-            let together = self.ledger.execute_batch(context, position, next);
-            if together.is_empty() {
-                entries.next();
-                let Some(outcome) = outcomes.next() else { break };
-                self.execute_one(context, first, outcome)?;
-                continue;
-            }
-            outcomes.nth(together.len() - 1);
-            // The order matters: `zip` must not consume an entry after `together` has ended.
-            for (executed, entry) in together.into_iter().zip(entries.by_ref()) {
-                check_executed(entry, executed)?;
-            }
+        for (entry, verified) in
+            entries.iter().zip(check_signatures_parallel(&self.ledger, entries))
+        {
+            // The author may have been created, or its keys changed, earlier in this chunk, so a
+            // failure counts only against the current keys.
+            let mut verified =
+                verified.map_or_else(|| check_signatures(&self.ledger, entry), Ok)?;
+            verified.set_headers(self.headers_for(&verified));
+            let executed = self.ledger.execute(context, entry.record.position, &verified);
+            executed
+                .map_err(|error| finding_for("transaction", error.to_string()))
+                .and_then(|executed| compare_entries(entry, &executed))
+                .map_err(|finding| with_position(entry, finding))?;
         }
         Ok(())
     }
-
-    fn execute_one(
-        &mut self,
-        context: BlockContext,
-        entry: &Entry,
-        outcome: SignatureResult,
-    ) -> Result<(), Finding> {
-        // The author may have been created, or its keys changed, earlier in this chunk. Verify
-        // again against the current keys.
-        let outcome = outcome.or_else(|signature_error| {
-            let prepared = signature_error.prepared;
-            let keys = self.ledger.author_keys(prepared.transaction());
-            verify_one(prepared, keys)
-        });
-        let mut verified = outcome
-            .map_err(|error| with_position(entry, finding_for("signature", error.to_string())))?;
-        verified.set_headers(self.headers_for(&verified));
-        let executed = self.ledger.execute(context, entry.record.position, &verified);
-        check_executed(entry, executed)
-    }
-}
-
-fn check_executed(entry: &Entry, executed: Result<Entry, RefusalError>) -> Result<(), Finding> {
-    let executed = executed
-        .map_err(|error| with_position(entry, finding_for("transaction", error.to_string())))?;
-    compare_entries(entry, &executed).map_err(|finding| with_position(entry, finding))
 }
 
 /// Returns whether the ledger itself is the author.

@@ -8,9 +8,11 @@ use crate::common;
 
 use common::forgery::{FORGED_HEIGHT, Forger, Forgery, finding, sign};
 use common::{GENESIS_BALANCE, TestLedger, VSM, client, key, submit_all, succeeded, transfer};
+use kanjo_node::audit;
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_store::faults::FaultyDisk;
 use kanjo_types::block::vote_digest;
+use kanjo_types::fast_path::FastPath;
 use kanjo_types::stored::{Block, decode_signed};
 use kanjo_types::transaction::SignedTransaction;
 use kanjo_types::{Amount, Operation, Record, ResultCode, codec};
@@ -67,6 +69,37 @@ fn an_unmodified_ledger_passes() {
         assert_eq!((report.ok, report.blocks, report.first_error), (true, 6, None));
         assert_eq!(report.transactions, 15);
     }
+}
+
+/// The use of fast paths is recorded per process, so this test runs itself again as a child that
+/// does nothing but the audit.
+#[test]
+fn the_audit_takes_no_fast_path() {
+    const DATA: &str = "KANJO_TEST_AUDIT_DATA";
+    let used = || FastPath::ALL.into_iter().filter(|path| path.was_used()).collect::<Vec<_>>();
+    if let Some(data) = std::env::var_os(DATA) {
+        let report = audit::verify(data.as_ref(), &mut |_| {}).expect("the ledger opens");
+        assert_eq!(report.first_error, None);
+        return println!("{} transactions, fast paths: {:?}", report.transactions, used());
+    }
+    let ledger = TestLedger::new(16);
+    let node = ledger.start();
+    // Enough conflict-free payments for batch execution and for several verification threads.
+    let mut all: Vec<_> = (0..200).map(|n| ledger.pay(2 * n % 16, (2 * n + 1) % 16, 1)).collect();
+    all.push(ledger.sign(3, vec![ledger.transfer(3, 0, 5), ledger.transfer(3, 1, 6)]));
+    let rotate = Operation::RotateKeys { user: ledger.users[0], access: common::access(99) };
+    all.push(ledger.sign(0, vec![rotate]));
+    assert!(submit_all(&client(&node), &all).iter().all(succeeded));
+    node.stop().expect("a clean stop");
+    assert_eq!(used(), FastPath::ALL, "a node takes every fast path");
+
+    let child = std::process::Command::new(std::env::current_exe().expect("the test binary"))
+        .args(["--exact", "audit::the_audit_takes_no_fast_path", "--nocapture"])
+        .env(DATA, ledger.data())
+        .output()
+        .expect("the child runs");
+    let output = String::from_utf8_lossy(&child.stdout);
+    assert!(output.contains("202 transactions, fast paths: []"), "{child:?}");
 }
 
 #[test]

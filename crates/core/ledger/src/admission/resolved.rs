@@ -13,6 +13,7 @@
 use crate::admission::{AuthorKeys, PreparedTransaction, VerifiedTransaction};
 use crate::ledger::Ledger;
 use crate::state::table::Slot;
+use kanjo_types::fast_path::FastPath;
 use kanjo_types::{Hash, Operation, UserId, WalletId};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -70,9 +71,10 @@ impl Ledger {
         }
     }
 
-    /// Returns `true` if no user or wallet has changed since the reads were resolved.
+    /// Returns `true` if the reads may be used: no user or wallet has changed since they were
+    /// resolved.
     pub(crate) fn is_current(&self, resolved: &ResolvedReads) -> bool {
-        resolved.generation == self.generation
+        resolved.generation == self.generation && FastPath::ResolvedReads.enter()
     }
 
     /// Reads a wallet whose slot is known.

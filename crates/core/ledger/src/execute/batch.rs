@@ -18,6 +18,7 @@ use crate::execute::commit::StateLocation;
 use crate::execute::{Attempt, TransactionParts, result_of};
 use crate::ledger::{BlockContext, Ledger};
 use crate::state::table::{Row as _, Slot};
+use kanjo_types::fast_path::FastPath;
 use kanjo_types::record::{Record, TransactionRecord};
 use kanjo_types::stored::{Entry, Location};
 use kanjo_types::transaction::RefusalError;
@@ -46,7 +47,7 @@ impl Ledger {
         transactions: impl Iterator<Item = &'a VerifiedTransaction>,
     ) -> Vec<Result<Entry, RefusalError>> {
         let batch = self.conflict_free_transfers(transactions);
-        if batch.len() < 2 {
+        if batch.len() < 2 || !FastPath::SimpleTransfers.enter() {
             return Vec::new();
         }
         let mut entries = Vec::with_capacity(batch.len());

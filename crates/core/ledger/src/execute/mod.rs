@@ -22,6 +22,7 @@ use crate::execute::write_set::{
 use crate::ledger::{BlockContext, Ledger};
 use crate::state::table::Row as _;
 use bytes::Bytes;
+use kanjo_types::fast_path::FastPath;
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::record::{Record, SpentState, StateExtra, TransactionRecord};
 use kanjo_types::stored::{Entry, ImpliedKeys, Location, spent_states};
@@ -147,7 +148,7 @@ impl Ledger {
         let mut ahead = LookAhead::new();
         for (number, operation) in (0u32..).zip(&body.operations) {
             ctx.number = number;
-            if body.operations.len() > 1 {
+            if body.operations.len() > 1 && FastPath::ResolvedReads.enter() {
                 if ahead.is_empty() {
                     let rest = body.operations.get(number as usize..).unwrap_or_default();
                     ahead = self.look_ahead(rest);
@@ -264,7 +265,9 @@ impl Ledger {
     /// Returns the spent states and, for each written state, whether it is the next one that the
     /// operations name.
     pub(crate) fn spent(&self, operations: &[Operation]) -> (Few<[SpentState; 1]>, NamedRows) {
-        if let Some(plain) = self.spent_by_single_transfer(operations) {
+        if FastPath::SimpleTransfers.enter()
+            && let Some(plain) = self.spent_by_single_transfer(operations)
+        {
             return plain;
         }
         let mut walk = ImpliedKeys::new(operations);
