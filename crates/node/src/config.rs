@@ -24,6 +24,9 @@ pub struct Config {
     /// Number of signature verification threads; 0 for one per core. Half as many hash the state
     /// trees of a large block.
     pub verify_threads: usize,
+    /// Whether to keep most user and wallet rows on disk once a table has about two million. This
+    /// saves memory, but payments then wait for disk reads. Off by default.
+    pub spill_rows: bool,
     /// Size of a block log segment, in bytes.
     pub segment_bytes: u64,
     /// Whether to keep a second copy of all rows in the MVCC store, for SQL.
@@ -48,6 +51,7 @@ impl Config {
             block_bytes_max: 8 << 20,
             checkpoint_interval_s: 60,
             verify_threads: 0,
+            spill_rows: false,
             segment_bytes: 64 << 20,
             mvcc: false,
             in_flight_max: 262_144,

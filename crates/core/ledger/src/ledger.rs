@@ -64,19 +64,20 @@ pub struct AccountRows {
     wallets: Chunked<WalletRow>,
 }
 
-/// The users and wallets of a partition, read from a checkpoint. If there are many, most stay in
-/// the file and are loaded on demand.
+/// The users and wallets of a partition, read from a checkpoint. If there are many, most may
+/// stay in the file and be loaded on demand.
 pub struct CheckpointAccounts {
     users: SpillableRows<UserRow>,
     wallets: SpillableRows<WalletRow>,
 }
 
 impl CheckpointAccounts {
-    /// Reads serialized [`AccountRows`]. `source` must be a reader over `file`.
+    /// Reads serialized [`AccountRows`]. If `file` is given, `source` must be a reader over it,
+    /// and rows may stay in it. Otherwise all rows are loaded into memory.
     ///
     /// # Errors
     /// An I/O error from `source`, or an error if the bytes are not valid rows.
-    pub fn read(source: &mut RowReader<'_>, file: &Arc<dyn RowFile>) -> io::Result<Self> {
+    pub fn read(source: &mut RowReader<'_>, file: Option<&Arc<dyn RowFile>>) -> io::Result<Self> {
         let users = SpillableRows::from_checkpoint(source, file)?;
         Ok(Self { users, wallets: SpillableRows::from_checkpoint(source, file)? })
     }

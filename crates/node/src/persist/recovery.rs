@@ -167,6 +167,12 @@ fn open_log(
     Ok(log)
 }
 
+/// Returns the spill file if spilling is enabled. Always removes one left by an earlier run.
+fn open_spill(config: &Config, disk: &Arc<dyn Disk>) -> Option<Arc<dyn Spill>> {
+    let spill = SpillFile::in_dir(Arc::clone(disk), &config.data, "rows.tmp");
+    config.spill_rows.then_some(spill)
+}
+
 /// Opens the single-node ledger in `config.data`. Writes block 0 on the first start.
 pub(crate) fn open(
     config: &Config,
@@ -180,7 +186,7 @@ pub(crate) fn open(
     let voter = data::load_voter(dir, &genesis)?;
     let chain = genesis.chain_id();
     let mut log = open_log(config, &disk, chain, &data::log_path(dir))?;
-    let spill = SpillFile::in_dir(Arc::clone(&disk), dir, "rows.tmp");
+    let spill = open_spill(config, &disk);
     let checkpoints = CheckpointStore::open(disk, &data::checkpoints_path(dir), chain.0.0)?;
     let index = open_index(&data::index_path(dir))?;
     check_nothing_lost(log.next_height(), &checkpoints, index.indexed_height())?;
@@ -191,7 +197,7 @@ pub(crate) fn open(
     }
     let blocks = BlockReader::new(chain, log.reader(), None);
     let kind = WriteLogs::SingleNode { log, voter };
-    restored(genesis, blocks, index, checkpoints, kind, &spill)
+    restored(genesis, blocks, index, checkpoints, kind, spill.as_ref())
 }
 
 /// Opens a cluster member's ledger and recovers the state up to the last certified height. Later
@@ -211,7 +217,7 @@ pub(crate) fn open_member(
     let log = open_log(config, &disk, chain, &data::log_path(dir))?;
     let certificates = open_log(config, &disk, chain, &data::certificates_path(dir))?;
     let mut genesis_log = open_log(config, &disk, chain, &data::genesis_log_path(dir))?;
-    let spill = SpillFile::in_dir(Arc::clone(&disk), dir, "rows.tmp");
+    let spill = open_spill(config, &disk);
     let checkpoints = CheckpointStore::open(disk, &data::checkpoints_path(dir), chain.0.0)?;
     let index = match &retained {
         // The index holds only final blocks, which a rollback never undoes.
@@ -239,7 +245,7 @@ pub(crate) fn open_member(
     if !is_witness(&genesis) {
         return match retained.and_then(|retained| roll_back_retained(retained, &blocks)) {
             Some(restored) => opened(genesis, restored, blocks, index, checkpoints, kind),
-            None => restored(genesis, blocks, index, checkpoints, kind, &spill),
+            None => restored(genesis, blocks, index, checkpoints, kind, spill.as_ref()),
         };
     }
     let (block, ledger, trees) = genesis_block(&genesis);
@@ -268,7 +274,7 @@ fn restored(
     index: Arc<Index>,
     checkpoints: CheckpointStore,
     kind: WriteLogs,
-    spill: &Arc<dyn Spill>,
+    spill: Option<&Arc<dyn Spill>>,
 ) -> Result<RecoveredLedger, OpenLedgerError> {
     let restored =
         run_at_low_priority(|| match restore(&genesis, &blocks, Some(&checkpoints), spill) {
@@ -432,31 +438,35 @@ impl RowFile for CheckpointFile {
     }
 }
 
-/// Reads the transaction count and the accounts at the start of a full checkpoint.
+/// Reads the transaction count and the accounts at the start of a full checkpoint. If `file` is
+/// given, rows may stay in it.
 fn accounts(
     payload: &mut RowReader<'_>,
-    file: Arc<dyn DiskFile>,
+    file: Option<Arc<dyn DiskFile>>,
 ) -> io::Result<(u64, CheckpointAccounts)> {
     let transactions = u64::deserialize_reader(payload)?;
-    let file: Arc<dyn RowFile> = Arc::new(CheckpointFile(file));
-    Ok((transactions, CheckpointAccounts::read(payload, &file)?))
+    let file = file.map(|file| Arc::new(CheckpointFile(file)) as Arc<dyn RowFile>);
+    Ok((transactions, CheckpointAccounts::read(payload, file.as_ref())?))
 }
 
-/// Loads the newest valid checkpoint of a partition that is not above `tip_height`.
+/// Loads the newest valid checkpoint of a partition that is not above `tip_height`. With
+/// `is_lazy`, the rows of large tables stay in the file.
 fn read_checkpoint(
     store: &CheckpointStore,
     partition: u16,
     tip_height: u64,
+    is_lazy: bool,
 ) -> Result<Option<LoadedCheckpoint>, CheckpointError> {
     let take = |payload: &mut Payload<'_>, part: PayloadKind<CheckpointParts>| match part {
         PayloadKind::Full(PayloadLocation { file, offset: at }) => {
             let mut payload = RowReader::new(payload, at);
-            let (transactions, accounts) = accounts(&mut payload, file)?;
+            let (transactions, accounts) = accounts(&mut payload, is_lazy.then_some(file))?;
             let others = OtherRows::read(&mut payload)?;
             Ok((transactions, accounts, Some(others), base_levels(&mut payload)?))
         }
         PayloadKind::Base(PayloadLocation { file, offset: at }) => {
-            let (transactions, accounts) = accounts(&mut RowReader::new(payload, at), file)?;
+            let (transactions, accounts) =
+                accounts(&mut RowReader::new(payload, at), is_lazy.then_some(file))?;
             Ok((transactions, accounts, None, Vec::new()))
         }
         PayloadKind::Incremental((_, accounts, ..)) => {
@@ -505,7 +515,7 @@ fn build_trees(ledger: &Ledger, built: BTreeMap<(Table, u16), BuiltTree>) -> Sta
 }
 
 /// Reads a block and decompresses its new users' keys before their rows are created; see
-/// [`Hint`](kanjo_types::signature::Hint).
+/// [`KeyHint`](kanjo_types::signature::KeyHint).
 fn read_and_cache_keys(blocks: &BlockReader, height: u64) -> Result<Block, HistoryError> {
     let block = blocks.read(height)?;
     let rows = block.entries.iter().flat_map(|entry| &entry.rows).chain(&block.genesis_rows);
@@ -522,26 +532,32 @@ fn restore(
     genesis: &Genesis,
     blocks: &BlockReader,
     checkpoints: Option<&CheckpointStore>,
-    spill: &Arc<dyn Spill>,
+    spill: Option<&Arc<dyn Spill>>,
 ) -> Result<RecoveredState, OpenLedgerError> {
     if blocks.next_height() == 0 {
         // A member whose genesis is not certified yet.
         let (block, mut ledger, trees) = genesis_block(genesis);
-        ledger.spill_to(spill);
+        if let Some(spill) = spill {
+            ledger.spill_to(spill);
+        }
         let membership = ledger.membership().clone();
         let last = SignedHeader { header: block.header, certificate: Certificate::no_votes() };
         let (transactions, bases) = (0, CheckpointBases::default());
         return Ok(RecoveredState { ledger, trees, membership, transactions, last, bases });
     }
     let mut ledger = Ledger::new(genesis);
-    ledger.spill_to(spill);
+    if let Some(spill) = spill {
+        ledger.spill_to(spill);
+    }
     let tip_height = blocks.next_height().saturating_sub(1);
     // The first height that each partition still needs.
     let mut needs_from = [0u64; PARTITIONS];
     let (mut counted_to, mut transactions) = (None, 0u64);
     let (mut built, bases) = (BTreeMap::new(), CheckpointBases::default());
     let read = |partition| {
-        checkpoints.map_or(Ok(None), |store| read_checkpoint(store, partition, tip_height))
+        checkpoints.map_or(Ok(None), |store| {
+            read_checkpoint(store, partition, tip_height, spill.is_some())
+        })
     };
     let partitions: Vec<u16> = (0u16..).take(PARTITIONS).collect();
     map_unordered(&partitions, &read, |partition, found| {

@@ -53,6 +53,10 @@ pub struct NodeArgs {
     /// tunnel or NAT. Can be repeated.
     #[arg(long = "link-via", value_name = "NAME=HOST:PORT", value_parser = parse_peer_override)]
     link_via: Vec<(String, String)>,
+    /// Keep most user and wallet rows on disk once there are about two million. Saves memory, but
+    /// payments then wait for disk reads.
+    #[arg(long)]
+    spill_rows: bool,
     /// Size of a block log segment, in bytes. For tests.
     #[arg(long, hide = true)]
     segment_bytes: Option<u64>,
@@ -195,6 +199,7 @@ impl NodeArgs {
         if let Some(threads) = args.verify_threads {
             config.verify_threads = threads;
         }
+        config.spill_rows |= args.spill_rows;
         if let Some(bytes) = args.segment_bytes {
             config.segment_bytes = bytes;
         }

@@ -146,24 +146,27 @@ impl LazyChunk {
 }
 
 impl<R: Row> SpillableRows<R> {
-    /// Reads a list of rows from a checkpoint. If there are many, most stay in the file.
+    /// Reads a list of rows from a checkpoint. If there are many and `file` is given, most stay in
+    /// it.
     ///
     /// # Errors
     /// An I/O error from `source`, or an error if the bytes are not a valid list of rows.
     pub fn from_checkpoint(
         source: &mut RowReader<'_>,
-        file: &Arc<dyn RowFile>,
+        file: Option<&Arc<dyn RowFile>>,
     ) -> io::Result<Self> {
         let count = u32::deserialize_reader(source)? as usize;
         let mut rows = Self::default();
-        let are_many = count.div_ceil(CHUNK_LEN) > CHUNKS_IN_MEMORY;
-        if are_many {
+        let file = file.filter(|_| count.div_ceil(CHUNK_LEN) > CHUNKS_IN_MEMORY);
+        if file.is_some() {
             rows.init_caches();
         }
         for first in (0..count).step_by(CHUNK_LEN) {
             let length = CHUNK_LEN.min(count - first);
-            let stays = are_many && first + length < count;
-            let found = if stays { rows.try_lazy_chunk(source, file)? } else { None };
+            let found = match file {
+                Some(file) if first + length < count => rows.try_lazy_chunk(source, file)?,
+                _ => None,
+            };
             let chunk = match found {
                 Some(chunk) => chunk,
                 None => {
@@ -235,7 +238,8 @@ mod tests {
         let file = Arc::new(File(Mutex::new(bytes.clone())));
         let mut source = &bytes[BEFORE.len()..];
         let mut source = RowReader::new(&mut source, BEFORE.len() as u64);
-        let rows = SpillableRows::from_checkpoint(&mut source, &(Arc::clone(&file) as _)).unwrap();
+        let rows =
+            SpillableRows::from_checkpoint(&mut source, Some(&(Arc::clone(&file) as _))).unwrap();
         let mut rest = Vec::new();
         source.read_to_end(&mut rest).unwrap();
         assert_eq!(rest, AFTER);
@@ -296,6 +300,17 @@ mod tests {
     }
 
     #[test]
+    fn all_rows_are_loaded_into_memory_without_a_file() {
+        let all = rows();
+        let bytes = borsh::to_vec(&all).unwrap();
+        let mut source = &bytes[..];
+        let rows =
+            SpillableRows::from_checkpoint(&mut RowReader::new(&mut source, 0), None).unwrap();
+        assert_eq!((lazy_chunks(&rows), rows.has_spilled()), (0, false));
+        check(&rows, &all);
+    }
+
+    #[test]
     #[should_panic(expected = "unchanged since startup")]
     fn corrupted_checkpoint_panics() {
         let (rows, file) = saved(&rows());
@@ -310,7 +325,7 @@ mod tests {
         for length in [0, 3, 4, 100, 1_000, 700_000, bytes.len() - 1] {
             let mut source = &bytes[..length];
             let mut source = RowReader::new(&mut source, 0);
-            assert!(SpillableRows::<UserRow>::from_checkpoint(&mut source, &file).is_err());
+            assert!(SpillableRows::<UserRow>::from_checkpoint(&mut source, Some(&file)).is_err());
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Spilling to disk: keeps most user and wallet rows out of memory once there are many.
+//! Spilling to disk: keeps most user and wallet rows out of memory once there are many. It is
+//! off unless [`Ledger::spill_to`](crate::Ledger::spill_to) is called.
 //!
 //! ```text
 //! chunk 0        chunk 1        …   the last chunk
@@ -10,7 +11,7 @@
 //! when a neighbouring leaf is added to the state trees. A ledger with millions of accounts
 //! therefore keeps only their keys in memory, and the rows in a temporary file that is private to
 //! the process. After a restart they are recovered from checkpoints and the log like all other
-//! rows, and most stay in the checkpoint files ([`saved`]).
+//! rows, and most stay in the checkpoint files ([`lazy`]).
 //!
 //! # Invariants
 //! - A read returns exactly what was written, or it panics. Nothing is executed on corrupted rows.
