@@ -1,6 +1,5 @@
-//! Checks that a simple transfer causes no heap allocation of its own between decoding and its
-//! inclusion in a block. Allocations happen only per signature batch, per execution batch and per
-//! block.
+//! Bounds the heap allocations of a simple transfer between decoding and its inclusion in a block.
+//! Its only own allocations are its lists: operations, signatures, spent states and rows.
 //!
 //! This test has its own binary, because the allocator counts for the whole process.
 #![allow(missing_docs, clippy::expect_used, reason = "tests")]
@@ -24,14 +23,14 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 const PAYMENTS: u64 = 8_192;
 const PAYERS: u64 = 64;
 
-/// Runs `work` and asserts that it makes fewer allocations and reallocations than there are
-/// payments.
-fn assert_few_allocations<T>(stage: &str, work: impl FnOnce() -> T) -> T {
+/// Runs `work` and asserts that it makes at most `per_payment` allocations and reallocations for
+/// each payment, plus fewer than one per payment for batches and blocks.
+fn assert_allocations<T>(stage: &str, per_payment: u64, work: impl FnOnce() -> T) -> T {
     let region = Region::new(ALLOCATOR);
     let result = work();
     let calls = region.change().allocations + region.change().reallocations;
     println!("{stage}: {calls} allocations for {PAYMENTS} payments");
-    assert!((calls as u64) < PAYMENTS, "{stage}: {calls} allocations");
+    assert!((calls as u64) < (per_payment + 1) * PAYMENTS, "{stage}: {calls} allocations");
     result
 }
 
@@ -55,7 +54,7 @@ fn payments(genesis: &Genesis, keys: &KeySet, receivers: u64) -> Vec<Bytes> {
 }
 
 #[test]
-fn no_stage_allocates_for_each_payment() {
+fn a_payment_allocates_only_its_lists() {
     let (keys, mut genesis) = (KeySet::single("bank"), common::empty_genesis());
     genesis.users.push(common::genesis_user("bank", &keys));
     genesis.tokens.push(common::genesis_token("JPY", "bank"));
@@ -66,23 +65,23 @@ fn no_stage_allocates_for_each_payment() {
     for receivers in [1, PAYERS] {
         let (mut block, mut ledger, mut trees) = genesis_block(&genesis);
         let raws = payments(&genesis, &keys, receivers);
-        let checked = assert_few_allocations("signatures", || {
+        let checked = assert_allocations("signatures", 2, || {
             check_block(chain, raws, |batch| ledger.look_up(batch))
         });
         let context = BlockContext { height: 1, time_ms: START_MS + 1 };
-        block.entries = assert_few_allocations("execution", || {
+        block.entries = assert_allocations("execution", 2, || {
             let checked = checked.expect("well formed");
             reexecute(&mut ledger, context, checked, &mut |_| Vec::new()).expect("executed")
         });
         assert!(block.entries.iter().all(|entry| entry.result.is_ok()));
-        assert_few_allocations("trees", || {
+        assert_allocations("trees", 0, || {
             trees.update(&ledger.end_block().leaves);
             roots(&block.entries)
         });
         block.header.transactions = u32::try_from(PAYMENTS).expect("few");
-        let bytes = assert_few_allocations("encoding", || encode_block(&block));
+        let bytes = assert_allocations("encoding", 0, || encode_block(&block));
         let read =
-            assert_few_allocations("a follower's decoding", || decode_transactions(&bytes, chain));
+            assert_allocations("a follower's decoding", 0, || decode_transactions(&bytes, chain));
         assert!(read.expect("a block").1.iter().eq(block.entries.iter().map(|entry| &entry.raw)));
     }
 }

@@ -32,7 +32,6 @@ pub mod codec;
 pub mod erased_serde;
 pub mod expression;
 pub mod fast_path;
-mod few;
 pub mod genesis;
 pub mod hash;
 pub mod id;
@@ -55,7 +54,6 @@ mod validate;
 pub use access::{Access, KeySignature, PublicKey};
 pub use amount::Amount;
 pub use block::{Certificate, Header, Receipt, SupplyChange, Vote};
-pub use few::Few;
 pub use genesis::Genesis;
 pub use hash::Hash;
 pub use id::{

@@ -3,7 +3,6 @@
 use crate::access::{Access, KeySignature};
 use crate::amount::Amount;
 use crate::codec;
-use crate::few::Few;
 use crate::hash::{self, Hash, TAG_TRANSACTION, TAG_WITNESS};
 use crate::id::{
     ActionId, BundleId, ChainId, ClaimId, NettingId, PendingId, RelationId, ScheduleId, TokenId,
@@ -476,7 +475,7 @@ pub struct TransactionBody {
     /// A random value that distinguishes otherwise identical transactions.
     pub salt: u64,
     /// 1 … [`OPERATIONS_MAX`] operations, executed atomically.
-    pub operations: Few<[Operation; 1]>,
+    pub operations: Vec<Operation>,
 }
 
 /// A body with its author's signatures.
@@ -488,7 +487,7 @@ pub struct SignedTransaction {
     /// Exactly as many signatures as the author's threshold, in ascending order of key position.
     /// With parties, key positions run through the author's keys and then each party's, and every
     /// signer must meet its own threshold. Empty if the author is [`LEDGER`].
-    pub signatures: Few<[KeySignature; 1]>,
+    pub signatures: Vec<KeySignature>,
 }
 
 /// A refusal, with the field that caused it.

@@ -82,7 +82,7 @@ impl DerefMut for Entries {
 pub(crate) mod tests {
     use super::*;
     use bytes::Bytes;
-    use kanjo_types::{Few, Hash, ResultCode, codec};
+    use kanjo_types::{Hash, ResultCode, codec};
 
     pub(crate) fn entry(raw: Bytes) -> Entry {
         Entry {
@@ -91,7 +91,7 @@ pub(crate) mod tests {
             hash: Hash::ZERO,
             result: ResultCode::Ok,
             failed_operation: None,
-            rows: Few::default(),
+            rows: Vec::new(),
         }
     }
 

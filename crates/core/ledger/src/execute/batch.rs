@@ -22,7 +22,7 @@ use kanjo_types::fast_path::FastPath;
 use kanjo_types::record::{Record, TransactionRecord};
 use kanjo_types::stored::{Entry, Location};
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Few, Hash, Operation, WalletId};
+use kanjo_types::{Hash, Operation, WalletId};
 use smallvec::SmallVec;
 
 /// Maximum batch size. This many hashes fill the widest SIMD registers.
@@ -119,7 +119,7 @@ impl Ledger {
         locations: &mut StateLocations,
     ) -> Entry {
         let parts = TransactionParts::from_verified(transaction, attempt.author_record);
-        let (mut spent, mut rows) = (Few::default(), Few::<[_; 2]>::default());
+        let (mut spent, mut rows) = (Vec::new(), Vec::with_capacity(2));
         if attempt.failure.is_none() {
             let (spends, named) = self.spent(parts.operations);
             spent = spends;

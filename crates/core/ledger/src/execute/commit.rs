@@ -6,7 +6,7 @@ use crate::ledger::Ledger;
 use crate::state::table::{Row as _, Slot};
 use kanjo_types::record::{Record, RowKey, Table, UserRecord, WalletRecord, WalletStateRecord};
 use kanjo_types::stored::{Location, Row, hash_rows};
-use kanjo_types::{Few, Hash, TokenId, UserId, WalletId};
+use kanjo_types::{Hash, TokenId, UserId, WalletId};
 use smallvec::SmallVec;
 
 fn row(record: Record, previous_at: Location) -> Row {
@@ -23,15 +23,10 @@ pub(crate) struct StateLocation {
 impl Ledger {
     /// Creates the new record versions and installs them in the tables. `named` tells, for each
     /// written wallet state, whether it is the next one that the operations name.
-    pub(crate) fn commit(
-        &mut self,
-        at: Location,
-        transaction: Hash,
-        named: &[bool],
-    ) -> Few<[Row; 2]> {
+    pub(crate) fn commit(&mut self, at: Location, transaction: Hash, named: &[bool]) -> Vec<Row> {
         let write_set = std::mem::take(&mut self.write_set);
         let count = write_set.order.len() + write_set.states.iter().count();
-        let mut rows = Few::with_capacity(count);
+        let mut rows = Vec::with_capacity(count);
         for written in &write_set.order {
             let version = match written {
                 WriteKey::User(id) => self.user_row(*id, &write_set, transaction),

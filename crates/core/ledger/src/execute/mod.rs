@@ -27,7 +27,7 @@ use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::record::{Record, SpentState, StateExtra, TransactionRecord};
 use kanjo_types::stored::{Entry, ImpliedKeys, Location, spent_states};
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Few, Hash, Operation, TransactionId, UserId, WalletId};
+use kanjo_types::{Hash, Operation, TransactionId, UserId, WalletId};
 
 /// For each written wallet state, whether it is the next one that the operations name.
 type NamedRows = smallvec::SmallVec<[bool; 2]>;
@@ -73,7 +73,7 @@ impl<'a> TransactionParts<'a> {
         &self,
         block: BlockContext,
         position: u32,
-        spent: Few<[SpentState; 1]>,
+        spent: Vec<SpentState>,
     ) -> TransactionRecord {
         TransactionRecord {
             id: self.id,
@@ -197,7 +197,7 @@ impl Ledger {
         let rows = if failure.is_none() {
             self.commit(Location { height: block.height, position }, hash, &named)
         } else {
-            Few::default()
+            Vec::new()
         };
         let (result, failed_operation) = result_of(failure);
         Entry { raw: parts.raw.clone(), record, hash, result, failed_operation, rows }
@@ -264,7 +264,7 @@ impl Ledger {
 
     /// Returns the spent states and, for each written state, whether it is the next one that the
     /// operations name.
-    pub(crate) fn spent(&self, operations: &[Operation]) -> (Few<[SpentState; 1]>, NamedRows) {
+    pub(crate) fn spent(&self, operations: &[Operation]) -> (Vec<SpentState>, NamedRows) {
         if FastPath::SimpleTransfers.enter()
             && let Some(plain) = self.spent_by_single_transfer(operations)
         {
@@ -289,7 +289,7 @@ impl Ledger {
     fn spent_by_single_transfer(
         &self,
         operations: &[Operation],
-    ) -> Option<(Few<[SpentState; 1]>, NamedRows)> {
+    ) -> Option<(Vec<SpentState>, NamedRows)> {
         let [Operation::Transfer { token, from, to, .. }] = operations else { return None };
         let mut writes = self.write_set.states.iter();
         let (payer, payee) = (writes.next()?, writes.next()?);

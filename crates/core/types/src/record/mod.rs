@@ -9,7 +9,6 @@ pub mod auxiliary;
 
 use crate::access::Access;
 use crate::amount::Amount;
-use crate::few::Few;
 use crate::hash::{self, Hash, TAG_ITEM, TAG_RECORD};
 use crate::id::{NettingId, RelationId, TokenId, TransactionId, UserId, WalletId};
 use crate::membership::Membership;
@@ -430,7 +429,7 @@ pub struct TransactionRecord {
     /// The spent states: first those that the operations pay from, in order of first payment, then
     /// the other changed states in row order ([`crate::stored::spent_states`]). Empty for a failed
     /// transaction.
-    pub spent: Few<[SpentState; 1]>,
+    pub spent: Vec<SpentState>,
 }
 
 /// A version of a row of any table.

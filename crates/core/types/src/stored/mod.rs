@@ -25,7 +25,6 @@
 use crate::amount::Amount;
 use crate::block::{Certificate, Header, Receipt};
 use crate::codec::{self, Compact, DecodeError};
-use crate::few::Few;
 use crate::hash::{self, Hash, TAG_TRANSACTION, TAG_WITNESS};
 use crate::id::{ChainId, TokenId, TransactionId, WalletId};
 use crate::outcome::ResultCode;
@@ -87,7 +86,7 @@ pub struct Entry {
     pub failed_operation: Option<u32>,
     /// The new row versions: first all records other than wallet states, then the wallet states,
     /// each in order of first access.
-    pub rows: Few<[Row; 2]>,
+    pub rows: Vec<Row>,
 }
 
 impl Entry {
@@ -133,7 +132,7 @@ pub fn genesis_receipt(chain: ChainId, rows: usize, rows_root: Hash) -> Receipt 
 }
 
 /// Keys of wallet states.
-pub type StateKeys = Few<[(WalletId, TokenId); 2]>;
+pub type StateKeys = Vec<(WalletId, TokenId)>;
 
 /// Returns the distinct wallet states that `operations` touch, in order of first access.
 #[must_use]
@@ -423,13 +422,12 @@ fn read_entry(
     };
     let author_record = take_value::<Hash>(input)?;
     let spent_count = take_count(input)?;
-    let spent_transactions = (0..spent_count)
-        .map(|_| take_value::<Hash>(input))
-        .collect::<ReadResult<Few<[Hash; 1]>>>()?;
+    let spent_transactions =
+        (0..spent_count).map(|_| take_value::<Hash>(input)).collect::<ReadResult<Vec<Hash>>>()?;
     let row_count = take_count(input)?;
     let operations = &transaction.body.operations;
     let mut implied = ImpliedKeys::new(operations);
-    let mut rows = Few::with_capacity(row_count.min(65_536));
+    let mut rows = Vec::with_capacity(row_count.min(65_536));
     for _ in 0..row_count {
         rows.push(read_row(input, Some(&mut implied))?);
     }
@@ -624,13 +622,13 @@ fn restore_spent(
     operations: &[Operation],
     rows: &[Row],
     transactions: &[Hash],
-) -> ReadResult<Few<[SpentState; 1]>> {
+) -> ReadResult<Vec<SpentState>> {
     let all = rows.iter().filter_map(|row| match &row.record {
         Record::WalletState(state) => Some(((state.wallet, state.token), row, state)),
         _ => None,
     });
     let later = all.clone().filter(|(_, _, state)| state.version > 1);
-    let mut previous: Few<[_; 2]> = later.map(|(key, _, state)| (key, &state.previous)).collect();
+    let mut previous: Vec<_> = later.map(|(key, _, state)| (key, &state.previous)).collect();
     previous.sort_by_key(|(key, _)| *key);
     let previous_of = |key| {
         let after = previous.partition_point(|(other, _)| *other <= key);
@@ -638,7 +636,7 @@ fn restore_spent(
         (*other == key).then_some(**hash)
     };
     let stored_forms = all.map(|(key, row, state)| (key, is_short(row, state)));
-    let states: Few<[Hash; 1]> =
+    let states: Vec<Hash> =
         spent_states(operations, stored_forms).into_iter().filter_map(previous_of).collect();
     if states.len() != transactions.len() {
         return Err(invalid(format!(
