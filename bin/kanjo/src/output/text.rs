@@ -80,30 +80,16 @@ pub fn group_digits(number: &str) -> String {
     out
 }
 
-/// Formats milliseconds since the Unix epoch as ISO 8601 UTC: `2026-11-21T10:45:09.123Z`.
+/// Formats milliseconds since the Unix epoch as ISO 8601 UTC: `2026-11-21T10:45:09.123Z`. A time
+/// beyond the calendar is shown as a number.
 pub fn utc(ms: u64) -> String {
-    let (seconds, millis) = (ms / 1_000, ms % 1_000);
-    let (days, second_of_day) = (seconds / 86_400, seconds % 86_400);
-    let (year, month, day) = civil_from_days(days);
-    let (hour, minute) = (second_of_day / 3_600, second_of_day % 3_600 / 60);
-    let second = second_of_day % 60;
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z")
+    let Ok(time) = time::OffsetDateTime::from_unix_timestamp((ms / 1_000).cast_signed()) else {
+        return format!("{ms} ms after 1970-01-01 UTC");
+    };
+    let (hour, minute, second) = time.to_hms();
+    format!("{}T{hour:02}:{minute:02}:{second:02}.{:03}Z", time.date(), ms % 1_000)
 }
 
-/// Converts days since 1970-01-01 to a Gregorian year, month and day.
-fn civil_from_days(days: u64) -> (u64, u64, u64) {
-    let shifted = days + 719_468;
-    let era = shifted / 146_097;
-    let day_of_era = shifted % 146_097;
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    let year = year_of_era + era * 400 + u64::from(month <= 2);
-    (year, month, day)
-}
 
 /// Parses a duration such as `90s`, `2m`, `1h`, `7d` or `500ms`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
@@ -159,27 +145,15 @@ fn read_time(text: &str) -> Option<u64> {
     };
     let [year, month, day] = fields(date, '-')?;
     let [hour, minute, second] = fields(clock, ':')?;
-    if year < 1970 || hour > 23 || minute > 59 || second > 59 || month == 0 || day == 0 {
-        return None;
-    }
-    let days = days_from_civil(year, month, day)?;
-    // An invalid date, such as 30 February, does not survive the round trip.
-    if civil_from_days(days) != (year, month, day) {
-        return None;
-    }
+    let byte = |field: u64| u8::try_from(field).ok();
+    let month = time::Month::try_from(byte(month)?).ok()?;
+    let date = time::Date::from_calendar_date(year.try_into().ok()?, month, byte(day)?).ok()?;
+    let time = date.with_hms(byte(hour)?, byte(minute)?, byte(second)?).ok()?;
+    let seconds = u64::try_from(time.assume_utc().unix_timestamp()).ok()?;
     let millis = digits(fraction, 3)? * [100, 10, 1].get(fraction.len() - 1)?;
-    Some((((days * 24 + hour) * 60 + minute) * 60 + second) * 1_000 + millis)
+    Some(seconds * 1_000 + millis)
 }
 
-/// Converts a Gregorian date to days since 1970-01-01. Returns `None` for earlier dates.
-fn days_from_civil(year: u64, month: u64, day: u64) -> Option<u64> {
-    let year = if month <= 2 { year - 1 } else { year };
-    let month_from_march = if month > 2 { month - 3 } else { month + 9 };
-    let (era, year_of_era) = (year / 400, year % 400);
-    let day_of_year = (153 * month_from_march + 2) / 5 + day - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    (era * 146_097 + day_of_era).checked_sub(719_468)
-}
 
 /// A time given on the command line: absolute (RFC 3339) or relative to now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -312,6 +286,7 @@ mod tests {
         assert_eq!(utc(1_709_251_199_999), "2024-02-29T23:59:59.999Z");
         assert_eq!(utc(1_795_257_909_123), "2026-11-21T10:45:09.123Z");
         assert_eq!(utc(4_107_542_400_000), "2100-03-01T00:00:00.000Z");
+        assert_eq!(utc(u64::MAX), "18446744073709551615 ms after 1970-01-01 UTC");
     }
 
     #[test]

@@ -1,35 +1,32 @@
 //! Human-readable formatting of times and durations.
 
 use std::fmt;
+use time::OffsetDateTime;
 
-/// Displays milliseconds since 1970 as `2026-01-31 23:59:59.999 UTC`.
+/// Displays milliseconds since 1970 as `2026-01-31 23:59:59.999 UTC`, or as a number if the
+/// time is beyond the calendar.
 pub(crate) struct Utc(pub u64);
 
-/// Displays days since 1970-01-01 as `2026-01-31`.
+/// Displays days since 1970-01-01 as `2026-01-31`, or as a number if the day is beyond the
+/// calendar.
 pub(crate) struct Date(pub i64);
 
 impl fmt::Display for Date {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Howard Hinnant's `civil_from_days`: years begin in March, and an era has 400 years.
-        let shifted = self.0 + 719_468;
-        let (era, day) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
-        let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-        let day_of_year = day - (365 * year + year / 4 - year / 100);
-        let month_from_march = (5 * day_of_year + 2) / 153;
-        let day_of_month = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-        let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-        let year = era * 400 + year + i64::from(month <= 2);
-        write!(f, "{year:04}-{month:02}-{day_of_month:02}")
+        match self.0.checked_mul(86_400).map(OffsetDateTime::from_unix_timestamp) {
+            Some(Ok(time)) => write!(f, "{}", time.date()),
+            _ => write!(f, "{} days from 1970-01-01", self.0),
+        }
     }
 }
 
 impl fmt::Display for Utc {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (days, ms) = (self.0 / 86_400_000, self.0 % 86_400_000);
-        let (hour, minute) = (ms / 3_600_000, ms / 60_000 % 60);
-        let (second, rest) = (ms / 1_000 % 60, ms % 1_000);
-        write!(f, "{} ", Date(i64::try_from(days).unwrap_or(0)))?;
-        write!(f, "{hour:02}:{minute:02}:{second:02}.{rest:03} UTC")
+        let Ok(time) = OffsetDateTime::from_unix_timestamp((self.0 / 1_000).cast_signed()) else {
+            return write!(f, "{} ms after 1970-01-01 UTC", self.0);
+        };
+        let (hour, minute, second) = time.to_hms();
+        write!(f, "{} {hour:02}:{minute:02}:{second:02}.{:03} UTC", time.date(), self.0 % 1_000)
     }
 }
 
@@ -64,7 +61,14 @@ mod tests {
             assert_eq!(Utc(time_ms).to_string(), text);
         }
         assert_eq!(Date(-1).to_string(), "1969-12-31");
-        assert!(Utc(u64::MAX).to_string().ends_with("UTC"));
+    }
+
+    #[test]
+    fn times_beyond_the_calendar_are_shown_as_numbers() {
+        assert_eq!(Utc(u64::MAX).to_string(), "18446744073709551615 ms after 1970-01-01 UTC");
+        for days in [i64::MIN, i32::MIN.into(), i32::MAX.into(), i64::MAX] {
+            assert_eq!(Date(days).to_string(), format!("{days} days from 1970-01-01"));
+        }
     }
 
     #[test]
