@@ -10,7 +10,7 @@
 //! Integers are little-endian and member numbers are in ascending order. The index is not encoded:
 //! it is the entry's height in the block log.
 
-use crate::bytes::{DecodeError, Input};
+use kanjo_store::cursor::{DecodeError, Cursor};
 use crate::types::{EntryId, Leader, Voters, entry_id};
 use bytes::Bytes;
 use kanjo_types::block::proposal_digest;
@@ -253,7 +253,7 @@ impl Entry {
             let found = stored.len();
             return Err(malformed(format!("{found} bytes; at most {ENTRY_BYTES_MAX} are allowed")));
         }
-        let mut input = Input::new("entry", stored.clone());
+        let mut input = Cursor::new("entry", &stored);
         let format = input.u8()?;
         if format != ENTRY_FORMAT {
             return Err(malformed(format!(
@@ -263,7 +263,7 @@ impl Entry {
         let kind = input.u8()?;
         let (term, proposer) = (input.u64()?, input.u16()?);
         let signature = Some(input.array::<64>()?);
-        let content = Content::decode(kind, input.rest())?;
+        let content = Content::decode(kind, stored.slice_ref(input.rest()))?;
         let (id, digest) = (entry_id(term, index), OnceLock::new());
         Ok(Self { id, proposer, signature, digest, content, stored })
     }
@@ -286,7 +286,7 @@ fn append_numbers(numbers: impl Iterator<Item = u64>, out: &mut Vec<u8>) {
     numbers.iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
 }
 
-fn take_numbers(input: &mut Input) -> Result<BTreeSet<u64>, DecodeError> {
+fn take_numbers(input: &mut Cursor<'_>) -> Result<BTreeSet<u64>, DecodeError> {
     let count = input.u16()?;
     if usize::from(count) > MEMBERS_MAX {
         return Err(input.error(format!("{count} members; at most {MEMBERS_MAX} are allowed")));
@@ -317,7 +317,7 @@ pub fn encode_voters(voters: &Voters) -> Vec<u8> {
 /// # Errors
 /// Returns [`DecodeError`] if the bytes are not a valid configuration.
 pub fn decode_voters(bytes: Bytes) -> Result<Voters, DecodeError> {
-    let mut input = Input::new("voters", bytes);
+    let mut input = Cursor::new("voters", &bytes);
     let count = input.u8()?;
     if count > 2 {
         return Err(input.error(format!("{count} sets of voters")));

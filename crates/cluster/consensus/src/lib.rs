@@ -28,7 +28,6 @@
 #![forbid(unsafe_code)]
 
 pub mod aggregator;
-mod bytes;
 pub mod entry;
 pub mod log;
 mod network;
@@ -40,5 +39,5 @@ pub mod types;
 pub mod vote;
 mod wire;
 
-pub use crate::bytes::DecodeError;
+pub use kanjo_store::cursor::DecodeError;
 pub use kanjo_transport::bus;

@@ -6,7 +6,7 @@
 //! ```
 //! Integers are little-endian.
 
-use crate::bytes::{DecodeError, Input};
+use kanjo_store::cursor::{DecodeError, Cursor};
 use bytes::Bytes;
 use kanjo_types::block::Vote;
 use kanjo_types::hash::Hash;
@@ -39,7 +39,7 @@ impl SignedVote {
         out.extend_from_slice(&self.vote.signature);
     }
 
-    fn take(input: &mut Input) -> Result<Self, DecodeError> {
+    fn take(input: &mut Cursor<'_>) -> Result<Self, DecodeError> {
         let (epoch, height, header) = (input.u64()?, input.u64()?, Hash(input.array()?));
         let (voter, answer, signature) = (input.u16()?, Hash(input.array()?), input.array()?);
         Ok(Self { epoch, height, header, vote: Vote { voter, answer, signature } })
@@ -61,7 +61,7 @@ pub fn encode_votes(votes: &[SignedVote]) -> Bytes {
 /// # Errors
 /// Returns [`DecodeError`] if the message is malformed.
 pub fn decode_votes(bytes: Bytes) -> Result<Vec<SignedVote>, DecodeError> {
-    let mut input = Input::new("votes", bytes);
+    let mut input = Cursor::new("votes", &bytes);
     let count = usize::from(input.u16()?);
     if count > VOTES_MAX {
         return Err(input.error(format!("{count} votes; at most {VOTES_MAX} are allowed")));

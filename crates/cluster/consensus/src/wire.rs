@@ -18,7 +18,7 @@
 //! ```
 //! Entry indexes are implicit: they follow `prev` consecutively.
 
-use crate::bytes::{DecodeError, Input};
+use kanjo_store::cursor::{DecodeError, Cursor};
 use crate::entry::{ENTRY_BYTES_MAX, Entry};
 use crate::types::{EntryId, LeaderVote, Types, entry_id};
 use bytes::Bytes;
@@ -53,14 +53,14 @@ pub(crate) enum ElectKind {
 impl ElectKind {
     /// Splits a request into its kind and its body.
     pub(crate) fn take(body: Bytes) -> Result<(Self, Bytes), DecodeError> {
-        let mut input = Input::new("elect", body);
+        let mut input = Cursor::new("elect", &body);
         let kind = match input.u8()? {
             0 => Self::Heartbeat,
             1 => Self::Vote,
             2 => Self::PreVote,
             other => return Err(input.error(format!("unknown kind {other}"))),
         };
-        Ok((kind, input.rest()))
+        Ok((kind, body.slice_ref(input.rest())))
     }
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn append_vote(vote: &LeaderVote, out: &mut Vec<u8>) {
     out.push(u8::from(vote.is_committed()));
 }
 
-pub(crate) fn take_vote(input: &mut Input) -> Result<LeaderVote, DecodeError> {
+pub(crate) fn take_vote(input: &mut Cursor<'_>) -> Result<LeaderVote, DecodeError> {
     let (term, number) = (input.u64()?, u64::from(input.u16()?));
     let leader = leader_id_std::LeaderId::new(term, number);
     Ok(LeaderVote::from_leader_id(leader, input.flag()?))
@@ -90,7 +90,7 @@ fn append_id(id: Option<&EntryId>, out: &mut Vec<u8>) {
     }
 }
 
-fn take_id(input: &mut Input) -> Result<Option<EntryId>, DecodeError> {
+fn take_id(input: &mut Cursor<'_>) -> Result<Option<EntryId>, DecodeError> {
     if !input.flag()? {
         return Ok(None);
     }
@@ -134,7 +134,7 @@ pub(crate) fn encode_append<R: AsyncRuntime>(
 pub(crate) fn decode_append<R: AsyncRuntime>(
     body: Bytes,
 ) -> Result<AppendEntriesRequest<Types<R>>, DecodeError> {
-    let mut input = Input::new("append", body);
+    let mut input = Cursor::new("append", &body);
     let vote = take_vote(&mut input)?;
     let (prev_log_id, leader_commit) = (take_id(&mut input)?, take_id(&mut input)?);
     let count = input.u32()?;
@@ -148,7 +148,7 @@ pub(crate) fn decode_append<R: AsyncRuntime>(
     let mut entries = Vec::new();
     for _ in 0..count {
         let length = usize::try_from(input.u32()?).unwrap_or(usize::MAX);
-        let entry = Entry::decode(index, input.take(length)?)?;
+        let entry = Entry::decode(index, body.slice_ref(input.take(length)?))?;
         entries.push(entry);
         index = index.checked_add(1).ok_or_else(|| input.error("log index overflow"))?;
     }
@@ -178,7 +178,7 @@ pub(crate) fn encode_append_response<R: AsyncRuntime>(
 pub(crate) fn decode_append_response<R: AsyncRuntime>(
     body: Bytes,
 ) -> Result<AppendEntriesResponse<Types<R>>, DecodeError> {
-    let mut input = Input::new("append response", body);
+    let mut input = Cursor::new("append response", &body);
     let response = match input.u8()? {
         0 => AppendEntriesResponse::Success,
         1 => AppendEntriesResponse::Conflict,
@@ -204,7 +204,7 @@ pub(crate) fn encode_vote_request<R: AsyncRuntime>(
 pub(crate) fn decode_vote_request<R: AsyncRuntime>(
     body: Bytes,
 ) -> Result<VoteRequest<Types<R>>, DecodeError> {
-    let mut input = Input::new("vote request", body);
+    let mut input = Cursor::new("vote request", &body);
     let vote = take_vote(&mut input)?;
     let last_log_id = take_id(&mut input)?;
     let leadership_transfer = input.flag()?;
@@ -223,7 +223,7 @@ pub(crate) fn encode_vote_response<R: AsyncRuntime>(response: &VoteResponse<Type
 pub(crate) fn decode_vote_response<R: AsyncRuntime>(
     body: Bytes,
 ) -> Result<VoteResponse<Types<R>>, DecodeError> {
-    let mut input = Input::new("vote response", body);
+    let mut input = Cursor::new("vote response", &body);
     let vote = take_vote(&mut input)?;
     let vote_granted = input.flag()?;
     let last_log_id = take_id(&mut input)?;
@@ -242,7 +242,7 @@ pub(crate) fn encode_transfer<R: AsyncRuntime>(request: &TransferLeaderRequest<T
 pub(crate) fn decode_transfer<R: AsyncRuntime>(
     body: Bytes,
 ) -> Result<TransferLeaderRequest<Types<R>>, DecodeError> {
-    let mut input = Input::new("transfer", body);
+    let mut input = Cursor::new("transfer", &body);
     let from = take_vote(&mut input)?;
     let to = u64::from(input.u16()?);
     let last = take_id(&mut input)?;
@@ -273,7 +273,7 @@ pub(crate) fn encode_transfer_response<R: AsyncRuntime>(
 pub(crate) fn decode_transfer_response<R: AsyncRuntime>(
     body: Bytes,
 ) -> Result<TransferLeaderResponse<Types<R>>, DecodeError> {
-    let mut input = Input::new("transfer response", body);
+    let mut input = Cursor::new("transfer response", &body);
     let response = match input.u8()? {
         0 => Ok(()),
         1 => {

@@ -1,43 +1,6 @@
-//! Bounds-checked little-endian decoding of untrusted input, and checksum helpers.
+//! Checksums of small files and headers, and hexadecimal formatting.
 
-/// A cursor over untrusted bytes. Reads return `None` at the end of the input.
-pub(crate) struct Bytes<'a> {
-    rest: &'a [u8],
-}
-
-impl<'a> Bytes<'a> {
-    pub(crate) fn new(bytes: &'a [u8]) -> Self {
-        Self { rest: bytes }
-    }
-
-    pub(crate) fn remaining(&self) -> usize {
-        self.rest.len()
-    }
-
-    pub(crate) fn take(&mut self, len: usize) -> Option<&'a [u8]> {
-        let (head, tail) = self.rest.split_at_checked(len)?;
-        self.rest = tail;
-        Some(head)
-    }
-
-    pub(crate) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (head, tail) = self.rest.split_first_chunk::<N>()?;
-        self.rest = tail;
-        Some(*head)
-    }
-
-    pub(crate) fn u16(&mut self) -> Option<u16> {
-        self.array().map(u16::from_le_bytes)
-    }
-
-    pub(crate) fn u32(&mut self) -> Option<u32> {
-        self.array().map(u32::from_le_bytes)
-    }
-
-    pub(crate) fn u64(&mut self) -> Option<u64> {
-        self.array().map(u64::from_le_bytes)
-    }
-}
+use crate::cursor::Cursor;
 
 /// Returns BLAKE3 truncated to 16 bytes, which is enough to detect accidental corruption.
 pub(crate) fn checksum(bytes: &[u8]) -> [u8; 16] {
@@ -55,13 +18,13 @@ pub(crate) fn verified_body<'a>(
     bytes: &'a [u8],
     magic: &[u8; 8],
     version: u16,
-) -> Option<Bytes<'a>> {
+) -> Option<Cursor<'a>> {
     let (body, sum) = bytes.split_last_chunk::<16>()?;
-    let mut bytes = Bytes::new(body);
+    let mut bytes = Cursor::new("file", body);
     let is_valid = checksum(body) == *sum
-        && bytes.array()? == *magic
-        && bytes.u16()? == version
-        && bytes.u16()? == 0;
+        && bytes.array().ok()? == *magic
+        && bytes.u16().ok()? == version
+        && bytes.u16().ok()? == 0;
     is_valid.then_some(bytes)
 }
 

@@ -23,7 +23,8 @@
 //! - A file is immutable once renamed, so a node may keep reading from it ([`PayloadLocation`]).
 
 use crate::ChainId;
-use crate::bytes::{Bytes, hex};
+use crate::bytes::hex;
+use crate::cursor::Cursor;
 use crate::disk::{Disk, DiskFile, SYNC_CHUNK_BYTES, create_dir_durably};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -198,16 +199,16 @@ fn read<T>(
     let mut source = HashingReader { source, hasher: blake3::Hasher::new() };
     let mut header = [0; HEADER_BYTES];
     source.read_exact(&mut header).map_err(failed)?;
-    let mut fields = Bytes::new(&header);
-    if fields.array().ok_or_else(short)? != MAGIC {
+    let mut fields = Cursor::new("checkpoint header", &header);
+    if fields.array().map_err(|_| short())? != MAGIC {
         return Err(DecodeError::NotACheckpoint("it does not start with KANJOCKP"));
     }
-    let version = fields.u16().ok_or_else(short)?;
+    let version = fields.u16().map_err(|_| short())?;
     if version != VERSION {
         return Err(DecodeError::Version(version));
     }
     let mut parse = || -> Option<_> {
-        Some((fields.u16()?, fields.u32()?, fields.array::<32>()?, fields.u64()?))
+        Some((fields.u16().ok()?, fields.u32().ok()?, fields.array::<32>().ok()?, fields.u64().ok()?))
     };
     let (partition, kind, chain_id, height) = parse().ok_or_else(short)?;
     let mut base = [0; 8];

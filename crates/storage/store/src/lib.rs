@@ -30,6 +30,7 @@
 
 mod bytes;
 pub mod checkpoint;
+pub mod cursor;
 pub mod disk;
 pub mod faults;
 pub mod index;

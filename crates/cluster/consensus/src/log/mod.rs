@@ -22,7 +22,7 @@ mod writer;
 pub(crate) use voters::VoterHistory;
 pub use writer::WriteMode;
 
-use crate::bytes::Input;
+use kanjo_store::cursor::Cursor;
 use crate::entry::{ENTRY_BYTES_MAX, Entry};
 use crate::traits::{ProposalRequest, ProposalSigner};
 use crate::types::{EntryId, LeaderVote, Types};
@@ -244,7 +244,7 @@ impl<R: AsyncRuntime> Log<R> {
         let open = |name| SlotFile::open(files.clone(), &dir.join(name)).map_err(io::Error::other);
         let (vote, stored) = open("leader.slot")?;
         let stored = stored.map(|bytes| {
-            let mut input = Input::new("election vote", bytes.into());
+            let mut input = Cursor::new("election vote", &bytes);
             take_vote(&mut input).map_err(io::Error::other)
         });
         let state = State {

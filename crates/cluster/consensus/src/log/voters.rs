@@ -6,7 +6,7 @@
 //! ```
 
 use super::LogReader;
-use crate::bytes::{DecodeError, Input};
+use kanjo_store::cursor::{DecodeError, Cursor};
 use crate::entry::{Content, decode_voters, encode_voters};
 use crate::types::{StoredVoters, entry_id};
 use kanjo_store::slots::{PAYLOAD_BYTES_MAX, SlotFile};
@@ -95,12 +95,12 @@ fn encode(changes: &[StoredVoters]) -> Vec<u8> {
 }
 
 fn decode(bytes: Vec<u8>) -> Result<Vec<StoredVoters>, DecodeError> {
-    let mut input = Input::new("membership history", bytes.into());
+    let mut input = Cursor::new("membership history", &bytes);
     let mut changes = Vec::new();
     while input.end().is_err() && changes.len() < HISTORY_MAX {
         let (term, index) = (input.u64()?, input.u64()?);
         let length = usize::from(input.u16()?);
-        let voters = decode_voters(input.take(length)?)?;
+        let voters = decode_voters(input.take(length)?.to_vec().into())?;
         changes.push(StoredVoters::new(Some(entry_id(term, index)), voters));
     }
     input.end()?;

@@ -10,7 +10,7 @@
 
 use bytes::Bytes;
 use kanjo_consensus::entry::{
-    Content, ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES, Entry, Proposal, decode_voters, encode_voters,
+    Content, ENTRY_BYTES_MAX, ENTRY_FORMAT, ENTRY_HEAD_BYTES, Entry, Proposal, decode_voters, encode_voters,
 };
 use kanjo_consensus::types::{Voters, entry_id};
 use kanjo_types::block::{Certificate, HEADER_VERSION, Header};
@@ -152,11 +152,14 @@ proptest! {
     #[test]
     fn decoding_arbitrary_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..300), kind in 0u8..3) {
         let _ = Entry::decode(1, bytes.clone().into());
-        let mut entry = vec![2, kind];
-        entry.extend(bytes);
-        if let Ok(read) = Entry::decode(1, entry.clone().into()) {
-            prop_assert_eq!(read.stored(), &Bytes::from(entry));
-            prop_assert!(matches!(read.content(), Content::Blank | Content::Block(_) | Content::Voters(_)));
+        let entry = Bytes::from([&[ENTRY_FORMAT, kind], &bytes[..]].concat());
+        // Random content is rarely valid, so also try the head alone, which is a blank entry.
+        for entry in [entry.slice(..entry.len().min(ENTRY_HEAD_BYTES)), entry] {
+            let is_blank = kind == 0 && entry.len() == ENTRY_HEAD_BYTES;
+            match Entry::decode(1, entry.clone()) {
+                Ok(read) => prop_assert_eq!(read.stored(), &entry),
+                Err(error) => prop_assert!(!is_blank, "{error}"),
+            }
         }
     }
 }

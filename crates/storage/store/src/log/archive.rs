@@ -89,14 +89,14 @@ impl ArchiveStub {
     /// Decodes a stub. Returns `None` if it is corrupt.
     pub(crate) fn decode(bytes: &[u8], chain_id: &ChainId) -> Option<Self> {
         let mut bytes = verified_body(bytes, &MAGIC, VERSION)?;
-        let (path_len, table_len) = (bytes.u32()? as usize, bytes.u32()? as usize);
-        let header = SegmentHeader::decode(bytes.take(SEGMENT_HEADER_BYTES)?).ok()?;
+        let (path_len, table_len) = (bytes.u32().ok()? as usize, bytes.u32().ok()? as usize);
+        let header = SegmentHeader::decode(bytes.take(SEGMENT_HEADER_BYTES).ok()?).ok()?;
         let end =
-            Position { height: bytes.u64()?, sequence: bytes.u64()?, previous_id: bytes.array()? };
-        let path = std::str::from_utf8(bytes.take(path_len)?).ok()?;
-        let mut table = sidecar::decode(bytes.take(table_len)?, chain_id)?;
+            Position { height: bytes.u64().ok()?, sequence: bytes.u64().ok()?, previous_id: bytes.array().ok()? };
+        let path = std::str::from_utf8(bytes.take(path_len).ok()?).ok()?;
+        let mut table = sidecar::decode(bytes.take(table_len).ok()?, chain_id)?;
         let same = (table.start, table.next.height) == (header.start, end.height);
-        if !same || table.next.previous_id != end.previous_id || bytes.remaining() != 0 {
+        if !same || table.next.previous_id != end.previous_id || !bytes.rest().is_empty() {
             return None;
         }
         table.next.sequence = end.sequence;

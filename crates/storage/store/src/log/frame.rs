@@ -19,7 +19,8 @@
 //! With the sector tags removed, the payload holds for each block: height `u64`, header hash (32
 //! bytes), length `u32` and the block's bytes. All integers are little-endian.
 
-use crate::bytes::{Bytes, checksum};
+use crate::bytes::checksum;
+use crate::cursor::Cursor;
 use crate::disk::SECTOR_BYTES;
 use crate::log::sector::{
     FRAME_SECTORS_MAX, SECTOR_DATA_BYTES, SectorWriter, TAG_BYTES, Tag, is_blank,
@@ -208,27 +209,27 @@ impl FrameHeader {
 
     fn decode_written(sector: &[u8]) -> Option<Result<Self, FrameError>> {
         let tag = Tag::decode(sector)?;
-        let mut bytes = Bytes::new(sector);
-        let summed = bytes.take(SUMMED_BYTES)?;
-        let id: FrameId = bytes.array()?;
-        let mut bytes = Bytes::new(summed);
-        bytes.take(TAG_BYTES)?;
-        if bytes.array()? != MAGIC || checksum(summed) != id || !tag.starts_frame() {
+        let mut bytes = Cursor::new("frame", sector);
+        let summed = bytes.take(SUMMED_BYTES).ok()?;
+        let id: FrameId = bytes.array().ok()?;
+        let mut bytes = Cursor::new("frame", summed);
+        bytes.take(TAG_BYTES).ok()?;
+        if bytes.array().ok()? != MAGIC || checksum(summed) != id || !tag.starts_frame() {
             return None;
         }
-        let version = bytes.u16()?;
+        let version = bytes.u16().ok()?;
         if version != FRAME_VERSION {
             return Some(Err(FrameError::Version(version)));
         }
-        bytes.u16()?;
+        bytes.u16().ok()?;
         let header = Self {
-            sequence: bytes.u64()?,
-            first_height: bytes.u64()?,
-            block_count: bytes.u32()?,
-            sectors: bytes.u32()?,
-            payload_bytes: bytes.u64()?,
-            previous_id: bytes.array()?,
-            body_hash: bytes.array()?,
+            sequence: bytes.u64().ok()?,
+            first_height: bytes.u64().ok()?,
+            block_count: bytes.u32().ok()?,
+            sectors: bytes.u32().ok()?,
+            payload_bytes: bytes.u64().ok()?,
+            previous_id: bytes.array().ok()?,
+            body_hash: bytes.array().ok()?,
             id,
         };
         Some(header.check(tag))
@@ -298,18 +299,18 @@ fn parse_entries(header: &FrameHeader, payload: &[u8]) -> Result<Vec<Entry>, Fra
     let ends_early = FrameError::Content("the payload ends inside a block");
     let possible = payload.len() / BLOCK_PREFIX_BYTES;
     let mut entries = Vec::with_capacity(possible.min(header.block_count as usize));
-    let mut bytes = Bytes::new(payload);
+    let mut bytes = Cursor::new("frame", payload);
     for index in 0..u64::from(header.block_count) {
-        if bytes.u64().ok_or(ends_early)? != header.first_height + index {
+        if bytes.u64().map_err(|_| ends_early)? != header.first_height + index {
             return Err(FrameError::Content("heights are not consecutive"));
         }
-        let header_hash = bytes.array().ok_or(ends_early)?;
-        let len = bytes.u32().ok_or(ends_early)? as usize;
-        let start = payload.len() - bytes.remaining();
-        bytes.take(len).ok_or(ends_early)?;
+        let header_hash = bytes.array().map_err(|_| ends_early)?;
+        let len = bytes.u32().map_err(|_| ends_early)? as usize;
+        let start = payload.len() - bytes.rest().len();
+        bytes.take(len).map_err(|_| ends_early)?;
         entries.push(Entry { start, len, header_hash });
     }
-    if bytes.remaining() != 0 {
+    if !bytes.rest().is_empty() {
         return Err(FrameError::Content("trailing bytes after the last block"));
     }
     Ok(entries)

@@ -11,7 +11,7 @@
 //!       └──────┴────────┴──────────────┴───────────────────────────────────┘
 //! ```
 
-use crate::bytes::Bytes;
+use crate::cursor::Cursor;
 use crate::disk::SECTOR_BYTES;
 
 /// Size of a tag.
@@ -67,7 +67,7 @@ impl Tag {
 
     /// Decodes a tag. Returns `None` if the sector is too short or the kind is unknown.
     pub(crate) fn decode(sector: &[u8]) -> Option<Self> {
-        let [kind, i0, i1, i2, s0, s1, s2, s3] = Bytes::new(sector).array()?;
+        let [kind, i0, i1, i2, s0, s1, s2, s3] = Cursor::new("sector", sector).array().ok()?;
         if ![KIND_ONLY, KIND_FIRST, KIND_BODY, KIND_LAST].contains(&kind) {
             return None;
         }

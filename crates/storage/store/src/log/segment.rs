@@ -17,7 +17,8 @@
 //! sequence` was synced.
 
 use crate::ChainId;
-use crate::bytes::{Bytes, checksum};
+use crate::bytes::checksum;
+use crate::cursor::Cursor;
 use crate::disk::SECTOR_BYTES;
 use crate::log::table::Position;
 
@@ -71,15 +72,15 @@ impl SegmentHeader {
     }
 
     fn decode_inner(sector: &[u8]) -> Option<Result<Self, SegmentHeaderError>> {
-        let mut bytes = Bytes::new(sector);
-        let summed = bytes.take(SUMMED_BYTES)?;
-        let sum: [u8; 16] = bytes.array()?;
-        let mut bytes = Bytes::new(summed);
-        if bytes.array()? != MAGIC {
+        let mut bytes = Cursor::new("segment header", sector);
+        let summed = bytes.take(SUMMED_BYTES).ok()?;
+        let sum: [u8; 16] = bytes.array().ok()?;
+        let mut bytes = Cursor::new("segment header", summed);
+        if bytes.array().ok()? != MAGIC {
             return Some(Err(SegmentHeaderError::Damaged("it does not start with KANJOSEG")));
         }
         // Check the version first: a later format may store its checksum elsewhere.
-        let version = bytes.u16()?;
+        let version = bytes.u16().ok()?;
         if version != SEGMENT_VERSION {
             return Some(Err(SegmentHeaderError::Version(version)));
         }
@@ -87,17 +88,17 @@ impl SegmentHeader {
             let what = "the segment header does not match its checksum";
             return Some(Err(SegmentHeaderError::Damaged(what)));
         }
-        bytes.u16()?;
-        if bytes.u32()? != SECTOR_BYTES as u32 {
+        bytes.u16().ok()?;
+        if bytes.u32().ok()? != SECTOR_BYTES as u32 {
             let what = "the sector size is not 512";
             return Some(Err(SegmentHeaderError::Damaged(what)));
         }
-        let chain_id = bytes.array()?;
-        let height = bytes.u64()?;
-        let sequence = bytes.u64()?;
-        let previous_first_height = Some(bytes.u64()?).filter(|height| *height != NO_PREVIOUS);
-        let start = Position { height, sequence, previous_id: bytes.array()? };
-        let file_bytes = bytes.u64()?;
+        let chain_id = bytes.array().ok()?;
+        let height = bytes.u64().ok()?;
+        let sequence = bytes.u64().ok()?;
+        let previous_first_height = Some(bytes.u64().ok()?).filter(|height| *height != NO_PREVIOUS);
+        let start = Position { height, sequence, previous_id: bytes.array().ok()? };
+        let file_bytes = bytes.u64().ok()?;
         Some(Ok(Self { chain_id, start, previous_first_height, file_bytes }))
     }
 }

@@ -55,27 +55,27 @@ pub(crate) fn encode(table: &FrameTable, chain_id: &ChainId) -> Vec<u8> {
 /// Decodes a sidecar. Returns `None` if it must be rebuilt. Never panics.
 pub(crate) fn decode(bytes: &[u8], chain_id: &ChainId) -> Option<FrameTable> {
     let mut bytes = verified_body(bytes, &MAGIC, VERSION)?;
-    let frames = bytes.u32()? as usize;
-    let blocks = bytes.u32()? as usize;
-    if bytes.array()? != *chain_id {
+    let frames = bytes.u32().ok()? as usize;
+    let blocks = bytes.u32().ok()? as usize;
+    if bytes.array().ok()? != *chain_id {
         return None;
     }
     let start =
-        Position { height: bytes.u64()?, sequence: bytes.u64()?, previous_id: bytes.array()? };
-    let last_id = bytes.array()?;
+        Position { height: bytes.u64().ok()?, sequence: bytes.u64().ok()?, previous_id: bytes.array().ok()? };
+    let last_id = bytes.array().ok()?;
     let expected = frames.checked_mul(FRAME_ENTRY_BYTES)?.checked_add(blocks.checked_mul(32)?)?;
-    if bytes.remaining() != expected {
+    if bytes.rest().len() != expected {
         return None;
     }
     start.height.checked_add(u64::from(u32::MAX).checked_mul(frames as u64)?)?;
     start.sequence.checked_add(frames as u64)?;
     let mut table = FrameTable::new(start);
     for _ in 0..frames {
-        let (start_sector, sectors) = (bytes.u32()?, bytes.u32()?);
-        table.push_entry(start_sector, sectors, bytes.u32()?, last_id);
+        let (start_sector, sectors) = (bytes.u32().ok()?, bytes.u32().ok()?);
+        table.push_entry(start_sector, sectors, bytes.u32().ok()?, last_id);
     }
     for _ in 0..blocks {
-        table.hashes.push(bytes.array()?);
+        table.hashes.push(bytes.array().ok()?);
     }
     (table.hashes.len() as u64 == table.next.height - table.start.height).then_some(table)
 }

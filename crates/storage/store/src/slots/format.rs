@@ -19,7 +19,8 @@
 //! Per-sector checksums distinguish a torn write, which leaves a mix of valid old and new sectors,
 //! from corruption, which leaves an invalid sector.
 
-use crate::bytes::{Bytes, checksum};
+use crate::bytes::checksum;
+use crate::cursor::Cursor;
 use crate::disk::SECTOR_BYTES;
 use crate::log::is_blank;
 use crate::slots::PAYLOAD_BYTES_MAX;
@@ -117,19 +118,19 @@ impl<'a> Fragment<'a> {
     /// Decodes a sector. Returns `None` if its magic or checksum is invalid.
     fn decode(sector: &'a [u8]) -> Option<Result<Self, SlotFault>> {
         let (summed, sum) = sector.split_at_checked(SUMMED_BYTES)?;
-        let mut bytes = Bytes::new(summed);
-        if bytes.array()? != MAGIC || checksum(summed) != *sum {
+        let mut bytes = Cursor::new("slot", summed);
+        if bytes.array().ok()? != MAGIC || checksum(summed) != *sum {
             return None;
         }
-        let version = bytes.u16()?;
+        let version = bytes.u16().ok()?;
         if version != SLOT_VERSION {
             return Some(Err(SlotFault::Version(version)));
         }
-        let [index, count] = bytes.array()?;
-        let (sequence, length) = (bytes.u64()?, bytes.u16()?);
-        bytes.take(6)?;
-        let record = bytes.array()?;
-        let data = bytes.take(SECTOR_PAYLOAD_BYTES)?;
+        let [index, count] = bytes.array().ok()?;
+        let (sequence, length) = (bytes.u64().ok()?, bytes.u16().ok()?);
+        bytes.take(6).ok()?;
+        let record = bytes.array().ok()?;
+        let data = bytes.take(SECTOR_PAYLOAD_BYTES).ok()?;
         Some(Ok(Self { index, count, sequence, length, record, data }))
     }
 
