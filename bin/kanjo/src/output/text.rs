@@ -90,7 +90,6 @@ pub fn utc(ms: u64) -> String {
     format!("{}T{hour:02}:{minute:02}:{second:02}.{:03}Z", time.date(), ms % 1_000)
 }
 
-
 /// Parses a duration such as `90s`, `2m`, `1h`, `7d` or `500ms`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let invalid = || {
@@ -153,7 +152,6 @@ fn read_time(text: &str) -> Option<u64> {
     let millis = digits(fraction, 3)? * [100, 10, 1].get(fraction.len() - 1)?;
     Some(seconds * 1_000 + millis)
 }
-
 
 /// A time given on the command line: absolute (RFC 3339) or relative to now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

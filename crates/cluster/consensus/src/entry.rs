@@ -10,9 +10,9 @@
 //! Integers are little-endian and member numbers are in ascending order. The index is not encoded:
 //! it is the entry's height in the block log.
 
-use kanjo_store::cursor::{DecodeError, Cursor};
 use crate::types::{EntryId, Leader, Voters, entry_id};
 use bytes::Bytes;
+use kanjo_store::cursor::{Cursor, DecodeError};
 use kanjo_types::block::proposal_digest;
 use kanjo_types::hash::Hash;
 use kanjo_types::id::ChainId;

@@ -6,8 +6,8 @@
 //! ```
 //! Integers are little-endian.
 
-use kanjo_store::cursor::{DecodeError, Cursor};
 use bytes::Bytes;
+use kanjo_store::cursor::{Cursor, DecodeError};
 use kanjo_types::block::Vote;
 use kanjo_types::hash::Hash;
 

@@ -18,10 +18,10 @@
 //! ```
 //! Entry indexes are implicit: they follow `prev` consecutively.
 
-use kanjo_store::cursor::{DecodeError, Cursor};
 use crate::entry::{ENTRY_BYTES_MAX, Entry};
 use crate::types::{EntryId, LeaderVote, Types, entry_id};
 use bytes::Bytes;
+use kanjo_store::cursor::{Cursor, DecodeError};
 use openraft::AsyncRuntime;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,

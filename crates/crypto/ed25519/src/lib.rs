@@ -35,7 +35,7 @@ pub struct Signed {
 }
 
 /// Signatures processed per chunk, sized so that intermediate values stay in the CPU cache.
-const PIECE: usize = 256;
+const CHUNK: usize = 256;
 /// Batches smaller than this are verified one by one, since batching would be no faster.
 const BATCH_MIN: usize = 8;
 /// Smallest batch for which the SIMD backends amortise the cost of their tables.
@@ -83,7 +83,7 @@ pub type X = [u8; 32];
 #[cfg_attr(not(target_arch = "x86_64"), allow(unused_variables))]
 pub fn cached_key_x(key: &[u8; 32]) -> Option<X> {
     #[cfg(target_arch = "x86_64")]
-    return key_cache::recall(key);
+    return key_cache::get(key);
     #[cfg(not(target_arch = "x86_64"))]
     None
 }
@@ -102,7 +102,7 @@ pub fn cache_keys(keys: &[[u8; 32]]) {
 #[must_use]
 pub fn is_key(key: &[u8; 32]) -> bool {
     #[cfg(target_arch = "x86_64")]
-    if key_cache::recall(key).is_some() {
+    if key_cache::get(key).is_some() {
         return true;
     }
     is_key_uncached(key)
@@ -125,7 +125,7 @@ fn portable(items: &[Signed]) -> Vec<bool> {
         queued.iter().take(to).skip(from).for_each(|item| verifier.queue(item.clone()));
         verifier.verify(rand_chacha::ChaCha8Rng::from_seed(seed)).is_ok()
     };
-    settle(items, holds)
+    bisect(items, holds)
 }
 
 fn queued(signed: &Signed) -> batch::Item {
@@ -135,7 +135,7 @@ fn queued(signed: &Signed) -> batch::Item {
 
 /// Finds the invalid signatures by bisection. `holds(from, to)` checks the batch equation on a
 /// range.
-fn settle(items: &[Signed], mut holds: impl FnMut(usize, usize) -> bool) -> Vec<bool> {
+fn bisect(items: &[Signed], mut holds: impl FnMut(usize, usize) -> bool) -> Vec<bool> {
     let mut results = vec![true; items.len()];
     // Ranges still to check, each with whether it is already known to contain an invalid signature.
     let mut pending = vec![(0, items.len(), false)];
@@ -160,10 +160,10 @@ fn settle(items: &[Signed], mut holds: impl FnMut(usize, usize) -> bool) -> Vec<
 fn coefficients(items: &[Signed]) -> blake3::OutputReader {
     let mut hasher = blake3::Hasher::new_derive_key("kanjo 2026 signature batch coefficients");
     // Hash large buffers, so that BLAKE3 can process several chunks in parallel.
-    let mut bytes = Vec::with_capacity(128 * items.len().min(PIECE));
-    for piece in items.chunks(PIECE) {
+    let mut bytes = Vec::with_capacity(128 * items.len().min(CHUNK));
+    for chunk in items.chunks(CHUNK) {
         bytes.clear();
-        for Signed { key, message, signature } in piece {
+        for Signed { key, message, signature } in chunk {
             bytes.extend_from_slice(key);
             bytes.extend_from_slice(message);
             bytes.extend_from_slice(signature);

@@ -68,20 +68,20 @@ fn a_bad_signature_is_found_among_thousands() {
 
 #[test]
 fn coefficients_depend_on_every_signature() {
-    let drawn = |changed: usize| {
-        let (mut items, mut bytes) = (vec![signed(0); 2 * PIECE + 2], [0; 16]);
+    let coefficient = |changed: usize| {
+        let (mut items, mut bytes) = (vec![signed(0); 2 * CHUNK + 2], [0; 16]);
         items[changed].signature[63] ^= 1;
         coefficients(&items).fill(&mut bytes);
         bytes
     };
-    let all: std::collections::BTreeSet<_> = (0..2 * PIECE + 2).map(drawn).collect();
-    assert_eq!(all.len(), 2 * PIECE + 2);
+    let all: std::collections::BTreeSet<_> = (0..2 * CHUNK + 2).map(coefficient).collect();
+    assert_eq!(all.len(), 2 * CHUNK + 2);
 }
 
 #[test]
 fn two_errors_that_cancel_out_are_detected() {
     assert_do_not_cancel(3, 9);
-    assert_do_not_cancel(3, PIECE + 3);
+    assert_do_not_cancel(3, CHUNK + 3);
 }
 
 fn assert_do_not_cancel(first: usize, second: usize) {
@@ -257,7 +257,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn random_changes_are_judged_as_one_by_one(
+    fn random_corruptions_match_single_verification(
         start in any::<u64>(),
         changes in prop::collection::vec((0usize..40, 0usize..128, any::<u8>()), 0..12),
     ) {

@@ -9,8 +9,9 @@ use crate::Digest;
 use crate::common::{BLOCK, INITIAL_HASH, ROUND_CONSTANTS, blocks, write_padded};
 use core::arch::x86_64::{
     __m512i as Lanes, _mm512_add_epi32 as add, _mm512_loadu_si512, _mm512_permutex2var_epi32,
-    _mm512_ror_epi32 as turn, _mm512_set1_epi32, _mm512_setr_epi32, _mm512_srli_epi32 as down,
-    _mm512_storeu_si512, _mm512_ternarylogic_epi32 as by_table,
+    _mm512_ror_epi32 as rotate_right, _mm512_set1_epi32, _mm512_setr_epi32,
+    _mm512_srli_epi32 as shift_right, _mm512_storeu_si512,
+    _mm512_ternarylogic_epi32 as ternary_logic,
 };
 
 /// Number of inputs hashed at once.
@@ -23,7 +24,8 @@ const MAJORITY: i32 = 0xe8;
 
 /// Returns `SHA-256(prefix ‖ input)` for each input, or `None` if the CPU lacks AVX-512.
 pub fn digests(prefix: &[u8], inputs: &[&[u8]]) -> Option<Vec<Digest>> {
-    if !is_x86_feature_detected!("avx512f") {
+    // Code compiled for AVX-512 may also use AVX2, which a hypervisor can mask separately.
+    if !(is_x86_feature_detected!("avx512f") && is_x86_feature_detected!("avx2")) {
         return None;
     }
     let mut out = Vec::with_capacity(inputs.len());
@@ -117,18 +119,34 @@ fn compress(state: &mut [Lanes; 8], mut w: [Lanes; 16]) {
         if sixteen > 0 {
             sixteen_times!(|at| {
                 let (near, far) = (w[(at + 14) % 16], w[(at + 1) % 16]);
-                let near = by_table::<XOR>(turn::<17>(near), turn::<19>(near), down::<10>(near));
-                let far = by_table::<XOR>(turn::<7>(far), turn::<18>(far), down::<3>(far));
+                let near = ternary_logic::<XOR>(
+                    rotate_right::<17>(near),
+                    rotate_right::<19>(near),
+                    shift_right::<10>(near),
+                );
+                let far = ternary_logic::<XOR>(
+                    rotate_right::<7>(far),
+                    rotate_right::<18>(far),
+                    shift_right::<3>(far),
+                );
                 w[at] = add(add(w[at], far), add(w[(at + 9) % 16], near));
             });
         }
         sixteen_times!(|at| {
             let round = _mm512_set1_epi32(rounds[at] as i32);
-            let of_e = by_table::<XOR>(turn::<6>(e), turn::<11>(e), turn::<25>(e));
-            let chosen = add(by_table::<CHOICE>(e, f, g), of_e);
+            let sigma_e = ternary_logic::<XOR>(
+                rotate_right::<6>(e),
+                rotate_right::<11>(e),
+                rotate_right::<25>(e),
+            );
+            let chosen = add(ternary_logic::<CHOICE>(e, f, g), sigma_e);
             let first = add(add(h, add(w[at], round)), chosen);
-            let of_a = by_table::<XOR>(turn::<2>(a), turn::<13>(a), turn::<22>(a));
-            let second = add(of_a, by_table::<MAJORITY>(a, b, c));
+            let sigma_a = ternary_logic::<XOR>(
+                rotate_right::<2>(a),
+                rotate_right::<13>(a),
+                rotate_right::<22>(a),
+            );
+            let second = add(sigma_a, ternary_logic::<MAJORITY>(a, b, c));
             (h, g, f, e) = (g, f, e, add(d, first));
             (d, c, b, a) = (c, b, a, add(first, second));
         });
@@ -142,7 +160,11 @@ fn compress(state: &mut [Lanes; 8], mut w: [Lanes; 16]) {
 #[target_feature(enable = "avx512f")]
 #[inline]
 fn byte_swapped(words: Lanes) -> Lanes {
-    by_table::<CHOICE>(_mm512_set1_epi32(0x00ff_00ff), turn::<24>(words), turn::<8>(words))
+    ternary_logic::<CHOICE>(
+        _mm512_set1_epi32(0x00ff_00ff),
+        rotate_right::<24>(words),
+        rotate_right::<8>(words),
+    )
 }
 
 /// Loads big-endian words.

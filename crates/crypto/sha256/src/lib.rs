@@ -2,8 +2,8 @@
 //!
 //! # Role in the system
 //! `kanjo-types::hash` and the trees of `kanjo-proof` use it for a block's records, receipts and
-//! tree nodes. It hashes sixteen inputs at a time with AVX-512 (`lanes.rs`) or two with SHA-NI
-//! (`pairs.rs`), and otherwise falls back to `sha2`. Single inputs go to `sha2` directly.
+//! tree nodes. It hashes sixteen inputs at a time with AVX-512 (`avx512.rs`) or two with SHA-NI
+//! (`sha_ni.rs`), and otherwise falls back to `sha2`. Single inputs go to `sha2` directly.
 //!
 //! # Invariants
 //! - Digests equal those of `sha2` on every CPU.
@@ -73,7 +73,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn many_are_hashed_as_one_by_one(
+        fn multi_buffer_digests_match_sha2(
             lengths in prop::collection::vec(length(), 0..70),
             prefix in prop::collection::vec(any::<u8>(), 0..70),
             start in any::<u8>(),

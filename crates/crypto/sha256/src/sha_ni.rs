@@ -19,7 +19,8 @@ type State = [Words; 2];
 
 /// Returns `SHA-256(prefix ‖ input)` for each input, or `None` if the CPU lacks SHA-NI.
 pub fn digests(prefix: &[u8], inputs: &[&[u8]]) -> Option<Vec<Digest>> {
-    if !(is_x86_feature_detected!("sha") && is_x86_feature_detected!("sse4.1")) {
+    let has_sse = is_x86_feature_detected!("sse4.1") && is_x86_feature_detected!("ssse3");
+    if !(has_sse && is_x86_feature_detected!("sha")) {
         return None;
     }
     let mut out = Vec::with_capacity(inputs.len());

@@ -208,7 +208,12 @@ fn read<T>(
         return Err(DecodeError::Version(version));
     }
     let mut parse = || -> Option<_> {
-        Some((fields.u16().ok()?, fields.u32().ok()?, fields.array::<32>().ok()?, fields.u64().ok()?))
+        Some((
+            fields.u16().ok()?,
+            fields.u32().ok()?,
+            fields.array::<32>().ok()?,
+            fields.u64().ok()?,
+        ))
     };
     let (partition, kind, chain_id, height) = parse().ok_or_else(short)?;
     let mut base = [0; 8];

@@ -22,13 +22,13 @@ mod writer;
 pub(crate) use voters::VoterHistory;
 pub use writer::WriteMode;
 
-use kanjo_store::cursor::Cursor;
 use crate::entry::{ENTRY_BYTES_MAX, Entry};
 use crate::traits::{ProposalRequest, ProposalSigner};
 use crate::types::{EntryId, LeaderVote, Types};
 use crate::wire::{append_vote, take_vote};
 use cache::Cache;
 use futures_util::{Stream, stream};
+use kanjo_store::cursor::Cursor;
 use kanjo_store::disk::Disk;
 use kanjo_store::log::BlockLog;
 use kanjo_store::slots::SlotFile;

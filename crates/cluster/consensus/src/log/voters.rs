@@ -6,9 +6,9 @@
 //! ```
 
 use super::LogReader;
-use kanjo_store::cursor::{DecodeError, Cursor};
 use crate::entry::{Content, decode_voters, encode_voters};
 use crate::types::{StoredVoters, entry_id};
+use kanjo_store::cursor::{Cursor, DecodeError};
 use kanjo_store::slots::{PAYLOAD_BYTES_MAX, SlotFile};
 use parking_lot::Mutex;
 use std::io;

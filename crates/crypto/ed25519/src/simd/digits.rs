@@ -16,40 +16,40 @@ pub type Number = [u64; 4];
 pub struct Term {
     /// Row index of the point.
     row: u32,
-    /// The scalar plus the [bias](Base::raise), little-endian, padded so that 16 bytes can be read
+    /// The scalar plus the [bias](Window::bias), little-endian, padded so that 16 bytes can be read
     /// at any digit position.
     biased: [u8; 48],
 }
 
 /// A signed-digit window: digits −(h − 1) … h in radix 2h.
 #[derive(Debug, Clone, Copy)]
-pub struct Base {
+pub struct Window {
     /// Window width in bits.
     pub bits: usize,
     /// The bias: h − 1 in every digit position. After adding it, each window's bits equal its
     /// signed digit plus h − 1.
-    raise: [u64; 5],
+    bias: [u64; 5],
 }
 
-impl Base {
+impl Window {
     const fn new(bits: usize) -> Self {
-        let mut raise = [0; 5];
+        let mut bias = [0; 5];
         let mut at = 0;
         while at < 255 {
             let digit = ((1 << (bits - 1)) - 1) as u128;
             let digit = digit << (at % 64);
             // Windows do not overlap, so there are no carries.
-            raise[at / 64] |= digit as u64;
-            raise[at / 64 + 1] |= (digit >> 64) as u64;
+            bias[at / 64] |= digit as u64;
+            bias[at / 64 + 1] |= (digit >> 64) as u64;
             at += bits;
         }
-        Self { bits, raise }
+        Self { bits, bias }
     }
 
     /// Returns the fastest window for `count` signatures on `lanes` lanes.
     pub fn for_signatures(count: usize, lanes: usize) -> &'static Self {
-        static NARROW: Base = Base::new(8);
-        static WIDE: Base = Base::new(11);
+        static NARROW: Window = Window::new(8);
+        static WIDE: Window = Window::new(11);
         if count < wide_window_threshold(lanes) { &NARROW } else { &WIDE }
     }
 
@@ -62,8 +62,8 @@ impl Base {
     pub fn term(&self, row: usize, number: &Number) -> Term {
         assert!(u32::try_from(row).is_ok(), "row index must fit in 32 bits");
         let (mut biased, mut carry) = ([0; 48], 0);
-        for (at, (word, raise)) in biased.as_chunks_mut().0.iter_mut().zip(self.raise).enumerate() {
-            carry += u128::from(number.get(at).copied().unwrap_or(0)) + u128::from(raise);
+        for (at, (word, bias)) in biased.as_chunks_mut().0.iter_mut().zip(self.bias).enumerate() {
+            carry += u128::from(number.get(at).copied().unwrap_or(0)) + u128::from(bias);
             *word = (carry as u64).to_le_bytes();
             carry >>= 64;
         }
@@ -95,7 +95,7 @@ pub struct Step<const LANES: usize> {
 
 /// The terms of one pass, sorted in each lane by descending digit magnitude (counting sort).
 #[derive(Default)]
-pub struct Sorted<const LANES: usize> {
+pub struct SortedTerms<const LANES: usize> {
     /// One step per term.
     pub steps: Vec<Step<LANES>>,
     /// For each magnitude from 0 to one above the largest, the number of digits at least that
@@ -104,13 +104,13 @@ pub struct Sorted<const LANES: usize> {
     digits: Vec<[i16; LANES]>,
 }
 
-impl<const LANES: usize> Sorted<LANES> {
+impl<const LANES: usize> SortedTerms<LANES> {
     /// Sorts the terms for `pass`, reusing the buffers.
-    pub fn sort(&mut self, base: &Base, terms: &[Term], pass: usize) {
+    pub fn sort(&mut self, window: &Window, terms: &[Term], pass: usize) {
         self.digits.clear();
-        self.digits.extend(terms.iter().map(|term| base.digits(term, pass)));
+        self.digits.extend(terms.iter().map(|term| window.digits(term, pass)));
         self.at_least.clear();
-        self.at_least.resize(base.largest() + 2, [0; LANES]);
+        self.at_least.resize(window.largest() + 2, [0; LANES]);
         self.steps.resize(terms.len(), Step { rows: [0; LANES], digits: [0; LANES] });
         let (counts, steps) = (&mut self.at_least[..], &mut self.steps[..]);
         for digits in &self.digits {

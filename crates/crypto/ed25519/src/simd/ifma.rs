@@ -177,7 +177,7 @@ impl Lanes {
     /// Selects `other` in the lanes of the mask `choice`.
     #[target_feature(enable = "avx512f,avx512dq,avx512ifma")]
     #[inline]
-    pub fn or_where(self, choice: u8, other: Self) -> Self {
+    pub fn select(self, choice: u8, other: Self) -> Self {
         let mut out = self.0;
         for at in 0..LIMBS {
             out[at] = _mm512_mask_blend_epi64(choice, out[at], other.0[at]);
@@ -246,7 +246,7 @@ impl Lanes {
     /// Rotates the lanes: lane `i` receives lane `i + BY`, wrapping around.
     #[target_feature(enable = "avx512f,avx512dq,avx512ifma")]
     #[inline]
-    pub fn turned<const BY: i32>(self) -> Self {
+    pub fn rotated<const BY: i32>(self) -> Self {
         let mut out = self.0;
         for limb in &mut out {
             *limb = _mm512_alignr_epi64::<BY>(*limb, *limb);

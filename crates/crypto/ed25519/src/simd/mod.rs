@@ -39,7 +39,7 @@ const ORDER: NonZero<U256> = NonZero::<U256>::new_unwrap(U256::from_words([
 ]));
 
 /// The scalars that one signature contributes to the batch equation.
-struct Numbers {
+struct BatchScalars {
     /// z, the scalar of R.
     short: Number,
     /// z k, the scalar of the key.
@@ -48,7 +48,7 @@ struct Numbers {
     base: U384,
 }
 
-impl Numbers {
+impl BatchScalars {
     fn of(signed: &Signed, k: [u64; 8], z: u128) -> Option<Self> {
         let s = U256::from_words(number(&signed.signature.as_chunks().0[1]));
         if s >= *ORDER {
@@ -87,40 +87,40 @@ fn number(bytes: &[u8; 32]) -> Number {
 /// Defines batch verification on top of `sums!`. `$vector` is the `target_feature` attribute.
 macro_rules! batches {
     ($vector:meta) => {
-        struct Prepared {
+        struct PreparedBatch {
             /// One row of the base point per lane, followed by alternating registers of keys and of
             /// their R points.
-            points: Vec<AddendRow>,
+            points: Vec<NielsRow>,
             /// `None` for a signature that is already invalid: a bad point encoding, or s out of
             /// range.
-            numbers: Vec<Option<Numbers>>,
+            numbers: Vec<Option<BatchScalars>>,
         }
 
         /// Returns the keys of up to one register of signatures. `xs` holds the x-coordinates of
         /// those that are valid points.
         #[$vector]
-        fn keys_of(signed: &[Signed], xs: &[Option<[u8; 32]>]) -> Addends {
+        fn keys_of(signed: &[Signed], xs: &[Option<[u8; 32]>]) -> NielsPoints {
             let (mut all_x, mut all_y) = ([[0; 32]; LANES], [[0; 32]; LANES]);
             for (lane, (signed, x)) in signed.iter().zip(xs).enumerate() {
                 (all_x[lane], all_y[lane]) = (x.unwrap_or_default(), signed.key);
             }
             let ((x, _), (y, _)) = (read(&all_x), read(&all_y));
-            Plain { x, y }.addends()
+            AffinePoints { x, y }.to_niels()
         }
 
-        impl Prepared {
+        impl PreparedBatch {
             #[$vector]
             fn new(items: &[Signed], xs: &[Option<X>]) -> Self {
                 let mut points = Vec::with_capacity(2 * items.len() + 3 * LANES);
                 let base = [ED25519_BASEPOINT_COMPRESSED.0; LANES];
                 let [(base, _), _] = decode([&base, &base]);
-                base.addends().append_to(&mut points);
+                base.to_niels().append_to(&mut points);
                 let mut prepared = Self { points, numbers: Vec::with_capacity(items.len()) };
-                let (mut coefficients, mut xs) = (coefficients(items), xs.chunks(PIECE));
-                for piece in items.chunks(PIECE) {
-                    let random = &mut [[0; 16]; PIECE][..piece.len()];
+                let (mut coefficients, mut xs) = (coefficients(items), xs.chunks(CHUNK));
+                for chunk in items.chunks(CHUNK) {
+                    let random = &mut [[0; 16]; CHUNK][..chunk.len()];
                     coefficients.fill(random.as_flattened_mut());
-                    prepared.add(piece, xs.next().unwrap_or_default(), random);
+                    prepared.add(chunk, xs.next().unwrap_or_default(), random);
                 }
                 prepared
             }
@@ -129,20 +129,21 @@ macro_rules! batches {
             #[$vector]
             fn add(&mut self, items: &[Signed], xs: &[Option<X>], random: &[[u8; 16]]) {
                 let Self { points, numbers } = self;
-                assert_eq!(numbers.len() % LANES, 0, "row indices require whole registers");
+                assert_eq!(numbers.len() % LANES, 0, "row indices require shifted registers");
                 let mut random = random.iter().zip(challenges(items));
                 let keys: Vec<[u8; 32]> = items.iter().map(|signed| signed.key).collect();
                 let rs = items.iter().map(|signed| signed.signature.as_chunks().0[0]);
                 let rs = decode_all(&rs.collect::<Vec<_>>());
-                let xs = x_of(&keys, xs);
+                let xs = key_xs(&keys, xs);
                 for (number, (chunk, (rs, good_rs))) in items.chunks(LANES).zip(rs).enumerate() {
                     let xs = &xs[number * LANES..][..chunk.len()];
                     keys_of(chunk, xs).append_to(points);
-                    rs.addends().append_to(points);
+                    rs.to_niels().append_to(points);
                     for (lane, (signed, x)) in chunk.iter().zip(xs).enumerate() {
                         let is_point = x.is_some() && good_rs & (1 << lane) != 0;
-                        let of =
-                            |(z, k): (&_, _)| Numbers::of(signed, k, u128::from_le_bytes(*z) >> 1);
+                        let of = |(z, k): (&_, _)| {
+                            BatchScalars::of(signed, k, u128::from_le_bytes(*z) >> 1)
+                        };
                         numbers.push(random.next().filter(|_| is_point).and_then(of));
                     }
                 }
@@ -151,61 +152,61 @@ macro_rules! batches {
             /// Returns whether the batch equation holds for the signatures in `from..to`, skipping
             /// those without scalars.
             #[$vector]
-            fn holds(&self, passes: &mut Passes, from: usize, to: usize) -> bool {
+            fn holds(&self, buffers: &mut MsmBuffers, from: usize, to: usize) -> bool {
                 let numbers = &self.numbers[from..to];
-                let base = Base::for_signatures(numbers.len(), LANES);
+                let window = Window::for_signatures(numbers.len(), LANES);
                 let keys = (from..).map(|at| LANES + 2 * at - at % LANES);
                 let all = keys.zip(numbers).filter_map(|(key, of)| Some((key, of.as_ref()?)));
                 let mut terms = Vec::with_capacity(2 * numbers.len() + 1);
-                terms.push(base.term(0, &Numbers::for_base(numbers.iter().flatten())));
-                terms.extend(all.clone().map(|(key, of)| base.term(key, &of.long)));
+                terms.push(window.term(0, &BatchScalars::for_base(numbers.iter().flatten())));
+                terms.extend(all.clone().map(|(key, of)| window.term(key, &of.long)));
                 let long = terms.len();
-                terms.extend(all.map(|(key, of)| base.term(key + LANES, &of.short)));
-                passes.is_nothing(base, &self.points, &terms, long)
+                terms.extend(all.map(|(key, of)| window.term(key + LANES, &of.short)));
+                buffers.sums_to_identity(window, &self.points, &terms, long)
             }
         }
 
         /// Implements [`crate::verify_batch_with_hints`].
         #[$vector]
         pub fn verify_all(items: &[Signed], xs: &[Option<X>]) -> Vec<bool> {
-            let prepared = Prepared::new(items, xs);
-            let mut passes = Passes::default();
-            let mut answers = settle(items, |from, to| prepared.holds(&mut passes, from, to));
-            for (answer, numbers) in answers.iter_mut().zip(&prepared.numbers) {
-                *answer &= numbers.is_some();
+            let prepared = PreparedBatch::new(items, xs);
+            let mut buffers = MsmBuffers::default();
+            let mut results = bisect(items, |from, to| prepared.holds(&mut buffers, from, to));
+            for (result, numbers) in results.iter_mut().zip(&prepared.numbers) {
+                *result &= numbers.is_some();
             }
-            answers
+            results
         }
 
         /// Checks one batch equation, using buffers left over from a previous check.
         #[cfg(test)]
         #[$vector]
         pub fn holds(items: &[Signed], from: usize, to: usize) -> bool {
-            let (prepared, mut passes) = (Prepared::new(items, &[]), Passes::default());
-            prepared.holds(&mut passes, 0, items.len());
-            prepared.holds(&mut passes, from, to)
+            let (prepared, mut buffers) = (PreparedBatch::new(items, &[]), MsmBuffers::default());
+            prepared.holds(&mut buffers, 0, items.len());
+            prepared.holds(&mut buffers, from, to)
         }
 
         /// Implements [`crate::cache_keys`].
         #[$vector]
-        pub fn learn(keys: &[[u8; 32]]) {
-            x_of(keys, &[]);
+        pub fn cache_keys(keys: &[[u8; 32]]) {
+            key_xs(keys, &[]);
         }
     };
 }
 
 /// Instantiates the generic code for one field backend.
-macro_rules! kind {
+macro_rules! backend {
     ($name:ident: $lanes:ident, $vector:meta) => {
         mod $name {
             use super::challenge::challenges;
-            use super::digits::{Base, Sorted, Step, Term};
+            use super::digits::{SortedTerms, Step, Term, Window};
             use super::element::{D, LIMBS, ONE, ROOT_OF_MINUS_ONE, TWO_D};
-            use super::rows::{AddendRow, SumRow};
+            use super::rows::{NielsRow, SumRow};
             use super::$lanes::{LANES, Lanes, Words, read_rows, write_rows};
-            use super::{BITS_LONG, BITS_SHORT, Numbers, number};
+            use super::{BITS_LONG, BITS_SHORT, BatchScalars, number};
             use crate::key_cache;
-            use crate::{PIECE, Signed, X, coefficients, settle};
+            use crate::{CHUNK, Signed, X, bisect, coefficients};
             use curve25519_dalek::constants::ED25519_BASEPOINT_COMPRESSED;
 
             points!($vector);
@@ -214,11 +215,11 @@ macro_rules! kind {
         }
     };
 }
-kind!(with_ifma: ifma, target_feature(enable = "avx512f,avx512dq,avx512ifma"));
-kind!(with_fma8: fma8, target_feature(enable = "avx512f,avx512dq"));
-kind!(with_fma4: fma4, target_feature(enable = "avx2,fma"));
+backend!(with_ifma: ifma, target_feature(enable = "avx512f,avx512dq,avx512ifma"));
+backend!(with_fma8: fma8, target_feature(enable = "avx512f,avx512dq"));
+backend!(with_fma4: fma4, target_feature(enable = "avx2,fma"));
 #[cfg(test)]
-kind!(with_twice4: twice4, target_feature(enable = "avx2,fma"));
+backend!(with_twice4: twice4, target_feature(enable = "avx2,fma"));
 
 /// A SIMD implementation of this crate's operations for one instruction set.
 pub struct Backend {
@@ -246,32 +247,37 @@ impl Backend {
     }
 }
 
+/// Returns whether the CPU supports AVX2 and FMA.
+fn has_avx2() -> bool {
+    is_x86_feature_detected!("avx2") && is_x86_feature_detected!("fma")
+}
+
+/// Returns whether the CPU supports AVX-512 F and DQ. Code compiled for them also uses AVX2 and FMA,
+/// which a hypervisor can mask separately.
+fn has_avx512() -> bool {
+    has_avx2() && is_x86_feature_detected!("avx512f") && is_x86_feature_detected!("avx512dq")
+}
+
 /// All backends, fastest first.
 pub const BACKENDS: [Backend; 3] = [
     Backend {
-        is_supported: || {
-            is_x86_feature_detected!("avx512f")
-                && is_x86_feature_detected!("avx512dq")
-                && is_x86_feature_detected!("avx512ifma")
-        },
+        is_supported: || has_avx512() && is_x86_feature_detected!("avx512ifma"),
         verify: with_ifma::verify_all,
-        cache_keys: with_ifma::learn,
+        cache_keys: with_ifma::cache_keys,
         #[cfg(test)]
         holds: with_ifma::holds,
     },
     Backend {
-        is_supported: || {
-            is_x86_feature_detected!("avx512f") && is_x86_feature_detected!("avx512dq")
-        },
+        is_supported: has_avx512,
         verify: with_fma8::verify_all,
-        cache_keys: with_fma8::learn,
+        cache_keys: with_fma8::cache_keys,
         #[cfg(test)]
         holds: with_fma8::holds,
     },
     Backend {
-        is_supported: || is_x86_feature_detected!("avx2") && is_x86_feature_detected!("fma"),
+        is_supported: has_avx2,
         verify: with_fma4::verify_all,
-        cache_keys: with_fma4::learn,
+        cache_keys: with_fma4::cache_keys,
         #[cfg(test)]
         holds: with_fma4::holds,
     },

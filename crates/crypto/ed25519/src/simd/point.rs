@@ -20,7 +20,7 @@ macro_rules! points {
 
         /// Affine points (Z = 1) precomputed for addition, in Niels form: y − x, y + x and 2dxy.
         #[derive(Clone, Copy)]
-        struct Addends {
+        struct NielsPoints {
             minus: Lanes,
             plus: Lanes,
             twice_d: Lanes,
@@ -46,7 +46,7 @@ macro_rules! points {
         impl Points {
             /// Returns the identity in every lane.
             #[$vector]
-            fn neutral() -> Self {
+            fn identity() -> Self {
                 let [zero, one] = [Lanes::splat([0; LIMBS]), Lanes::splat(ONE)];
                 Self { x: zero, y: one, z: one, t: zero }
             }
@@ -55,7 +55,7 @@ macro_rules! points {
             /// is `None`, `other` has Z = 1.
             #[$vector]
             #[inline]
-            fn sum(&mut self, other: &Addends, product_of_zs: Option<&Lanes>) {
+            fn sum(&mut self, other: &NielsPoints, product_of_zs: Option<&Lanes>) {
                 let a = self.y.minus(self.x).times(&other.minus);
                 let b = self.y.plus(self.x).times(&other.plus);
                 let c = self.t.times(&other.twice_d);
@@ -79,19 +79,19 @@ macro_rules! points {
             /// Adds affine points (mixed addition).
             #[$vector]
             #[inline]
-            fn add(&mut self, other: &Addends) {
+            fn add(&mut self, other: &NielsPoints) {
                 self.sum(other, None);
             }
 
             /// Adds points in extended coordinates.
             #[$vector]
             fn add_any(&mut self, other: &Self) {
-                let addends = Addends {
+                let to_niels = NielsPoints {
                     minus: other.y.minus(other.x).tight(),
                     plus: other.y.plus(other.x).tight(),
                     twice_d: other.t.times(&Lanes::splat(TWO_D)),
                 };
-                self.sum(&addends, Some(&other.z.times(&self.z)));
+                self.sum(&to_niels, Some(&other.z.times(&self.z)));
             }
 
             /// Doubles the points `times` times.
@@ -114,19 +114,19 @@ macro_rules! points {
 
             /// Rotates the lanes: lane `i` receives lane `i + BY`, wrapping around.
             #[$vector]
-            fn turned<const BY: i32>(self) -> Self {
+            fn rotated<const BY: i32>(self) -> Self {
                 Self {
-                    x: self.x.turned::<BY>(),
-                    y: self.y.turned::<BY>(),
-                    z: self.z.turned::<BY>(),
-                    t: self.t.turned::<BY>(),
+                    x: self.x.rotated::<BY>(),
+                    y: self.y.rotated::<BY>(),
+                    z: self.z.rotated::<BY>(),
+                    t: self.t.rotated::<BY>(),
                 }
             }
 
             /// Returns the mask of lanes that hold the identity. All-zero coordinates, as in an
             /// unwritten row, are not a point and turn every sum into zeros, so they must not pass.
             #[$vector]
-            fn are_neutral(&self) -> u8 {
+            fn are_identity(&self) -> u8 {
                 self.x.are_zero() & self.y.minus(self.z).are_zero() & !self.z.are_zero()
             }
         }
@@ -135,7 +135,7 @@ macro_rules! points {
         /// multiplier busy.
         #[$vector]
         #[inline]
-        fn squared_often([mut a, mut b]: [Lanes; 2], times: u32) -> [Lanes; 2] {
+        fn square_n([mut a, mut b]: [Lanes; 2], times: u32) -> [Lanes; 2] {
             for _ in 0..times {
                 a.square();
                 b.square();
@@ -153,18 +153,18 @@ macro_rules! points {
         /// `ones_n` is 2ⁿ − 1.
         #[$vector]
         fn root_power(x: [Lanes; 2]) -> [Lanes; 2] {
-            let two = squared_often(x, 1);
-            let nine = products(squared_often(two, 2), x);
+            let two = square_n(x, 1);
+            let nine = products(square_n(two, 2), x);
             let eleven = products(nine, two);
-            let ones_5 = products(squared_often(eleven, 1), nine);
-            let ones_10 = products(squared_often(ones_5, 5), ones_5);
-            let ones_20 = products(squared_often(ones_10, 10), ones_10);
-            let ones_40 = products(squared_often(ones_20, 20), ones_20);
-            let ones_50 = products(squared_often(ones_40, 10), ones_10);
-            let ones_100 = products(squared_often(ones_50, 50), ones_50);
-            let ones_200 = products(squared_often(ones_100, 100), ones_100);
-            let ones_250 = products(squared_often(ones_200, 50), ones_50);
-            products(squared_often(ones_250, 2), x)
+            let ones_5 = products(square_n(eleven, 1), nine);
+            let ones_10 = products(square_n(ones_5, 5), ones_5);
+            let ones_20 = products(square_n(ones_10, 10), ones_10);
+            let ones_40 = products(square_n(ones_20, 20), ones_20);
+            let ones_50 = products(square_n(ones_40, 10), ones_10);
+            let ones_100 = products(square_n(ones_50, 50), ones_50);
+            let ones_200 = products(square_n(ones_100, 100), ones_100);
+            let ones_250 = products(square_n(ones_200, 50), ones_50);
+            products(square_n(ones_250, 2), x)
         }
 
         /// Parses compressed points into their y-coordinates and a mask of their sign bits.
@@ -199,19 +199,19 @@ macro_rules! points {
 
         /// Points in affine coordinates.
         #[derive(Clone, Copy)]
-        struct Plain {
+        struct AffinePoints {
             x: Lanes,
             y: Lanes,
         }
 
-        impl Plain {
+        impl AffinePoints {
             /// Converts to the precomputed form used for addition.
             #[$vector]
-            fn addends(self) -> Addends {
+            fn to_niels(self) -> NielsPoints {
                 let Self { x, y } = self;
                 let (minus, plus) = (y.minus(x).tight(), y.plus(x).tight());
                 let twice_d = x.times(&y).times(&Lanes::splat(TWO_D));
-                Addends { minus, plus, twice_d }
+                NielsPoints { minus, plus, twice_d }
             }
 
             /// Returns the mask of lanes that hold small-order points.
@@ -219,14 +219,14 @@ macro_rules! points {
             fn are_small(self) -> u8 {
                 let Self { x, y } = self;
                 let points = Points { x, y, z: Lanes::splat(ONE), t: x.times(&y) };
-                points.doubled(3).are_neutral()
+                points.doubled(3).are_identity()
             }
         }
 
         /// Decompresses two registers of points, each with a mask of the valid ones. Following ZIP
         /// 215, y ≥ p is reduced modulo p, and x = 0 may have either sign.
         #[$vector]
-        fn decode(encodings: [&[[u8; 32]; LANES]; 2]) -> [(Plain, u8); 2] {
+        fn decode(encodings: [&[[u8; 32]; LANES]; 2]) -> [(AffinePoints, u8); 2] {
             let one = Lanes::splat(ONE);
             let [first, second] = encodings.map(|encodings| read(encodings));
             let fraction = |y: Lanes| {
@@ -249,16 +249,16 @@ macro_rules! points {
                 let check = root.squared().times(&v);
                 let (is_root, is_other) = (check.minus(u).are_zero(), check.plus(u).are_zero());
                 let other = root.times(&Lanes::splat(ROOT_OF_MINUS_ONE));
-                let root = root.or_where(!is_root & is_other, other);
+                let root = root.select(!is_root & is_other, other);
                 let x = root.negated_where(root.are_odd() ^ signs);
-                (Plain { x, y }, is_root | is_other)
+                (AffinePoints { x, y }, is_root | is_other)
             });
             [a, b]
         }
 
         /// Applies [`decode`] to any number of encodings, returning one entry per register.
         #[$vector]
-        fn decode_all(encodings: &[[u8; 32]]) -> Vec<(Plain, u8)> {
+        fn decode_all(encodings: &[[u8; 32]]) -> Vec<(AffinePoints, u8)> {
             let mut out = Vec::with_capacity(encodings.len().div_ceil(LANES) + 1);
             for some in encodings.chunks(2 * LANES) {
                 let mut registers = [[[0; 32]; LANES]; 2];
@@ -270,49 +270,49 @@ macro_rules! points {
 
         /// Builds points from hinted x-coordinates, with a mask of the lanes whose hint is correct.
         #[$vector]
-        fn told(encodings: &[[u8; 32]; LANES], xs: &[[u8; 32]; LANES]) -> (Plain, u8) {
+        fn hinted(encodings: &[[u8; 32]; LANES], xs: &[[u8; 32]; LANES]) -> (AffinePoints, u8) {
             let ((y, signs), (x, _)) = (read(encodings), read(xs));
             let square = y.squared();
             let v = square.times(&Lanes::splat(D)).plus(Lanes::splat(ONE)).tight();
             let difference = x.squared().times(&v).minus(square.minus(Lanes::splat(ONE)).tight());
-            (Plain { x, y }, difference.are_zero() & !(x.are_odd() ^ signs))
+            (AffinePoints { x, y }, difference.are_zero() & !(x.are_odd() ^ signs))
         }
 
         /// Filters the hints in `xs`, keeping those that are correct for their keys.
         #[$vector]
-        fn right(keys: &[[u8; 32]], xs: &[Option<X>]) -> Vec<Option<X>> {
-            let mut right = Vec::with_capacity(keys.len());
+        fn valid_hints(keys: &[[u8; 32]], xs: &[Option<X>]) -> Vec<Option<X>> {
+            let mut valid = Vec::with_capacity(keys.len());
             for (keys, xs) in keys.chunks(LANES).zip(xs.chunks(LANES)) {
                 let mut both = [[[0; 32]; LANES]; 2];
                 for (lane, (key, x)) in keys.iter().zip(xs).enumerate() {
                     (both[0][lane], both[1][lane]) = (*key, x.unwrap_or_default());
                 }
-                let (_, are_right) = told(&both[0], &both[1]);
-                let passed = |lane: usize| are_right & (1 << lane) != 0;
-                right.extend(xs.iter().enumerate().map(|(lane, x)| x.filter(|_| passed(lane))));
+                let (_, are_valid) = hinted(&both[0], &both[1]);
+                let passed = |lane: usize| are_valid & (1 << lane) != 0;
+                valid.extend(xs.iter().enumerate().map(|(lane, x)| x.filter(|_| passed(lane))));
             }
-            right
+            valid
         }
 
         /// Returns the x-coordinate of each key, or `None` for an invalid point. Only keys that are
         /// neither cached nor correctly hinted are decompressed.
         #[$vector]
-        fn x_of(keys: &[[u8; 32]], told: &[Option<X>]) -> Vec<Option<X>> {
-            let mut found = right(keys, told);
+        fn key_xs(keys: &[[u8; 32]], hints: &[Option<X>]) -> Vec<Option<X>> {
+            let mut found = valid_hints(keys, hints);
             found.resize(keys.len(), None);
             for (found, key) in found.iter_mut().zip(keys).filter(|(found, _)| found.is_none()) {
-                *found = key_cache::recall(key);
+                *found = key_cache::get(key);
             }
             let new: Vec<usize> = (0..keys.len()).filter(|at| found[*at].is_none()).collect();
             let encodings: Vec<[u8; 32]> = new.iter().map(|at| keys[*at]).collect();
-            for (places, (points, are_points)) in new.chunks(LANES).zip(decode_all(&encodings)) {
+            for (indices, (points, are_points)) in new.chunks(LANES).zip(decode_all(&encodings)) {
                 let (xs, are_small) = (write(&points.x.limbs()), points.are_small());
-                for (lane, at) in places.iter().enumerate() {
+                for (lane, at) in indices.iter().enumerate() {
                     let is_in = |lanes: u8| lanes & (1 << lane) != 0;
                     if is_in(are_points) {
                         found[*at] = Some(xs[lane]);
                         if !is_in(are_small) {
-                            key_cache::remember(&keys[*at], &xs[lane]);
+                            key_cache::insert(&keys[*at], &xs[lane]);
                         }
                     }
                 }

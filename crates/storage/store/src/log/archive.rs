@@ -91,8 +91,11 @@ impl ArchiveStub {
         let mut bytes = verified_body(bytes, &MAGIC, VERSION)?;
         let (path_len, table_len) = (bytes.u32().ok()? as usize, bytes.u32().ok()? as usize);
         let header = SegmentHeader::decode(bytes.take(SEGMENT_HEADER_BYTES).ok()?).ok()?;
-        let end =
-            Position { height: bytes.u64().ok()?, sequence: bytes.u64().ok()?, previous_id: bytes.array().ok()? };
+        let end = Position {
+            height: bytes.u64().ok()?,
+            sequence: bytes.u64().ok()?,
+            previous_id: bytes.array().ok()?,
+        };
         let path = std::str::from_utf8(bytes.take(path_len).ok()?).ok()?;
         let mut table = sidecar::decode(bytes.take(table_len).ok()?, chain_id)?;
         let same = (table.start, table.next.height) == (header.start, end.height);

@@ -60,8 +60,11 @@ pub(crate) fn decode(bytes: &[u8], chain_id: &ChainId) -> Option<FrameTable> {
     if bytes.array().ok()? != *chain_id {
         return None;
     }
-    let start =
-        Position { height: bytes.u64().ok()?, sequence: bytes.u64().ok()?, previous_id: bytes.array().ok()? };
+    let start = Position {
+        height: bytes.u64().ok()?,
+        sequence: bytes.u64().ok()?,
+        previous_id: bytes.array().ok()?,
+    };
     let last_id = bytes.array().ok()?;
     let expected = frames.checked_mul(FRAME_ENTRY_BYTES)?.checked_add(blocks.checked_mul(32)?)?;
     if bytes.rest().len() != expected {
