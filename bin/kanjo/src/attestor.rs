@@ -9,7 +9,6 @@ use kanjo_sentinel::attestor::{AttestorKind, tpm2};
 use kanjo_sentinel::directory::{AttestorSettings, Settings};
 use kanjo_sentinel::tpm::Address;
 use kanjo_sentinel::tpm::quote::parse_registers;
-use std::num::NonZeroU64;
 use std::path::Path;
 
 /// Default TPM address: the Linux kernel's resource manager device.
@@ -57,8 +56,7 @@ impl AttestorChoice {
                 (AttestorSettings::Tpm2 { tpm, counter_index, registers }, AttestorKind::Tpm2)
             }
         };
-        let heights = NonZeroU64::new(kind.default_epoch_heights());
-        Settings { attestor, counter_sync_heights: heights.unwrap_or(NonZeroU64::MIN) }
+        Settings { attestor, counter_sync_heights: kind.default_epoch_heights() }
     }
 }
 

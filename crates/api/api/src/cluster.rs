@@ -267,15 +267,17 @@ impl NodeRole {
     }
 }
 
-impl std::str::FromStr for NodeRole {
-    type Err = String;
+/// The text is not the name of a [`NodeRole`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("unknown role '{}'; expected one of {}", .0, NodeRole::ALL.map(NodeRole::name).join(", "))]
+pub struct UnknownRole(String);
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl std::str::FromStr for NodeRole {
+    type Err = UnknownRole;
+
+    fn from_str(text: &str) -> Result<Self, UnknownRole> {
         let found = Self::ALL.into_iter().find(|role| role.name() == text);
-        found.ok_or_else(|| {
-            let names = Self::ALL.map(Self::name).join(", ");
-            format!("unknown role '{text}'; expected one of {names}")
-        })
+        found.ok_or_else(|| UnknownRole(text.to_owned()))
     }
 }
 

@@ -35,6 +35,7 @@ use crate::vote::SignedVote;
 use kanjo_types::block::{Certificate, Vote, integrity_answer};
 use kanjo_types::hash::Hash;
 use kanjo_types::id::ChainId;
+use kanjo_types::membership::CertificateError;
 use kanjo_types::membership::{MEMBERS_MAX, Membership, Notice};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -94,7 +95,7 @@ pub enum Event {
         /// The height voted on.
         height: u64,
         /// The reason the vote is invalid.
-        why: String,
+        why: VoteError,
     },
     /// A voter voted for a header other than the certified one.
     Dissent {
@@ -369,7 +370,7 @@ impl VoteAggregator {
         }
         let voted = entry.votes.values().filter(|votes| votes.contains_key(&voter)).count();
         if voted >= HEADERS_MAX {
-            let why = format!("the voter already voted for {voted} other headers at this height");
+            let why = VoteError::TooManyHeaders(voted);
             events.push(Event::BadVote { voter, height, why });
             return;
         }
@@ -463,19 +464,36 @@ fn dissent(
     Event::Dissent { notice: Notice::Quarantine { height, voted, vote, certified, certificate } }
 }
 
+/// The reason a vote is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum VoteError {
+    /// The vote names another membership than the one in force at its height.
+    #[error("the vote is for membership epoch {found}, but the height is in epoch {expected}")]
+    Epoch {
+        /// The vote's epoch.
+        found: u64,
+        /// The height's epoch.
+        expected: u64,
+    },
+    /// The voter is unknown, or the signature does not verify.
+    #[error(transparent)]
+    Signature(#[from] CertificateError),
+    /// The voter does not run an allowed binary.
+    #[error("the vote's challenge answer matches no allowed binary")]
+    UnknownBinary,
+    /// The voter has reached the limit on conflicting votes that are kept.
+    #[error("the voter already voted for {0} other headers at this height")]
+    TooManyHeaders(usize),
+}
+
 /// Verifies a vote's epoch, voter and signature, and that its integrity answer matches an allowed
 /// binary.
-fn verify_vote(chain: ChainId, expected: &Expectation, vote: &SignedVote) -> Result<(), String> {
+fn verify_vote(chain: ChainId, expected: &Expectation, vote: &SignedVote) -> Result<(), VoteError> {
     let Expectation { membership, challenge, .. } = expected;
     if vote.epoch != membership.epoch {
-        let (found, epoch) = (vote.epoch, membership.epoch);
-        return Err(format!(
-            "the vote is for membership epoch {found}, but the height is in epoch {epoch}"
-        ));
+        return Err(VoteError::Epoch { found: vote.epoch, expected: membership.epoch });
     }
-    let member = membership
-        .check_vote(vote.height, &vote.header, &vote.vote)
-        .map_err(|error| error.to_string())?;
+    let member = membership.check_vote(vote.height, &vote.header, &vote.vote)?;
     if membership.measurements.is_empty() {
         return Ok(());
     }
@@ -485,5 +503,5 @@ fn verify_vote(chain: ChainId, expected: &Expectation, vote: &SignedVote) -> Res
     if allowed.iter().any(|measurement| answer(&measurement.binary_hash) == vote.vote.answer) {
         return Ok(());
     }
-    Err("the vote's challenge answer matches no allowed binary".to_owned())
+    Err(VoteError::UnknownBinary)
 }

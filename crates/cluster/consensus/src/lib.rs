@@ -39,5 +39,6 @@ pub mod types;
 pub mod vote;
 mod wire;
 
+pub use crate::network::RpcError;
 pub use kanjo_store::cursor::DecodeError;
 pub use kanjo_transport::bus;

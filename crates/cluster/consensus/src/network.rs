@@ -10,7 +10,7 @@
 use crate::entry::Entry;
 use crate::log::LogReader;
 use crate::state_machine::StateMachine;
-use crate::traits::{ProposalCheck, ProposalSigner};
+use crate::traits::{ProposalCheck, ProposalError, ProposalSigner};
 use crate::types::{LeaderVote, Types};
 use crate::wire::{self, ElectKind};
 use bytes::Bytes;
@@ -66,8 +66,7 @@ impl<R> Network<R> {
     fn peer(&self, target: u64, heartbeats: bool) -> Peer<R> {
         Peer {
             id: self.id,
-            // An out-of-range id maps to a number that no member has, so it is unreachable.
-            to: u16::try_from(target).unwrap_or(u16::MAX),
+            to: wire::number_of(target),
             bus: self.bus.clone(),
             append_timeout: self.append_timeout,
             heartbeats,
@@ -215,38 +214,38 @@ impl<R: AsyncRuntime> Server<R> {
         from: u16,
         topic: Topic,
         body: Bytes,
-    ) -> Result<Bytes, String> {
+    ) -> Result<Bytes, RpcError> {
         if self.signer.is_blocked() {
-            return Err("Raft is waiting for this node's sentinel".to_owned());
+            return Err(RpcError::SignerBlocked);
         }
         match topic {
             Topic::Append => self.append(from, body).await,
             Topic::Elect => {
-                let (kind, body) = ElectKind::take(body).map_err(text)?;
+                let (kind, body) = ElectKind::take(body)?;
                 match kind {
                     ElectKind::Heartbeat => self.append(from, body).await,
                     ElectKind::Vote => {
-                        let request = wire::decode_vote_request(body).map_err(text)?;
+                        let request = wire::decode_vote_request(body)?;
                         check_sender(from, &request.vote)?;
-                        let response = self.raft.vote(request).await.map_err(text)?;
+                        let response = self.raft.vote(request).await.map_err(stopped)?;
                         Ok(wire::encode_vote_response(&response))
                     }
                     ElectKind::PreVote => {
-                        let request = wire::decode_vote_request(body).map_err(text)?;
+                        let request = wire::decode_vote_request(body)?;
                         check_sender(from, &request.vote)?;
-                        let response = self.raft.pre_vote(request).await.map_err(text)?;
+                        let response = self.raft.pre_vote(request).await.map_err(stopped)?;
                         Ok(wire::encode_vote_response(&response))
                     }
                 }
             }
             Topic::Transfer => {
-                let request = wire::decode_transfer(body).map_err(text)?;
+                let request = wire::decode_transfer(body)?;
                 check_sender(from, request.from_leader())?;
-                let response = self.raft.handle_transfer_leader(request).await.map_err(text)?;
+                let response = self.raft.handle_transfer_leader(request).await.map_err(stopped)?;
                 Ok(wire::encode_transfer_response(&response))
             }
-            Topic::Snapshot => Err(no_snapshots().to_string()),
-            other => Err(format!("Raft does not handle requests on topic {other}")),
+            Topic::Snapshot => Err(RpcError::Snapshot),
+            other => Err(RpcError::Topic(other)),
         }
     }
 
@@ -265,8 +264,8 @@ impl<R: AsyncRuntime> Server<R> {
         }
     }
 
-    async fn append(&self, from: u16, body: Bytes) -> Result<Bytes, String> {
-        let mut request = wire::decode_append::<R>(body).map_err(text)?;
+    async fn append(&self, from: u16, body: Bytes) -> Result<Bytes, RpcError> {
+        let mut request = wire::decode_append::<R>(body)?;
         check_sender(from, &request.vote)?;
         self.throttle_catch_up(&request).await;
         let term = request.vote.leader_id().term();
@@ -279,7 +278,7 @@ impl<R: AsyncRuntime> Server<R> {
             request.entries.truncate(at);
             accepted = Some(request.entries.last().ok_or(why)?.id());
         }
-        let response = self.raft.append_entries(request).await.map_err(text)?;
+        let response = self.raft.append_entries(request).await.map_err(stopped)?;
         Ok(wire::encode_append_response(&match (response, accepted) {
             (AppendEntriesResponse::Success, Some(to)) => {
                 AppendEntriesResponse::PartialSuccess(Some(to))
@@ -288,32 +287,81 @@ impl<R: AsyncRuntime> Server<R> {
         }))
     }
 
-    fn check(&self, from: u16, term: u64, entry: &Entry) -> Result<(), String> {
+    fn check(&self, from: u16, term: u64, entry: &Entry) -> Result<(), RpcError> {
         if entry.index() == 0 {
             let same = *entry == self.genesis;
-            return same.then_some(()).ok_or_else(|| "the genesis entry differs".to_owned());
+            return same.then_some(()).ok_or(RpcError::GenesisDiffers);
         }
         let (entry_term, proposer) = (entry.term(), entry.proposer());
         if entry_term > term || (entry_term == term && proposer != from) {
-            return Err(format!(
-                "member {from} leads term {term}, but the entry is by member {proposer} in \
-                    term {entry_term}"
-            ));
+            return Err(RpcError::NotFromLeader { from, term, proposer, entry_term });
         }
-        let head = entry.head().ok_or_else(|| "an entry without a signature".to_owned())?;
-        self.check.check(from, &head)
+        let head = entry.head().ok_or(RpcError::Unsigned)?;
+        Ok(self.check.check(from, &head)?)
     }
 }
 
 /// Rejects impersonation: the node named in `vote` must be the authenticated sender.
-fn check_sender(from: u16, vote: &LeaderVote) -> Result<(), String> {
+fn check_sender(from: u16, vote: &LeaderVote) -> Result<(), RpcError> {
     let named = *vote.leader_id().node_id();
     if named == u64::from(from) {
         return Ok(());
     }
-    Err(format!("member {from} claims to be node {named}"))
+    Err(RpcError::Impersonation { from, named })
 }
 
-fn text(error: impl std::fmt::Display) -> String {
-    error.to_string()
+/// The reason this node rejected a Raft RPC.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RpcError {
+    /// Raft is stalled until the sentinel is reachable again.
+    #[error("Raft is waiting for this node's sentinel")]
+    SignerBlocked,
+    /// The topic does not belong to Raft.
+    #[error("Raft does not handle requests on topic {0}")]
+    Topic(Topic),
+    /// The request is for a snapshot.
+    #[error("{}", no_snapshots())]
+    Snapshot,
+    /// The request cannot be decoded.
+    #[error(transparent)]
+    Malformed(#[from] crate::DecodeError),
+    /// The request names another node than its authenticated sender.
+    #[error("member {from} claims to be node {named}")]
+    Impersonation {
+        /// The sender.
+        from: u16,
+        /// The node named in the request.
+        named: u64,
+    },
+    /// The sender's log starts with another entry.
+    #[error("the genesis entry differs")]
+    GenesisDiffers,
+    /// An entry is from a later term, or from the sender's term but by another member.
+    #[error(
+        "member {from} leads term {term}, but the entry is by member {proposer} in \
+        term {entry_term}"
+    )]
+    NotFromLeader {
+        /// The sender.
+        from: u16,
+        /// The sender's term.
+        term: u64,
+        /// The entry's proposer.
+        proposer: u16,
+        /// The entry's term.
+        entry_term: u64,
+    },
+    /// An entry has no signature.
+    #[error("an entry without a signature")]
+    Unsigned,
+    /// The node's [`ProposalCheck`] rejected an entry.
+    #[error(transparent)]
+    Proposal(#[from] ProposalError),
+    /// Raft has stopped, for the given reason.
+    #[error("{0}")]
+    Stopped(String),
+}
+
+fn stopped(error: impl std::fmt::Display) -> RpcError {
+    RpcError::Stopped(error.to_string())
 }

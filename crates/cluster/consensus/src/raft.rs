@@ -17,6 +17,7 @@
 
 use crate::entry::{ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES, Entry, Proposal};
 use crate::log::{Log, LogParts, LogReader, WriteMode};
+use crate::network::RpcError;
 use crate::network::{Network, Server};
 use crate::reconfiguration::{Reconfigurator, TargetConfig, finish_interrupted};
 use crate::state_machine::StateMachine;
@@ -339,7 +340,7 @@ impl<R: AsyncRuntime> RaftNode<R> {
         from: u16,
         topic: Topic,
         body: Bytes,
-    ) -> BoxFuture<'static, Result<Bytes, String>> {
+    ) -> BoxFuture<'static, Result<Bytes, RpcError>> {
         let inner = self.inner.clone();
         Box::pin(async move { inner.server.handle(from, topic, body).await })
     }

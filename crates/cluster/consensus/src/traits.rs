@@ -47,13 +47,32 @@ pub trait ProposalSigner: Send + Sync {
     }
 }
 
+/// The reason an entry from another node must not be appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ProposalError {
+    /// The proposer is not in any membership that this node knows.
+    #[error("proposer {0} is not a known member")]
+    UnknownProposer(u16),
+    /// The signature does not verify with the proposer's vote key.
+    #[error("entry {index} is not signed by the sentinel of {proposer}")]
+    BadSignature {
+        /// The entry's log index.
+        index: u64,
+        /// The claimed proposer.
+        proposer: u16,
+    },
+    /// This node is shutting down and can no longer check entries.
+    #[error("this node is stopping")]
+    Stopping,
+}
+
 /// Validates entries received from another node before they are appended.
 pub trait ProposalCheck: Send + Sync {
     /// Checks one entry. `from` is the sending leader, which may differ from the proposer.
     ///
     /// # Errors
     /// Returns the reason why the entry must not be appended.
-    fn check(&self, from: u16, entry: &EntryHead) -> Result<(), String>;
+    fn check(&self, from: u16, entry: &EntryHead) -> Result<(), ProposalError>;
 }
 
 /// A log entry that Raft has committed and that can no longer change.

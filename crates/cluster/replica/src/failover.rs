@@ -165,6 +165,20 @@ pub fn next_leave_step(membership: &Membership, me: u16, raft: &RaftStatus) -> L
     }
 }
 
+/// The reason a member does not support a [`MembershipRequest`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Objection {
+    /// The cluster would lose its quorum without this member.
+    #[error("member {0} cannot leave: too few of the remaining voters are reachable")]
+    NoQuorumWithout(u16),
+    /// The request is for another epoch than this one.
+    #[error("this node is at epoch {0}")]
+    OtherEpoch(u64),
+    /// A member that is to be ejected is up.
+    #[error("member {0} is reachable from this node")]
+    Reachable(u16),
+}
+
 /// Checks whether the leader may accept another member's notice. A member that leaves while others
 /// are down could leave too few voters to let anyone rejoin.
 ///
@@ -175,14 +189,14 @@ pub fn check_notice(
     membership: &Membership,
     me: u16,
     reachable: &BTreeSet<u16>,
-) -> Result<(), String> {
+) -> Result<(), Objection> {
     let Notice::Leave { member } = notice else { return Ok(()) };
     let mut available = reachable.clone();
     available.insert(me);
     if membership.has_quorum_without(*member, &available) {
         return Ok(());
     }
-    Err(format!("member {member} cannot leave: too few of the remaining voters are reachable"))
+    Err(Objection::NoQuorumWithout(*member))
 }
 
 /// Checks whether this member agrees to ejecting `members`.
@@ -194,12 +208,12 @@ pub fn check_ejection(
     members: &[u16],
     membership: &Membership,
     down: &BTreeSet<u16>,
-) -> Result<(), String> {
+) -> Result<(), Objection> {
     if membership.epoch != epoch {
-        return Err(format!("this node is at epoch {}", membership.epoch));
+        return Err(Objection::OtherEpoch(membership.epoch));
     }
     match members.iter().find(|member| !down.contains(member)) {
-        Some(here) => Err(format!("member {here} is reachable from this node")),
+        Some(here) => Err(Objection::Reachable(*here)),
         None => Ok(()),
     }
 }

@@ -120,10 +120,13 @@ enum Kind {
 
 type CliResult = Result<(), Box<dyn Error>>;
 
-fn parse_key(text: &str) -> Result<[u8; 32], String> {
+#[derive(Debug, thiserror::Error)]
+#[error("expected 64 hexadecimal digits")]
+struct ParseKeyError;
+
+fn parse_key(text: &str) -> Result<[u8; 32], ParseKeyError> {
     let mut key = [0; 32];
-    hex::decode_to_slice(text.trim(), &mut key)
-        .map_err(|_| "expected 64 hexadecimal digits".to_owned())?;
+    hex::decode_to_slice(text.trim(), &mut key).map_err(|_| ParseKeyError)?;
     Ok(key)
 }
 
@@ -168,8 +171,7 @@ fn init(args: &Init) -> CliResult {
             (AttestorSettings::Tpm2 { tpm, counter_index, registers }, AttestorKind::Tpm2)
         }
     };
-    let default = NonZeroU64::new(kind.default_epoch_heights()).unwrap_or(NonZeroU64::MIN);
-    let counter_sync_heights = args.counter_sync_heights.unwrap_or(default);
+    let counter_sync_heights = args.counter_sync_heights.unwrap_or(kind.default_epoch_heights());
     let info = directory::init(&args.dir, &Settings { attestor, counter_sync_heights })?;
     if args.json {
         return print_line(&serde_json::to_string_pretty(&info)?);

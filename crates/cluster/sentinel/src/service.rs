@@ -53,11 +53,28 @@ pub enum ServiceError {
         /// The socket's path.
         path: PathBuf,
         /// The reason.
-        why: String,
+        why: BindError,
     },
     /// The guard has failed.
     #[error("the guard has failed: {0}")]
     Guard(#[from] GuardError),
+}
+
+/// The reason the service's socket cannot be bound.
+#[derive(Debug, thiserror::Error)]
+pub enum BindError {
+    /// Other users have access to this directory.
+    #[error("its directory is accessible to others; run: chmod 0700 {}", .0.display())]
+    OpenDirectory(PathBuf),
+    /// Another kind of file is in the way.
+    #[error("the path exists and is not a socket")]
+    NotASocket,
+    /// Another process serves the socket.
+    #[error("another process is already listening")]
+    InUse,
+    /// A system call failed.
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
 }
 
 /// Configuration of the service.
@@ -346,29 +363,28 @@ fn refusal(error: GuardError) -> Refusal {
     }
 }
 
-fn bind(path: &Path) -> Result<UnixListener, String> {
+fn bind(path: &Path) -> Result<UnixListener, BindError> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let dir = parent.unwrap_or(Path::new("."));
-    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| error.to_string())?;
-    let metadata = fs::metadata(dir).map_err(|error| error.to_string())?;
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    let metadata = fs::metadata(dir)?;
     let mode = metadata.permissions().mode();
     // Allow group access, so that node and sentinel can run as different users.
     if mode & 0o027 != 0 {
-        let dir = dir.display();
-        return Err(format!("its directory is accessible to others; run: chmod 0700 {dir}"));
+        return Err(BindError::OpenDirectory(dir.to_owned()));
     }
     if let Ok(metadata) = fs::symlink_metadata(path) {
         if !metadata.file_type().is_socket() {
-            return Err("the path exists and is not a socket".to_owned());
+            return Err(BindError::NotASocket);
         }
         if UnixStream::connect(path).is_ok() {
-            return Err("another process is already listening".to_owned());
+            return Err(BindError::InUse);
         }
-        fs::remove_file(path).map_err(|error| error.to_string())?;
+        fs::remove_file(path)?;
     }
-    let listener = UnixListener::bind(path).map_err(|error| error.to_string())?;
+    let listener = UnixListener::bind(path)?;
     let open_to = if mode & 0o010 == 0 { 0o600 } else { 0o660 };
     let permissions = fs::Permissions::from_mode(open_to);
-    fs::set_permissions(path, permissions).map_err(|error| error.to_string())?;
+    fs::set_permissions(path, permissions)?;
     Ok(listener)
 }

@@ -5,6 +5,7 @@
 //! Both endpoints share this machine's CPUs, so the results understate what separate hosts achieve.
 
 use bytes::Bytes;
+use kanjo_transport::Rejection;
 use kanjo_transport::mesh::{Limits, Mesh, MeshConfig, Peer};
 use kanjo_transport::{BoxFuture, Bus, BusError, Handler, Topic, TransportKey};
 use std::error::Error;
@@ -26,7 +27,7 @@ impl Handler for EchoHandler {
         _from: u16,
         topic: Topic,
         body: Bytes,
-    ) -> BoxFuture<'static, Result<Bytes, String>> {
+    ) -> BoxFuture<'static, Result<Bytes, Rejection>> {
         Box::pin(async move { Ok(if topic == Topic::Elect { body } else { Bytes::new() }) })
     }
 

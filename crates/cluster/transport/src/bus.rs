@@ -141,6 +141,25 @@ pub enum BusError {
     Closed,
 }
 
+/// A [`Handler`]'s rejection of a request. Only its text crosses the wire, so a handler converts its
+/// own errors to this type last, and leaves out anything that the peer must not learn.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Rejection(String);
+
+impl Rejection {
+    /// Creates a rejection that tells the peer `reason`.
+    pub fn new(reason: impl std::fmt::Display) -> Self {
+        Self(reason.to_string())
+    }
+}
+
+impl From<Rejection> for BusError {
+    fn from(rejection: Rejection) -> Self {
+        Self::Refused(rejection.0)
+    }
+}
+
 /// Sends requests and messages to the ledger's members.
 pub trait Bus: Send + Sync {
     /// Sends a request to a member and waits up to `ttl` for the response.
@@ -168,7 +187,7 @@ pub trait Handler: Send + Sync {
         from: u16,
         topic: Topic,
         body: Bytes,
-    ) -> BoxFuture<'static, Result<Bytes, String>>;
+    ) -> BoxFuture<'static, Result<Bytes, Rejection>>;
 
     /// Handles a one-way message.
     fn message(&self, from: u16, topic: Topic, body: Bytes);

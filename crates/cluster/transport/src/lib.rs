@@ -47,7 +47,7 @@ pub mod mesh;
 pub mod session;
 pub mod wire;
 
-pub use bus::{BoxFuture, Bus, BusError, Handler, Topic};
+pub use bus::{BoxFuture, Bus, BusError, Handler, Rejection, Topic};
 pub use channel::BlockingChannel;
 pub use keys::{TransportKey, TransportPublicKey};
 #[cfg(feature = "mesh")]

@@ -9,9 +9,10 @@ use crate::cluster::control::manager::ToManager;
 use crate::shared::Shared;
 use bytes::Bytes;
 use crossbeam_channel::Sender;
+use futures_util::TryFutureExt as _;
 use kanjo_consensus::raft::RaftNode;
 use kanjo_consensus::vote::decode_votes;
-use kanjo_transport::bus::{BoxFuture, Handler, Topic};
+use kanjo_transport::bus::{BoxFuture, Handler, Rejection, Topic};
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::RwLock;
 use std::sync::{Arc, Weak};
@@ -55,12 +56,12 @@ impl Routes {
     fn read(
         &self,
         work: impl FnOnce() -> Result<Bytes, String> + Send + 'static,
-    ) -> BoxFuture<'static, Result<Bytes, String>> {
+    ) -> BoxFuture<'static, Result<Bytes, Rejection>> {
         let readers = self.readers.clone();
         Box::pin(async move {
-            let _permit = readers.acquire_owned().await.map_err(|error| error.to_string())?;
+            let _permit = readers.acquire_owned().await.map_err(Rejection::new)?;
             let done = tokio::task::spawn_blocking(work).await;
-            done.map_err(|error| error.to_string())?
+            done.map_err(Rejection::new)?.map_err(Rejection::new)
         })
     }
 
@@ -107,10 +108,10 @@ impl Handler for Router {
         from: u16,
         topic: Topic,
         body: Bytes,
-    ) -> BoxFuture<'static, Result<Bytes, String>> {
+    ) -> BoxFuture<'static, Result<Bytes, Rejection>> {
         let parts = self.parts.read();
         let Some(routes) = parts.as_ref() else {
-            return Box::pin(async { Err(starting()) });
+            return Box::pin(async { Err(Rejection::new(starting())) });
         };
         // Counts as a sign of life. Candidates are recorded too, but only the member that Raft
         // names as leader is ever looked up.
@@ -119,7 +120,7 @@ impl Handler for Router {
         }
         match topic {
             Topic::Append | Topic::Elect | Topic::Transfer | Topic::Snapshot => {
-                routes.raft.handle(from, topic, body)
+                Box::pin(routes.raft.handle(from, topic, body).map_err(Rejection::new))
             }
             Topic::Fetch => {
                 let shared = routes.shared.clone();
@@ -133,16 +134,19 @@ impl Handler for Router {
                 let (reply, answer) = oneshot::channel();
                 let sent = routes.manager.send(ToManager::Request { from, body, reply });
                 Box::pin(async move {
-                    sent.map_err(|_| "this node is stopping".to_owned())?;
-                    answer.await.map_err(|_| "this node is stopping".to_owned())?
+                    let stopping = || Rejection::new("this node is stopping");
+                    sent.map_err(|_| stopping())?;
+                    answer.await.map_err(|_| stopping())?.map_err(Rejection::new)
                 })
             }
             Topic::Attestation => {
                 let (cluster, signer) = (routes.cluster.clone(), routes.signer.clone());
-                Box::pin(attestation::answer(cluster, signer, from, body))
+                Box::pin(attestation::answer(cluster, signer, from, body).map_err(Rejection::new))
             }
             Topic::Votes | Topic::Final | Topic::Telemetry | Topic::Netting | Topic::Ring => {
-                Box::pin(async move { Err(format!("topic {topic} does not accept requests")) })
+                Box::pin(async move {
+                    Err(Rejection::new(format!("topic {topic} does not accept requests")))
+                })
             }
         }
     }

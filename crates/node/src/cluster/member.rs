@@ -25,7 +25,7 @@ use kanjo_api::cluster::NodeRole;
 use kanjo_consensus::entry::{self, Content, EntryHead};
 use kanjo_consensus::log::LogParts;
 use kanjo_consensus::raft::{RaftConfig, RaftNode, RaftParts};
-use kanjo_consensus::traits::{CommittedEntry, ProposalCheck, Sink};
+use kanjo_consensus::traits::{CommittedEntry, ProposalCheck, ProposalError, Sink};
 use kanjo_proof::merkle::Frontier;
 use kanjo_replica::finality::{Finality, InitialState};
 use kanjo_sentinel::client::Signer;
@@ -176,19 +176,18 @@ struct SentinelSignatureCheck {
 }
 
 impl ProposalCheck for SentinelSignatureCheck {
-    fn check(&self, _from: u16, entry: &EntryHead) -> Result<(), String> {
+    fn check(&self, _from: u16, entry: &EntryHead) -> Result<(), ProposalError> {
         if entry.index == 0 {
             return Ok(());
         }
-        let known = self.cluster.upgrade().ok_or("this node is stopping")?.effective_membership();
-        let member = known
-            .member(entry.proposer)
-            .ok_or_else(|| format!("proposer {} is not a known member", entry.proposer))?;
+        let known = self.cluster.upgrade().ok_or(ProposalError::Stopping)?.effective_membership();
+        let member =
+            known.member(entry.proposer).ok_or(ProposalError::UnknownProposer(entry.proposer))?;
         let key = PublicKey::Ed25519(member.certificate.vote_key);
         if verify(&key, &entry.proposal(self.chain), &entry.signature) {
             return Ok(());
         }
-        Err(format!("entry {} is not signed by the sentinel of {}", entry.index, entry.proposer))
+        Err(ProposalError::BadSignature { index: entry.index, proposer: entry.proposer })
     }
 }
 

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 use crate::common;
+use kanjo_transport::Rejection;
 
 use bytes::Bytes;
 use common::cluster::Cluster;
@@ -27,8 +28,8 @@ struct FaultyVoter {
 }
 
 impl Handler for FaultyVoter {
-    fn call(&self, _: u16, _: Topic, _: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
-        Box::pin(async { Err("this member only votes".to_owned()) })
+    fn call(&self, _: u16, _: Topic, _: Bytes) -> BoxFuture<'static, Result<Bytes, Rejection>> {
+        Box::pin(async { Err(Rejection::new("this member only votes")) })
     }
 
     fn message(&self, _from: u16, topic: Topic, body: Bytes) {

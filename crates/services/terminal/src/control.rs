@@ -6,6 +6,7 @@
 //! the running terminal may still use an older `arrangement.json`.
 
 use crate::config::PeerInfo;
+use crate::files::EntryError;
 use crate::ledger::LedgerError;
 use crate::limits::{PreferenceChange, PreferencesFile};
 use crate::rings::{RingRequest, RingStatus};
@@ -349,7 +350,7 @@ fn answer(service: &Arc<Service>, request: Request) -> Response {
         Request::OpenRound => on_ledger(service, RoundDriver::open),
         Request::Ring(order) => match service.ring(&order) {
             Ok(id) => Response::Done(id),
-            Err(why) => Response::Refused(why),
+            Err(error) => Response::Refused(error.to_string()),
         },
         Request::RingStatus => Response::Ring(service.ring_status().map(Box::new)),
         Request::SetPreference(wish, force) => {
@@ -404,29 +405,30 @@ fn ledger_status(service: &Service) -> Option<Box<LedgerStatus>> {
 
 fn owe(service: &Service, instructions: Vec<Instruction>) -> Response {
     let count = instructions.len() as u64;
-    let read = |(place, one): (usize, Instruction)| {
-        obligation(service, one).map_err(|why| format!("instruction {place}: {why}"))
-    };
-    let all: Result<Vec<Obligation>, String> = (1..).zip(instructions).map(read).collect();
+    let read =
+        |(place, one): (usize, Instruction)| obligation(service, one).map_err(|why| (place, why));
+    let all: Result<Vec<Obligation>, _> = (1..).zip(instructions).map(read).collect();
     match all.map(|all| service.owe(all)) {
         Ok(Ok(())) => Response::Done(count),
         Ok(Err(error)) => error.into(),
-        Err(why) => Response::Refused(why),
+        Err((place, why)) => Response::Refused(format!("instruction {place}: {why}")),
     }
 }
 
-fn obligation(service: &Service, one: Instruction) -> Result<Obligation, String> {
+fn obligation(service: &Service, one: Instruction) -> Result<Obligation, EntryError> {
     let Instruction { to, amount, reference } = one;
     let reference = reference.trim().to_owned();
     // Checked here rather than in the state machine, since old journals may contain empty
     // references.
     if reference.is_empty() {
-        return Err("it has no reference, which is needed to detect duplicates".to_owned());
+        return Err(EntryError::NoReference);
     }
     let all = service.arrangement();
     let payee = all.find(&to).ok_or_else(|| {
-        let known: Vec<&str> = all.banks.iter().map(|card| card.name.as_str()).collect();
-        format!("there is no bank '{to}'; the banks are {}", known.join(", "))
+        EntryError::UnknownBank(
+            to.clone(),
+            all.banks.iter().map(|card| card.name.clone()).collect(),
+        )
     })?;
     Ok(Obligation { payer: service.me(), payee, amount, reference })
 }

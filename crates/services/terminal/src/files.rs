@@ -5,6 +5,7 @@ use crate::config::Arrangement;
 use crate::control::{Instruction, ListedObligation};
 use kanjo_netting::Party;
 use kanjo_types::Amount;
+use kanjo_types::amount::ParseAmountError;
 use serde::{Deserialize, Serialize};
 
 const PACS_009: &str = "urn:iso:std:iso:20022:tech:xsd:pacs.009.001.08";
@@ -31,8 +32,43 @@ pub enum FileError {
         /// The entry's one-based position.
         place: usize,
         /// A description of the problem.
-        why: String,
+        why: EntryError,
     },
+}
+
+/// The reason one obligation, in a file or a command, is invalid.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum EntryError {
+    /// The reference is empty.
+    #[error("it has no reference, which is needed to detect duplicates")]
+    NoReference,
+    /// An ISO 20022 transfer has no id to use as the reference.
+    #[error("it has no payment id")]
+    NoPaymentId,
+    /// The amount is not a decimal number of the currency.
+    #[error(transparent)]
+    Amount(#[from] ParseAmountError),
+    /// The amount does not fit in 64 bits.
+    #[error("{0} exceeds the maximum amount of an obligation")]
+    TooLarge(String),
+    /// The first currency is not the second, which is the arrangement's.
+    #[error("it is in {0}; this arrangement nets {1}")]
+    Currency(String, String),
+    /// The payer is the bank with this BIC.
+    #[error("it is owed by {0}, not by this bank")]
+    OtherPayer(String),
+    /// The payee is not identified.
+    #[error("it has no BIC for the creditor's bank")]
+    NoCreditorBic,
+    /// The payee's BIC is unknown.
+    #[error("no bank of the arrangement has the BIC {0}")]
+    UnknownBic(String),
+    /// The payee's name is not among those listed.
+    #[error("there is no bank '{}'; the banks are {}", .0, .1.join(", "))]
+    UnknownBank(String, Vec<String>),
+    /// This bank cannot appear in an ISO 20022 message.
+    #[error("{0} has no BIC on its card")]
+    BankWithoutBic(String),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -43,10 +79,9 @@ struct CsvInputRow {
 }
 
 /// Parses a decimal amount of the currency into smallest units.
-fn amount(text: &str, all: &Arrangement) -> Result<u64, String> {
-    let amount = Amount::parse_decimal(text.trim(), all.decimals).map_err(|e| e.to_string())?;
-    u64::try_from(amount.0)
-        .map_err(|_| format!("{text} exceeds the maximum amount of an obligation"))
+fn amount(text: &str, all: &Arrangement) -> Result<u64, EntryError> {
+    let amount = Amount::parse_decimal(text.trim(), all.decimals)?;
+    u64::try_from(amount.0).map_err(|_| EntryError::TooLarge(text.to_owned()))
 }
 
 /// Reads instructions from CSV with the case-insensitive columns `to`, `amount` and `reference`.
@@ -68,8 +103,7 @@ pub fn read_csv(text: &str, all: &Arrangement) -> Result<Vec<Instruction>, FileE
     for (place, line) in (1..).zip(reader.deserialize::<CsvInputRow>()) {
         let line = line.map_err(wrong)?;
         if line.reference.is_empty() {
-            let why = "it has no reference, which is needed to detect duplicates".to_owned();
-            return Err(FileError::Entry { place, why });
+            return Err(FileError::Entry { place, why: EntryError::NoReference });
         }
         let amount = amount(&line.amount, all).map_err(|why| FileError::Entry { place, why })?;
         found.push(Instruction { to: line.to, amount, reference: line.reference });
@@ -241,27 +275,27 @@ fn transfer(
     is_pacs_009: bool,
     all: &Arrangement,
     me: Party,
-) -> Result<Instruction, String> {
+) -> Result<Instruction, EntryError> {
     // In pacs.009 the debtor and creditor are the banks; in pacs.008 their agents are.
     let (payer, payee) = if is_pacs_009 {
         (one.debtor.as_ref(), one.creditor.as_ref())
     } else {
         (one.debtor_agent.as_ref(), one.creditor_agent.as_ref())
     };
-    let payee = bic(payee).ok_or("it has no BIC for the creditor's bank")?;
+    let payee = bic(payee).ok_or(EntryError::NoCreditorBic)?;
     if let Some(payer) = bic(payer)
         && all.find(payer) != Some(me)
     {
-        return Err(format!("it is owed by {payer}, not by this bank"));
+        return Err(EntryError::OtherPayer(payer.to_owned()));
     }
     if all.find(payee).is_none() {
-        return Err(format!("no bank of the arrangement has the BIC {payee}"));
+        return Err(EntryError::UnknownBic(payee.to_owned()));
     }
     let Money { currency, value } = &one.amount;
     if *currency != all.currency {
-        return Err(format!("it is in {currency}; this arrangement nets {}", all.currency));
+        return Err(EntryError::Currency(currency.clone(), all.currency.clone()));
     }
-    let reference = one.id.reference().ok_or("it has no payment id")?.clone();
+    let reference = one.id.reference().ok_or(EntryError::NoPaymentId)?.clone();
     Ok(Instruction { to: payee.to_owned(), amount: amount(value, all)?, reference })
 }
 
@@ -293,7 +327,7 @@ pub fn write_iso20022(
     let agent = |name: &str| {
         let card = all.find(name).and_then(|party| all.card(party));
         let bic = card.and_then(|card| card.bic.clone());
-        let bic = bic.ok_or_else(|| format!("{name} has no BIC on its card"))?;
+        let bic = bic.ok_or_else(|| EntryError::BankWithoutBic(name.to_owned()))?;
         Ok(Some(Agent { institution: Some(Institution { bic: Some(bic) }) }))
     };
     let transfer = |(place, one): (usize, &ListedObligation)| {

@@ -11,6 +11,17 @@ use std::path::Path;
 
 const FILE: &str = "limits.json";
 
+/// The reason a limit or priority cannot be set.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PreferenceError {
+    /// The name is not that of another bank of the arrangement.
+    #[error("there is no other bank '{0}'")]
+    UnknownBank(String),
+    /// There would be more than [`LIMITS_MAX`] bilateral limits.
+    #[error("bilateral limits can be set for at most {LIMITS_MAX} banks")]
+    TooManyLimits,
+}
+
 /// The stored limits and priorities. Banks are identified by name, so the file outlives an
 /// arrangement. Amounts are in smallest units.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,18 +89,17 @@ impl PreferencesFile {
     /// Returns the preferences with `change` applied.
     ///
     /// # Errors
-    /// A description if the bank is not another member of the arrangement, or if there are too many
-    /// limits.
+    /// [`PreferenceError`] if the bank is unknown or there are too many limits.
     pub fn with(
         mut self,
         change: &PreferenceChange,
         all: &Arrangement,
         me: Party,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, PreferenceError> {
         let named = |name: &str| {
             let found = all.find(name).filter(|party| *party != me);
             let found = found.map(|party| all.name_of(party));
-            found.ok_or_else(|| format!("there is no other bank '{name}'"))
+            found.ok_or_else(|| PreferenceError::UnknownBank(name.to_owned()))
         };
         self.currency = Some((all.currency.clone(), all.decimals));
         match change {
@@ -108,7 +118,7 @@ impl PreferencesFile {
             }
         }
         if self.resolve(all).bilateral.len() > LIMITS_MAX {
-            return Err(format!("bilateral limits can be set for at most {LIMITS_MAX} banks"));
+            return Err(PreferenceError::TooManyLimits);
         }
         Ok(self)
     }

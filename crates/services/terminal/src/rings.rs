@@ -14,7 +14,7 @@ use kanjo_netting::ring::protocol::{
     Invitation, LocalRoute, Message, Outgoing, PARTICIPANTS_MIN, Payload, RingRandomness,
     RingSession, RingSessionError,
 };
-use kanjo_transport::{Bus, BusError, Topic};
+use kanjo_transport::{Bus, BusError, Rejection, Topic};
 use kanjo_types::codec;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -128,21 +128,59 @@ impl State {
     }
 
     /// Checks whether this bank accepts an invitation now.
-    fn check_invitation(&self, id: u64, invitation: &Invitation) -> Result<(), &'static str> {
+    fn check_invitation(&self, id: u64, invitation: &Invitation) -> Result<(), InvitationError> {
         match self.policy {
-            None => {
-                Err("does not join rings started by other banks: start its terminal with --ring")
-            }
-            Some(JoinPolicy::Masked) if !invitation.is_masked => {
-                Err("joins only masked rings: start its terminal with --ring=any")
-            }
-            _ if self.recent.contains(&id) => Err("has already seen this ring"),
+            None => Err(InvitationError::NotEnabled),
+            Some(JoinPolicy::Masked) if !invitation.is_masked => Err(InvitationError::NotMasked),
+            _ if self.recent.contains(&id) => Err(InvitationError::Repeated),
             _ if self.newest.as_ref().is_some_and(|one| !one.is_over()) => {
-                Err("is in another ring: retry when that one has finished")
+                Err(InvitationError::Busy)
             }
             _ => Ok(()),
         }
     }
+}
+
+/// The reason a ring cannot be started or configured.
+#[derive(Debug, thiserror::Error)]
+pub enum RingError {
+    /// No bank of the arrangement has this name.
+    #[error("there is no bank '{0}'")]
+    UnknownBank(String),
+    /// The order omits or repeats a bank.
+    #[error("a ring must include every bank of the arrangement exactly once")]
+    NotEveryBank,
+    /// The arrangement is too small for a ring.
+    #[error("a ring needs at least {PARTICIPANTS_MIN} banks")]
+    TooFewBanks,
+    /// The successor is missing or is this bank.
+    #[error("specify another bank as the successor")]
+    NoSuccessor,
+    /// The operating system provided no random bytes.
+    #[error(transparent)]
+    Random(#[from] RoundError),
+    /// The protocol rejected the ring.
+    #[error(transparent)]
+    Session(#[from] RingSessionError),
+}
+
+/// The reason an invitation is declined. The inviting bank shows it after this bank's name.
+#[derive(Debug, thiserror::Error)]
+enum InvitationError {
+    #[error("does not join rings started by other banks: start its terminal with --ring")]
+    NotEnabled,
+    #[error("joins only masked rings: start its terminal with --ring=any")]
+    NotMasked,
+    #[error("has already seen this ring")]
+    Repeated,
+    #[error("is in another ring: retry when that one has finished")]
+    Busy,
+    #[error("joins only rings of all banks of the arrangement")]
+    NotEveryBank,
+    #[error(transparent)]
+    Random(#[from] RoundError),
+    #[error(transparent)]
+    Session(#[from] RingSessionError),
 }
 
 /// A terminal's ring state.
@@ -176,30 +214,26 @@ impl Service {
     /// Starts or configures a ring, and returns its id.
     ///
     /// # Errors
-    /// A description of the invalid request. Nothing is sent in that case.
-    pub fn ring(self: &Arc<Self>, order: &RingRequest) -> Result<u64, String> {
+    /// [`RingError`] if the request is invalid. Nothing is sent in that case.
+    pub fn ring(self: &Arc<Self>, order: &RingRequest) -> Result<u64, RingError> {
         let (all, me) = (self.arrangement(), self.me());
-        let random = random().map_err(|error| error.to_string())?;
+        let random = random()?;
         let party =
-            |name: &String| all.find(name).ok_or_else(|| format!("there is no bank '{name}'"));
+            |name: &String| all.find(name).ok_or_else(|| RingError::UnknownBank(name.clone()));
         match order {
             RingRequest::Start { order, is_masked } => {
-                let named = order.iter().map(party).collect::<Result<Vec<Party>, String>>()?;
+                let named = order.iter().map(party).collect::<Result<Vec<Party>, _>>()?;
                 let is_drawn = named.is_empty();
                 let participants = if is_drawn { all.roster().parties().collect() } else { named };
                 let invitation = Invitation { participants, is_drawn, is_masked: *is_masked };
                 if !self.is_every_bank(&invitation.participants) {
-                    return Err(
-                        "a ring must include every bank of the arrangement exactly once".to_owned()
-                    );
+                    return Err(RingError::NotEveryBank);
                 }
                 let (id, position) = (now_ms(), self.position());
                 let joined = RingSession::join(id, me, &invitation, position, &random);
                 let (session, mut outgoing) = joined.map_err(|error| match error {
-                    RingSessionError::InvalidParticipants => {
-                        format!("a ring needs at least {PARTICIPANTS_MIN} banks")
-                    }
-                    error => error.to_string(),
+                    RingSessionError::InvalidParticipants => RingError::TooFewBanks,
+                    error => error.into(),
                 })?;
                 self.rings.state.lock().begin(session);
                 let message = Message { id, payload: Payload::Invitation(invitation.clone()) };
@@ -211,7 +245,7 @@ impl Service {
             RingRequest::Manual { id, next, begins, is_masked } => {
                 let successor = next.as_ref().map(party).transpose()?;
                 if successor == Some(me) || (successor.is_none() && (*begins || *is_masked)) {
-                    return Err("specify another bank as the successor".to_owned());
+                    return Err(RingError::NoSuccessor);
                 }
                 let route = LocalRoute { successor, begins: *begins, is_masked: *is_masked };
                 let others = all.roster().parties().filter(|party| *party != me).collect();
@@ -234,11 +268,11 @@ impl Service {
     }
 
     /// Handles an invitation from another bank.
-    fn on_invitation(&self, id: u64, invitation: &Invitation) -> Result<Outgoing, String> {
+    fn on_invitation(&self, id: u64, invitation: &Invitation) -> Result<Outgoing, InvitationError> {
         if !self.is_every_bank(&invitation.participants) {
-            return Err("joins only rings of all banks of the arrangement".to_owned());
+            return Err(InvitationError::NotEveryBank);
         }
-        let random = random().map_err(|error| error.to_string())?;
+        let random = random()?;
         let position = self.position();
         let mut state = self.rings.state.lock();
         if state.ring_mut(id).is_some() {
@@ -247,7 +281,7 @@ impl Service {
         }
         state.check_invitation(id, invitation)?;
         let joined = RingSession::join(id, self.me(), invitation, position, &random);
-        let (session, outgoing) = joined.map_err(|error| error.to_string())?;
+        let (session, outgoing) = joined?;
         state.begin(session);
         Ok(outgoing)
     }
@@ -278,24 +312,25 @@ impl Service {
         self: &Arc<Self>,
         from: Party,
         body: &[u8],
-    ) -> Result<Bytes, String> {
+    ) -> Result<Bytes, Rejection> {
         if body.len() > BYTES_MAX {
             return Ok(Bytes::from_static(b"rejects messages of this size"));
         }
-        let message: Message = codec::from_bytes(body).map_err(|error| error.to_string())?;
+        let message: Message = codec::from_bytes(body).map_err(Rejection::new)?;
         if let Payload::Invitation(invitation) = &message.payload {
             return Ok(match self.on_invitation(message.id, invitation) {
                 Ok(outgoing) => {
                     self.send(outgoing);
                     Bytes::new()
                 }
-                Err(why) => Bytes::from(why),
+                Err(why) => Bytes::from(why.to_string()),
             });
         }
         let position = self.position();
         let mut state = self.rings.state.lock();
         // The invitation, or this bank's own command, may not have arrived yet.
-        let one = state.ring_mut(message.id).ok_or_else(|| RingSessionError::Early.to_string())?;
+        let one =
+            state.ring_mut(message.id).ok_or_else(|| Rejection::new(RingSessionError::Early))?;
         let handled = one.session.handle(from, &message, position);
         match handled {
             Ok(outgoing) => {
@@ -303,7 +338,7 @@ impl Service {
                 self.send(outgoing);
                 Ok(Bytes::new())
             }
-            Err(RingSessionError::Early) => Err(RingSessionError::Early.to_string()),
+            Err(RingSessionError::Early) => Err(Rejection::new(RingSessionError::Early)),
             Err(error) => {
                 // An unexpected message does not abort the ring.
                 let is_fatal = !matches!(error, RingSessionError::Unexpected(_));

@@ -11,7 +11,7 @@ use crate::config::{Arrangement, PeerInfo, SetupError, secret};
 use crate::control::{self, ControlSocket};
 use crate::journal::{Journal, JournalError};
 use crate::ledger::LedgerClient;
-use crate::limits::{PreferenceChange, PreferencesFile};
+use crate::limits::{PreferenceChange, PreferenceError, PreferencesFile};
 use crate::rings::Rings;
 use crate::rounds::{self, RoundDriver};
 use crate::state_machine::{
@@ -25,7 +25,9 @@ use kanjo_netting::round::{Message, Round};
 use kanjo_netting::settlement::Payout;
 use kanjo_netting::{Obligation, Party};
 use kanjo_transport::mesh::Limits;
-use kanjo_transport::{BoxFuture, Bus, ConnectionError, Handler, Mesh, MeshConfig, Peer, Topic};
+use kanjo_transport::{
+    BoxFuture, Bus, ConnectionError, Handler, Mesh, MeshConfig, Peer, Rejection, Topic,
+};
 use kanjo_types::codec;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -54,7 +56,9 @@ const OFFERS_MAX: usize = 100_000;
 const PEER_ERROR_CHARS_MAX: usize = 300;
 /// The generic error sent to other banks for a local fault. It reveals no details, and they retry
 /// anyway.
-const UNAVAILABLE: &str = "this bank's terminal is temporarily unavailable: retry later";
+fn unavailable() -> Rejection {
+    Rejection::new("this bank's terminal is temporarily unavailable: retry later")
+}
 
 /// The reason a terminal failed to start.
 #[derive(Debug, thiserror::Error)]
@@ -99,8 +103,8 @@ pub enum TerminalError {
     )]
     Full(usize, u64),
     /// A limit or priority is invalid.
-    #[error("{0}")]
-    InvalidPreference(String),
+    #[error(transparent)]
+    InvalidPreference(PreferenceError),
     /// A limit or priority could not be saved.
     #[error("{0}; nothing has changed")]
     SavePreferences(String),
@@ -110,14 +114,14 @@ pub enum TerminalError {
 }
 
 impl TerminalError {
-    fn peer_message(&self) -> String {
+    fn peer_message(&self) -> Rejection {
         match self {
-            Self::Rejected(_) | Self::Full(..) => self.to_string(),
+            Self::Rejected(_) | Self::Full(..) => Rejection::new(self),
             Self::OutcomeUnknown(_)
             | Self::Halted(_)
             | Self::InvalidPreference(_)
             | Self::SavePreferences(_)
-            | Self::Stopped => UNAVAILABLE.to_owned(),
+            | Self::Stopped => unavailable(),
         }
     }
 }
@@ -318,8 +322,8 @@ impl Service {
     }
 
     /// Handles an offer from another bank. An error is sent back to that bank.
-    fn handle_offer(&self, from: Party, body: &[u8]) -> Result<Bytes, String> {
-        let offer: Offer = codec::from_bytes(body).map_err(|error| error.to_string())?;
+    fn handle_offer(&self, from: Party, body: &[u8]) -> Result<Bytes, Rejection> {
+        let offer: Offer = codec::from_bytes(body).map_err(Rejection::new)?;
         let answer = self.accept_offer(from, &offer).map_err(|error| error.peer_message())?;
         Ok(Bytes::from(codec::to_bytes(&answer)))
     }
@@ -375,13 +379,13 @@ impl Service {
         let mut pause = RETRY_DELAY_MIN;
         loop {
             let delivered = self.clone().deliver_next(payee).await;
-            *other.last_error.lock() = delivered.as_ref().err().cloned();
+            *other.last_error.lock() = delivered.as_ref().err().map(ToString::to_string);
             match delivered {
                 Ok(true) => pause = RETRY_DELAY_MIN,
                 Ok(false) => other.instructed.notified().await,
                 Err(why) => {
                     let name = self.arrangement.name_of(payee);
-                    tracing::info!(why, "{name} has not accepted the offer yet; retrying");
+                    tracing::info!(%why, "{name} has not accepted the offer yet; retrying");
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(RETRY_DELAY_MAX);
                 }
@@ -390,21 +394,36 @@ impl Service {
     }
 
     /// Delivers the next offer. Returns `false` if there is nothing to deliver.
-    async fn deliver_next(self: Arc<Self>, payee: Party) -> Result<bool, String> {
+    async fn deliver_next(self: Arc<Self>, payee: Party) -> Result<bool, DeliveryError> {
         let service = self.clone();
         let offer = blocking(move || service.offer(payee)).await?;
         let (Some(offer), Some(mesh)) = (offer, self.mesh.get()) else { return Ok(false) };
         let body = Bytes::from(codec::to_bytes(&offer));
         let answer = mesh.call(payee.0, Topic::Netting, body, RESPONSE_TIMEOUT).await;
-        let answer = answer.map_err(|error| sanitize(&error.to_string()))?;
-        let answer: Acceptance = codec::from_bytes(&answer).map_err(|error| error.to_string())?;
+        let answer = answer?;
+        let answer: Acceptance = codec::from_bytes(&answer)?;
         let asked = (self.me, payee, offer.tally.count);
         if (answer.payer, answer.payee, answer.count) != asked {
-            return Err("its acceptance does not match the offer".to_owned());
+            return Err(DeliveryError::Mismatch);
         }
         blocking(move || self.record_acceptance(&answer)).await?;
         Ok(true)
     }
+}
+
+/// The reason an offer was not delivered. Delivery is retried.
+#[derive(Debug, thiserror::Error)]
+enum DeliveryError {
+    #[error("{}", sanitize(&.0.to_string()))]
+    Bus(#[from] kanjo_transport::BusError),
+    #[error(transparent)]
+    Malformed(#[from] codec::DecodeError),
+    #[error("its acceptance does not match the offer")]
+    Mismatch,
+    #[error(transparent)]
+    Terminal(#[from] TerminalError),
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
 }
 
 /// Sanitises another bank's text for display: removes control characters and limits the length.
@@ -423,9 +442,8 @@ fn check_capacity((offers, obligations): (usize, u64), more: usize) -> Result<()
 /// Runs disk I/O on the blocking pool, away from the tasks that serve connections.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, TerminalError> + Send + 'static,
-) -> Result<T, String> {
-    let done = tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?;
-    done.map_err(|error| error.to_string())
+) -> Result<T, DeliveryError> {
+    Ok(tokio::task::spawn_blocking(work).await??)
 }
 
 /// The handler for requests from other terminals. Its reference is weak because the service owns
@@ -438,42 +456,45 @@ impl Handler for PeerHandler {
         from: u16,
         topic: Topic,
         body: Bytes,
-    ) -> BoxFuture<'static, Result<Bytes, String>> {
+    ) -> BoxFuture<'static, Result<Bytes, Rejection>> {
         let service = self.0.clone();
         Box::pin(async move {
             if topic == Topic::Ring {
-                let service = service.upgrade().ok_or(UNAVAILABLE)?;
+                let service = service.upgrade().ok_or_else(unavailable)?;
                 let work = move || service.ring_message(Party(from), &body);
                 let done = tokio::task::spawn_blocking(work).await;
-                return done.unwrap_or_else(|_| Err(UNAVAILABLE.to_owned()));
+                return done.unwrap_or_else(|_| Err(unavailable()));
             }
             if topic != Topic::Netting {
-                return Err(format!("a terminal does not support the topic {topic}"));
+                return Err(Rejection::new(format!(
+                    "a terminal does not support the topic {topic}"
+                )));
             }
             if body.len() > OFFER_BYTES_MAX {
                 let most = format!("an offer can have at most {OFFER_BYTES_MAX} bytes");
-                return Err(format!(
+                return Err(Rejection::new(format!(
                     "{most}; this one has {}: send fewer obligations at a time",
                     body.len()
-                ));
+                )));
             }
-            let service = service.upgrade().ok_or(UNAVAILABLE)?;
+            let service = service.upgrade().ok_or_else(unavailable)?;
             let from = Party(from);
             let offer_permit = service
                 .counterparties
                 .get(&from)
                 .map(|other| other.offer_permit.clone())
-                .ok_or(UNAVAILABLE)?;
+                .ok_or_else(unavailable)?;
             // Move the permit into the blocking task, which cannot be cancelled and may outlive the
             // request.
             let permit = offer_permit.try_acquire_owned();
-            let permit = permit
-                .map_err(|_| "your previous offer is still being processed: resend this one")?;
+            let permit = permit.map_err(|_| {
+                Rejection::new("your previous offer is still being processed: resend this one")
+            })?;
             let work = move || {
                 let _permit = permit;
                 service.handle_offer(from, &body)
             };
-            tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err(UNAVAILABLE.to_owned()))
+            tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err(unavailable()))
         })
     }
 

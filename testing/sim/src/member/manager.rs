@@ -379,7 +379,8 @@ impl Manager {
                     return Err("this node is not the leader".to_owned());
                 }
                 let (membership, reachable) = (self.member.membership(), self.member.reachable());
-                failover::check_notice(&notice, &membership, self.member.me, &reachable)?;
+                failover::check_notice(&notice, &membership, self.member.me, &reachable)
+                    .map_err(|error| error.to_string())?;
                 self.member.log(format!("notice from n{from}"));
                 let _ = self
                     .member
@@ -390,7 +391,8 @@ impl Manager {
             }
             MembershipRequest::Eject { epoch, members } => {
                 let membership = self.member.membership();
-                failover::check_ejection(epoch, &members, &membership, &self.down())?;
+                failover::check_ejection(epoch, &members, &membership, &self.down())
+                    .map_err(|error| error.to_string())?;
                 let statement = self.sign(epoch, &Notice::Eject { members }).await?;
                 Ok(Bytes::from(codec::to_bytes(&statement)))
             }

@@ -398,7 +398,7 @@ impl Member {
                         // Simulate disk latency.
                         time::sleep(self.sim.disk_latency(self.me)).await;
                     }
-                    raft.handle(from, topic, body).await
+                    raft.handle(from, topic, body).await.map_err(|error| error.to_string())
                 })
             }
             Topic::Fetch => Box::pin(async move { self.certificates_from(&body) }),

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use kanjo_consensus::entry::{Content, Entry, EntryHead};
 use kanjo_consensus::log::{LogParts, WriteMode};
 use kanjo_consensus::raft::{RaftConfig, RaftNode, RaftParts, Role};
+use kanjo_consensus::traits::ProposalError;
 use kanjo_consensus::traits::{CommittedEntry, ProposalCheck, Sink};
 use kanjo_ledger::Ledger;
 use kanjo_ledger::block::{build_trees, genesis_block};
@@ -278,14 +279,13 @@ struct ProposalSignatureCheck {
 }
 
 impl ProposalCheck for ProposalSignatureCheck {
-    fn check(&self, _from: u16, entry: &EntryHead) -> Result<(), String> {
+    fn check(&self, _from: u16, entry: &EntryHead) -> Result<(), ProposalError> {
         if entry.index == 0 {
             return Ok(());
         }
         let known = self.member.known_members();
-        let proposer = known
-            .member(entry.proposer)
-            .ok_or_else(|| format!("{} is not a known member", entry.proposer))?;
+        let proposer =
+            known.member(entry.proposer).ok_or(ProposalError::UnknownProposer(entry.proposer))?;
         let key = PublicKey::Ed25519(proposer.certificate.vote_key);
         if verify(&key, &entry.proposal(self.member.sim.chain), &entry.signature) {
             return Ok(());
@@ -293,7 +293,7 @@ impl ProposalCheck for ProposalSignatureCheck {
         let (index, by) = (entry.index, entry.proposer);
         self.member.log(format!("rejects entry {index}: not signed by the sentinel of n{by}"));
         self.member.sim.adversary.count_refused_entry();
-        Err(format!("entry {index} is not signed by the sentinel of {by}"))
+        Err(ProposalError::BadSignature { index, proposer: by })
     }
 }
 

@@ -207,7 +207,7 @@ fn invalid_votes_are_ignored() {
         let [Event::BadVote { height: 0, why: found, .. }] = &events[..] else {
             panic!("{events:?}")
         };
-        assert_eq!(found, why);
+        assert_eq!(found.to_string(), why);
     }
     assert_eq!(certified(&aggregator.vote(&vote(&members, 1, 0, 0))), []);
     assert_eq!(certified(&aggregator.vote(&vote(&members, 0, 0, 0))).len(), 1);

@@ -6,6 +6,7 @@ use kanjo_consensus::bus::{BoxFuture, Bus, BusError, Topic};
 use kanjo_consensus::entry::{Content, EntryHead, Proposal};
 use kanjo_consensus::log::{LogParts, WriteMode};
 use kanjo_consensus::raft::{RaftConfig, RaftNode, RaftParts, Role};
+use kanjo_consensus::traits::ProposalError;
 use kanjo_consensus::traits::{
     CommittedEntry, ProposalCheck, ProposalRequest, ProposalSigner, ProposalSignerError, Sink,
 };
@@ -121,7 +122,10 @@ impl Bus for NodeBus {
             let Some(node) = node else {
                 return Err(BusError::Unreachable { to, why: "down".to_owned() });
             };
-            let answer = node.handle(id, topic, body).await.map_err(BusError::Refused);
+            let answer = node
+                .handle(id, topic, body)
+                .await
+                .map_err(|error| BusError::Refused(error.to_string()));
             sleep(net.delay()).await;
             if net.passes(to, id) { answer } else { std::future::pending().await }
         };
@@ -169,13 +173,14 @@ impl ProposalSigner for Sentinel {
 pub struct Members(Arc<Net>);
 
 impl ProposalCheck for Members {
-    fn check(&self, _from: u16, entry: &EntryHead) -> Result<(), String> {
+    fn check(&self, _from: u16, entry: &EntryHead) -> Result<(), ProposalError> {
         if self.0.unknown_from.lock().unwrap().is_some_and(|height| entry.index >= height) {
-            return Err(format!("the proposer of {} is not known here", entry.index));
+            return Err(ProposalError::UnknownProposer(entry.proposer));
         }
         let public: PublicKey = key(entry.proposer).public();
         let good = verify(&public, &entry.proposal(chain()), &entry.signature);
-        good.then_some(()).ok_or_else(|| format!("wrong signature at height {}", entry.index))
+        good.then_some(())
+            .ok_or(ProposalError::BadSignature { index: entry.index, proposer: entry.proposer })
     }
 }
 

@@ -13,6 +13,7 @@ use kanjo_consensus::bus::{BoxFuture, Bus, BusError, Topic};
 use kanjo_consensus::entry::{Content, ENTRY_BYTES_MAX, EntryHead, Proposal};
 use kanjo_consensus::log::LogParts;
 use kanjo_consensus::raft::{ConsensusError, RaftConfig, RaftNode, RaftParts, Role};
+use kanjo_consensus::traits::ProposalError;
 use kanjo_consensus::traits::{
     CommittedEntry, ProposalCheck, ProposalRequest, ProposalSigner, ProposalSignerError, Sink,
 };
@@ -56,8 +57,8 @@ impl ProposalSigner for NoPeers {
 }
 
 impl ProposalCheck for NoPeers {
-    fn check(&self, from: u16, _entry: &EntryHead) -> Result<(), String> {
-        Err(format!("unexpected entries from member {from}"))
+    fn check(&self, from: u16, _entry: &EntryHead) -> Result<(), ProposalError> {
+        Err(ProposalError::UnknownProposer(from))
     }
 }
 

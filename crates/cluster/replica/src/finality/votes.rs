@@ -76,7 +76,7 @@ impl<B: Batch, P> Finality<B, P> {
                 }
                 Event::WitnessMaySign { height, header } => self.vote_as_witness(height, header),
                 Event::BadVote { voter, height, why } => {
-                    self.emit(Action::BadVote { voter, height, why });
+                    self.emit(Action::BadVote { voter, height, why: why.to_string() });
                 }
                 Event::Dissent { notice } => self.emit(Action::ConflictingVote { notice }),
                 Event::Diverged { height, certified, ours, .. } => {

@@ -18,6 +18,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::Hash;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
+use std::num::NonZeroU64;
 
 /// The kind of an attestor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize)]
@@ -43,10 +44,10 @@ impl AttestorKind {
     /// increment takes on the order of 10 ms and wears the chip. The software attestor increments
     /// for every batch, but syncs only at this interval.
     #[must_use]
-    pub fn default_epoch_heights(self) -> u64 {
+    pub fn default_epoch_heights(self) -> NonZeroU64 {
         match self {
-            Self::Software => 64,
-            Self::Tpm2 => 256,
+            Self::Software => const { NonZeroU64::new(64).unwrap() },
+            Self::Tpm2 => const { NonZeroU64::new(256).unwrap() },
         }
     }
 }

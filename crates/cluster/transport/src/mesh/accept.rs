@@ -251,7 +251,7 @@ impl Dispatcher {
                     Item::refusal(id, "the response is too large".to_owned())
                 }
                 Ok(Ok(body)) => Item::Response { id, body },
-                Ok(Err(text)) => Item::refusal(id, text),
+                Ok(Err(rejection)) => Item::refusal(id, rejection.to_string()),
                 Err(_) => {
                     shared.counters.expired.increment();
                     return;

@@ -1,6 +1,7 @@
 //! Meshes on loopback and a handler whose behaviour depends on the topic.
 
 use bytes::Bytes;
+use kanjo_transport::Rejection;
 use kanjo_transport::mesh::{Limits, Mesh, MeshConfig, Peer};
 use kanjo_transport::{BoxFuture, Bus, BusError, Handler, Topic, TransportKey};
 use parking_lot::Mutex;
@@ -41,7 +42,7 @@ impl Handler for TestHandler {
         from: u16,
         topic: Topic,
         body: Bytes,
-    ) -> BoxFuture<'static, Result<Bytes, String>> {
+    ) -> BoxFuture<'static, Result<Bytes, Rejection>> {
         self.callers.lock().push(from);
         if topic == Topic::Transfer {
             self.hanging.fetch_add(1, Ordering::SeqCst);
@@ -53,7 +54,7 @@ impl Handler for TestHandler {
         }
         Box::pin(async move {
             match topic {
-                Topic::Final => Err("not here".to_owned()),
+                Topic::Final => Err(Rejection::new("not here")),
                 // Longer bodies are answered sooner, so responses arrive out of order.
                 Topic::Votes => {
                     let pause = 60u64.saturating_sub(body.len() as u64);

@@ -507,7 +507,8 @@ impl Manager {
                 }
                 let membership = self.cluster.membership();
                 let reachable = (self.reachable)();
-                failover::check_notice(&notice, &membership, self.cluster.me, &reachable)?;
+                failover::check_notice(&notice, &membership, self.cluster.me, &reachable)
+                    .map_err(|error| error.to_string())?;
                 tracing::info!(from, ?notice, "received a membership notice");
                 self.sequencer
                     .try_send(ToSequencer::Notice(notice, signatures))
@@ -516,7 +517,8 @@ impl Manager {
             }
             MembershipRequest::Eject { epoch, members } => {
                 let membership = self.cluster.membership();
-                failover::check_ejection(epoch, &members, &membership, &self.down())?;
+                failover::check_ejection(epoch, &members, &membership, &self.down())
+                    .map_err(|error| error.to_string())?;
                 let statement = self.sign(epoch, &Notice::Eject { members }).await?;
                 Ok(Bytes::from(codec::to_bytes(&statement)))
             }

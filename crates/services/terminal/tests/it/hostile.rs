@@ -8,6 +8,7 @@ use kanjo_netting::ring::protocol::{Invitation, Message, Payload};
 use kanjo_terminal::config::secret;
 use kanjo_terminal::control::Response;
 use kanjo_terminal::rings::JoinPolicy;
+use kanjo_transport::Rejection;
 use kanjo_transport::mesh::Limits;
 use kanjo_transport::{BoxFuture, Bus, BusError, Handler, Mesh, MeshConfig, Peer, Topic};
 use kanjo_types::codec;
@@ -18,7 +19,12 @@ use std::time::Duration;
 struct Botan;
 
 impl Handler for Botan {
-    fn call(&self, _: u16, topic: Topic, body: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
+    fn call(
+        &self,
+        _: u16,
+        topic: Topic,
+        body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, Rejection>> {
         if topic == Topic::Ring {
             return Box::pin(async { Ok(Bytes::new()) });
         }
