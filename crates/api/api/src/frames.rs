@@ -22,6 +22,7 @@ pub enum FrameError {
 
 /// Appends one frame.
 pub fn append(transaction: &[u8], out: &mut Vec<u8>) {
+    // Saturate: a client library must not panic, and the node refuses a frame of this length.
     let length = u32::try_from(transaction.len()).unwrap_or(u32::MAX);
     out.extend_from_slice(&length.to_le_bytes());
     out.extend_from_slice(transaction);

@@ -18,6 +18,7 @@ use axum::routing::{get, post};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use kanjo_api::SUBMIT_BYTES_MAX;
+use kanjo_types::invariant::narrow;
 use kanjo_types::outcome::Refusal;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -257,7 +258,7 @@ impl Gateway {
             if bytes.len() + chunk.len() > SUBMIT_BYTES_MAX {
                 return Err(wire::refusal_response(Refusal::TooLarge));
             }
-            let kib = u32::try_from(chunk.len() / 1_024 + 1).unwrap_or(u32::MAX);
+            let kib: u32 = narrow(chunk.len() / 1_024 + 1, "the size was checked above");
             let Ok(more) = self.body_budget.clone().try_acquire_many_owned(kib) else {
                 self.counts.overloaded.fetch_add(1, Ordering::Relaxed);
                 return Err(wire::refusal_response(Refusal::Overloaded));

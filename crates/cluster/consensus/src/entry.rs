@@ -16,6 +16,7 @@ use kanjo_store::cursor::{Cursor, DecodeError};
 use kanjo_types::block::proposal_digest;
 use kanjo_types::hash::Hash;
 use kanjo_types::id::ChainId;
+use kanjo_types::invariant::narrow;
 use kanjo_types::membership::MEMBERS_MAX;
 use openraft::entry::{RaftEntry, RaftPayload};
 use openraft::{EmptyNode, EntryPayload};
@@ -279,9 +280,8 @@ impl PartialEq for Entry {
 impl Eq for Entry {}
 
 fn append_numbers(numbers: impl Iterator<Item = u64>, out: &mut Vec<u8>) {
-    // Raft node ids are member numbers, so they fit in `u16`.
-    let numbers: Vec<u16> = numbers.filter_map(|number| u16::try_from(number).ok()).collect();
-    let count = u16::try_from(numbers.len()).unwrap_or(u16::MAX);
+    let numbers: Vec<u16> = numbers.map(crate::wire::number_of).collect();
+    let count: u16 = narrow(numbers.len(), "a cluster has at most MEMBERS_MAX members");
     out.extend_from_slice(&count.to_le_bytes());
     numbers.iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
 }
@@ -306,7 +306,7 @@ fn take_numbers(input: &mut Cursor<'_>) -> Result<BTreeSet<u64>, DecodeError> {
 #[must_use]
 pub fn encode_voters(voters: &Voters) -> Vec<u8> {
     let sets = voters.get_joint_config();
-    let mut out = vec![u8::try_from(sets.len()).unwrap_or(u8::MAX)];
+    let mut out = vec![narrow(sets.len(), "a configuration has at most two sets")];
     sets.iter().for_each(|set| append_numbers(set.iter().copied(), &mut out));
     append_numbers(voters.learner_ids(), &mut out);
     out

@@ -15,6 +15,7 @@ use crate::types::{LeaderVote, Types};
 use crate::wire::{self, ElectKind};
 use bytes::Bytes;
 use kanjo_transport::bus::{Bus, BusError, Topic};
+use kanjo_types::invariant::guaranteed;
 use openraft::alias::SnapshotOf;
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
@@ -125,7 +126,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
             return wire::decode_append_response(answer).map_err(malformed);
         }
         let count = wire::entries_that_fit(&request.entries);
-        let entries = request.entries.get(..count).unwrap_or_default();
+        let entries = guaranteed(request.entries.get(..count), "a prefix of the entries fits");
         let body = wire::encode_append(None, &request, entries);
         let for_size = Duration::from_millis((body.len() / BYTES_PER_MS) as u64);
         let ttl = self.append_timeout.max(option.soft_ttl()) + for_size;

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use kanjo_store::cursor::{Cursor, DecodeError};
 use kanjo_types::block::Vote;
 use kanjo_types::hash::Hash;
+use kanjo_types::invariant::narrow;
 
 /// Encoded size of one vote.
 pub const VOTE_BYTES: usize = 146;
@@ -51,7 +52,7 @@ impl SignedVote {
 pub fn encode_votes(votes: &[SignedVote]) -> Bytes {
     let count = votes.len().min(VOTES_MAX);
     let mut out = Vec::with_capacity(2 + count * VOTE_BYTES);
-    out.extend_from_slice(&u16::try_from(count).unwrap_or(0).to_le_bytes());
+    out.extend_from_slice(&narrow::<u16, _>(count, "VOTES_MAX fits in u16").to_le_bytes());
     votes.iter().take(count).for_each(|vote| vote.append(&mut out));
     out.into()
 }

@@ -22,6 +22,7 @@ use crate::entry::{ENTRY_BYTES_MAX, Entry};
 use crate::types::{EntryId, LeaderVote, Types, entry_id};
 use bytes::Bytes;
 use kanjo_store::cursor::{Cursor, DecodeError};
+use kanjo_types::invariant::narrow;
 use openraft::AsyncRuntime;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
@@ -64,9 +65,9 @@ impl ElectKind {
     }
 }
 
-fn number_of(node: u64) -> u16 {
-    // Raft node ids are member numbers, so they fit in `u16`.
-    u16::try_from(node).unwrap_or(u16::MAX)
+/// Converts a Raft node id to a member number. Ids are only ever decoded from 16 bits.
+pub(crate) fn number_of(node: u64) -> u16 {
+    narrow(node, "Raft node ids are member numbers")
 }
 
 pub(crate) fn append_vote(vote: &LeaderVote, out: &mut Vec<u8>) {
@@ -105,7 +106,7 @@ pub(crate) fn entries_that_fit(entries: &[Entry]) -> usize {
         bytes += 4 + entry.stored().len();
         bytes <= APPEND_BYTES_MAX
     };
-    let count_max = usize::try_from(APPEND_ENTRIES_MAX).unwrap_or(usize::MAX);
+    let count_max: usize = narrow(APPEND_ENTRIES_MAX, "the limit is small");
     entries.iter().take(count_max).take_while(fits).count().max(1).min(entries.len())
 }
 
@@ -121,10 +122,11 @@ pub(crate) fn encode_append<R: AsyncRuntime>(
     append_vote(&request.vote, &mut out);
     append_id(request.prev_log_id.as_ref(), &mut out);
     append_id(request.leader_commit.as_ref(), &mut out);
-    let count = u32::try_from(entries.len()).unwrap_or(u32::MAX);
+    let count: u32 = narrow(entries.len(), "an append has at most APPEND_ENTRIES_MAX entries");
     out.extend_from_slice(&count.to_le_bytes());
     for entry in entries {
-        let length = u32::try_from(entry.stored().len()).unwrap_or(u32::MAX);
+        let length: u32 =
+            narrow(entry.stored().len(), "an entry has at most ENTRY_BYTES_MAX bytes");
         out.extend_from_slice(&length.to_le_bytes());
         out.extend_from_slice(entry.stored());
     }
@@ -147,7 +149,7 @@ pub(crate) fn decode_append<R: AsyncRuntime>(
     };
     let mut entries = Vec::new();
     for _ in 0..count {
-        let length = usize::try_from(input.u32()?).unwrap_or(usize::MAX);
+        let length = input.u32()? as usize;
         let entry = Entry::decode(index, body.slice_ref(input.take(length)?))?;
         entries.push(entry);
         index = index.checked_add(1).ok_or_else(|| input.error("log index overflow"))?;

@@ -147,7 +147,7 @@ impl Assembler {
 
     fn head(&mut self) -> Result<usize, ConnectionError> {
         let head = self.joined.first_chunk::<MESSAGE_HEAD>().ok_or(ConnectionError::Record)?;
-        let length = usize::try_from(u32::from_le_bytes(*head)).unwrap_or(usize::MAX);
+        let length = u32::from_le_bytes(*head) as usize;
         if length > self.max {
             return Err(ConnectionError::TooLarge { length, max: self.max });
         }

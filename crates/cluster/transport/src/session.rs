@@ -121,7 +121,8 @@ impl Identity {
     /// id`.
     #[must_use]
     pub fn prologue(&self) -> Vec<u8> {
-        let length = u8::try_from(self.purpose.len()).unwrap_or(u8::MAX);
+        #[expect(clippy::expect_used, reason = "purposes are constants of this program")]
+        let length = u8::try_from(self.purpose.len()).expect("a purpose is a short word");
         [PROLOGUE_START, &[length], self.purpose.as_bytes(), &self.chain].concat()
     }
 

@@ -9,6 +9,7 @@
 
 use crate::obligation::Party;
 use kanjo_types::hash::{Hash, Tag, digest};
+use kanjo_types::invariant::narrow;
 use std::collections::BTreeMap;
 
 const TAG_COIN: Tag = Tag(b"kanjo/coin/1\0\0\0\0");
@@ -153,7 +154,7 @@ fn shuffled(mut all: Vec<Party>, seed: &Hash) -> Vec<Party> {
                 break number % choices;
             }
         };
-        all.swap(last, usize::try_from(index).unwrap_or(last));
+        all.swap(last, narrow(index, "the index is at most `last`"));
     }
     all
 }

@@ -12,6 +12,7 @@ use crate::settlement::{
     Accounts, Pair, Payout, Purpose, SettledChain, Settlement, context, payout_digest,
 };
 use kanjo_types::Hash;
+use kanjo_types::invariant::narrow;
 use kanjo_types::signature::SecretKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -157,7 +158,8 @@ impl Terminal {
     #[must_use]
     pub fn position(&self) -> i128 {
         let signed = |(pair, open): (Pair, UnsettledAmounts)| {
-            let amount = i128::try_from(open.signed).unwrap_or(i128::MAX);
+            let amount: i128 =
+                narrow(open.signed, "fewer than 2^63 obligations of 64 bits each are unsettled");
             if pair.0 == self.me { -amount } else { amount }
         };
         self.unsettled_amounts().map(signed).sum()

@@ -8,6 +8,7 @@ use crate::tree::{
     Digest, GROUP, GROUPS, LEVELS_MAX, STEP, Tree, hash_groups, hash_up, leaf_digests,
     lowest_stored_level,
 };
+use kanjo_types::invariant::guaranteed;
 
 /// Packs a tree index (high bits) and a node position (low 32 bits) into an id that sorts by (tree,
 /// position).
@@ -37,8 +38,8 @@ pub(crate) fn sort_updates(updates: &[LeafUpdate]) -> Vec<IndexedUpdate<'_>> {
     let mut order = Vec::with_capacity(updates.len());
     for update in updates {
         let tree = tree_index(update.table, update.partition);
-        assert!(tree.is_some(), "partition {} is above 63", update.partition);
-        order.push((node_id(tree.unwrap_or(0), u64::from(update.slot)), update));
+        let tree = guaranteed(tree, "no partition is above 63");
+        order.push((node_id(tree, u64::from(update.slot)), update));
     }
     order.sort_unstable_by_key(|(id, _)| *id);
     assert!(order.is_sorted_by(|(a, _), (b, _)| a < b), "a slot is updated once in a block");

@@ -43,6 +43,7 @@ pub use crate::tree::empty_subtree;
 use crate::tree::{BaseLevel, Tree, leaf_digests, lowest_stored_level};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::hash::{TAG_PARTITION, TAG_STATE, digest};
+use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::{PARTITIONS, RowKey};
 use kanjo_types::{Hash, Table};
 use serde::{Deserialize, Serialize};
@@ -135,8 +136,9 @@ pub(crate) fn tree_index(table: Table, partition: u16) -> Option<usize> {
 }
 
 fn tree_location(tree: usize) -> (Table, u16) {
-    let table = Table::ALL.get(tree / PARTITIONS).copied().unwrap_or(Table::WalletStates);
-    (table, u16::try_from(tree % PARTITIONS).unwrap_or(0))
+    let table =
+        guaranteed(Table::ALL.get(tree / PARTITIONS).copied(), "only trees of tables are in use");
+    (table, narrow(tree % PARTITIONS, "there are 64 partitions"))
 }
 
 /// Computes the root of a partition from the root of its tree.
@@ -257,7 +259,10 @@ impl StateTree {
     /// Returns the state tree node above all partitions of a table.
     #[must_use]
     pub fn table_root(&self, table: Table) -> Hash {
-        self.top.get(TREES / PARTITIONS + table as usize).copied().unwrap_or_default()
+        guaranteed(
+            self.top.get(TREES / PARTITIONS + table as usize).copied(),
+            "every table has a node",
+        )
     }
 
     /// Applies the leaf updates of one block, in any order, and recomputes all roots. Every changed
@@ -331,7 +336,7 @@ impl StateTree {
                 }
             }
         }
-        self.root = state_root(&self.top.get(1).copied().unwrap_or_default());
+        self.root = state_root(&guaranteed(self.top.get(1).copied(), "node 1 is the root"));
     }
 
     /// Replaces a partition's tree with one built from all its leaves in slot order, starting with

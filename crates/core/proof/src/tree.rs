@@ -18,6 +18,7 @@ use crate::chunked::Chunked;
 use crate::lanes::{self, BATCH, LEAF_BYTES, NODE_BYTES};
 use crate::state::{LEAVES_MAX, Leaf, tree_depth};
 use borsh::{BorshDeserialize, BorshSerialize};
+use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::{Hash, Table};
 use std::sync::LazyLock;
 
@@ -90,8 +91,7 @@ impl Pair {
     }
 
     fn bytes(&self) -> &[u8; NODE_BYTES] {
-        static ZERO: [u8; NODE_BYTES] = [0; NODE_BYTES];
-        self.0.as_flattened().first_chunk().unwrap_or(&ZERO)
+        guaranteed(self.0.as_flattened().first_chunk(), "a pair has NODE_BYTES bytes")
     }
 }
 
@@ -141,7 +141,7 @@ impl Tree {
 
     /// Sets a digest on a stored level.
     pub(crate) fn set(&mut self, stored: usize, node: u64, digest: Digest) {
-        let position = usize::try_from(node / 2).unwrap_or(usize::MAX);
+        let position: usize = narrow(node / 2, "a tree has at most 2^32 leaves");
         let level = self.level(stored);
         if self.stored.len() <= stored {
             self.stored.resize_with(stored + 1, Chunked::default);
@@ -159,7 +159,7 @@ impl Tree {
     /// Iterates over the pairs of a group.
     pub(crate) fn group(&self, stored: usize, group: u64) -> impl Iterator<Item = &Pair> {
         let pairs = self.stored.get(stored);
-        let first = usize::try_from(group).unwrap_or(usize::MAX).saturating_mul(GROUP_PAIRS);
+        let first = narrow::<usize, _>(group, "a tree has at most 2^32 leaves") * GROUP_PAIRS;
         (0..GROUP_PAIRS).filter_map(move |offset| pairs?.get(first.checked_add(offset)?))
     }
 
@@ -184,7 +184,7 @@ impl Tree {
         if depth < self.lowest {
             let mut all = digests.to_vec();
             all.resize(1 << depth, [0; 32]);
-            self.low_root = hash_up(all, depth).first().copied().unwrap_or_default();
+            self.low_root = guaranteed(hash_up(all, depth).first().copied(), "a tree has a root");
         }
     }
 
@@ -266,7 +266,7 @@ impl Tree {
             for groups in below.flat_map(|chunk| chunk.chunks(BATCH)) {
                 let count = groups.len() / GROUP_PAIRS;
                 let above = hash_groups(groups.iter(), count);
-                pairs.append(above.get(..count).unwrap_or_default());
+                pairs.append(above.split_at(count).0);
             }
             self.stored.push(pairs.finish());
         }
@@ -324,7 +324,7 @@ pub(crate) fn leaf_digests<'a>(
         }
         let mut refs = [&[0u8; LEAF_BYTES]; BATCH];
         refs.iter_mut().zip(&bytes).for_each(|(to, from)| *to = from);
-        lanes::hash_leaves(refs.get(..out.len()).unwrap_or_default(), out);
+        lanes::hash_leaves(refs.split_at(out.len()).0, out);
     }
     digests
 }
@@ -355,11 +355,11 @@ pub(crate) fn hash_groups<'a>(
     }
     assert!(count == groups * GROUP_PAIRS, "a dirty node has a whole group below it");
     let mut one_above = [[0u8; 32]; BATCH];
-    lanes::hash_nodes(inputs.get(..count).unwrap_or_default(), &mut one_above);
+    lanes::hash_nodes(inputs.split_at(count).0, &mut one_above);
     let mut two_above = [[0u8; 32]; BATCH / 2];
-    hash_pairs(one_above.get(..count).unwrap_or_default(), &mut two_above);
+    hash_pairs(one_above.split_at(count).0, &mut two_above);
     let mut above = [[0u8; 32]; GROUPS];
-    hash_pairs(two_above.get(..count / 2).unwrap_or_default(), &mut above);
+    hash_pairs(two_above.split_at(count / 2).0, &mut above);
     above
 }
 
@@ -368,7 +368,7 @@ fn hash_pairs(digests: &[Digest], out: &mut [Digest]) {
     let (pairs, _) = digests.as_flattened().as_chunks::<NODE_BYTES>();
     let mut inputs = [&[0u8; NODE_BYTES]; BATCH];
     inputs.iter_mut().zip(pairs).for_each(|(to, from)| *to = from);
-    lanes::hash_nodes(inputs.get(..pairs.len()).unwrap_or_default(), out);
+    lanes::hash_nodes(inputs.split_at(pairs.len()).0, out);
 }
 
 /// A level under construction.

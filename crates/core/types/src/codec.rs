@@ -1,5 +1,6 @@
 //! The canonical binary encoding (Borsh 1.x) and the variable-length integers of the block store.
 
+use crate::invariant::guaranteed;
 use borsh::io::{Error, ErrorKind, Read, Result as IoResult, Write};
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -29,7 +30,7 @@ pub fn to_bytes<T: BorshSerialize>(value: &T) -> Vec<u8> {
 /// Returns the length of the canonical encoding of `value`, in bytes.
 #[must_use]
 pub fn length<T: BorshSerialize>(value: &T) -> usize {
-    borsh::object_length(value).unwrap_or(usize::MAX)
+    guaranteed(borsh::object_length(value).ok(), "collections are far below 2^32")
 }
 
 /// Appends the canonical bytes of `value` to `out`.

@@ -6,6 +6,7 @@
 
 use crate::codec;
 use crate::fast_path::FastPath;
+use crate::invariant::guaranteed;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest, Sha256};
@@ -185,8 +186,9 @@ pub fn digests_of<T: BorshSerialize>(tag: Tag, values: impl Iterator<Item = T>) 
         }
         let starts = std::iter::once(0).chain(ends.iter().copied());
         let ranges = starts.zip(ends.iter().copied());
-        let inputs: SmallVec<[&[u8]; 32]> =
-            ranges.map(|(start, end)| bytes.get(start..end).unwrap_or_default()).collect();
+        let inputs: SmallVec<[&[u8]; 32]> = ranges
+            .map(|(start, end)| guaranteed(bytes.get(start..end), "the value was just encoded"))
+            .collect();
         match digests(tag, &inputs) {
             first if out.is_empty() => out = first,
             later => out.extend(later),

@@ -35,6 +35,7 @@ pub mod fast_path;
 pub mod genesis;
 pub mod hash;
 pub mod id;
+pub mod invariant;
 pub mod json;
 mod legacy;
 pub mod membership;

@@ -13,6 +13,7 @@
 use crate::access::PublicKey;
 use crate::fast_path::FastPath;
 use crate::hash::Hash;
+use crate::invariant::{guaranteed, narrow};
 use borsh::{BorshDeserialize, BorshSerialize};
 use ed25519_zebra as zebra;
 use kanjo_ed25519::{Signed, X};
@@ -97,20 +98,24 @@ impl SecretKey {
             Self::Ed25519(key) => key.sign(&digest.0).to_bytes(),
             Self::P256(key) => {
                 let signed: Result<p256::ecdsa::Signature, _> = key.sign_prehash(&digest.0);
-                signed.map_or([0; 64], |signature| signature.normalize_s().to_bytes().into())
+                guaranteed(signed.ok(), "a 32-byte prehash can be signed")
+                    .normalize_s()
+                    .to_bytes()
+                    .into()
             }
             Self::Secp256k1(key) => {
                 let signed: Result<k256::ecdsa::Signature, _> = key.sign_prehash(&digest.0);
-                signed.map_or([0; 64], |signature| signature.normalize_s().to_bytes().into())
+                guaranteed(signed.ok(), "a 32-byte prehash can be signed")
+                    .normalize_s()
+                    .to_bytes()
+                    .into()
             }
         }
     }
 }
 
 fn sec1(bytes: &[u8]) -> [u8; 33] {
-    let array = <[u8; 33]>::try_from(bytes);
-    assert!(array.is_ok(), "compressed SEC1 points have 33 bytes");
-    array.unwrap_or([0; 33])
+    narrow(bytes, "compressed SEC1 points have 33 bytes")
 }
 
 /// Returns whether `key` is acceptable as an account key. It must be a point on its curve. An
@@ -269,7 +274,7 @@ pub fn verify_batch_with_hints(checks: &[SignatureCheck], hints: &[KeyHint]) -> 
     }
     let mut batch = kanjo_ed25519::verify_batch_with_hints(&batch, &xs).into_iter();
     let result = |check: &SignatureCheck| match check.key {
-        PublicKey::Ed25519(_) => batch.next().unwrap_or(false),
+        PublicKey::Ed25519(_) => guaranteed(batch.next(), "every signature has a result"),
         _ => singly(check),
     };
     checks.iter().map(result).collect()

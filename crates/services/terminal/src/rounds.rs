@@ -232,6 +232,7 @@ impl RoundDriver {
 
     /// Returns the effect of an event on this bank's balance.
     fn change(&self, item: &BoardEntry) -> Option<BalanceChange> {
+        // The amount comes from a node, so it must not reach an assertion.
         let units = |amount: &Amount| u64::try_from(amount.0).unwrap_or(u64::MAX);
         match &item.event {
             BoardEvent::PaidIn(amount) if item.author == self.ledger.me => {

@@ -8,6 +8,7 @@ use kanjo_netting::obligation::ObligationError;
 use kanjo_netting::settlement::Settlement;
 use kanjo_netting::terminal::{Preferences, StateMismatch, Terminal};
 use kanjo_netting::{Obligation, Party};
+use kanjo_types::invariant::narrow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
@@ -175,7 +176,7 @@ impl StateMachine {
             return Ok(None);
         }
         let offer = self.offer_oldest(payee, count)?;
-        let count = u32::try_from(count).unwrap_or(u32::MAX);
+        let count: u32 = narrow(count, "an offer has at most OFFER_BATCH_MAX obligations");
         Ok(Some((offer, Some(Event::Offered { payee, count }))))
     }
 
@@ -284,9 +285,7 @@ impl StateMachine {
         match event {
             Event::Instructed(all) => self.instruct(all).map(|_| ()),
             // Use the recorded count, even if this release would put more in one offer.
-            Event::Offered { payee, count } => {
-                self.offer_oldest(payee, usize::try_from(count).unwrap_or(usize::MAX)).map(|_| ())
-            }
+            Event::Offered { payee, count } => self.offer_oldest(payee, count as usize).map(|_| ()),
             Event::Accepted(acceptance) => self.record_acceptance(&acceptance).map(|_| ()),
             Event::OfferReceived(offer) => self.accept_offer(offer.tally.payer, &offer).map(|_| ()),
             Event::LedgerChanged { version, changes } => {

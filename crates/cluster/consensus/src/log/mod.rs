@@ -32,6 +32,7 @@ use kanjo_store::cursor::Cursor;
 use kanjo_store::disk::Disk;
 use kanjo_store::log::BlockLog;
 use kanjo_store::slots::SlotFile;
+use kanjo_types::invariant::narrow;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{AsyncRuntime, OptionalSend};
 use parking_lot::Mutex;
@@ -357,7 +358,8 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for Log<R> {
         let mut entries: Vec<Entry> = entries.into_iter().collect();
         self.sign(&mut entries).await?;
         let bytes: usize = entries.iter().map(|entry| entry.stored().len()).sum();
-        let permits = u32::try_from(bytes.min(UNFLUSHED_BYTES_MAX)).unwrap_or(u32::MAX);
+        let permits: u32 =
+            narrow(bytes.min(UNFLUSHED_BYTES_MAX), "the write budget is below 4 GiB");
         let write_budget = self.write_budget.clone().acquire_many_owned(permits).await;
         let write_budget = write_budget.map_err(io::Error::other)?;
         {

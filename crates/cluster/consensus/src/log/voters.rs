@@ -10,6 +10,7 @@ use crate::entry::{Content, decode_voters, encode_voters};
 use crate::types::{StoredVoters, entry_id};
 use kanjo_store::cursor::{Cursor, DecodeError};
 use kanjo_store::slots::{PAYLOAD_BYTES_MAX, SlotFile};
+use kanjo_types::invariant::narrow;
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
@@ -87,7 +88,8 @@ fn encode(changes: &[StoredVoters]) -> Vec<u8> {
         let voters = encode_voters(change.membership());
         out.extend_from_slice(&id.leader_id.term.to_le_bytes());
         out.extend_from_slice(&id.index.to_le_bytes());
-        let length = u16::try_from(voters.len()).unwrap_or(u16::MAX);
+        let length: u16 =
+            narrow(voters.len(), "a configuration lists at most MEMBERS_MAX members per set");
         out.extend_from_slice(&length.to_le_bytes());
         out.extend_from_slice(&voters);
     }

@@ -90,7 +90,7 @@ pub fn command(code: u32, handles: &[u32], authorised: bool, parameters: &[u8]) 
 pub fn declared_size(header: &[u8; HEADER_LEN]) -> Result<usize, TpmError> {
     let mut reader = Reader::new(header);
     reader.u16()?;
-    let size = usize::try_from(reader.u32()?).unwrap_or(usize::MAX);
+    let size = reader.u32()? as usize;
     if (HEADER_LEN..=RESPONSE_MAX).contains(&size) {
         Ok(size)
     } else {
@@ -127,7 +127,7 @@ pub fn response(bytes: &[u8], makes_handle: bool) -> Result<Response<'_>, TpmErr
     let parameters = match tag {
         TAG_NO_SESSIONS => reader.rest(),
         TAG_SESSIONS => {
-            let size = usize::try_from(reader.u32()?).unwrap_or(usize::MAX);
+            let size = reader.u32()? as usize;
             reader.take(size)?
         }
         _ => return Err(TpmError::Malformed("unknown tag")),

@@ -11,6 +11,7 @@ use crate::admission::{
 use crate::ledger::{BlockContext, Ledger};
 use bytes::Bytes;
 use kanjo_types::Hash;
+use kanjo_types::invariant::narrow;
 use kanjo_types::membership::{Notice, NoticeSignature};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::{LEDGER, Operation, SignedTransaction};
@@ -276,7 +277,8 @@ impl<'a> Reexecution<'a> {
     ) -> Result<bool, BlockMismatch> {
         let mut left = count;
         while left > 0 {
-            let position = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
+            let position: u32 =
+                narrow(self.entries.len(), "a header counts transactions in 32 bits");
             let next = self
                 .transactions
                 .first()

@@ -51,7 +51,7 @@ impl Ledger {
         }
         // The wallet states of one transaction do not refer to each other, so they can be hashed
         // together.
-        let states = rows.get_mut(others..).unwrap_or_default();
+        let (_, states) = rows.split_at_mut(others);
         hash_rows(states);
         for (row, location) in states.iter().zip(locations) {
             self.install_state_row(row, location, at);

@@ -19,6 +19,7 @@
 //!   even for adversarial keys.
 
 use kanjo_proof::chunked::Chunked;
+use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::RowKey;
 use std::cmp::Ordering;
 
@@ -160,13 +161,12 @@ impl KeyIndex {
     /// Adds the next free slot with `key`, which must be new. Returns that slot and its predecessor
     /// in key order. `key_of` is as for [`KeyIndex::floor`].
     pub fn insert(&mut self, key: &RowKey, key_of: impl Fn(u32) -> RowKey) -> (u32, u32) {
-        let slot = u32::try_from(self.next.len()).unwrap_or(END);
+        let slot: u32 = narrow(self.next.len(), "slots have 32 bits");
         assert!(slot < END, "a partition holds fewer than 2^32 - 1 rows");
         let (at, anchor, before) = self.find(key, true, &key_of);
         assert!(before == 0 || key_of(before) < *key, "keys are unique");
         let after = self.next.get_mut(before as usize).map(|next| std::mem::replace(next, slot));
-        assert!(after.is_some(), "every slot has a link");
-        self.next.push(after.unwrap_or(END));
+        self.next.push(guaranteed(after, "every slot has a link"));
         self.extend_run(at, anchor, key_of);
         (slot, before)
     }
@@ -199,12 +199,12 @@ impl KeyIndex {
     /// key order. `key_of` is as for [`KeyIndex::floor`].
     pub fn remove_last(&mut self, key: &RowKey, key_of: impl Fn(u32) -> RowKey) -> u32 {
         let (mut at, mut anchor, before) = self.find(key, false, &key_of);
-        let slot = u32::try_from(self.next.len()).unwrap_or(END).saturating_sub(1);
+        let slot = narrow::<u32, _>(self.next.len(), "slots have 32 bits").saturating_sub(1);
         assert!(
             self.successor(before) == Some(slot),
             "rows are removed in reverse order of insertion"
         );
-        let after = self.next.pop().unwrap_or(END);
+        let after = guaranteed(self.next.pop(), "the removed slot has a link");
         if let Some(link) = self.next.get_mut(before as usize) {
             *link = after;
         }

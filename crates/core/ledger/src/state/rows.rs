@@ -7,6 +7,7 @@ use borsh::io::{self, Read, Write};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_proof::chunked::Chunked;
 use kanjo_proof::state::leaf_group_size;
+use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::{Record, RowKey, StateExtra, Table, TokenRecord};
 use kanjo_types::signature::KeyHint;
 use kanjo_types::stored::Location;
@@ -30,15 +31,14 @@ impl PackedLocation {
 impl From<Location> for PackedLocation {
     fn from(location: Location) -> Self {
         let at = Self::new(location.height, location.position);
-        assert!(at.is_some(), "a block holds fewer than 2^24 transactions");
-        at.unwrap_or_default()
+        guaranteed(at, "a block holds fewer than 2^24 transactions")
     }
 }
 
 impl From<PackedLocation> for Location {
     fn from(PackedLocation(at): PackedLocation) -> Self {
         let position = at & ((1 << POSITION_BITS) - 1);
-        Self { height: at >> POSITION_BITS, position: u32::try_from(position).unwrap_or_default() }
+        Self { height: at >> POSITION_BITS, position: narrow(position, "a position has 24 bits") }
     }
 }
 

@@ -15,6 +15,7 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 use kanjo_proof::chunked::Chunked;
 use kanjo_proof::state::{Leaf, leaf_group_size};
 use kanjo_types::Hash;
+use kanjo_types::invariant::narrow;
 use kanjo_types::record::{self, PARTITIONS, RowKey};
 use kanjo_types::stored::Location;
 use smallvec::SmallVec;
@@ -210,7 +211,7 @@ impl<R: Row> Partition<R> {
 
     /// Builds a partition from its rows in slot order. Keys must be distinct.
     fn from_rows(rows: R::Rows) -> Self {
-        let count = u32::try_from(rows.count()).unwrap_or(u32::MAX);
+        let count: u32 = narrow(rows.count(), "slots have 32 bits");
         let order = KeyIndex::build(count, key_of::<R>(&rows));
         let index = HashTable::with_capacity(rows.count());
         let mut partition = Self { rows, index, order, ..Self::new() };

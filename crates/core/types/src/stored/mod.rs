@@ -27,6 +27,7 @@ use crate::block::{Certificate, Header, Receipt};
 use crate::codec::{self, Compact, DecodeError};
 use crate::hash::{self, Hash, TAG_TRANSACTION, TAG_WITNESS};
 use crate::id::{ChainId, TokenId, TransactionId, WalletId};
+use crate::invariant::narrow;
 use crate::outcome::ResultCode;
 use crate::record::{Record, SpentState, StateExtra, TransactionRecord, WalletStateRecord};
 use crate::transaction::{Operation, SignedTransaction, id_of_body_bytes};
@@ -99,7 +100,7 @@ impl Entry {
             result: self.result,
             failed_operation: self.failed_operation,
             rows_root,
-            rows: u32::try_from(self.rows.len()).unwrap_or(u32::MAX),
+            rows: narrow(self.rows.len(), "a transaction writes fewer than 2^32 rows"),
         }
     }
 }
@@ -127,7 +128,7 @@ pub fn genesis_receipt(chain: ChainId, rows: usize, rows_root: Hash) -> Receipt 
         result: ResultCode::Ok,
         failed_operation: None,
         rows_root,
-        rows: u32::try_from(rows).unwrap_or(u32::MAX),
+        rows: narrow(rows, "a genesis has fewer than 2^32 rows"),
     }
 }
 
@@ -529,7 +530,7 @@ pub fn body_length(raw: &[u8], transaction: &SignedTransaction) -> usize {
 /// transaction.
 pub fn decode_signed(raw: &[u8]) -> Result<(SignedTransaction, TransactionId), DecodeError> {
     let transaction: SignedTransaction = codec::from_bytes(raw)?;
-    let body = raw.get(..body_length(raw, &transaction)).unwrap_or_default();
+    let (body, _) = raw.split_at(body_length(raw, &transaction));
     Ok((transaction, id_of_body_bytes(body)))
 }
 
@@ -540,7 +541,7 @@ pub fn digest_transactions<'a>(
     raws: impl Iterator<Item = (&'a [u8], usize)>,
 ) -> Vec<(TransactionId, Hash)> {
     let (bodies, signatures): (Vec<&[u8]>, Vec<&[u8]>) =
-        raws.map(|(raw, body)| raw.split_at_checked(body).unwrap_or_default()).unzip();
+        raws.map(|(raw, body)| raw.split_at(body)).unzip();
     let ids = hash::digests(TAG_TRANSACTION, &bodies).into_iter().map(TransactionId);
     ids.zip(hash::digests(TAG_WITNESS, &signatures)).collect()
 }

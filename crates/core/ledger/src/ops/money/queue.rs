@@ -16,6 +16,7 @@ use crate::execute::context::ExecutionContext;
 use crate::ledger::Ledger;
 use crate::ops::money::payment::PaymentRules;
 use kanjo_netting::gridlock::{AMOUNT_MAX, Limits, QueuedPayment, resolve};
+use kanjo_types::invariant::narrow;
 use kanjo_types::money::{OnInsufficientFunds, WAITING_MAX};
 use kanjo_types::netting::{NETTED_MAX, NettingLimit};
 use kanjo_types::outcome::ResultCode;
@@ -204,7 +205,7 @@ impl Ledger {
 fn flows<'a>(paid: impl Iterator<Item = &'a QueuedPayment<WalletId>>) -> Flows {
     let mut flows = Flows::new();
     for QueuedPayment { payer, payee, amount, .. } in paid {
-        let amount = i128::try_from(*amount).unwrap_or(i128::MAX);
+        let amount: i128 = narrow(*amount, "`resolve` accepts only amounts that fit in i128");
         for (from, to, amount) in [(*payer, *payee, amount), (*payee, *payer, -amount)] {
             *flows.entry((from, Some(to))).or_default() += amount;
             *flows.entry((from, None)).or_default() += amount;

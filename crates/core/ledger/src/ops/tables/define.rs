@@ -9,6 +9,7 @@ use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
 use crate::ledger::Ledger;
 use crate::ops::tables::expression::{check_condition, check_default};
+use kanjo_types::invariant::narrow;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, Table};
@@ -50,7 +51,8 @@ impl Ledger {
         if !self.open_tokens && !self.is_operator(&ctx.author) {
             return Err(ResultCode::NotPermitted);
         }
-        let existing = u32::try_from(self.auxiliary(Table::Relations).len()).unwrap_or(u32::MAX);
+        let existing: u32 =
+            narrow(self.auxiliary(Table::Relations).len(), "relation ids have 32 bits");
         let next = existing.saturating_add(self.write_set.relations.created).saturating_add(1);
         let number = RelationId(next);
         if !expected.is_zero() || wanted.is_some_and(|wanted| wanted != number) {

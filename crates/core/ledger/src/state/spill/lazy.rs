@@ -14,6 +14,7 @@ use crate::state::table::Row;
 use borsh::BorshDeserialize as _;
 use hashbrown::DefaultHashBuilder;
 use kanjo_proof::chunked::CHUNK_LEN;
+use kanjo_types::invariant::guaranteed;
 use std::hash::BuildHasher as _;
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -127,7 +128,7 @@ impl LazyChunk {
     /// Reads one block into the start of `bytes`.
     pub(super) fn read_block(&self, hasher: &DefaultHashBuilder, number: usize, bytes: &mut [u8]) {
         let bytes = bytes.get_mut(..BLOCK_ROWS * self.row_bytes);
-        self.read(hasher, number, bytes.unwrap_or_default());
+        self.read(hasher, number, guaranteed(bytes, "a block holds BLOCK_ROWS rows"));
     }
 
     /// Decodes one row of a block that was read.

@@ -24,6 +24,7 @@ use crate::state::table::{LEAF_GROUP_MAX, Row, Rows};
 use hashbrown::DefaultHashBuilder;
 use kanjo_proof::chunked::{CHUNK_LEN, Chunked};
 use kanjo_types::Hash;
+use kanjo_types::invariant::guaranteed;
 use lazy::LazyChunk;
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -306,7 +307,7 @@ impl<R: Row> SpillableRows<R> {
             Backing::Extent(_) => {
                 let start = at % BLOCK_ROWS * R::SPILLED_BYTES;
                 let bytes = block.bytes.get(start..start + R::SPILLED_BYTES);
-                self.decode(at, bytes.unwrap_or_default())
+                self.decode(at, guaranteed(bytes, "a block holds BLOCK_ROWS rows"))
             }
         }
     }
@@ -333,7 +334,11 @@ impl<R: Row> SpillableRows<R> {
             }
             Backing::Extent(extent) => {
                 let bytes = block.bytes.get_mut(..BLOCK_ROWS * R::SPILLED_BYTES);
-                Self::read(extent, before * R::SPILLED_BYTES, bytes.unwrap_or_default());
+                Self::read(
+                    extent,
+                    before * R::SPILLED_BYTES,
+                    guaranteed(bytes, "a block holds BLOCK_ROWS rows"),
+                );
             }
         }
         let row = self.row_of(&block, at, backing);
@@ -390,7 +395,10 @@ impl<R: Row> SpillableRows<R> {
             None => return SmallVec::new(),
         };
         let mut bytes = [0; LEAF_GROUP_MAX * ROW_BYTES_MAX];
-        let bytes = bytes.get_mut(..count * R::SPILLED_BYTES).unwrap_or_default();
+        let bytes = guaranteed(
+            bytes.get_mut(..count * R::SPILLED_BYTES),
+            "a leaf group fits in the buffer",
+        );
         Self::read(extent, first * R::SPILLED_BYTES, bytes);
         self.decode_all(at.start, bytes).map(|row| row.hash()).collect()
     }

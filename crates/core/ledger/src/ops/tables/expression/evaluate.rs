@@ -5,6 +5,7 @@ use super::number::{Number, bounded};
 use super::pattern::is_like;
 use super::typing::{arity, result_type, scale_of};
 use kanjo_types::expression::{Expression, Step};
+use kanjo_types::invariant::narrow;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::relation::{ColumnType, Definition};
 use kanjo_types::row::Value;
@@ -275,9 +276,9 @@ fn text_function(step: &Step, value: &Value, work: &mut WorkBudget) -> Result<Va
     let Value::Text(text) = value else { return Err(ResultCode::BadDefinition) };
     work.charge(text.len())?;
     Ok(match step {
-        // Cannot overflow: a text in a row has at most 2¹⁶ bytes, and constants are shorter than a
-        // transaction.
-        Step::CharLength => Value::Integer(i64::try_from(text.chars().count()).unwrap_or(i64::MAX)),
+        Step::CharLength => {
+            Value::Integer(narrow(text.chars().count(), "a text is shorter than 2^63 bytes"))
+        }
         Step::Lower => Value::Text(text.to_ascii_lowercase()),
         _ => Value::Text(text.to_ascii_uppercase()),
     })
