@@ -236,7 +236,7 @@ fn put_reversal(
         Row { record, hash, previous_at, implied: false }
     });
     // Install the rows without executing the block, as crash recovery does.
-    let alone = Entry { raw: Bytes::new(), rows: made.to_vec().into(), ..by.clone() };
+    let alone = Entry { raw: Bytes::new(), rows: made.to_vec(), ..by.clone() };
     let block = Block {
         header: header.clone(),
         certificate: Certificate::no_votes(),
@@ -248,7 +248,7 @@ fn put_reversal(
         let leaves = ledger.leaves(table, key.partition());
         trees.load_partition(table, key.partition(), leaves);
     }
-    by.rows.insert_many(0, made);
+    by.rows.splice(0..0, made);
     Some(())
 }
 
@@ -268,7 +268,7 @@ fn execute(genesis: &Genesis, ledger: &mut Ledger, context: BlockContext) -> Opt
             author: genesis.user_id("alice")?,
             valid_until_ms: context.time_ms + 1_000,
             salt: u64::from(position),
-            operations: operations.into(),
+            operations,
         };
         let prepared = prepare_value(&body.sign(&key), genesis.chain_id()).ok()?;
         let keys = ledger.author_keys(prepared.transaction());

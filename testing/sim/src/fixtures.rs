@@ -137,14 +137,7 @@ pub fn signed(
 ) -> Option<SignedTransaction> {
     let author: UserId = genesis.user_id(name)?;
     let chain = genesis.chain_id();
-    let body = TransactionBody {
-        version: 1,
-        chain,
-        author,
-        valid_until_ms,
-        salt,
-        operations: operations.into(),
-    };
+    let body = TransactionBody { version: 1, chain, author, valid_until_ms, salt, operations };
     Some(body.sign(&user_key(name)?))
 }
 

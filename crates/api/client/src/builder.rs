@@ -103,7 +103,7 @@ impl TransactionBuilder {
             author: self.author,
             valid_until_ms: self.now_ms.unwrap_or_else(now_ms).saturating_add(valid_for_ms),
             salt,
-            operations: self.operations.into(),
+            operations: self.operations,
         }
     }
 

@@ -268,7 +268,7 @@ impl Cosigning {
         if collected < needed {
             return Err(CosignError::Missing { collected, needed });
         }
-        Ok(SignedTransaction { body: self.body, signatures: self.signatures.into() })
+        Ok(SignedTransaction { body: self.body, signatures: self.signatures })
     }
 }
 

@@ -112,7 +112,7 @@ fn raw_payments(chain: ChainId, genesis: &Genesis, step: usize, payments: usize)
             author: user(from),
             valid_until_ms: TIME_MS + 1_800_000,
             salt: raws.len() as u64,
-            operations: vec![transfer].into(),
+            operations: vec![transfer],
         };
         raws.push(codec::to_bytes(&body.sign(&secret(from))));
     }

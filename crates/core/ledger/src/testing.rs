@@ -127,7 +127,7 @@ impl TestLedger {
             author: self.user(signers[0]),
             valid_until_ms: self.time_ms + 60_000,
             salt: self.salt,
-            operations: all.into(),
+            operations: all,
         };
         let digest = body.id().0;
         let names = signers[..1].iter().copied().chain(parties.iter().map(|(_, name)| *name));

@@ -546,10 +546,7 @@ impl TransactionBody {
     #[must_use]
     pub fn sign(self, key: &SecretKey) -> SignedTransaction {
         let signature = key.sign(&self.id().0);
-        SignedTransaction {
-            body: self,
-            signatures: vec![KeySignature { key: 0, signature }].into(),
-        }
+        SignedTransaction { body: self, signatures: vec![KeySignature { key: 0, signature }] }
     }
 
     /// Performs all stateless validation: version, counts, amounts, strings and keys.

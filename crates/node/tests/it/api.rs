@@ -225,7 +225,7 @@ fn signed_with(ledger: &TestLedger, change: impl Fn(&mut TransactionBody)) -> Si
 }
 
 fn with_operation(ledger: &TestLedger, operation: Operation) -> SignedTransaction {
-    signed_with(ledger, |body| body.operations = vec![operation.clone()].into())
+    signed_with(ledger, |body| body.operations = vec![operation.clone()])
 }
 
 fn with_transfer(
@@ -271,7 +271,7 @@ fn refused_contents(ledger: &TestLedger) -> Vec<RefusalCase> {
         (signed_with(ledger, |b| b.chain.0.0[0] ^= 1), R::WrongChain, "chain"),
         (signed_with(ledger, |b| b.operations.clear()), R::NoOperations, "operations"),
         (
-            signed_with(ledger, |b| b.operations = too_many.clone().into()),
+            signed_with(ledger, |b| b.operations = too_many.clone()),
             R::TooManyOperations,
             "operations",
         ),
@@ -314,8 +314,7 @@ fn refused_signatures(ledger: &TestLedger) -> Vec<RefusalCase> {
     let flipped = |signed: &mut SignedTransaction| signed.signatures[0].signature[9] ^= 4;
     let changed = |signed: &mut SignedTransaction| signed.body.salt ^= 1;
     let unsigned = |signed: &mut SignedTransaction| signed.signatures.clear();
-    let twice =
-        |signed: &mut SignedTransaction| signed.signatures = vec![signed.signatures[0]; 2].into();
+    let twice = |signed: &mut SignedTransaction| signed.signatures = vec![signed.signatures[0]; 2];
     let other_key = |signed: &mut SignedTransaction| signed.signatures[0].key = 1;
     vec![
         (until(0), R::Expired, 422, field),

@@ -291,7 +291,7 @@ fn the_audit_detects_omitted_moved_or_forged_system_transactions() {
 fn forge_another(forgery: &mut Forgery) {
     let entry = &mut forgery.blocks[FORGED_HEIGHT].entries[0];
     let (mut signed, _): (SignedTransaction, _) = decode_signed(&entry.raw).expect("a transaction");
-    signed.body.operations = vec![Operation::ExpirePending { pending: PendingId([9; 16]) }].into();
+    signed.body.operations = vec![Operation::ExpirePending { pending: PendingId([9; 16]) }];
     entry.raw = codec::to_bytes(&signed).into();
     entry.record.id = signed.body.id();
     entry.hash = Record::Transaction(entry.record.clone().into()).hash();

@@ -10,8 +10,7 @@
 
 use bytes::Bytes;
 use kanjo_consensus::entry::{
-    Content, ENTRY_BYTES_MAX, ENTRY_FORMAT, ENTRY_HEAD_BYTES, Entry, Proposal, decode_voters,
-    encode_voters,
+    ENTRY_BYTES_MAX, ENTRY_FORMAT, ENTRY_HEAD_BYTES, Entry, Proposal, decode_voters, encode_voters,
 };
 use kanjo_consensus::types::{Voters, entry_id};
 use kanjo_types::block::{Certificate, HEADER_VERSION, Header};

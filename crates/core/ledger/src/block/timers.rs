@@ -118,7 +118,7 @@ impl Ledger {
             author: LEDGER,
             valid_until_ms: block.time_ms,
             salt,
-            operations: vec![operation].into(),
+            operations: vec![operation],
         };
         SignedTransaction { body, signatures: Default::default() }
     }

@@ -226,7 +226,7 @@ impl Ledger {
                 position: position as u32,
                 time_ms: self.genesis.time_ms + height,
                 author_record: Hash::ZERO,
-                spent: vec![].into(),
+                spent: vec![],
             };
             let hash = Record::Transaction(record.clone().into()).hash();
             let created = make(hash);
@@ -256,8 +256,7 @@ impl Ledger {
                 token: TokenId(1),
                 to: WalletId(spread(2)),
                 amount: Amount(u128::from(number) + 1),
-            }]
-            .into(),
+            }],
         };
         body.sign(&key(1))
     }

@@ -136,10 +136,10 @@ mod tests {
             author: UserId([3; 16]),
             valid_until_ms: 1_700_000_000_000,
             salt: 4,
-            operations: vec![transfer; transfers].into(),
+            operations: vec![transfer; transfers],
         };
         let signatures = vec![KeySignature { key, signature: [5; 64] }];
-        codec::to_bytes(&SignedTransaction { body, signatures: signatures.into() })
+        codec::to_bytes(&SignedTransaction { body, signatures })
     }
 
     #[test]

@@ -245,11 +245,11 @@ impl Ledger {
             author: if is_system { LEDGER } else { user(1) },
             valid_until_ms: START_MS + 60_000,
             salt: self.height * 1_000 + u64::from(position),
-            operations: operations.into(),
+            operations,
         };
         let signature = KeySignature { key: 0, signature: [0x66; 64] };
         let signatures = if is_system { vec![] } else { vec![signature] };
-        let signed = SignedTransaction { body, signatures: signatures.into() };
+        let signed = SignedTransaction { body, signatures };
         let operations = &signed.body.operations;
         let outcome = WriteSet::execute(self, operations);
         let (spent, implied) = match &outcome {
@@ -263,7 +263,7 @@ impl Ledger {
             position,
             time_ms: START_MS + self.height,
             author_record: if is_system { Hash::ZERO } else { Hash([0xa0; 32]) },
-            spent: spent.into(),
+            spent,
         }));
         let hash = record.hash();
         let Record::Transaction(record) = record else { panic!("a transaction") };
@@ -273,7 +273,7 @@ impl Ledger {
             Err(failed) => (ResultCode::InsufficientFunds, Some(failed), vec![]),
         };
         let raw = codec::to_bytes(&signed).into();
-        Entry { raw, record: *record, hash, result, failed_operation, rows: rows.into() }
+        Entry { raw, record: *record, hash, result, failed_operation, rows }
     }
 
     /// Stores new versions of all rows in the write set.

@@ -3,7 +3,7 @@
 use crate::banks::Banks;
 use kanjo_netting::Party;
 use kanjo_terminal::config::{Arrangement, PeerInfo, create};
-use kanjo_terminal::limits::{PreferenceChange, PreferencesFile};
+use kanjo_terminal::limits::{PreferenceChange, PreferenceError, PreferencesFile};
 use kanjo_terminal::service::start;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -67,7 +67,7 @@ fn preferences_apply_to_other_banks_and_outlive_the_arrangement() {
     let limit = |bank: &str, most| PreferenceChange::Limit(Some(bank.to_owned()), most);
     for nobody in ["Asa", "Dango"] {
         let refused = with(PreferencesFile::default(), &limit(nobody, Some(1)));
-        assert_eq!(refused, Err(format!("there is no other bank '{nobody}'")));
+        assert_eq!(refused, Err(PreferenceError::UnknownBank(nobody.to_owned())));
     }
     let file = with(PreferencesFile::default(), &limit("BOTAJPJT", Some(7))).expect("another bank");
     let file = with(file, &PreferenceChange::Priority("cha".to_owned(), 3)).expect("another bank");

@@ -269,12 +269,10 @@ fn invalid_proofs_are_refused_at_admission() {
             author: fixture.bench.user("ann"),
             valid_until_ms: 0,
             salt: 0,
-            operations: vec![operation].into(),
+            operations: vec![operation],
         };
         let signatures = vec![KeySignature { key: 0, signature: [0; 64] }];
-        check_proofs(&SignedTransaction { body, signatures: signatures.into() })
-            .err()
-            .map(|refused| refused.refusal)
+        check_proofs(&SignedTransaction { body, signatures }).err().map(|refused| refused.refusal)
     };
     let invalid = Some(Refusal::InvalidNetting);
     assert_eq!(refused(fixture.settle("ann", &settlement)), None);

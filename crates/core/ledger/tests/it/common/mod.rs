@@ -436,14 +436,7 @@ pub fn body(
     salt: u64,
     operations: Vec<Operation>,
 ) -> TransactionBody {
-    TransactionBody {
-        version: 1,
-        chain,
-        author,
-        valid_until_ms,
-        salt,
-        operations: operations.into(),
-    }
+    TransactionBody { version: 1, chain, author, valid_until_ms, salt, operations }
 }
 
 /// Builds the reversal proof of a recorded transaction from the chain's blocks.

@@ -147,7 +147,7 @@ pub fn body() -> impl Strategy<Value = TransactionBody> {
             author,
             valid_until_ms,
             salt,
-            operations: operations.into(),
+            operations,
         },
     )
 }
@@ -156,7 +156,7 @@ pub fn signed() -> impl Strategy<Value = SignedTransaction> {
     let signature =
         (any::<u8>(), bytes::<64>()).prop_map(|(key, signature)| KeySignature { key, signature });
     (body(), vec(signature, 0..4))
-        .prop_map(|(body, signatures)| SignedTransaction { body, signatures: signatures.into() })
+        .prop_map(|(body, signatures)| SignedTransaction { body, signatures })
 }
 
 pub fn record() -> impl Strategy<Value = Record> {
@@ -178,7 +178,7 @@ pub fn transaction_record() -> impl Strategy<Value = TransactionRecord> {
             position,
             time_ms,
             author_record,
-            spent: spent.into(),
+            spent,
         },
     )
 }

@@ -33,7 +33,7 @@ fn body(version: u8, operations: Vec<Operation>) -> TransactionBody {
         author: UserId([0xaa; 16]),
         valid_until_ms: 1_800_000_000_000,
         salt: 7,
-        operations: operations.into(),
+        operations,
     }
 }
 
@@ -413,7 +413,7 @@ proptest! {
         body.version = 1;
         let alone = |operation: &Operation| {
             let operations = vec![operation.clone()];
-            TransactionBody { operations: operations.into(), ..body.clone() }.validate()
+            TransactionBody { operations, ..body.clone() }.validate()
         };
         // A `parties` operation that is valid on its own must still come first.
         let good = |(at, operation): (usize, &Operation)| {

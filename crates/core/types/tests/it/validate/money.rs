@@ -382,7 +382,7 @@ pub fn evidence() -> ReversalEvidence {
         position: 0,
         time_ms: 0,
         author_record: zero,
-        spent: vec![].into(),
+        spent: vec![],
     };
     let receipt = Receipt {
         id: TransactionId(zero),

@@ -135,14 +135,7 @@ pub fn pay(from: WalletId, to: WalletId, amount: u128) -> Operation {
 pub fn body(operations: Vec<Operation>) -> TransactionBody {
     let (chain, author, ..) = ids();
     let valid_until_ms = 1_767_225_660_000;
-    TransactionBody {
-        version: 1,
-        chain,
-        author,
-        valid_until_ms,
-        salt: 0x0102_0304,
-        operations: operations.into(),
-    }
+    TransactionBody { version: 1, chain, author, valid_until_ms, salt: 0x0102_0304, operations }
 }
 
 pub fn payment() -> SignedTransaction {
@@ -162,7 +155,7 @@ pub fn by_the_board() -> SignedTransaction {
     let id = body.id();
     let sign = |key, kind| KeySignature { key, signature: secret(kind, 3).sign(&id.0) };
     let signatures = vec![sign(0, KeyKind::Ed25519), sign(2, KeyKind::Secp256k1)];
-    SignedTransaction { body, signatures: signatures.into() }
+    SignedTransaction { body, signatures }
 }
 
 pub fn filled(byte: u8) -> Hash {
@@ -233,7 +226,7 @@ pub fn records() -> Vec<(&'static str, Record)> {
         position: 3,
         time_ms: 1_767_225_601_500,
         author_record: filled(0x66),
-        spent: vec![SpentState { state: filled(0x77), transaction: filled(0x88) }].into(),
+        spent: vec![SpentState { state: filled(0x77), transaction: filled(0x88) }],
     };
     vec![
         ("user", Record::User(user_record)),

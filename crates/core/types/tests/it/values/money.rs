@@ -272,7 +272,7 @@ pub fn by_bank_and_board() -> SignedTransaction {
         sign(1, KeyKind::Ed25519, 3),
         sign(3, KeyKind::Secp256k1, 3),
     ];
-    SignedTransaction { body, signatures: signatures.into() }
+    SignedTransaction { body, signatures }
 }
 
 /// Returns a system transaction, which has no signatures.
@@ -282,5 +282,5 @@ pub fn by_the_ledger() -> SignedTransaction {
     body.author = LEDGER;
     body.salt = 0;
     body.valid_until_ms = LATER_MS;
-    SignedTransaction { body, signatures: vec![].into() }
+    SignedTransaction { body, signatures: vec![] }
 }
