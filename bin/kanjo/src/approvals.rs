@@ -1,6 +1,7 @@
 //! Helpers for administrative actions: finding the role holders, proposing, approving, and
 //! reporting outstanding approvals.
 
+use crate::args::millis;
 use crate::context::{Context, Session};
 use crate::error::{CliError, CliResult};
 use crate::output::describe::{Labels, action_text};
@@ -124,7 +125,7 @@ pub fn order(
     // The ledger accepts inclusion proofs only with the approval that executes a reversal.
     let evidence =
         if meets_threshold(&holders, threshold, &signers) { evidence } else { Vec::new() };
-    let expires_in = u64::try_from(args.expires_in.as_millis()).unwrap_or(u64::MAX);
+    let expires_in = millis(args.expires_in);
     let order = ActionRequest { action, reason, expires_ms: now_ms().saturating_add(expires_in) };
     let operation = Operation::Action { request: Box::new(order), evidence };
     let sent = send_cosigned(ctx, session, &signers, vec![operation], &args.sign)?;

@@ -6,9 +6,79 @@ use crate::context::Session;
 use crate::error::{CliError, CliResult};
 use crate::output::text::{parse_duration, parse_time};
 use kanjo_api::TokenView;
-use kanjo_client::Subject;
+use kanjo_client::{Subject, table_name};
 use kanjo_types::money::{Condition, Grant, Leg, OnInsufficientFunds, Recurrence, Role};
-use kanjo_types::{Amount, Hash, WalletId};
+use kanjo_types::{Amount, Hash, Table, WalletId};
+use std::time::Duration;
+
+/// A command-line value with invalid syntax. clap prints the value and its option before this
+/// message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum ArgError {
+    /// Not a payment leg.
+    #[error(
+        "expected a payment, such as \"alice pays 100 JPY to bob\", optionally followed by \
+         \"for invoice 7\""
+    )]
+    Leg,
+    /// Not a condition.
+    #[error(
+        "expected a condition: [WALLET] balance>=AMOUNT [SYMBOL], balance<=…, [WALLET] approved \
+         [SYMBOL], [WALLET] state=HASH [SYMBOL], time>=TIME or time<=TIME"
+    )]
+    Condition,
+    /// Not a role grant.
+    #[error(
+        "expected ROLE=USER,USER:THRESHOLD, such as freezer=alice,bob:2; the roles are issuer, \
+         freezer, reverser, approver, auditor and governor"
+    )]
+    Grant,
+    /// Not a list of role holders, or its threshold cannot be met.
+    #[error("expected USER,USER:THRESHOLD, such as ann,ben,cleo:2 for any two of these three")]
+    Holders,
+    /// Not a set of keys with a threshold.
+    #[error("expected a threshold and keys, such as \"2 of ann,ben,cleo\"")]
+    Multisig,
+    /// Not a duration.
+    #[error("expected a duration: a number followed by ms, s, m, h or d, such as 90s or 2m")]
+    Duration,
+    /// Not an absolute time.
+    #[error("expected a UTC time, such as 2026-12-01T09:00:00Z")]
+    Time,
+    /// Neither an absolute time nor a duration.
+    #[error("expected a UTC time (2026-12-01T09:00:00Z) or a duration from now (7d)")]
+    TimeOrDuration,
+    /// Not the interval of a recurring payment.
+    #[error("expected an interval, such as 1month, 3months, 7d or 24h")]
+    Recurrence,
+    /// Not a value of `--on-insufficient-funds`.
+    #[error("expected skip, stop, wait, wait:PRIORITY (wait:5) or retry:AFTER:TIMES (retry:1h:3)")]
+    OnInsufficientFunds,
+    /// Not a positive percentage.
+    #[error("expected an annual rate as a percentage, such as 2.5%")]
+    Rate,
+    /// Not a day-count basis.
+    #[error("a year has 360, 365 or 366 days")]
+    Year,
+    /// Not the limits of a wallet class.
+    #[error("expected limits, such as \"balance=5000,payment=100,day=300\", or \"none\"")]
+    ClassLimits,
+    /// Not the name of a ledger table.
+    #[error("unknown table; the tables are {}", Table::ALL.map(table_name).join(", "))]
+    Table,
+    /// Not a member name with an address.
+    #[error("expected NAME=HOST:PORT")]
+    PeerAddress,
+}
+
+/// Converts a duration from the command line to milliseconds.
+#[expect(
+    clippy::expect_used,
+    reason = "`parse_duration` builds durations from 64-bit milliseconds"
+)]
+pub(crate) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).expect("a parsed duration fits in 64-bit milliseconds")
+}
 
 /// An unresolved payment leg: `FROM pays AMOUNT SYMBOL to TO [for REFERENCE]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,22 +91,16 @@ pub struct LegArg {
 }
 
 /// Parses a payment leg.
-pub fn parse_leg(text: &str) -> Result<LegArg, String> {
-    let invalid = || {
-        format!(
-            "'{text}' is not a payment: expected, for example, \"alice pays 100 JPY to \
-                bob\", optionally followed by \"for invoice 7\""
-        )
-    };
+pub fn parse_leg(text: &str) -> Result<LegArg, ArgError> {
     let words: Vec<&str> = text.split_whitespace().collect();
     let (payment, reference) = match words.as_slice() {
         [_, _, _, _, _, _] => (words.as_slice(), String::new()),
         [_, _, _, _, _, _, what_for, reference @ ..]
             if what_for.eq_ignore_ascii_case("for") && !reference.is_empty() =>
         {
-            (words.split_at_checked(6).ok_or_else(invalid)?.0, reference.join(" "))
+            (words.split_at_checked(6).ok_or(ArgError::Leg)?.0, reference.join(" "))
         }
-        _ => return Err(invalid()),
+        _ => return Err(ArgError::Leg),
     };
     match payment {
         [from, pays, amount, symbol, to, receiver]
@@ -50,7 +114,7 @@ pub fn parse_leg(text: &str) -> Result<LegArg, String> {
                 reference,
             })
         }
-        _ => Err(invalid()),
+        _ => Err(ArgError::Leg),
     }
 }
 
@@ -87,14 +151,7 @@ enum ConditionKind {
 }
 
 /// Parses a condition.
-pub fn parse_condition(text: &str) -> Result<ConditionArg, String> {
-    let invalid = || {
-        format!(
-            "'{text}' is not a condition: expected [WALLET] balance>=AMOUNT [SYMBOL], \
-                balance<=…, [WALLET] approved [SYMBOL], [WALLET] state=HASH [SYMBOL], \
-                time>=TIME or time<=TIME"
-        )
-    };
+pub fn parse_condition(text: &str) -> Result<ConditionArg, ArgError> {
     // Remove spaces around operators, so that "balance >= 5" parses like "balance>=5".
     let mut normalized = text.to_owned();
     for sign in [">=", "<=", "="] {
@@ -104,20 +161,20 @@ pub fn parse_condition(text: &str) -> Result<ConditionArg, String> {
     }
     let words: Vec<&str> = normalized.split_whitespace().collect();
     let kinds: Vec<Option<ConditionKind>> = words.iter().map(|word| condition_kind(word)).collect();
-    let at = kinds.iter().position(Option::is_some).ok_or_else(invalid)?;
-    let what = kinds.into_iter().nth(at).flatten().ok_or_else(invalid)?;
-    let (before, after) = words.split_at_checked(at).ok_or_else(invalid)?;
-    let one = |words: &[&str]| -> Result<Option<String>, String> {
+    let at = kinds.iter().position(Option::is_some).ok_or(ArgError::Condition)?;
+    let what = kinds.into_iter().nth(at).flatten().ok_or(ArgError::Condition)?;
+    let (before, after) = words.split_at_checked(at).ok_or(ArgError::Condition)?;
+    let one = |words: &[&str]| -> Result<Option<String>, ArgError> {
         match words {
             [] => Ok(None),
             [word] => Ok(Some((*word).to_owned())),
-            _ => Err(invalid()),
+            _ => Err(ArgError::Condition),
         }
     };
     let (wallet, symbol) = (one(before)?, one(after.get(1..).unwrap_or_default())?);
     let is_time = matches!(what, ConditionKind::NotBefore(_) | ConditionKind::NotAfter(_));
     if is_time && (wallet.is_some() || symbol.is_some()) {
-        return Err(invalid());
+        return Err(ArgError::Condition);
     }
     Ok(ConditionArg { wallet, what, symbol })
 }
@@ -193,7 +250,7 @@ impl ConditionArg {
     }
 }
 
-/// Parses an amount given in whole tokens. Zero is allowed.
+/// Parses an amount given in tokens. Zero is allowed.
 pub fn parse_amount_or_zero(text: &str, decimals: u8) -> CliResult<Amount> {
     Amount::parse_decimal(text, decimals).map_err(|error| CliError::new("bad_amount", error))
 }
@@ -213,18 +270,11 @@ pub struct HoldersArg {
 }
 
 /// Parses the grant of a token role.
-pub fn parse_grant(text: &str) -> Result<GrantArg, String> {
-    let invalid = || {
-        format!(
-            "'{text}' is not a grant: expected ROLE=USER,USER:HOW_MANY, such as \
-                freezer=alice,bob:2; the roles are issuer, freezer, reverser, approver, \
-                auditor and governor"
-        )
-    };
-    let (role, holders) = text.split_once('=').ok_or_else(invalid)?;
+pub fn parse_grant(text: &str) -> Result<GrantArg, ArgError> {
+    let (role, holders) = text.split_once('=').ok_or(ArgError::Grant)?;
     Ok(GrantArg {
-        role: parse_role(role.trim()).ok_or_else(invalid)?,
-        holders: parse_holders(holders).map_err(|_| invalid())?,
+        role: parse_role(role.trim()).ok_or(ArgError::Grant)?,
+        holders: parse_holders(holders).map_err(|_| ArgError::Grant)?,
     })
 }
 
@@ -234,20 +284,17 @@ pub fn parse_role(text: &str) -> Option<Role> {
 }
 
 /// Parses a list of holders. The threshold defaults to 1.
-pub fn parse_holders(text: &str) -> Result<HoldersArg, String> {
-    let invalid = || {
-        format!(
-            "'{text}' is not a list of holders: expected USER,USER:HOW_MANY, such as ann,ben,cleo:2"
-        )
-    };
+pub fn parse_holders(text: &str) -> Result<HoldersArg, ArgError> {
     let (users, threshold) = match text.rsplit_once(':') {
-        Some((users, threshold)) => (users, threshold.trim().parse().map_err(|_| invalid())?),
+        Some((users, threshold)) => {
+            (users, threshold.trim().parse().map_err(|_| ArgError::Holders)?)
+        }
         None => (text, 1),
     };
     let users: Vec<String> = users.split(',').map(|user| user.trim().to_owned()).collect();
     if threshold == 0 || usize::from(threshold) > users.len() || users.iter().any(String::is_empty)
     {
-        return Err(invalid());
+        return Err(ArgError::Holders);
     }
     Ok(HoldersArg { users, threshold })
 }
@@ -281,53 +328,44 @@ pub fn resolve_grants(session: &Session, grants: &[GrantArg]) -> CliResult<Vec<G
 }
 
 /// Parses a recurrence: a duration, `1month` or `3months`.
-pub fn parse_recurrence(text: &str) -> Result<Recurrence, String> {
+pub fn parse_recurrence(text: &str) -> Result<Recurrence, ArgError> {
     if let Some(count) = text.strip_suffix("months").or_else(|| text.strip_suffix("month")) {
-        return count.parse().map(Recurrence::Months).map_err(|_| {
-            format!("'{text}' is not an interval: expected, for example, 1month, 3months or 7d")
-        });
+        return count.parse().map(Recurrence::Months).map_err(|_| ArgError::Recurrence);
     }
-    let length = parse_duration(text).map_err(|_| {
-        format!("'{text}' is not an interval: expected, for example, 1month, 3months, 7d or 24h")
-    })?;
-    Ok(Recurrence::Milliseconds(u64::try_from(length.as_millis()).unwrap_or(u64::MAX)))
+    let length = parse_duration(text).map_err(|_| ArgError::Recurrence)?;
+    Ok(Recurrence::Milliseconds(millis(length)))
 }
 
 /// Parses the behaviour of a scheduled payment that cannot be made: `skip`, `stop`, `wait`,
 /// `wait:5` or `retry:1h:3`.
-pub fn parse_on_insufficient_funds(text: &str) -> Result<OnInsufficientFunds, String> {
-    let invalid = || {
-        format!(
-            "invalid value '{text}': expected skip, stop, wait:PRIORITY (wait:5) or \
-                retry:AFTER:TIMES (retry:1h:3)"
-        )
-    };
+pub fn parse_on_insufficient_funds(text: &str) -> Result<OnInsufficientFunds, ArgError> {
     match text {
         "skip" => Ok(OnInsufficientFunds::Skip),
         "stop" => Ok(OnInsufficientFunds::Stop),
         "wait" => Ok(OnInsufficientFunds::Wait { priority: 0 }),
         _ if text.starts_with("wait:") => {
             let priority = text.strip_prefix("wait:").and_then(|number| number.parse().ok());
-            priority.map(|priority| OnInsufficientFunds::Wait { priority }).ok_or_else(invalid)
+            priority
+                .map(|priority| OnInsufficientFunds::Wait { priority })
+                .ok_or(ArgError::OnInsufficientFunds)
         }
         _ => {
-            let rest = text.strip_prefix("retry:").ok_or_else(invalid)?;
-            let (after, times) = rest.split_once(':').ok_or_else(invalid)?;
-            let after = parse_duration(after).map_err(|_| invalid())?;
+            let rest = text.strip_prefix("retry:").ok_or(ArgError::OnInsufficientFunds)?;
+            let (after, times) = rest.split_once(':').ok_or(ArgError::OnInsufficientFunds)?;
+            let after = parse_duration(after).map_err(|_| ArgError::OnInsufficientFunds)?;
             Ok(OnInsufficientFunds::Retry {
-                after_ms: u64::try_from(after.as_millis()).unwrap_or(u64::MAX),
-                times: times.parse().map_err(|_| invalid())?,
+                after_ms: millis(after),
+                times: times.parse().map_err(|_| ArgError::OnInsufficientFunds)?,
             })
         }
     }
 }
 
 /// Parses an annual rate in percent, such as `2.5%`, into parts per million.
-pub fn parse_rate(text: &str) -> Result<u32, String> {
-    let invalid = || format!("'{text}' is not an annual rate: expected a percentage, such as 2.5%");
-    let number = text.trim().strip_suffix('%').ok_or_else(invalid)?.trim_end();
-    let ppm = Amount::parse_decimal(number, 4).map_err(|_| invalid())?;
-    u32::try_from(ppm.0).ok().filter(|ppm| *ppm > 0).ok_or_else(invalid)
+pub fn parse_rate(text: &str) -> Result<u32, ArgError> {
+    let number = text.trim().strip_suffix('%').ok_or(ArgError::Rate)?.trim_end();
+    let ppm = Amount::parse_decimal(number, 4).map_err(|_| ArgError::Rate)?;
+    u32::try_from(ppm.0).ok().filter(|ppm| *ppm > 0).ok_or(ArgError::Rate)
 }
 
 /// Resolves the subject of a listing: a wallet, user or token, by name, symbol or id. `user_first`

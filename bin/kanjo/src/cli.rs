@@ -25,7 +25,8 @@ use std::path::PathBuf;
     after_help = "First steps:\n  \
         kanjo demo                 run 100,000 payments and verify proofs, in seconds\n  \
         kanjo dev                  run a development ledger on this machine\n  \
-        kanjo help pay             show help and an example for any command"
+        kanjo help pay             show help and an example for any command\n\n\
+        Keys, users and wallets can be given by id or by the local name that they got when created."
 )]
 pub struct Cli {
     /// Options accepted by every command.
@@ -58,34 +59,34 @@ pub struct Global {
 /// The top-level commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run a demonstration: 100,000 signed payments, proofs and tamper detection.
+    /// Run a short demonstration: 100,000 signed payments, proofs and tamper detection.
     Demo(DemoArgs),
     /// Run a persistent development ledger on this machine.
     Dev(DevArgs),
-    /// Create a new ledger: its genesis and its node's data directory.
+    /// Create a single-node ledger: its genesis file and its node's data directory.
     Init(InitArgs),
-    /// Run a node on a data directory created by 'kanjo init'.
+    /// Run a node on its data directory, or make it join or leave a cluster.
     Node(NodeArgs),
-    /// Clusters: run one locally, create one, show its status, compare nodes, change members.
+    /// Clusters: run one locally, create one, show its status, change its members.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Run a gateway, which serves the node API and forwards requests to the cluster's leader.
+    /// Run a gateway: one API address for a cluster, with automatic failover.
     Gateway(GatewayArgs),
     /// Show the status of the node and its ledger.
     #[command(after_help = "Example:\n  kanjo status")]
     Status,
-    /// Fetch the ledger's genesis from the node.
+    /// Fetch the ledger's genesis file, against which proofs are verified.
     Genesis(GenesisArgs),
-    /// Keys: generate, list, show.
+    /// Signing keys on this machine: generate, list, show.
     #[command(subcommand)]
     Key(KeyCommand),
-    /// Users: register, show, change keys.
+    /// Users, who sign transactions and own wallets: register, show, rotate keys.
     #[command(subcommand)]
     User(UserCommand),
-    /// Wallets: open, show, history, watch.
+    /// Wallets, which hold balances: open, show, history, watch.
     #[command(subcommand)]
     Wallet(WalletCommand),
-    /// Tokens: create, list, issue, redeem, policy, roles.
+    /// Tokens (currencies and assets): create, list, issue, redeem, policy, roles.
     #[command(subcommand)]
     Token(TokenCommand),
     /// Pay from one wallet to another.
@@ -99,7 +100,7 @@ pub enum Command {
     /// Scheduled and recurring payments, which the ledger executes automatically.
     #[command(subcommand)]
     Schedule(ScheduleCommand),
-    /// Administrative actions: list, show, approve or reject proposals by role holders.
+    /// Administrative actions (maker-checker): list, show, approve, reject.
     #[command(subcommand)]
     Action(ActionCommand),
     /// Freeze a wallet, a user or a whole token, if the token's policy permits it.
@@ -109,7 +110,7 @@ pub enum Command {
     /// A wallet's terms for a token: approval, class, credit limit, minimum balance.
     #[command(subcommand)]
     Terms(TermsCommand),
-    /// Interest on balances.
+    /// Pay interest on balances.
     #[command(subcommand)]
     Interest(InterestCommand),
     /// Reverse payments, if the token's policy permits it.
@@ -117,7 +118,7 @@ pub enum Command {
     /// Claims: debts that reversals left on wallets.
     #[command(subcommand)]
     Claim(ClaimCommand),
-    /// Personal attributes: stored locally, committed to on the ledger, disclosable and erasable.
+    /// Personal data: stored locally, with only a salted hash on the ledger.
     #[command(subcommand)]
     Attribute(AttributeCommand),
     /// Key recovery: guardians assign new keys to a user who lost theirs.
@@ -132,10 +133,10 @@ pub enum Command {
     /// Proofs: fetch one from a node, or verify one offline against a genesis file.
     #[command(subcommand)]
     Proof(ProofCommand),
-    /// Demonstrate decentralised netting between banks.
+    /// Netting between banks: see a demonstration, or register banks on the ledger.
     #[command(subcommand)]
     Netting(NettingCommand),
-    /// Run or control a bank's netting terminal, which holds obligations signed by both banks.
+    /// Run or control a bank's netting terminal, which records and settles obligations.
     #[command(subcommand)]
     Terminal(TerminalCommand),
     /// Run SQL interactively or from a script.
@@ -149,7 +150,7 @@ pub enum Command {
     Verify(VerifyArgs),
     /// Move old blocks of a stopped node to an archive.
     Archive(ArchiveArgs),
-    /// Measure payments per second on this machine.
+    /// Measure payments, netting and SQL on this machine.
     #[command(after_help = "Example:\n  kanjo bench --help\n  kanjo bench emoney")]
     Bench(ExternalArgs),
     /// Rehearse node failures, tampering and attacks on a local cluster.

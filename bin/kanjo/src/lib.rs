@@ -19,6 +19,7 @@ pub mod context;
 pub mod demo;
 pub mod error;
 pub mod external;
+mod help;
 mod home;
 pub mod interrupt;
 pub mod launch;
@@ -27,9 +28,10 @@ pub mod output;
 mod sql;
 mod submit;
 
+pub use args::ArgError;
 pub use commands::{ClusterPlan, GenesisPlan, measure, vsm_and_jpy};
 
-use clap::Parser;
+use clap::FromArgMatches as _;
 use cli::{Cli, Command, Global};
 use context::Context;
 use error::{CliError, CliResult};
@@ -38,7 +40,13 @@ use std::process::ExitCode;
 /// Runs the `kanjo` binary.
 #[must_use]
 pub fn main() -> ExitCode {
-    let cli = Cli::parse();
+    if let Some(binary) = help::external(std::env::args_os()) {
+        let Err(error) = binary.exec() else { return ExitCode::SUCCESS };
+        report(&error, false);
+        return ExitCode::from(error.exit);
+    }
+    let matches = help::command().get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     run_command(cli.global, |ctx| run(ctx, cli.command))
 }
 
@@ -116,7 +124,7 @@ fn report(error: &CliError, json: bool) {
     let is_usage = error.exit == error::EXIT_USAGE;
     let code = if is_usage { String::new() } else { format!("{}: ", error.code) };
     output::text::note(&format!("error: {code}{}{field}", error.message));
-    if let Some(next) = &error.hint {
-        output::text::note(&format!("  next: {next}"));
+    if let Some(hint) = &error.hint {
+        output::text::note(&format!("  hint: {hint}"));
     }
 }

@@ -83,7 +83,7 @@ impl Cluster {
                 if let Some(proxy) = network.address(index, other) {
                     member
                         .node_args
-                        .extend(["--link-via".to_owned(), format!("{}={proxy}", peer.name)]);
+                        .extend(["--peer-via".to_owned(), format!("{}={proxy}", peer.name)]);
                 }
             }
             if std::env::var_os("KANJO_LOG").is_none() {

@@ -164,10 +164,19 @@ fn reversal(
             )
         }
         Ok(()) => "the balances were not restored".to_owned(),
-        Err(reason) => reason,
+        Err(reason) => reason.to_string(),
     };
     screen.check(passed, &text, &[clipped(&detail)]);
     Ok(passed)
+}
+
+/// The reason why a proof does not show the expected reversal.
+#[derive(Debug, thiserror::Error)]
+enum NotProven {
+    #[error(transparent)]
+    Invalid(#[from] kanjo_proof::ProofError),
+    #[error("the proof is for a different statement")]
+    DifferentStatement,
 }
 
 /// Verifies against the genesis file that the proof shows the reversal of `original`. The inner
@@ -177,12 +186,12 @@ fn proves_reversal(
     original: TransactionId,
     token: TokenId,
     genesis_file: &Path,
-) -> CliResult<Result<(), String>> {
+) -> CliResult<Result<(), NotProven>> {
     let genesis = read_genesis(genesis_file)?;
     let file = ProofFile::from_json(text).map_err(|error| CliError::new("bad_proof", error))?;
     let statement = match file.check(&genesis) {
         Ok(statement) => statement,
-        Err(error) => return Ok(Err(error.to_string())),
+        Err(error) => return Ok(Err(error.into())),
     };
     let is_match = match &statement.fact {
         Fact::Reversal { receipt, reversal, action, .. } => {
@@ -192,7 +201,7 @@ fn proves_reversal(
         }
         _ => false,
     };
-    Ok(if is_match { Ok(()) } else { Err("the proof is for a different statement".to_owned()) })
+    Ok(if is_match { Ok(()) } else { Err(NotProven::DifferentStatement) })
 }
 
 fn bundle(screen: &Screen, client: &Client, scenario: &mut Scenario) -> CliResult<bool> {

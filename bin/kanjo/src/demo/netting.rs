@@ -55,8 +55,9 @@ impl Banks {
     }
 
     /// Returns the number of banks.
+    #[expect(clippy::expect_used, reason = "there is one terminal per 16-bit party number")]
     pub fn count(&self) -> u16 {
-        u16::try_from(self.terminals.len()).unwrap_or(u16::MAX)
+        u16::try_from(self.terminals.len()).expect("the number of banks fits in 16 bits")
     }
 
     /// Locks and returns a bank's terminal.

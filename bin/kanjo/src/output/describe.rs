@@ -71,7 +71,7 @@ impl<'a> Labels<'a> {
         self.token(id).map_or_else(|| format!("token {id}"), |token| token.symbol.clone())
     }
 
-    /// Formats an amount in whole tokens with the symbol, or in smallest units if the token is
+    /// Formats an amount in tokens with the symbol, or in smallest units if the token is
     /// unknown.
     pub fn money(&self, token: TokenId, amount: Amount) -> String {
         self.token(token).map_or_else(

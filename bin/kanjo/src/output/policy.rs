@@ -1,6 +1,6 @@
 //! Command-line options for a token's policy, and its human-readable description.
 
-use crate::args::parse_amount_or_zero;
+use crate::args::{ArgError, millis, parse_amount_or_zero};
 use crate::context::Session;
 use crate::error::{CliError, CliResult};
 use crate::output::describe::Labels;
@@ -14,7 +14,7 @@ use std::time::Duration;
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Policy")]
 pub struct PolicyArgs {
-    /// Maximum supply in circulation, in whole tokens.
+    /// Maximum supply in circulation, in tokens.
     #[arg(long, value_name = "AMOUNT")]
     cap: Option<String>,
     /// Allow the freezer role to freeze wallets, users and the whole token.
@@ -25,9 +25,9 @@ pub struct PolicyArgs {
     reversible: Option<Duration>,
     /// What a reversal does if the funds were already spent: refuse, leave a claim, or follow the
     /// funds. Default: refuse.
-    #[arg(long, value_name = "WHAT", value_enum)]
+    #[arg(long, value_name = "MODE", value_enum)]
     clawback: Option<ClawbackArg>,
-    /// Flat fee per payment, in whole tokens.
+    /// Flat fee per payment, in tokens.
     #[arg(long, value_name = "AMOUNT")]
     fee_flat: Option<String>,
     /// Proportional fee per payment, in basis points (1/10,000).
@@ -58,7 +58,7 @@ enum ClawbackArg {
     Follow,
 }
 
-/// The limits of a wallet class as given on the command line, in whole tokens.
+/// The limits of a wallet class as given on the command line, in tokens.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClassLimitsArg {
     balance: Option<String>,
@@ -66,26 +66,21 @@ pub struct ClassLimitsArg {
     day: Option<String>,
 }
 
-fn parse_class(text: &str) -> Result<ClassLimitsArg, String> {
-    let invalid = || {
-        format!(
-            "invalid limits '{text}': expected \"balance=5000,payment=100,day=300\" or \"none\""
-        )
-    };
+fn parse_class(text: &str) -> Result<ClassLimitsArg, ArgError> {
     let mut class = ClassLimitsArg::default();
     if text.trim() == "none" {
         return Ok(class);
     }
     for part in text.split(',') {
-        let (name, amount) = part.split_once('=').ok_or_else(invalid)?;
+        let (name, amount) = part.split_once('=').ok_or(ArgError::ClassLimits)?;
         let slot = match name.trim() {
             "balance" => &mut class.balance,
             "payment" => &mut class.payment,
             "day" => &mut class.day,
-            _ => return Err(invalid()),
+            _ => return Err(ArgError::ClassLimits),
         };
         if slot.replace(amount.trim().to_owned()).is_some() {
-            return Err(invalid());
+            return Err(ArgError::ClassLimits);
         }
     }
     Ok(class)
@@ -125,8 +120,7 @@ impl PolicyArgs {
     }
 
     fn reversal(&self, base: Option<ReversalRule>) -> CliResult<Option<ReversalRule>> {
-        let window =
-            self.reversible.map(|window| u64::try_from(window.as_millis()).unwrap_or(u64::MAX));
+        let window = self.reversible.map(millis);
         let clawback = self.clawback.map(|clawback| match clawback {
             ClawbackArg::Refuse => ClawbackPolicy::Refuse,
             ClawbackArg::Claim => ClawbackPolicy::Claim,

@@ -1,6 +1,7 @@
 //! Human-readable formatting and parsing: times, durations, digit grouping, tables and terminal
 //! colours.
 
+use crate::args::{ArgError, millis};
 use std::io::{IsTerminal, Write};
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -91,25 +92,19 @@ pub fn utc(ms: u64) -> String {
 }
 
 /// Parses a duration such as `90s`, `2m`, `1h`, `7d` or `500ms`.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let invalid = || {
-        format!(
-            "'{text}' is not a duration: expected a number followed by ms, s, m, h or d, \
-                such as 90s or 2m"
-        )
-    };
+pub fn parse_duration(text: &str) -> Result<Duration, ArgError> {
     let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-    let (number, unit) = text.split_at_checked(digits).ok_or_else(invalid)?;
-    let number: u64 = number.parse().map_err(|_| invalid())?;
+    let (number, unit) = text.split_at_checked(digits).ok_or(ArgError::Duration)?;
+    let number: u64 = number.parse().map_err(|_| ArgError::Duration)?;
     let unit_ms = match unit {
         "ms" => 1,
         "s" => 1_000,
         "m" => 60_000,
         "h" => 3_600_000,
         "d" => 86_400_000,
-        _ => return Err(invalid()),
+        _ => return Err(ArgError::Duration),
     };
-    number.checked_mul(unit_ms).map(Duration::from_millis).ok_or_else(invalid)
+    number.checked_mul(unit_ms).map(Duration::from_millis).ok_or(ArgError::Duration)
 }
 
 /// Formats a duration in the largest unit that divides it exactly: 24 hours is `1d`, 90 seconds is
@@ -122,11 +117,8 @@ pub fn duration(ms: u64) -> String {
 
 /// Parses an RFC 3339 UTC time with up to three fractional digits, such as `2026-12-01T09:00:00Z`,
 /// into milliseconds since the Unix epoch.
-pub fn parse_time(text: &str) -> Result<u64, String> {
-    read_time(text).ok_or_else(|| {
-        let text: String = text.chars().take(40).collect();
-        format!("'{text}' is not a time: expected UTC, such as 2026-12-01T09:00:00Z")
-    })
+pub fn parse_time(text: &str) -> Result<u64, ArgError> {
+    read_time(text).ok_or(ArgError::Time)
 }
 
 fn read_time(text: &str) -> Option<u64> {
@@ -166,23 +158,18 @@ impl TimeArg {
     /// Resolves the time to milliseconds since the Unix epoch, given the current time `now_ms`.
     pub fn ms(self, now_ms: u64) -> u64 {
         match self {
-            Self::In(after) => {
-                now_ms.saturating_add(u64::try_from(after.as_millis()).unwrap_or(u64::MAX))
-            }
+            Self::In(after) => now_ms.saturating_add(millis(after)),
             Self::At(ms) => ms,
         }
     }
 }
 
 /// Parses an absolute time or a duration from now.
-pub fn parse_when(text: &str) -> Result<TimeArg, String> {
+pub fn parse_when(text: &str) -> Result<TimeArg, ArgError> {
     if let Ok(after) = parse_duration(text) {
         return Ok(TimeArg::In(after));
     }
-    read_time(text).map(TimeArg::At).ok_or_else(|| {
-        let text: String = text.chars().take(40).collect();
-        format!("'{text}' is neither a time (2026-12-01T09:00:00Z) nor a duration from now (7d)")
-    })
+    read_time(text).map(TimeArg::At).ok_or(ArgError::TimeOrDuration)
 }
 
 /// The alignment of a table column.

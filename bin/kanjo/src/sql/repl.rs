@@ -71,7 +71,7 @@ fn print_error(fail: &CliError) {
     if fail.code != ALREADY_REPORTED {
         note(&format!("error: {}: {}", fail.code, fail.message));
         if let Some(next) = &fail.hint {
-            note(&format!("  next: {next}"));
+            note(&format!("  hint: {next}"));
         }
     }
 }

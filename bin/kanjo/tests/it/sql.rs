@@ -173,7 +173,7 @@ fn errors_have_a_code_a_position_a_hint_and_an_exit_code() {
     let nobody = sql(&nobody, &["-c", "SELECT 1"], "");
     assert_eq!(nobody.status.code(), Some(1));
     let stderr = text(&nobody.stderr);
-    assert!(stderr.contains("nothing is listening at") && stderr.contains("next: "), "{stderr}");
+    assert!(stderr.contains("nothing is listening at") && stderr.contains("hint: "), "{stderr}");
 
     let address = ledger.api.trim_start_matches("http://");
     let other = sql(address, &["-c", "SELECT 1"], "");

@@ -159,7 +159,7 @@ fn init(args: &Init) -> CliResult {
                     eprintln!(
                         "note: restoring a backup of the whole directory would go undetected"
                     );
-                    eprintln!("  next: keep the attestor elsewhere with --attestor-dir");
+                    eprintln!("  hint: keep the attestor elsewhere with --attestor-dir");
                     PathBuf::from("attestor")
                 }
             };

@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn key_files_round_trip_and_invalid_ones_are_rejected() {
         let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("link.key");
+        let path = directory.path().join("transport.key");
         let key = TransportKey::generate().unwrap();
         key.write_new(&path).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);

@@ -67,7 +67,7 @@ fn cost_kib(entry: &CommittedEntry) -> u32 {
 pub struct MemberOptions {
     /// The address on which to accept peer connections. Defaults to the address in this member's
     /// certificate.
-    pub link_listen: Option<SocketAddr>,
+    pub peer_listen: Option<SocketAddr>,
     /// Time after which an unreachable voter is ejected, provided that this shrinks the quorum.
     pub eject_after: Duration,
     /// Raft timing parameters.
@@ -76,25 +76,25 @@ pub struct MemberOptions {
     pub roles: Option<Vec<NodeRole>>,
     /// Whether to transfer leadership to a voter that has had more than twice this node's capacity
     /// for a while.
-    pub prefer_power: bool,
+    pub prefer_capacity: bool,
     /// The newest membership known from another source. It lets a new node find itself and its
     /// peers before it has executed the blocks that admitted it.
     pub membership: Option<Arc<Membership>>,
     /// Address overrides by member name, for peers reached through a tunnel or NAT.
-    pub link_via: BTreeMap<String, String>,
+    pub peer_via: BTreeMap<String, String>,
 }
 
 impl Default for MemberOptions {
     fn default() -> Self {
         let eject_after = Duration::from_secs(5);
         Self {
-            link_listen: None,
+            peer_listen: None,
             eject_after,
             raft: RaftConfig::default(),
             roles: None,
-            prefer_power: false,
+            prefer_capacity: false,
             membership: None,
-            link_via: BTreeMap::new(),
+            peer_via: BTreeMap::new(),
         }
     }
 }
@@ -251,7 +251,7 @@ pub(crate) fn start_member(
     let transport_runtime = runtime("kanjo-links", 2)?;
     let router = Arc::new(Router::default());
     let own = newest.member(me).map(|member| member.certificate.address.clone());
-    let listen = match options.link_listen {
+    let listen = match options.peer_listen {
         Some(listen) => listen.to_string(),
         None => own.unwrap_or_default(),
     };
@@ -260,7 +260,7 @@ pub(crate) fn start_member(
         me,
         key: transport_key,
         listen,
-        peers: peers(&newest, me, &[], Some(&options.link_via)),
+        peers: peers(&newest, me, &[], Some(&options.peer_via)),
         limits: MeshLimits::default(),
     };
     let mesh = transport_runtime
@@ -275,7 +275,7 @@ pub(crate) fn start_member(
         binary_hash: signer.measurement(),
         attestor: signer.status().ok().map(|status| status.attestor.name()),
         role_mask: options.roles.as_ref().map(|roles| telemetry::mask(roles)),
-        link_via: options.link_via.clone(),
+        peer_via: options.peer_via.clone(),
     });
     if let Some(provided) = &options.membership {
         cluster.learn(provided.clone());
@@ -434,7 +434,7 @@ pub(crate) fn start_member(
         notices,
         reachable,
         eject_after: options.eject_after,
-        prefer_power: options.prefer_power,
+        prefer_capacity: options.prefer_capacity,
         state: ManagerState::default(),
     };
     transport_runtime.spawn(manager.run());

@@ -57,7 +57,7 @@ pub(crate) struct LocalInfo {
     /// The configured roles, as a bit mask.
     pub role_mask: Option<u8>,
     /// Address overrides by member name.
-    pub link_via: BTreeMap<String, String>,
+    pub peer_via: BTreeMap<String, String>,
 }
 
 /// Returns the milliseconds elapsed since `at`.
@@ -200,7 +200,7 @@ impl ClusterState {
     /// Adopts members found in the log, until the next membership is executed.
     pub(crate) fn set_effective_membership(&self, effective: Arc<Membership>) {
         if let Some(transport) = self.transport() {
-            transport.set_peers(peers(&effective, self.me, &[], self.link_via()));
+            transport.set_peers(peers(&effective, self.me, &[], self.peer_via()));
         }
         *self.effective.write() = Some(effective);
     }
@@ -223,7 +223,7 @@ impl ClusterState {
         let departing: Vec<u16> =
             removed.map(|(number, _)| number).filter(|number| was_present(number)).collect();
         if let Some(transport) = self.transport() {
-            transport.set_peers(peers(&membership, self.me, &departing, self.link_via()));
+            transport.set_peers(peers(&membership, self.me, &departing, self.peer_via()));
         }
         if !departing.is_empty() {
             *self.disconnect_at.lock() = Some(Instant::now() + DISCONNECT_GRACE);
@@ -242,8 +242,8 @@ impl ClusterState {
         self.proven_epoch.load(Ordering::Acquire) >= epoch
     }
 
-    fn link_via(&self) -> Option<&BTreeMap<String, String>> {
-        self.local.get().map(|local| &local.link_via)
+    fn peer_via(&self) -> Option<&BTreeMap<String, String>> {
+        self.local.get().map(|local| &local.peer_via)
     }
 
     /// Disconnects removed members once their grace period is over.
@@ -252,7 +252,7 @@ impl ClusterState {
         if disconnect_at.is_some_and(|at| at <= Instant::now()) {
             *disconnect_at = None;
             if let Some(transport) = self.transport() {
-                transport.set_peers(peers(&self.membership(), self.me, &[], self.link_via()));
+                transport.set_peers(peers(&self.membership(), self.me, &[], self.peer_via()));
             }
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! DIR/genesis.json      the ledger's genesis
-//! DIR/link.key          secret transport key, for connections to other nodes
+//! DIR/transport.key     secret transport key, for connections to other nodes
 //! DIR/member.json       the node's certificate, addresses and sentinel
 //! DIR/memberships.json  membership proofs, for a node that joined after the genesis
 //! DIR/sentinel/         the sentinel's vote key, double-sign guard and socket
@@ -46,7 +46,7 @@ pub struct MemberFile {
     pub listen: SocketAddr,
     /// Listen address for peer connections, if it differs from the certificate's address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub link_listen: Option<SocketAddr>,
+    pub peer_listen: Option<SocketAddr>,
     /// The sentinel that signs for the node.
     pub sentinel: SentinelLocation,
     /// Roles that the node accepts. `None` accepts every role assigned to it.
@@ -57,7 +57,7 @@ pub struct MemberFile {
     pub eject_after_ms: u64,
     /// Whether to transfer leadership to a voter with more than twice the leader's measured power.
     #[serde(default)]
-    pub prefer_power: bool,
+    pub prefer_capacity: bool,
     /// API of a node from which to fetch memberships until one of them includes this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contact: Option<String>,
@@ -90,7 +90,7 @@ pub struct Endpoints {
     /// Listen address of the API.
     pub listen: SocketAddr,
     /// Listen address for peer connections, if it differs from `address`.
-    pub link_listen: Option<SocketAddr>,
+    pub peer_listen: Option<SocketAddr>,
 }
 
 /// A member whose keys have been generated but whose directory is not yet complete.
@@ -159,11 +159,11 @@ pub fn new(
     let file = MemberFile {
         certificate,
         listen: endpoints.listen,
-        link_listen: endpoints.link_listen,
+        peer_listen: endpoints.peer_listen,
         sentinel,
         roles: None,
         eject_after_ms: eject_after_ms(),
-        prefer_power: false,
+        prefer_capacity: false,
         contact: None,
     };
     Ok(NewMember { file, link })
@@ -247,10 +247,10 @@ impl MemberFile {
     #[must_use]
     pub fn options(&self, membership: Option<Arc<Membership>>) -> MemberOptions {
         MemberOptions {
-            link_listen: self.link_listen,
+            peer_listen: self.peer_listen,
             eject_after: Duration::from_millis(self.eject_after_ms),
             roles: self.roles.clone(),
-            prefer_power: self.prefer_power,
+            prefer_capacity: self.prefer_capacity,
             membership,
             ..MemberOptions::default()
         }

@@ -97,7 +97,7 @@ pub(crate) fn raft_path(dir: &Path) -> PathBuf {
 
 /// Returns the path of a cluster member's transport key.
 pub(crate) fn link_key_path(dir: &Path) -> PathBuf {
-    dir.join("link.key")
+    dir.join("transport.key")
 }
 
 pub(crate) fn checkpoints_path(dir: &Path) -> PathBuf {

@@ -36,7 +36,11 @@ pub struct ScheduleArgs {
 
 /// Parses a duration into whole seconds. A bare number means seconds.
 fn parse_seconds(text: &str) -> Result<u64, String> {
-    let length = text.parse().map(Duration::from_secs).or_else(|_| parse_duration(text))?;
+    let length = text
+        .parse()
+        .map(Duration::from_secs)
+        .or_else(|_| parse_duration(text))
+        .map_err(|error| error.to_string())?;
     if length.subsec_nanos() > 0 || !(1..=LENGTH_S_MAX).contains(&length.as_secs()) {
         return Err("expected whole seconds from 1s to 1d, such as 60s or 6m".to_owned());
     }

@@ -3,7 +3,7 @@
 
 use super::user::{KeysArgs, access};
 use crate::approvals::{ApprovalArgs, ProposalArgs, fetch_action, order};
-use crate::args::{HoldersArg, parse_holders};
+use crate::args::{HoldersArg, millis, parse_holders};
 use crate::commands::governance::proposal::{approve, finish, reject_as};
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
@@ -45,7 +45,7 @@ pub struct GuardiansArgs {
     /// User id or local name.
     user: String,
     /// The guardians and the number of approvals required, such as ann,ben,cleo:2.
-    #[arg(value_name = "USERS:HOW_MANY", value_parser = parse_holders)]
+    #[arg(value_name = "USERS:THRESHOLD", value_parser = parse_holders)]
     guardians: HoldersArg,
     /// How long the user has to veto after the guardians have approved.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "3d")]
@@ -80,7 +80,7 @@ fn guardians(ctx: &Context, args: &GuardiansArgs) -> CliResult {
     let session = ctx.session()?;
     let user = session.book.user(&args.user)?;
     let grant = args.guardians.resolve(&session, Role::Guardian)?;
-    let delay_ms = u64::try_from(args.delay.as_millis()).unwrap_or(u64::MAX);
+    let delay_ms = millis(args.delay);
     let operations = vec![Operation::SetGuardians { grant: grant.clone(), delay_ms }];
     let sent = send_cosigned(ctx, &session, &[user], operations, &args.sign)?;
     let labels = Labels::of(&session)?;

@@ -1,5 +1,6 @@
 //! `kanjo user`: register, show, change keys.
 
+use crate::args::ArgError;
 use crate::context::{Context, Session};
 use crate::error::{CliError, CliResult};
 use crate::home::check_name;
@@ -93,17 +94,12 @@ pub struct MultisigSpec {
     keys: Vec<String>,
 }
 
-fn parse_shared(text: &str) -> Result<MultisigSpec, String> {
-    let invalid = || {
-        format!(
-            "invalid multi-signature rule '{text}': expected, for example, \"2 of ann,ben,cleo\""
-        )
-    };
-    let (threshold, keys) = text.split_once(" of ").ok_or_else(invalid)?;
-    let threshold = threshold.trim().parse().map_err(|_| invalid())?;
+fn parse_shared(text: &str) -> Result<MultisigSpec, ArgError> {
+    let (threshold, keys) = text.split_once(" of ").ok_or(ArgError::Multisig)?;
+    let threshold = threshold.trim().parse().map_err(|_| ArgError::Multisig)?;
     let keys: Vec<String> = keys.split(',').map(|key| key.trim().to_owned()).collect();
     if keys.iter().any(String::is_empty) {
-        Err(invalid())
+        Err(ArgError::Multisig)
     } else {
         Ok(MultisigSpec { threshold, keys })
     }

@@ -51,7 +51,7 @@ struct NewFreeze {
     #[arg(long)]
     outgoing: bool,
     /// End of the freeze: a time (2026-12-01T00:00:00Z) or a duration (30d). Default: indefinite.
-    #[arg(long, value_name = "WHEN", value_parser = parse_when)]
+    #[arg(long, value_name = "TIME", value_parser = parse_when)]
     until: Option<TimeArg>,
     #[command(flatten)]
     order: ProposalArgs,

@@ -1,6 +1,6 @@
 //! `kanjo proof`: fetches proofs from a node and verifies them offline against a genesis file.
 
-use crate::args::{parse_role, resolve_subject};
+use crate::args::{ArgError, parse_role, resolve_subject};
 use crate::context::{Context, Session};
 use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, dim, green, group_digits};
@@ -34,7 +34,7 @@ pub enum ProofCommand {
     },
     /// Prove a wallet's current or past balance in one token, or that it never held the token.
     #[command(after_help = "Example:\n  kanjo proof state alice JPY --out alice-jpy.proof\n  \
-        kanjo proof state alice JPY --version 3 --out then.proof")]
+        kanjo proof state alice JPY --version 3 --out version-3.proof")]
     State {
         /// Wallet id or local name.
         wallet: String,
@@ -105,7 +105,9 @@ pub enum ProofCommand {
         out: OutputArgs,
     },
     /// Prove how a transaction was reversed, or that it was not.
-    #[command(after_help = "Example:\n  kanjo proof reversal 9f3c… --token JPY --out back.proof")]
+    #[command(
+        after_help = "Example:\n  kanjo proof reversal 9f3c… --token JPY --out reversal.proof"
+    )]
     Reversal {
         /// Transaction id.
         tx: TransactionId,
@@ -189,12 +191,9 @@ fn fetch<'a>(
     Ok((text?, out.out.as_ref()))
 }
 
-fn parse_table(text: &str) -> Result<Table, String> {
+fn parse_table(text: &str) -> Result<Table, ArgError> {
     let found = Table::ALL.into_iter().find(|table| table_name(*table) == text);
-    found.ok_or_else(|| {
-        let names = Table::ALL.map(table_name).join(", ");
-        format!("unknown table '{text}'; the tables are {names}")
-    })
+    found.ok_or(ArgError::Table)
 }
 
 fn number<T: FromStr<Err = ParseIntError>>(text: &str) -> CliResult<T> {
@@ -311,7 +310,7 @@ fn check(ctx: &Context, file: &Path, genesis: &Path) -> CliResult {
     })
 }
 
-/// Formats the proven balances in whole tokens. Covers only genesis tokens, because the decimals of
+/// Formats the proven balances in tokens. Covers only genesis tokens, because the decimals of
 /// other tokens are not proven.
 fn whole_tokens(statement: &Statement, genesis: &Genesis) -> Vec<String> {
     let states: Vec<&WalletStateRecord> = match &statement.fact {
@@ -324,7 +323,7 @@ fn whole_tokens(statement: &Statement, genesis: &Genesis) -> Vec<String> {
         let position = usize::try_from(state.token.0).ok()?.checked_sub(1)?;
         let token = genesis.tokens.get(position)?;
         let amount = group_digits(&state.balance.to_decimal(token.decimals));
-        Some(format!("in whole tokens: {amount} {}", token.symbol))
+        Some(format!("in tokens: {amount} {}", token.symbol))
     };
     states.iter().filter_map(whole).collect()
 }

@@ -1,7 +1,7 @@
 //! `kanjo bundle`: atomic payments between several parties. The parties either all sign one file
 //! offline, or agree one by one on the ledger.
 
-use crate::args::{ConditionArg, LegArg, parse_condition, parse_leg};
+use crate::args::{ConditionArg, LegArg, millis, parse_condition, parse_leg};
 use crate::commands::accounts::wallet;
 use crate::commands::inspect::tx::{sign_file, submit_file};
 use crate::commands::listing::{self, ListArgs};
@@ -29,7 +29,7 @@ use std::time::Duration;
 pub enum BundleCommand {
     /// Write a bundle of payments to a file for all parties to sign.
     #[command(after_help = "Example:\n  \
-        kanjo bundle new --leg \"alice pays 100 JPY to bob\" --leg \"bob pays 1 VSM to alice\" \
+        kanjo bundle new --leg \"alice pays 100 JPY to bob\" --leg \"bob pays 1 VSM to alice\" \\\n    \
         --out swap.json\n  \
         kanjo bundle sign swap.json --key alice\n  \
         kanjo bundle sign swap.json --key bob\n  \
@@ -54,7 +54,8 @@ pub enum BundleCommand {
     /// Propose a bundle on the ledger. It executes when the last party agrees.
     #[command(after_help = "Example:\n  \
         kanjo bundle propose --leg \"alice pays 100 JPY to bob\" \
-        --leg \"bob pays 1 VSM to alice\" --expires-in 2d")]
+        --leg \"bob pays 1 VSM to alice\" \\\n    \
+        --expires-in 2d")]
     Propose(ProposeArgs),
     /// Agree to a bundle on the ledger, as one of its parties.
     #[command(after_help = "Example:\n  kanjo bundle agree kjb1… --as bob")]
@@ -210,7 +211,7 @@ fn propose(ctx: &Context, args: &ProposeArgs) -> CliResult {
             "the bundle has no other party: use 'kanjo pay', or add one with --party",
         ));
     }
-    let expires_in = u64::try_from(args.expires_in.as_millis()).unwrap_or(u64::MAX);
+    let expires_in = millis(args.expires_in);
     let expires_ms = now_ms().saturating_add(expires_in);
     let operation = Operation::ProposeBundle {
         parties: parties.clone(),

@@ -1,6 +1,6 @@
 //! `kanjo interest`: pays interest on wallet balances.
 
-use crate::args::parse_rate;
+use crate::args::{ArgError, parse_rate};
 use crate::commands::accounts::wallet;
 use crate::context::Context;
 use crate::error::CliResult;
@@ -52,12 +52,12 @@ pub struct PayArgs {
     sign: SignArgs,
 }
 
-fn parse_year(text: &str) -> Result<u16, String> {
+fn parse_year(text: &str) -> Result<u16, ArgError> {
     match text {
         "360" => Ok(360),
         "365" => Ok(365),
         "366" => Ok(366),
-        _ => Err("a year has 360, 365 or 366 days".to_owned()),
+        _ => Err(ArgError::Year),
     }
 }
 

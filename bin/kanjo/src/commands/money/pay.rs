@@ -38,7 +38,7 @@ pub struct PaymentArgs {
     from: String,
     /// Receiving wallet: id or local name.
     to: String,
-    /// Amount in whole tokens, such as 12.50.
+    /// Amount in tokens, such as 12.50.
     amount: String,
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
@@ -60,10 +60,10 @@ pub struct ConditionArgs {
     #[arg(long, value_name = "CONDITION", value_parser = parse_condition)]
     require: Vec<ConditionArg>,
     /// Earliest time for the payment: a time (2026-12-01T00:00:00Z) or a duration from now (1h).
-    #[arg(long, value_name = "WHEN", value_parser = parse_when)]
+    #[arg(long, value_name = "TIME", value_parser = parse_when)]
     not_before: Option<TimeArg>,
     /// Latest time for the payment: a time or a duration from now.
-    #[arg(long, value_name = "WHEN", value_parser = parse_when)]
+    #[arg(long, value_name = "TIME", value_parser = parse_when)]
     not_after: Option<TimeArg>,
     /// Pay only if the paying wallet's latest state has this hash, that is, if it has not changed
     /// since you read it.

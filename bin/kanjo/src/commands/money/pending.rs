@@ -1,6 +1,6 @@
 //! `kanjo pending`: two-phase payments.
 
-use crate::args::{LegArg, parse_leg};
+use crate::args::{LegArg, millis, parse_leg};
 use crate::commands::accounts::wallet;
 use crate::commands::listing::{self, ListArgs};
 use crate::commands::parse_amount;
@@ -54,7 +54,7 @@ pub struct ReserveArgs {
     from: String,
     /// Receiving wallet: id or local name.
     to: String,
-    /// Maximum amount that can be posted, in whole tokens.
+    /// Maximum amount that can be posted, in tokens.
     amount: String,
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
@@ -93,7 +93,7 @@ pub struct SettleArgs {
 pub struct PostArgs {
     #[command(flatten)]
     settle: SettleArgs,
-    /// Amount to post, in whole tokens (default: all). The remainder is released.
+    /// Amount to post, in tokens (default: all). The remainder is released.
     #[arg(long, value_name = "AMOUNT")]
     amount: Option<String>,
 }
@@ -124,7 +124,7 @@ fn reserve(ctx: &Context, args: &ReserveArgs) -> CliResult {
         legs.push(also.resolve(&session)?);
     }
     let agent = args.agent.as_ref().map(|agent| session.book.user(agent)).transpose()?;
-    let expires_in = u64::try_from(args.expires_in.as_millis()).unwrap_or(u64::MAX);
+    let expires_in = millis(args.expires_in);
     let expires_ms = now_ms().saturating_add(expires_in);
     let owners = legs.iter().map(|leg| Ok(wallet::find(&session, leg.from)?.owner));
     let signers = owners.collect::<CliResult<Vec<UserId>>>()?;

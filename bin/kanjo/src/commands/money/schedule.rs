@@ -25,7 +25,7 @@ use serde_json::json;
 pub enum ScheduleCommand {
     /// Schedule a one-off or recurring payment. The owner of the paying wallet signs.
     #[command(after_help = "Example:\n  \
-        kanjo schedule new alice landlord 900 --token JPY --first 2026-12-01T09:00:00Z \
+        kanjo schedule new alice landlord 900 --token JPY --first 2026-12-01T09:00:00Z \\\n    \
         --every 1month --on-insufficient-funds retry:1d:3\n  \
         kanjo schedule new alice bob 5 --token JPY --first 24h\n  \
         kanjo schedule new alice bob 500 --token JPY --first 1s --on-insufficient-funds wait")]
@@ -70,13 +70,13 @@ pub struct NewArgs {
     from: String,
     /// Receiving wallet: id or local name.
     to: String,
-    /// Amount of each payment, in whole tokens.
+    /// Amount of each payment, in tokens.
     amount: String,
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
     /// First due date: a time (2026-12-01T09:00:00Z) or a duration from now (24h).
-    #[arg(long, value_name = "WHEN", value_parser = parse_when)]
+    #[arg(long, value_name = "TIME", value_parser = parse_when)]
     first: TimeArg,
     /// Interval between payments, such as 7d or 1month. Default: pay once.
     #[arg(long, value_name = "INTERVAL", value_parser = parse_recurrence)]
@@ -86,7 +86,7 @@ pub struct NewArgs {
     times: Option<u32>,
     /// Behaviour when a payment cannot be made: skip (this date), stop (permanently), wait or
     /// wait:PRIORITY (queue for netting; 0 to 255), or retry:AFTER:TIMES.
-    #[arg(long, value_name = "WHAT", value_parser = parse_on_insufficient_funds, default_value = "skip")]
+    #[arg(long, value_name = "MODE", value_parser = parse_on_insufficient_funds, default_value = "skip")]
     on_insufficient_funds: OnInsufficientFunds,
     /// Payment reference, at most 64 bytes. It is public and permanent: do not include personal
     /// data.
@@ -124,7 +124,7 @@ pub struct NetArgs {
 pub struct LimitArgs {
     /// Paying wallet: id or local name.
     from: String,
-    /// The limit in whole tokens, or 'none' to remove it.
+    /// The limit in tokens, or 'none' to remove it.
     limit: String,
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]

@@ -55,10 +55,10 @@ pub struct SetArgs {
     /// The wallet's class, which selects its limits.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=7))]
     class: Option<u8>,
-    /// Overdraft limit, in whole tokens.
+    /// Overdraft limit, in tokens.
     #[arg(long, value_name = "AMOUNT")]
     credit: Option<String>,
-    /// Minimum balance, in whole tokens.
+    /// Minimum balance, in tokens.
     #[arg(long, value_name = "AMOUNT")]
     floor: Option<String>,
     #[command(flatten)]

@@ -2,7 +2,7 @@
 
 use super::token_rules::{PolicyCommand, RoleCommand, policy, role, show_rules};
 use crate::approvals::{ProposalArgs, order};
-use crate::args::{GrantArg, parse_grant, resolve_grants};
+use crate::args::{GrantArg, millis, parse_grant, resolve_grants};
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::output::describe::Labels;
@@ -75,7 +75,7 @@ pub struct CreateArgs {
     /// Notice period before a policy change that is unfavourable to holders takes effect.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Policy")]
     notice: Option<Duration>,
-    /// Holders of a role and the approvals required, as ROLE=USER,USER:HOW_MANY. Can be repeated.
+    /// Holders of a role and the approvals required, as ROLE=USER,USER:THRESHOLD. Can be repeated.
     /// The issuer holds all other roles.
     #[arg(long = "grant", value_name = "GRANT", value_parser = parse_grant, help_heading = "Policy")]
     grants: Vec<GrantArg>,
@@ -90,7 +90,7 @@ pub struct SupplyArgs {
     token: String,
     /// Wallet id or local name.
     wallet: String,
-    /// Amount in whole tokens, such as 12.50.
+    /// Amount in tokens, such as 12.50.
     amount: String,
     #[command(flatten)]
     order: ProposalArgs,
@@ -115,7 +115,7 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     let author = args.author.as_ref().map_or(Ok(issuer), |author| session.book.user(author))?;
     let mut policy = args.policy.apply(&session, args.decimals, Policy::default())?;
     if let Some(notice) = args.notice {
-        policy.notice_ms = u64::try_from(notice.as_millis()).unwrap_or(u64::MAX);
+        policy.notice_ms = millis(notice);
     }
     let operations = vec![Operation::CreateToken {
         symbol: args.symbol.clone(),
@@ -267,7 +267,7 @@ fn change_supply(ctx: &Context, args: &SupplyArgs, issue: bool) -> CliResult {
     })
 }
 
-/// Parses a positive amount given in whole tokens.
+/// Parses a positive amount given in tokens.
 pub fn parse_amount(text: &str, decimals: u8) -> CliResult<Amount> {
     let amount = Amount::parse_decimal(text, decimals)
         .map_err(|error| CliError::new("bad_amount", error))?;

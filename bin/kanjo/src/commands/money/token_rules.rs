@@ -17,7 +17,8 @@ use serde_json::json;
 /// The policy of a token.
 #[derive(Debug, Subcommand)]
 pub enum PolicyCommand {
-    /// Change a token's policy, within its charter. Omitted settings stay unchanged.
+    /// Change a token's policy, within its charter (the policy that it was created with). Omitted
+    /// settings stay unchanged.
     #[command(after_help = "Example:\n  kanjo token policy set GBP --fee-bp 3\n  \
         kanjo token policy set GBP --drop freezable --drop fee\n\n\
         A change that favours holders takes effect immediately. An unfavourable change takes\n\
@@ -42,7 +43,7 @@ pub struct SetPolicyArgs {
 /// The roles of a token.
 #[derive(Debug, Subcommand)]
 pub enum RoleCommand {
-    /// Assign a role, as ROLE=USER,USER:HOW_MANY.
+    /// Assign a role, as ROLE=USER,USER:THRESHOLD.
     #[command(after_help = "Example:\n  kanjo token role set GBP freezer=alice,bob:2\n\n\
         The roles are issuer, freezer, reverser, approver, auditor and governor. With ':2',\n\
         each action needs the approval of two holders (maker-checker).")]

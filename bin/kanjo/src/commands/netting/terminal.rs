@@ -2,6 +2,7 @@
 //! obligations with other banks.
 
 use super::terminal_ring::{RingArgs, print_ring_status, ring};
+use crate::args::millis;
 use crate::commands::operate::node::{ShutdownSignal, log_to_stderr};
 use crate::context::{Context, print_json};
 use crate::error::{CliError, CliResult};
@@ -183,7 +184,7 @@ pub struct RunArgs {
     /// Join rings that other banks start with 'kanjo terminal ring'. In a masked ring, two
     /// colluding neighbours can learn this bank's position; in an unmasked ring, the next bank
     /// learns it.
-    #[arg(long, value_name = "WHICH", value_enum, num_args = 0..=1, require_equals = true,
+    #[arg(long, value_name = "MODE", value_enum, num_args = 0..=1, require_equals = true,
         default_missing_value = "masked")]
     ring: Option<RingParticipation>,
     /// Stop when standard input closes. For programs that run the terminal as a child process.
@@ -327,9 +328,8 @@ fn arrange(ctx: &Context, args: &ArrangeArgs) -> CliResult {
     if let Some(symbol) = &args.token {
         let session = ctx.session()?;
         let token = session.token(symbol)?;
-        let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        let (gathering_ms, proving_ms) = (ms(args.phase), ms(args.phase));
-        let timeouts = NettingTimeouts { gathering_ms, proving_ms, round_ms: ms(args.round) };
+        let (gathering_ms, proving_ms) = (millis(args.phase), millis(args.phase));
+        let timeouts = NettingTimeouts { gathering_ms, proving_ms, round_ms: millis(args.round) };
         all.ledger = Some(LedgerConfig { chain: session.status.chain, token: token.id, timeouts });
         all.decimals = token.decimals;
         if args.currency.is_none() {

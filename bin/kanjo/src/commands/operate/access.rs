@@ -68,7 +68,8 @@ pub enum AccessCommand {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
     kanjo access add reader --data ./bank\n  \
-    kanjo access add shop --data ./bank --key shop --kinds pay,write --payment-max JPY=50000 --daily-max JPY=1000000")]
+    kanjo access add shop --data ./bank --key shop --kinds pay,write \\\n    \
+        --payment-max JPY=50000 --daily-max JPY=1000000")]
 pub struct AddArgs {
     /// Name of the role.
     name: String,

@@ -1,5 +1,6 @@
 //! `kanjo archive`: moves old blocks out of a node's data directory.
 
+use crate::args::millis;
 use crate::context::{Context, print_json};
 use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, green, grouped, parse_duration};
@@ -25,7 +26,7 @@ pub struct ArchiveArgs {
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
     /// Minimum age of the blocks, such as 90d.
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     older_than: Duration,
     /// Archive directory; created if it does not exist.
     #[arg(long, value_name = "DIR", required_unless_present = "drop")]
@@ -39,7 +40,7 @@ pub struct ArchiveArgs {
 #[derive(Debug, Args)]
 pub struct RetentionArgs {
     /// How long to keep blocks in the data directory before archiving them, such as 90d.
-    #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "archive")]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "archive")]
     keep: Option<Duration>,
     /// Archive directory for older blocks.
     #[arg(long, value_name = "DIR", requires = "keep")]
@@ -50,12 +51,8 @@ impl RetentionArgs {
     /// Returns the node's archiving settings, or `None` if archiving is off.
     pub fn archiving(&self) -> CliResult<Option<RetentionPolicy>> {
         let (Some(keep), Some(to)) = (self.keep, &self.archive) else { return Ok(None) };
-        Ok(Some(RetentionPolicy { older_than_ms: ms(keep), to: Some(absolute_path(to)?) }))
+        Ok(Some(RetentionPolicy { older_than_ms: millis(keep), to: Some(absolute_path(to)?) }))
     }
-}
-
-fn ms(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn absolute_path(path: &Path) -> CliResult<PathBuf> {
@@ -65,7 +62,7 @@ fn absolute_path(path: &Path) -> CliResult<PathBuf> {
 /// Runs `kanjo archive`.
 pub fn archive(ctx: &Context, args: &ArchiveArgs) -> CliResult {
     let to = args.to.as_deref().map(absolute_path).transpose()?;
-    let archiving = RetentionPolicy { older_than_ms: ms(args.older_than), to };
+    let archiving = RetentionPolicy { older_than_ms: millis(args.older_than), to };
     let done = kanjo_node::persist::archive::archive(&args.data, &archiving, now_ms()).map_err(
         |error| {
             let next = match &error {

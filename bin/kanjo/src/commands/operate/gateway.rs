@@ -39,8 +39,8 @@ pub struct GatewayArgs {
     /// Maximum concurrent connections; one address may use half of them. Further connections wait
     /// or are closed.
     #[arg(long, value_name = "N", default_value_t = 4_096,
-        value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
-    connections: u32,
+        value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=1_000_000))]
+    connections: usize,
     /// Stop when standard input closes. For programs that run the gateway as a child process.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -52,7 +52,7 @@ pub fn gateway(ctx: &Context, args: &GatewayArgs) -> CliResult {
     let listen = ListenArgs { listen: args.listen, allow_remote: args.allow_remote };
     config.listen = listen.checked()?;
     config.deadline = Duration::from_secs(args.deadline);
-    config.connections_max = usize::try_from(args.connections).unwrap_or(usize::MAX);
+    config.connections_max = args.connections;
     init_logging(ctx);
     let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()

@@ -1,5 +1,6 @@
 //! `kanjo init`: creates a single-node ledger.
 
+use crate::args::millis;
 use crate::commands::accounts::key::new_key;
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
@@ -23,7 +24,7 @@ use zeroize::Zeroizing;
 pub const OPERATOR: &str = "operator";
 /// Number of decimal places of VSM.
 pub const VSM_DECIMALS: u8 = 6;
-/// Initial VSM balance of a development ledger's operator, in whole tokens.
+/// Initial VSM balance of a development ledger's operator, in tokens.
 const DEVELOPMENT_SUPPLY: u128 = 1_000_000;
 
 /// Options of `kanjo init`.
@@ -52,7 +53,7 @@ pub struct InitArgs {
     /// Let anyone create tokens. By default only operators can.
     #[arg(long)]
     open_tokens: bool,
-    /// Initial VSM balance of the operator's wallet, in whole tokens.
+    /// The operator's initial balance of VSM, the ledger's first token, in tokens.
     #[arg(long, value_name = "AMOUNT", default_value = "1000000000")]
     vsm_supply: String,
     /// Maximum validity period of a transaction, and so how long its id is kept for deduplication:
@@ -119,7 +120,7 @@ impl GenesisPlan {
             name: self.name.clone(),
             time_ms: self.time_ms,
             rules: Rules {
-                replay_window_ms: u64::try_from(self.replay_window.as_millis()).unwrap_or(u64::MAX),
+                replay_window_ms: millis(self.replay_window),
                 open_registration: self.open_registration,
                 open_tokens: self.open_tokens,
                 operators: self.operators.iter().map(|(name, _)| name.clone()).collect(),

@@ -2,6 +2,7 @@
 
 use super::archive::RetentionArgs;
 use super::node_member::{self, JoinArgs, LeaveArgs};
+use crate::args::ArgError;
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, dim, note};
@@ -51,8 +52,8 @@ pub struct NodeArgs {
     verify_threads: Option<usize>,
     /// Connect to a member at a different address than its certificate gives, for example through a
     /// tunnel or NAT. Can be repeated.
-    #[arg(long = "link-via", value_name = "NAME=HOST:PORT", value_parser = parse_peer_override)]
-    link_via: Vec<(String, String)>,
+    #[arg(long = "peer-via", value_name = "NAME=HOST:PORT", value_parser = parse_peer_override)]
+    peer_via: Vec<(String, String)>,
     /// Keep most user and wallet rows on disk once there are about two million. Saves memory, but
     /// payments then wait for disk reads.
     #[arg(long)]
@@ -146,19 +147,19 @@ pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
     Ok(())
 }
 
-fn parse_peer_override(text: &str) -> Result<(String, String), String> {
-    let (name, address) = text.split_once('=').ok_or("expected NAME=HOST:PORT")?;
+fn parse_peer_override(text: &str) -> Result<(String, String), ArgError> {
+    let (name, address) = text.split_once('=').ok_or(ArgError::PeerAddress)?;
     let port = address.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
     if name.is_empty() || !matches!(port, Some(Ok(_))) {
-        return Err("expected NAME=HOST:PORT".to_owned());
+        return Err(ArgError::PeerAddress);
     }
     Ok((name.to_owned(), address.to_owned()))
 }
 
 impl NodeArgs {
     /// Returns the peer address overrides, by member name.
-    pub fn link_via(&self) -> BTreeMap<String, String> {
-        self.link_via.iter().cloned().collect()
+    pub fn peer_via(&self) -> BTreeMap<String, String> {
+        self.peer_via.iter().cloned().collect()
     }
 
     /// Returns whether the node should stop when standard input closes.

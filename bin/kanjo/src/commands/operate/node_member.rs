@@ -36,7 +36,7 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     let mut config = args.config(data, args.member_listen(file.listen)?)?;
     config.mvcc = sql.is_wanted();
     let mut supervisor = Supervisor::open(config)?;
-    supervisor.options.link_via = args.link_via();
+    supervisor.options.peer_via = args.peer_via();
     let shutdown = ShutdownSignal::listen(args.stops_with_stdin())?;
     let mut node = with_sql(supervisor.start()?, &mut sql)?;
     announce(ctx, &node, data, &sql);
@@ -119,7 +119,7 @@ pub struct JoinArgs {
     listen: Option<SocketAddr>,
     /// Listen address for connections from other nodes. Default: --address.
     #[arg(long, value_name = "ADDR")]
-    link_listen: Option<SocketAddr>,
+    peer_listen: Option<SocketAddr>,
     /// Join as a witness, which stores the log but holds no balances.
     #[arg(long)]
     witness: bool,
@@ -168,7 +168,7 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
         address: args.address.clone(),
         api: args.api.clone(),
         listen,
-        link_listen: args.link_listen,
+        peer_listen: args.peer_listen,
     };
     let kind = if args.witness { MemberKind::Witness } else { MemberKind::Executor };
     let attestor = args.attestors.choices(&[&args.name])?.pop();

@@ -74,7 +74,7 @@ pub(crate) struct Manager {
     pub eject_after: Duration,
     /// Whether to transfer leadership to a voter that has had more than twice this node's capacity
     /// for a while.
-    pub prefer_power: bool,
+    pub prefer_capacity: bool,
     pub state: ManagerState,
 }
 
@@ -263,14 +263,14 @@ impl Manager {
         if tokio::task::spawn_blocking(work).await.is_err() {
             return;
         }
-        if self.prefer_power && raft.role == Role::Leader {
-            self.prefer_power().await;
+        if self.prefer_capacity && raft.role == Role::Leader {
+            self.prefer_capacity().await;
         }
     }
 
     /// Transfers leadership to a voter that has had more than twice this node's capacity for a
     /// while.
-    async fn prefer_power(&mut self) {
+    async fn prefer_capacity(&mut self) {
         let stronger_node = stronger_node(self.cluster.me, &self.cluster);
         self.state.preferred = match (stronger_node, self.state.preferred) {
             (Some(now), Some((before, since))) if now == before => Some((before, since)),

@@ -194,7 +194,7 @@ fn vote_twice(scene: &Fixture, member: u16, dir: &Path, file: &MemberFile) -> Cl
     }
     let mut connections = Vec::new();
     for node in scene.nodes.iter().filter(|node| node.number != member) {
-        let link = TransportKey::read(&dir.join("link.key")).map_err(|error| fail(&error))?;
+        let link = TransportKey::read(&dir.join("transport.key")).map_err(|error| fail(&error))?;
         let mut channel = dial(scene, node, link).map_err(|error| fail(&error))?;
         // Skip the welcome message.
         channel.receive().map_err(|error| fail(&error))?;

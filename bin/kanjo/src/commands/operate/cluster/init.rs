@@ -77,7 +77,7 @@ pub fn free_endpoints(count: usize) -> CliResult<Vec<Endpoints>> {
             address: link.to_string(),
             api: format!("http://{api}"),
             listen: *api,
-            link_listen: None,
+            peer_listen: None,
         }),
         _ => Err(CliError::new("address", "there are not enough free ports on loopback")),
     };
@@ -155,17 +155,17 @@ fn voter(new: &NewMember) -> Voter {
     kanjo cluster init ./bank --executor a=10.0.0.1:8490,10.0.0.1:8480 \\\n    \
     --executor b=10.0.0.2:8490,10.0.0.2:8480 --executor c=10.0.0.3:8490,10.0.0.3:8480\n  \
     kanjo cluster init ./trial --executor a --executor b --executor c --witness w\n\n\
-    LINK is the address for other nodes and API the address for clients; both default to free\n\
+    PEER is the address for other nodes and API the address for clients; both default to free\n\
     loopback ports. Each node gets a directory DIR/NAME with everything that it and its sentinel\n\
     need, including secret keys. Move that directory to the node's machine.")]
 pub struct InitArgs {
     /// Parent directory for the nodes' directories.
     dir: PathBuf,
     /// An executor node. Can be repeated.
-    #[arg(long = "executor", value_name = "NAME[=LINK,API]", required = true)]
+    #[arg(long = "executor", value_name = "NAME[=PEER,API]", required = true)]
     nodes: Vec<String>,
     /// A witness node. Can be repeated.
-    #[arg(long = "witness", value_name = "NAME[=LINK,API]")]
+    #[arg(long = "witness", value_name = "NAME[=PEER,API]")]
     witnesses: Vec<String>,
     /// Human-readable name of the ledger.
     #[arg(long, default_value = "Kanjo")]
@@ -184,7 +184,7 @@ pub struct InitArgs {
     /// Allow nodes to run any binary.
     #[arg(long)]
     any_binary: bool,
-    /// Initial VSM balance of the operator's wallet, in whole tokens.
+    /// Initial VSM balance of the operator's wallet, in tokens.
     #[arg(long, value_name = "AMOUNT", default_value = "1000000000")]
     vsm_supply: String,
     #[command(flatten)]
@@ -273,7 +273,7 @@ fn parse_node(text: &str, kind: MemberKind, free: Endpoints) -> CliResult<NodePl
         address: address.to_owned(),
         api: format!("http://{api}"),
         listen,
-        link_listen: None,
+        peer_listen: None,
     };
     Ok(NodePlan { name: validate_name(name)?, kind, endpoints, attestor: AttestorChoice::SOFTWARE })
 }

@@ -1,0 +1,106 @@
+//! `kanjo --help`: the commands grouped by topic, and help for external subcommands.
+//!
+//! clap lists subcommands under a single heading, so the top-level help uses a template that is
+//! generated here from the clap definitions. Only the grouping is written by hand.
+
+use crate::cli::{Cli, Global};
+use crate::external::Binary;
+use clap::{Arg, Args as _, Command, CommandFactory as _};
+use std::ffi::OsString;
+use std::fmt::Write as _;
+
+/// The headings of `kanjo --help` and their commands, in display order.
+const TOPICS: &[(&str, &[&str])] = &[
+    ("Getting started", &["demo", "dev"]),
+    ("Accounts", &["key", "user", "wallet", "attribute", "recovery"]),
+    ("Money", &["pay", "token", "pending", "bundle", "schedule", "interest", "terms"]),
+    ("Governance", &["action", "freeze", "unfreeze", "reverse", "claim"]),
+    ("Inspect", &["status", "tx", "block", "proof", "genesis", "verify"]),
+    ("Netting", &["netting", "terminal"]),
+    ("Operate", &["init", "node", "cluster", "gateway", "archive"]),
+    ("SQL (runs kanjo-sql)", &["sql", "access"]),
+    ("Lab (runs kanjo-lab)", &["bench", "drill"]),
+];
+
+/// Returns the definition of the command line, with the grouped top-level help.
+pub fn command() -> Command {
+    let command = Cli::command();
+    let styles = command.get_styles();
+    let (heading, literal) = (styles.get_header(), styles.get_literal());
+    let width = command.get_subcommands().map(|sub| sub.get_name().len()).max().unwrap_or(0);
+    let mut template = String::from("{about}\n\n{usage-heading} {usage}\n");
+    for (topic, names) in TOPICS {
+        // Writing to a `String` cannot fail.
+        let _ = writeln!(template, "\n{heading}{topic}:{heading:#}");
+        for sub in names.iter().filter_map(|name| command.find_subcommand(name)) {
+            let (name, about) = (sub.get_name(), sub.get_about().cloned().unwrap_or_default());
+            let _ = writeln!(template, "  {literal}{name:width$}{literal:#}  {about}");
+        }
+    }
+    let _ = write!(template, "\n{heading}Options:{heading:#}\n{{options}}{{after-help}}");
+    command.help_template(template)
+}
+
+/// If `args` is `kanjo help COMMAND ...` for an external subcommand, returns the binary that
+/// defines the command and therefore has its help.
+pub fn external(args: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Option<Binary> {
+    let help = Command::new("help").arg(Arg::new("command").num_args(1..));
+    let probe = Global::augment_args(Command::new("kanjo")).disable_help_subcommand(true);
+    let matches = probe.subcommand(help).try_get_matches_from(args).ok()?;
+    match matches.subcommand_matches("help")?.get_one::<String>("command")?.as_str() {
+        "sql" | "access" => Some(Binary::Sql),
+        "bench" | "drill" => Some(Binary::Lab),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_is_in_exactly_one_topic() {
+        let mut listed: Vec<&str> = TOPICS.iter().flat_map(|(_, names)| *names).copied().collect();
+        let command = Cli::command();
+        let mut defined: Vec<&str> = command.get_subcommands().map(Command::get_name).collect();
+        listed.sort_unstable();
+        defined.sort_unstable();
+        assert_eq!(listed, defined);
+    }
+
+    #[test]
+    fn the_help_shows_topics_commands_and_options_in_100_columns() {
+        let help = command().render_help().to_string();
+        assert!(help.contains("\nMoney:\n  pay        Pay from one wallet to another\n"), "{help}");
+        assert!(help.contains("--node <URL>") && help.contains("First steps:"), "{help}");
+        assert_eq!(help.lines().find(|line| line.chars().count() > 100), None);
+    }
+
+    /// clap wraps longer lines, after which an example can no longer be pasted.
+    #[test]
+    fn examples_fit_in_100_columns() {
+        fn visit(command: &Command, long: &mut Vec<String>) {
+            let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+            long.extend(text.lines().filter(|line| line.chars().count() > 100).map(str::to_owned));
+            command.get_subcommands().for_each(|sub| visit(sub, long));
+        }
+        let mut long = Vec::new();
+        visit(&Cli::command(), &mut long);
+        assert!(long.is_empty(), "{long:#?}");
+    }
+
+    #[test]
+    fn help_for_external_subcommands_comes_from_their_binary() {
+        for (line, binary) in [
+            ("kanjo help sql", Some(Binary::Sql)),
+            ("kanjo --home sql help access add", Some(Binary::Sql)),
+            ("kanjo help bench emoney", Some(Binary::Lab)),
+            ("kanjo help drill", Some(Binary::Lab)),
+            ("kanjo help", None),
+            ("kanjo help pay", None),
+            ("kanjo pay help sql 1", None),
+        ] {
+            assert_eq!(external(line.split(' ')), binary, "{line}");
+        }
+    }
+}
