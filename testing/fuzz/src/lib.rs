@@ -2,15 +2,15 @@
 //!
 //! Each target takes arbitrary bytes and asserts two properties: the parser never panics, and an
 //! accepted value re-encodes to the same bytes (canonical encoding). Targets do not depend on a
-//! fuzzer: `tests/bounded.rs` runs all of [`TARGETS`] on mutated valid encodings, and `fuzz/` wraps
+//! fuzzer: `tests/it/bounded.rs` runs all of [`TARGETS`] on mutated valid encodings, and `fuzz/` wraps
 //! each one for libFuzzer.
 //!
 //! # Adding a target
 //! 1. Write a `pub fn name(data: &[u8])` in a module of this crate.
 //! 2. Add `("name", name)` to [`TARGETS`], in alphabetical order.
-//! 3. Copy a file in `fuzz/fuzz_targets/` under the new name, and add its `[[bin]]` to
+//! 3. Copy a file in `libfuzzer/fuzz_targets/` under the new name, and add its `[[bin]]` to
 //!    `fuzz/Cargo.toml`.
-//! 4. Add valid inputs for it to `tests/corpus/mod.rs`.
+//! 4. Add valid inputs for it to `tests/it/corpus/mod.rs`.
 //!
 //! A test fails if these are out of sync.
 #![forbid(unsafe_code)]
@@ -47,7 +47,7 @@ pub use wire::wire_message;
 /// A fuzz entry point.
 pub type Target = fn(&[u8]);
 
-/// Every entry point by name. Names are the file names in `fuzz/fuzz_targets/`.
+/// Every entry point by name. Names are the file names in `libfuzzer/fuzz_targets/`.
 pub const TARGETS: &[(&str, Target)] = &[
     ("amount_text", amount_text),
     ("checkpoint", checkpoint),

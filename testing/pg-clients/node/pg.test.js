@@ -1,4 +1,4 @@
-// node-postgres, unmodified, against a ledger: `cargo xtask clients`.
+// node-postgres, unmodified, against a ledger: `cargo xtask e2e clients`.
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import pg from 'pg';
@@ -30,7 +30,7 @@ async function inTransaction(work) {
   }
 }
 
-test('values come back as they went', async () => {
+test('values round-trip', async () => {
   const sent = new Date('2026-01-02T03:04:05.678Z');
   const code = '6ec0bd7f-11c0-43da-975e-2a8ad9ebae0b';
   const values = [1, code, "it's", '12.500', sent, { fragile: [1, 2] }];
@@ -43,7 +43,7 @@ test('values come back as they went', async () => {
   assert.equal(found.rowCount, 1);
 });
 
-test('a prepared statement is used again and again', async () => {
+test('a prepared statement can be reused', async () => {
   const client = await pool.connect();
   for (let number = 100; number < 120; number++) {
     const text = 'INSERT INTO parcels (id, label) VALUES ($1, $2) RETURNING id, label AS name';
@@ -55,19 +55,19 @@ test('a prepared statement is used again and again', async () => {
   assert.deepEqual(rows, [{ label: 'parcel 100' }, { label: 'parcel 119' }]);
 });
 
-test('a pool answers many at once', async () => {
+test('a pool serves concurrent queries', async () => {
   const asked = Array.from({ length: 200 }, (_, at) => pool.query('SELECT $1::int AS same', [at]));
   const answers = await Promise.all(asked);
   answers.forEach(({ rows }, at) => assert.equal(rows[0].same, at));
 });
 
-// In Kanjo a whole literal is a bigint, which node-postgres gives as a text.
+// In Kanjo an integer literal is a bigint, which node-postgres returns as a string.
 test('an integer and a literal make an integer', { todo: 'literals are bigint' }, async () => {
   const { rows } = await pool.query('SELECT $1::int + 1 AS next', [1]);
   assert.equal(rows[0].next, 2);
 });
 
-test('a transaction is all or nothing, money too', async () => {
+test('a transaction is atomic, including its payments', async () => {
   const balance = async () => {
     const text = "SELECT coalesce(sum(amount), 0)::text AS amount FROM balances WHERE wallet = $1 AND symbol = 'VSM'";
     return Number((await pool.query(text, [other])).rows[0].amount);

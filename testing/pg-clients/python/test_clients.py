@@ -1,4 +1,4 @@
-"""psycopg 3, unmodified, against a ledger: `cargo xtask clients`."""
+"""psycopg 3, unmodified, against a ledger: `cargo xtask e2e clients`."""
 
 import datetime
 import decimal
@@ -42,7 +42,7 @@ class Psycopg(unittest.TestCase):
             same = connection.execute("SELECT id FROM readings WHERE code = %s AND day = %s", [row[5], row[4]])
             self.assertEqual(same.fetchall(), [(1,)])
 
-    def test_many_rows_go_together(self):
+    def test_executemany(self):
         with connect() as connection, connection.cursor() as cursor:
             rows = [(number, "many", number) for number in range(100, 400)]
             cursor.executemany("INSERT INTO readings (id, sensor, value) VALUES (%s, %s, %s)", rows)
@@ -62,7 +62,7 @@ class Psycopg(unittest.TestCase):
             self.assertEqual(len(rows), 500)
             self.assertEqual(rows[:2], [("1000", "copied\t\\", "1000.000"), ("1001", "copied\t\\", None)])
 
-    def test_a_pipeline_sends_before_it_hears(self):
+    def test_pipeline_mode(self):
         with connect() as connection, connection.pipeline():
             cursors = [connection.execute("SELECT %s::int * 2", [number]) for number in range(50)]
             connection.execute("INSERT INTO readings (id, sensor) VALUES (2000, 'piped')")
@@ -70,7 +70,7 @@ class Psycopg(unittest.TestCase):
             self.assertEqual([cursor.fetchone()[0] for cursor in cursors], [number * 2 for number in range(50)])
             self.assertEqual(last.fetchone(), ("piped",))
 
-    def test_savepoints_keep_what_was_before(self):
+    def test_rollback_to_savepoint_keeps_earlier_writes(self):
         with connect() as connection:
             connection.execute("INSERT INTO readings (id, sensor) VALUES (3000, 'kept')")
             with self.assertRaises(psycopg.errors.UniqueViolation):
@@ -101,7 +101,7 @@ class Psycopg(unittest.TestCase):
 
 
 class Grafana(unittest.TestCase):
-    """The questions of a dashboard's query editor, asked in the same way."""
+    """The queries that a dashboard's query editor sends."""
 
     def ask(self, query):
         with connect(autocommit=True) as connection:

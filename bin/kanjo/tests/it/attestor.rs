@@ -71,10 +71,10 @@ fn a_member_with_a_tpm_votes_and_its_quotes_are_appraised() {
     let running = harness.dev(&[]);
     wait(&harness, 0, "its attestation is rejected and reported as a suspected fault", |status| {
         let found = attestation(status, 1);
-        let doubts = status["suspicions"].as_array().expect("suspicions");
+        let suspicions = status["suspicions"].as_array().expect("suspicions");
         found["state"] == "refused"
             && found["reason"].as_str().is_some_and(|why| why.contains("registers"))
-            && doubts.iter().any(|doubt| doubt["member"] == 1)
+            && suspicions.iter().any(|suspicion| suspicion["member"] == 1)
             && attestation(status, 2)["state"] == "appraised"
     });
     running.stop();

@@ -1,5 +1,5 @@
 //! Compatibility tests with unmodified PostgreSQL clients. The suites are in `testing/pg-clients`, and
-//! each runs against its own development ledger. `cargo xtask clients` installs their dependencies;
+//! each runs against its own development ledger. `cargo xtask e2e clients` installs their dependencies;
 //! nothing is downloaded here.
 
 #![cfg(feature = "sql")]
@@ -58,7 +58,7 @@ impl Ledger {
             .stdin(Stdio::null())
             .output();
         let output =
-            output.unwrap_or_else(|error| panic!("{program}: {error}: cargo xtask clients"));
+            output.unwrap_or_else(|error| panic!("{program}: {error}: cargo xtask e2e clients"));
         let printed =
             String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         assert!(output.status.success(), "{program}: {}\n{printed}", output.status);

@@ -57,9 +57,10 @@ impl Nodes {
         assert_eq!(status["nodes"][at]["status"], "left", "{status}");
         assert_eq!(status["quorum"], 2, "{status}");
         // Its sentinel's attestation is rejected, but it must not send votes that would not count.
-        let doubts = status["suspicions"].as_array().expect("suspicions");
-        let is_of_votes = |doubt: &&Value| doubt["reason"].to_string().contains("vote at height");
-        assert_eq!(doubts.iter().find(is_of_votes), None, "{status}");
+        let suspicions = status["suspicions"].as_array().expect("suspicions");
+        let is_of_votes =
+            |suspicion: &&Value| suspicion["reason"].to_string().contains("vote at height");
+        assert_eq!(suspicions.iter().find(is_of_votes), None, "{status}");
         wait("the others see which binary it runs", || {
             let node = &self.harness.status(other)["nodes"][at];
             node["binary_hash"] == program && node["allowed"] == false

@@ -36,7 +36,7 @@ impl AttributeOpening {
     /// Creates an opening with a fresh random salt.
     ///
     /// # Errors
-    /// [`BuildError::NoRandomness`] if the system's random number generator fails.
+    /// [`BuildError::NoRandomness`] if the OS random number generator fails.
     pub fn generate(name: &str, value: &str) -> Result<Self, BuildError> {
         let mut salt = [0u8; 32];
         getrandom::fill(&mut salt).map_err(|error| BuildError::NoRandomness(error.to_string()))?;

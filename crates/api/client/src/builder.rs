@@ -18,8 +18,8 @@ pub fn now_ms() -> u64 {
 /// An error from building a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BuildError {
-    /// The system's random number generator failed to provide a salt.
-    #[error("the system's source of randomness failed: {0}")]
+    /// The OS random number generator failed to provide a salt.
+    #[error("the OS random number generator failed: {0}")]
     NoRandomness(String),
     /// The transaction fails stateless validation, so any ledger would refuse it.
     #[error(transparent)]

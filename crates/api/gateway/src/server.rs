@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch as told};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch as watch_channel};
 use tokio::task::JoinHandle;
 
 /// Timeout for receiving a request body.
@@ -111,7 +111,7 @@ impl Gateway {
 #[derive(Debug)]
 pub struct GatewayHandle {
     address: SocketAddr,
-    stop: told::Sender<bool>,
+    stop: watch_channel::Sender<bool>,
     accept_task: JoinHandle<()>,
     poll_task: JoinHandle<()>,
 }
@@ -156,7 +156,7 @@ pub async fn start(config: Config) -> Result<GatewayHandle, StartError> {
         height: AtomicU64::new(0),
         body_budget: Arc::new(Semaphore::new(config.body_budget_kib)),
     });
-    let (stop, stopped) = told::channel(false);
+    let (stop, stopped) = watch_channel::channel(false);
     let poll_task = tokio::spawn(watch::watch(nodes, upstream));
     let router = router(gateway.clone());
     let observer: ConnectionObserver = Arc::new(move |opened| {

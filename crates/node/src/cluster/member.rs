@@ -245,7 +245,7 @@ pub(crate) fn start_member(
     let me = find(&newest, &vote_key)
         .map(|(number, _)| number)
         .ok_or(StartError::NoMember(hex::encode(vote_key)))?;
-    let transport_key = TransportKey::read(&data::link_key_path(&dir))
+    let transport_key = TransportKey::read(&data::transport_key_path(&dir))
         .map_err(|error| StartError::Member(error.to_string()))?;
     let raft_runtime = runtime("kanjo-engine", 1)?;
     let transport_runtime = runtime("kanjo-links", 2)?;

@@ -203,7 +203,7 @@ impl MemberFile {
     /// # Errors
     /// Returns [`MemberError`] if the transport key is unreadable or the sentinel does not answer.
     pub fn signer(&self, dir: &Path, chain: ChainId) -> Result<Box<dyn Signer>, MemberError> {
-        let link = TransportKey::read(&data::link_key_path(dir))?;
+        let link = TransportKey::read(&data::transport_key_path(dir))?;
         let socket = dir.join(&self.sentinel.socket);
         let deadline = Instant::now() + SENTINEL_TIMEOUT;
         loop {

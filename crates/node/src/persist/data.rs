@@ -96,7 +96,7 @@ pub(crate) fn raft_path(dir: &Path) -> PathBuf {
 }
 
 /// Returns the path of a cluster member's transport key.
-pub(crate) fn link_key_path(dir: &Path) -> PathBuf {
+pub(crate) fn transport_key_path(dir: &Path) -> PathBuf {
     dir.join("transport.key")
 }
 
@@ -150,7 +150,7 @@ pub fn create_member(dir: &Path, genesis: &Genesis, link: &TransportKey) -> Resu
         path: path.clone(),
         reason: error.to_string(),
     })?;
-    let key_path = link_key_path(dir);
+    let key_path = transport_key_path(dir);
     link.write_new(&key_path).map_err(|error| DataError::Io {
         path: key_path.clone(),
         source: io::Error::other(error),

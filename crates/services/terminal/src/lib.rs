@@ -11,7 +11,7 @@
 //! - [`desk`]: a deterministic, event-sourced state machine on top of [`kanjo_netting::terminal`].
 //! - [`journal`]: the write-ahead log of its events.
 //! - [`rounds`]: participation in netting rounds on a [`ledger`], subject to the bank's limits
-//!   ([`wishes`]).
+//!   ([`limits`]).
 //! - [`rings`]: the older ring protocol, which needs no ledger.
 //! - [`service`]: the running terminal.
 //! - [`control`]: the local socket for commands.

@@ -15,7 +15,7 @@ struct DynVisitor<'a>(&'a mut dyn Visitor<Break = ()>);
 struct DynVisitorMut<'a>(&'a mut dyn VisitorMut<Break = ()>);
 
 /// Forwards each listed callback. A callback missing from the list never reaches any visitor.
-macro_rules! hand_on {
+macro_rules! forward_visits {
     ($($call:ident: $node:ty),+ $(,)?) => {
         impl Visitor for DynVisitor<'_> {
             type Break = ();
@@ -33,7 +33,7 @@ macro_rules! hand_on {
     };
 }
 
-hand_on! {
+forward_visits! {
     pre_visit_query: Query,
     post_visit_query: Query,
     pre_visit_select: Select,

@@ -1,4 +1,4 @@
-//! Short fault-injection runs against a multi-process cluster under load. `cargo xtask chaos` is
+//! Short fault-injection runs against a multi-process cluster under load. `cargo xtask e2e chaos` is
 //! the long run, and [`kanjo_chaos`] documents the invariants.
 
 use kanjo_chaos::{Fault, Options, run};

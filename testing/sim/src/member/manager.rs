@@ -1,5 +1,5 @@
 //! The cluster manager task: failover, vote recovery and membership changes. Models the node's
-//! `cluster/manager.rs`, tick by tick.
+//! `cluster/control/manager.rs`, tick by tick.
 
 use super::sequencer::SequencerMessage;
 use super::signer::SignRequest;

@@ -1,4 +1,4 @@
-//! The signing task. Models the node's `cluster/signing.rs`, with an in-process sentinel whose
+//! The signing task. Models the node's `cluster/commit/signing.rs`, with an in-process sentinel whose
 //! double-sign guard is on the node's disk.
 
 use super::{Event, Member};

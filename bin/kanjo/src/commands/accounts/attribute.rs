@@ -11,7 +11,7 @@ use crate::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
 use clap::{Args, Subcommand};
 use kanjo_client::AttributeOpening;
 use kanjo_types::record::auxiliary::AttributeRecord;
-use kanjo_types::record::{Record, RowKey, Table as Rows};
+use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
 use kanjo_types::{Hash, Operation, UserId};
 use serde_json::json;
 use std::io::Read;
@@ -127,7 +127,7 @@ fn read_value(given: &str) -> CliResult<String> {
 
 /// Fetches the attribute's record from the ledger, if there is one.
 fn fetch_record(session: &Session, user: UserId, name: &str) -> CliResult<Option<AttributeRecord>> {
-    match session.client.record(Rows::Attributes, RowKey::attribute(user, name)) {
+    match session.client.record(LedgerTable::Attributes, RowKey::attribute(user, name)) {
         Ok(view) => match view.record {
             Record::Attribute(record) => Ok(Some(*record)),
             _ => Err(listing::unexpected_record()),
@@ -286,7 +286,7 @@ fn show_list(ctx: &Context, list: ListArgs) -> CliResult {
     let session = ctx.session()?;
     let store = store(ctx, &session);
     // Attributes belong to users, so resolve the name as a user even if a wallet has the same name.
-    let page = listing::page(&session, Rows::Attributes, &ListArgs { user: true, ..list })?;
+    let page = listing::page(&session, LedgerTable::Attributes, &ListArgs { user: true, ..list })?;
     let table = Table::new(&[
         ("user", Align::Left),
         ("attribute", Align::Left),

@@ -10,7 +10,7 @@ use crate::say;
 use crate::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
 use clap::{Args, Subcommand};
 use kanjo_types::record::auxiliary::ClaimRecord;
-use kanjo_types::record::{Record, RowKey, Table as Rows};
+use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
 use kanjo_types::{Amount, ClaimId, Operation};
 use serde_json::json;
 
@@ -52,7 +52,7 @@ pub fn claim(ctx: &Context, command: ClaimCommand) -> CliResult {
 fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
     let labels = Labels::of(&session)?;
-    let page = listing::page(&session, Rows::Claims, list)?;
+    let page = listing::page(&session, LedgerTable::Claims, list)?;
     let table = Table::new(&[
         ("claim", Align::Left),
         ("debtor", Align::Left),
@@ -76,7 +76,7 @@ fn settle(ctx: &Context, args: &SettleArgs) -> CliResult {
     let session = ctx.session()?;
     let key = RowKey::item(args.claim.0);
     let what = format!("claim {}", args.claim);
-    let read = || match listing::record(&session, Rows::Claims, key, &what)? {
+    let read = || match listing::record(&session, LedgerTable::Claims, key, &what)? {
         Record::Claim(claim) => Ok(*claim),
         _ => Err(listing::unexpected_record()),
     };

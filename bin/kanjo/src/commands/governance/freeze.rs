@@ -9,7 +9,7 @@ use crate::output::text::{Align, Table, TimeArg, bold, parse_when, utc};
 use clap::{Args, Subcommand};
 use kanjo_client::now_ms;
 use kanjo_types::money::{AdminAction, Direction, FreezeTarget};
-use kanjo_types::record::{Record, Table as Rows};
+use kanjo_types::record::{Record, Table as LedgerTable};
 use serde_json::json;
 
 /// Options of `kanjo freeze`.
@@ -151,7 +151,7 @@ pub fn unfreeze(ctx: &Context, args: &UnfreezeArgs) -> CliResult {
 fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
     let labels = Labels::of(&session)?;
-    let page = listing::page(&session, Rows::Freezes, list)?;
+    let page = listing::page(&session, LedgerTable::Freezes, list)?;
     let now = session.status.time_ms.max(now_ms());
     let table = Table::new(&[
         ("token", Align::Left),

@@ -13,7 +13,7 @@ use crate::say;
 use clap::{Args, Subcommand};
 use kanjo_types::money::{AdminAction, ReversalEvidence};
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
-use kanjo_types::record::{Record, Table as Rows};
+use kanjo_types::record::{Record, Table as LedgerTable};
 use kanjo_types::{ActionId, Hash, Operation, UserId};
 use serde_json::json;
 
@@ -107,7 +107,7 @@ const WIDTH_MAX: usize = 72;
 fn show_list(ctx: &Context, list: &ListArgs, open: bool) -> CliResult {
     let session = ctx.session()?;
     let labels = Labels::of(&session)?;
-    let mut page = listing::page(&session, Rows::Actions, list)?;
+    let mut page = listing::page(&session, LedgerTable::Actions, list)?;
     if open {
         page.records.retain(|view| match &view.record {
             Record::Action(action) => {

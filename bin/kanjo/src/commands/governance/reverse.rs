@@ -88,7 +88,7 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
         let wallet = session.wallet_label(wallet);
         if taken > given {
             let amount = labels.money(token.id, Amount(taken.saturating_sub(given)));
-            say!("  {amount} taken back from {wallet}");
+            say!("  {amount} recovered from {wallet}");
         }
         if given > taken {
             let amount = labels.money(token.id, Amount(given.saturating_sub(taken)));

@@ -18,7 +18,7 @@ use clap::{Args, Subcommand};
 use kanjo_client::now_ms;
 use kanjo_types::money::{Condition, Leg};
 use kanjo_types::record::auxiliary::{BundleRecord, BundleStatus};
-use kanjo_types::record::{Record, RowKey, Table as Rows};
+use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
 use kanjo_types::{BundleId, Operation, UserId};
 use serde_json::json;
 use std::path::PathBuf;
@@ -242,7 +242,7 @@ fn propose(ctx: &Context, args: &ProposeArgs) -> CliResult {
 
 fn read(session: &Session, id: BundleId) -> CliResult<BundleRecord> {
     let what = format!("bundle {id}");
-    match listing::record(session, Rows::Bundles, RowKey::item(id.0), &what)? {
+    match listing::record(session, LedgerTable::Bundles, RowKey::item(id.0), &what)? {
         Record::Bundle(record) => Ok(*record),
         _ => Err(listing::unexpected_record()),
     }
@@ -311,7 +311,7 @@ fn show(ctx: &Context, id: BundleId) -> CliResult {
 fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
     let labels = Labels::of(&session)?;
-    let page = listing::page(&session, Rows::Bundles, list)?;
+    let page = listing::page(&session, LedgerTable::Bundles, list)?;
     let table = Table::new(&[
         ("bundle", Align::Left),
         ("status", Align::Left),

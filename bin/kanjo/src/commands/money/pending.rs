@@ -14,7 +14,7 @@ use clap::{Args, Subcommand};
 use kanjo_client::now_ms;
 use kanjo_types::money::Leg;
 use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
-use kanjo_types::record::{Record, RowKey, Table as Rows};
+use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
 use kanjo_types::{Operation, PendingId, UserId};
 use serde_json::json;
 use std::time::Duration;
@@ -163,7 +163,7 @@ fn reserve(ctx: &Context, args: &ReserveArgs) -> CliResult {
 
 fn read(session: &Session, id: PendingId) -> CliResult<PendingRecord> {
     let what = format!("pending payment {id}");
-    match listing::record(session, Rows::PendingPayments, RowKey::item(id.0), &what)? {
+    match listing::record(session, LedgerTable::PendingPayments, RowKey::item(id.0), &what)? {
         Record::Pending(record) => Ok(*record),
         _ => Err(listing::unexpected_record()),
     }
@@ -265,7 +265,7 @@ fn show(ctx: &Context, id: PendingId) -> CliResult {
 fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
     let labels = Labels::of(&session)?;
-    let page = listing::page(&session, Rows::PendingPayments, list)?;
+    let page = listing::page(&session, LedgerTable::PendingPayments, list)?;
     let table = Table::new(&[
         ("pending payment", Align::Left),
         ("status", Align::Left),

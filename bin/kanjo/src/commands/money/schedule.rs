@@ -16,7 +16,7 @@ use kanjo_client::{Subject, now_ms};
 use kanjo_types::money::{OnInsufficientFunds, Recurrence};
 use kanjo_types::netting::NETTED_MAX;
 use kanjo_types::record::auxiliary::{ScheduleRecord, ScheduleStatus};
-use kanjo_types::record::{Record, RowKey, Table as Rows};
+use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
 use kanjo_types::{Amount, Operation, ResultCode, ScheduleId, TokenId};
 use serde_json::json;
 
@@ -191,7 +191,7 @@ fn new(ctx: &Context, args: &NewArgs) -> CliResult {
 
 fn read(session: &Session, id: ScheduleId) -> CliResult<ScheduleRecord> {
     let what = format!("scheduled payment {id}");
-    match listing::record(session, Rows::Schedules, RowKey::item(id.0), &what)? {
+    match listing::record(session, LedgerTable::Schedules, RowKey::item(id.0), &what)? {
         Record::Schedule(record) => Ok(*record),
         _ => Err(listing::unexpected_record()),
     }
@@ -217,8 +217,12 @@ fn queued(session: &Session, token: TokenId) -> CliResult<Vec<ScheduleId>> {
     let (mut found, mut cursor) = (Vec::new(), None::<String>);
     for _ in 0..SCAN_ROWS_MAX / PAGE_SIZE {
         let subject = Subject::Token(token);
-        let page =
-            session.client.records(Rows::Schedules, subject, PAGE_SIZE, cursor.as_deref())?;
+        let page = session.client.records(
+            LedgerTable::Schedules,
+            subject,
+            PAGE_SIZE,
+            cursor.as_deref(),
+        )?;
         found.extend(page.records.iter().filter_map(|view| match &view.record {
             Record::Schedule(one) if one.status == ScheduleStatus::Waiting => Some(one.id),
             _ => None,
@@ -358,7 +362,7 @@ fn show(ctx: &Context, id: ScheduleId) -> CliResult {
 fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
     let labels = Labels::of(&session)?;
-    let page = listing::page(&session, Rows::Schedules, list)?;
+    let page = listing::page(&session, LedgerTable::Schedules, list)?;
     let table = Table::new(&[
         ("schedule", Align::Left),
         ("status", Align::Left),

@@ -11,7 +11,7 @@ use crate::say;
 use clap::{Args, Subcommand};
 use kanjo_types::money::AdminAction;
 use kanjo_types::record::auxiliary::TermsRecord;
-use kanjo_types::record::{Record, RowKey, Table as Rows};
+use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
 use kanjo_types::{Amount, TokenId, WalletId};
 use serde_json::json;
 
@@ -80,7 +80,7 @@ fn current_terms(
     wallet: WalletId,
     token: TokenId,
 ) -> CliResult<Option<TermsRecord>> {
-    match session.client.record(Rows::Terms, RowKey::wallet_state(wallet, token)) {
+    match session.client.record(LedgerTable::Terms, RowKey::wallet_state(wallet, token)) {
         Ok(view) => match view.record {
             Record::Terms(terms) => Ok(Some(*terms)),
             _ => Err(listing::unexpected_record()),
@@ -170,7 +170,7 @@ fn show(ctx: &Context, wallet: &str, token: &str) -> CliResult {
 fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
     let labels = Labels::of(&session)?;
-    let page = listing::page(&session, Rows::Terms, list)?;
+    let page = listing::page(&session, LedgerTable::Terms, list)?;
     let table =
         Table::new(&[("wallet", Align::Left), ("token", Align::Left), ("terms", Align::Left)]);
     listing::print_page(ctx, &page, table, |record| match record {

@@ -562,8 +562,8 @@ fn print_ledger_status(ledger: &control::LedgerStatus, all: &Arrangement) {
     if let Some(last) = &ledger.last_round {
         say!("  {last}");
     }
-    if let Some(trouble) = &ledger.error {
-        say!("  {} {trouble}", red("No rounds:"));
+    if let Some(problem) = &ledger.error {
+        say!("  {} {problem}", red("No rounds:"));
     }
     print_preferences(&ledger.preferences, all);
 }

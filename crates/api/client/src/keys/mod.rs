@@ -67,8 +67,8 @@ pub enum KeyError {
     /// The passphrase is empty.
     #[error("the passphrase is empty")]
     EmptyPassphrase,
-    /// The system's random number generator failed.
-    #[error("the system's source of randomness failed: {0}")]
+    /// The OS random number generator failed.
+    #[error("the OS random number generator failed: {0}")]
     NoRandomness(String),
     /// The key could not be derived from the passphrase.
     #[error("deriving the key from the passphrase failed: {0}")]

@@ -20,7 +20,7 @@ use std::collections::hash_map::RandomState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher as _;
 use std::sync::{Arc, LazyLock};
-use tokio::sync::Mutex as Turns;
+use tokio::sync::Mutex as AsyncMutex;
 
 /// Maximum number of cached indexes.
 const INDEXES_MAX: usize = 1_024;
@@ -50,7 +50,7 @@ struct Index {
 }
 
 /// An index that one statement uses at a time.
-type SharedIndex = Arc<Turns<Index>>;
+type SharedIndex = Arc<AsyncMutex<Index>>;
 
 /// The cache of indexes, by table and columns.
 #[derive(Default)]

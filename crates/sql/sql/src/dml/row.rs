@@ -8,7 +8,7 @@ use crate::error::{SqlError, code};
 use crate::providers::relation::{RowState, read_row};
 use crate::query::catalog::check_privilege;
 use crate::session::transaction::PendingWrite;
-use kanjo_ledger::ops::tables::expression::{WorkBudget as Units, holds};
+use kanjo_ledger::ops::tables::expression::{WorkBudget, holds};
 use kanjo_types::Hash;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
@@ -82,7 +82,7 @@ impl DmlContext<'_> {
         }
         for constraint in &definition.constraints {
             let Constraint::Check { name, expression } = constraint else { continue };
-            let is_satisfied = holds(expression, definition, values, &mut Units::default());
+            let is_satisfied = holds(expression, definition, values, &mut WorkBudget::default());
             let is_satisfied = is_satisfied
                 .map_err(|result| result_error(result, &format!("constraint \"{name}\"")))?;
             if !is_satisfied {

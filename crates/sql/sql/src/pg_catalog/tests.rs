@@ -1,3 +1,4 @@
+//! Tests of catalog queries against `pg_catalog` and `information_schema`.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // Acceptable in tests.
 
 use super::interpreter::value::Datum;

@@ -2,7 +2,7 @@
 //! the ledger may read it.
 
 use super::read_rows::{projected, scope};
-use super::scan::{BatchReader, ScanExec, ScanPartition, batch, scans_at_once};
+use super::scan::{BatchReader, ScanExec, ScanPartition, batch, impl_sync_scan};
 use super::schema;
 use super::values::{Kind, LedgerColumnBuilder, Value};
 use crate::error::{SqlError, code};
@@ -69,7 +69,7 @@ impl TableProvider for AccessTable {
         TableType::Base
     }
 
-    scans_at_once!();
+    impl_sync_scan!();
 }
 
 impl AccessTable {

@@ -2,7 +2,7 @@
 
 use super::logs::{Granularity, LogCell, LogColumn, LogTable, movement};
 use super::read_rows::{projected, scope};
-use super::scan::{BatchReader, ScanExec, ScanPartition, Scope, batch, scans_at_once};
+use super::scan::{BatchReader, ScanExec, ScanPartition, Scope, batch, impl_sync_scan};
 use super::schema;
 use super::values::LedgerColumnBuilder;
 use crate::error::{SqlError, code};
@@ -177,7 +177,7 @@ impl TableProvider for LogProvider {
         Ok(pushdown.collect())
     }
 
-    scans_at_once!();
+    impl_sync_scan!();
 }
 
 impl LogProvider {

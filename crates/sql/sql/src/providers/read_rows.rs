@@ -3,7 +3,7 @@
 use super::keys::{self, Range};
 use super::relation::primary_key_constraint;
 use super::rows::{self, Cell, Column, Dependency, RowTable, TokenCache, token_of};
-use super::scan::{BatchReader, ScanExec, ScanPartition, Scope, batch, scans_at_once};
+use super::scan::{BatchReader, ScanExec, ScanPartition, Scope, batch, impl_sync_scan};
 use super::schema;
 use super::values::LedgerColumnBuilder;
 use crate::error::{SqlError, code};
@@ -148,7 +148,7 @@ impl TableProvider for RowProvider {
             .collect())
     }
 
-    scans_at_once!();
+    impl_sync_scan!();
 }
 
 impl RowProvider {

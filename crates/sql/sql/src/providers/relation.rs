@@ -4,7 +4,7 @@ use super::cells::{self, UserColumnBuilder};
 use super::keys::Range;
 use super::read_rows::{projected, scope};
 use super::relation_keys::{is_key_filter, ranges};
-use super::scan::{BatchReader, ScanExec, ScanPartition, Scope, scans_at_once};
+use super::scan::{BatchReader, ScanExec, ScanPartition, Scope, impl_sync_scan};
 use crate::ddl::Relation;
 use crate::error::SqlError;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
@@ -88,7 +88,7 @@ impl TableProvider for RelationProvider {
         Ok(filters.iter().map(of).collect())
     }
 
-    scans_at_once!();
+    impl_sync_scan!();
 }
 
 impl RelationProvider {

@@ -37,7 +37,7 @@ use super::values::LedgerColumnBuilder;
 /// Implements `TableProvider::scan` with the table's synchronous `plan_scan`. It is written by hand
 /// to save compile time: for each `async fn` that holds an expression, the compiler checks all of
 /// the expression's types.
-macro_rules! scans_at_once {
+macro_rules! impl_sync_scan {
     () => {
         fn scan<'life0, 'life1, 'life2, 'life3, 'async_trait>(
             &'life0 self,
@@ -63,7 +63,7 @@ macro_rules! scans_at_once {
         }
     };
 }
-pub(crate) use scans_at_once;
+pub(crate) use impl_sync_scan;
 
 /// The data that a statement can read: an MVCC snapshot, the block log up to its height, and the
 /// transaction's pending writes.

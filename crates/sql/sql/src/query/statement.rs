@@ -273,7 +273,7 @@ pub(crate) fn substitute_session_functions(statement: &mut Statement, role: &str
             ControlFlow::Continue(())
         }
     }
-    if ddl::plan(statement, &Nothing).is_none() {
+    if ddl::plan(statement, &EmptyCatalog).is_none() {
         let _ = statement.walk_mut(&mut SubstituteSession(role));
     }
 }
@@ -353,7 +353,9 @@ fn command(statement: Statement) -> Result<Command, SqlError> {
             check_supported(&statement)?;
             Ok(Command::Copy(Opaque::new(copy::CopyPlan::from_statement(&statement)?)))
         }
-        other if ddl::plan(other, &Nothing).is_some() => Ok(Command::Write(Opaque::new(statement))),
+        other if ddl::plan(other, &EmptyCatalog).is_some() => {
+            Ok(Command::Write(Opaque::new(statement)))
+        }
         Statement::Discard { .. } => Ok(Command::Discard("DISCARD ALL")),
         Statement::Deallocate { .. } => Ok(Command::Discard("DEALLOCATE")),
         other => Err(unsupported(&leading_keywords(other))),
@@ -427,9 +429,9 @@ fn check_supported(statement: &Statement) -> Result<(), SqlError> {
 }
 
 /// An empty catalog, used to test whether a statement is DDL.
-struct Nothing;
+struct EmptyCatalog;
 
-impl ddl::NameResolver for Nothing {
+impl ddl::NameResolver for EmptyCatalog {
     fn find(&self, _: &str, _: &str) -> Option<Arc<ddl::Relation>> {
         None
     }

@@ -14,7 +14,7 @@ use crate::providers::read_log::{heights, is_height_filter};
 use crate::providers::read_rows::{projected, scope};
 use crate::providers::relation_keys;
 use crate::providers::rows;
-use crate::providers::scan::{BatchReader, ScanExec, ScanPartition, Scope, scans_at_once};
+use crate::providers::scan::{BatchReader, ScanExec, ScanPartition, Scope, impl_sync_scan};
 use crate::query::catalog::check_privilege;
 use async_trait::async_trait;
 use datafusion::arrow::array::RecordBatch;
@@ -140,7 +140,7 @@ impl TableProvider for HistoryProvider {
         Ok(filters.iter().map(of).collect())
     }
 
-    scans_at_once!();
+    impl_sync_scan!();
 }
 
 impl HistoryProvider {

@@ -4,7 +4,7 @@ use super::walk::{Cancellation, chunk_rows, rows_at};
 use crate::ddl::Relation;
 use crate::error::SqlError;
 use crate::providers::relation::{RelationPart, RelationProvider, batch, definition, live_values};
-use crate::providers::scan::{BatchReader, ScanExec, ScanPartition, scans_at_once};
+use crate::providers::scan::{BatchReader, ScanExec, ScanPartition, impl_sync_scan};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
@@ -56,7 +56,7 @@ impl TableProvider for AsOfRelation {
         self.table.supports_filters_pushdown(filters)
     }
 
-    scans_at_once!();
+    impl_sync_scan!();
 }
 
 impl AsOfRelation {

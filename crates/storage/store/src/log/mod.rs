@@ -14,14 +14,14 @@
 //! (`archive.rs`).
 //!
 //! # Guarantees
-//! - Acknowledged blocks survive any crash unchanged (`tests/crash_loop.rs`).
+//! - Acknowledged blocks survive any crash unchanged (`tests/it/crash_loop.rs`).
 //! - A torn write never prevents the log from opening. The unacknowledged group is kept if complete
-//!   and discarded otherwise (`tests/torn_writes.rs`).
-//! - No single bit flip silently drops or alters an acknowledged block (`tests/bit_flips.rs`).
+//!   and discarded otherwise (`tests/it/torn_writes.rs`).
+//! - No single bit flip silently drops or alters an acknowledged block (`tests/it/bit_flips.rs`).
 //! - Across any crash, truncation never affects the retained blocks, and blocks appended afterwards
 //!   supersede the truncated ones (`truncate.rs`, `tests/truncation*.rs`).
 //! - A full disk is reported before anything is written, and is recoverable
-//!   (`tests/failing_disk.rs`).
+//!   (`tests/it/failing_disk.rs`).
 
 mod append;
 mod archive;

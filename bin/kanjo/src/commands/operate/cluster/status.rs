@@ -145,10 +145,10 @@ fn print(client: &Client, status: &ClusterStatus, why: bool) {
     say!();
     print_nodes(status);
     print_roles(status, why);
-    print_programs(status);
-    for doubt in &status.suspicions {
-        let (name, seconds) = (&doubt.name, doubt.age_ms / 1_000);
-        say!("{} {name}, {seconds} s ago: {}", red("suspect"), doubt.reason);
+    print_binaries(status);
+    for suspicion in &status.suspicions {
+        let (name, seconds) = (&suspicion.name, suspicion.age_ms / 1_000);
+        say!("{} {name}, {seconds} s ago: {}", red("suspect"), suspicion.reason);
     }
 }
 
@@ -290,7 +290,7 @@ fn print_roles(status: &ClusterStatus, why: bool) {
     }
 }
 
-fn print_programs(status: &ClusterStatus) {
+fn print_binaries(status: &ClusterStatus) {
     say!();
     if status.measurements.is_empty() {
         return say!("  binaries   any (not checked)");

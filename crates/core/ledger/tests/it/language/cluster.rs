@@ -59,7 +59,7 @@ impl ScenarioState {
         let witness = words.flag("witness");
         let name = words.clause("called");
         let vote_key = words.clause("with vote key of");
-        let transport_key = words.clause("with link key of");
+        let transport_key = words.clause("with transport key of");
         let reason = words.clause("because").unwrap_or_default().replace("\\n", "\n");
         let change = match words.0[..] {
             ["admits", number] => {
@@ -82,7 +82,7 @@ impl ScenarioState {
                 MembershipChange::Readmit { member: number.parse().unwrap(), reason }
             }
             ["allows", name] => MembershipChange::Allow { measurement: measurement(name) },
-            ["forbids", name] => MembershipChange::Disallow { binary_hash: binary_hash(name) },
+            ["disallows", name] => MembershipChange::Disallow { binary_hash: binary_hash(name) },
             _ => panic!("{}: '{text}' is not understood", self.location),
         };
         Operation::ChangeMembership { change }
@@ -90,16 +90,16 @@ impl ScenarioState {
 
     /// Builds a notice signed by the members in `who` from `1 leaves`, `1 returns`, `2 + 3 gone` or
     /// `2 voted otherwise at 4`.
-    fn notice(&mut self, who: &str, says: &str) -> (Notice, Vec<NoticeSignature>) {
-        let notice = match says.split_whitespace().collect::<Vec<_>>()[..] {
+    fn notice(&mut self, who: &str, text: &str) -> (Notice, Vec<NoticeSignature>) {
+        let notice = match text.split_whitespace().collect::<Vec<_>>()[..] {
             [member, "leaves"] => Notice::Leave { member: member.parse().unwrap() },
-            [member, "returns"] => Notice::Rejoin { member: member.parse().unwrap() },
-            [ref members @ .., "gone"] => Notice::Eject { members: numbers(members) },
-            [member, "voted", "otherwise", "at", height] => {
+            [member, "rejoins"] => Notice::Rejoin { member: member.parse().unwrap() },
+            [ref members @ .., "ejected"] => Notice::Eject { members: numbers(members) },
+            [member, "voted", "wrongly", "at", height] => {
                 let (height, member) = (height.parse().unwrap(), member.parse().unwrap());
                 wrong_vote_notice(&self.chain().ledger, height, member)
             }
-            _ => panic!("{}: '{says}' is not understood", self.location),
+            _ => panic!("{}: '{text}' is not understood", self.location),
         };
         let words: Vec<&str> = who.split_whitespace().skip(1).collect();
         let ledger = &self.chain().ledger;
@@ -107,14 +107,14 @@ impl ScenarioState {
         (notice, statements)
     }
 
-    /// Applies `says: 1 leaves`, or `says: 1 leaves; 2 leaves` in one block. Returns `taken` or the
+    /// Applies `notice: 1 leaves`, or `notice: 1 leaves; 2 leaves` in one block. Returns `applied` or the
     /// error for each notice.
-    pub fn apply_notices(&mut self, who: &str, says: &str) -> String {
-        let notices: Vec<_> = says.split(';').map(|one| self.notice(who, one)).collect();
+    pub fn apply_notices(&mut self, who: &str, text: &str) -> String {
+        let notices: Vec<_> = text.split(';').map(|one| self.notice(who, one)).collect();
         let time_ms = self.time_ms;
         let outcomes = self.chain().apply_notices(time_ms, &notices);
         let texts = outcomes.iter().map(|outcome| match outcome {
-            Ok(_) => "taken".to_owned(),
+            Ok(_) => "applied".to_owned(),
             Err(error) => error.to_string(),
         });
         texts.collect::<Vec<_>>().join("; ")

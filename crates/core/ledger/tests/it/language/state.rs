@@ -237,8 +237,8 @@ impl ScenarioState {
                 signed.signatures[0].signature[3] ^= 1;
                 self.send_raw(codec::to_bytes(&signed))
             }
-            ["says:", ..] => self.apply_notices(who, does.trim_start_matches("says:")),
-            [first, "and", second, "have", "their", "turn"] => {
+            ["notice:", ..] => self.apply_notices(who, does.trim_start_matches("notice:")),
+            [first, "and", second, "execute"] => {
                 let verified =
                     |named: &str| self.named[named].verified.clone().expect("was checked");
                 let both = [verified(first), verified(second)];
@@ -248,15 +248,15 @@ impl ScenarioState {
                 self.covered_codes.extend(codes.clone().map(str::to_owned));
                 codes.collect::<Vec<_>>().join("; ")
             }
-            [named, "has", "its", "turn"] => {
+            [named, "executes"] => {
                 let verified = self.named[named].verified.clone().expect("was checked");
                 self.execute(verified)
             }
-            ["hands", "in:", ..] => {
-                let does = does.trim_start().strip_prefix("hands in:").expect("hands in: …");
+            ["submits:", ..] => {
+                let does = does.trim_start().strip_prefix("submits:").expect("submits: …");
                 let signed = self.sign(who, does.trim());
                 let admitted = self.chain().admit(&signed);
-                let result = admitted.as_ref().map_or_else(refused, |_| "checked".to_owned());
+                let result = admitted.as_ref().map_or_else(refused, |_| "admitted".to_owned());
                 let named = NamedTransaction { signed, verified: admitted.ok() };
                 self.named.insert(name.clone().expect("a name"), named);
                 result

@@ -346,7 +346,7 @@ impl ScenarioState {
         key_bounds(self.relation(table), &ends[..1], &ends[1..]).expect("bounds")
     }
 
-    /// Handles the lines `remember`, `live`, `row` and `trouble`. Returns `false` for any other.
+    /// Handles the lines `remember`, `live`, `row` and `violation`. Returns `false` for any other.
     pub fn table_check(&mut self, what: &str, words: &[&str]) -> bool {
         let location = self.location.clone();
         match (what, words) {
@@ -382,7 +382,7 @@ impl ScenarioState {
                 let found: Vec<Value> = definition.values(&found, &all).cloned().collect();
                 assert_eq!(found, values, "{location}");
             }
-            ("trouble", [name]) => {
+            ("violation", [name]) => {
                 let violation = self.chain().ledger.violation().cloned().expect("a violation");
                 let found = violation.constraint.or(violation.column);
                 assert_eq!(found.as_deref(), Some(*name), "{location}");
@@ -393,6 +393,6 @@ impl ScenarioState {
     }
 }
 
-/// Codes that no small scenario can produce. See `tests/tables.rs` for the limits on tables.
+/// Codes that no small scenario can produce. See `tests/it/tables.rs` for the limits on tables.
 pub const NOT_COVERED_BY_SCENARIOS: [ResultCode; 2] =
     [ResultCode::LimitExceeded, ResultCode::TokensExhausted];

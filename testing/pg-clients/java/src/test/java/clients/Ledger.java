@@ -7,11 +7,11 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.Objects;
 
-/** Where the ledger is, as the test that starts it says. */
+/** Connection settings, which the Rust test that starts the ledger passes in the environment. */
 final class Ledger {
-    /** Nothing is set for Kanjo: these are PostgreSQL's own URLs. */
+    /** Plain PostgreSQL URLs, with no Kanjo-specific settings. */
     static final String URL = "jdbc:" + variable("KANJO_SQL");
-    /** The role that acts, and its wallet. */
+    /** The role that signs, and its wallet. */
     static final String ROLE = "operator";
     static final String WALLET = variable("KANJO_WALLET");
     static final String OTHER_WALLET = variable("KANJO_OTHER_WALLET");
@@ -19,7 +19,7 @@ final class Ledger {
     private Ledger() {}
 
     private static String variable(String name) {
-        return Objects.requireNonNull(System.getenv(name), name + " is not set: cargo xtask clients");
+        return Objects.requireNonNull(System.getenv(name), name + " is not set: cargo xtask e2e clients");
     }
 
     static HikariDataSource pool() {

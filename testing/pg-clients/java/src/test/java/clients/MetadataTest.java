@@ -15,7 +15,7 @@ import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 
-/** What the driver tells of tables: tools draw them by it. */
+/** JDBC DatabaseMetaData, which database tools use to display tables. */
 class MetadataTest {
     private static Connection connection;
     private static DatabaseMetaData metadata;
@@ -40,7 +40,7 @@ class MetadataTest {
         connection.close();
     }
 
-    /** Some columns of an answer, each row joined by bars. */
+    /** Returns selected columns of a result set, with each row joined by bars. */
     private static List<String> rows(ResultSet answer, String... columns) throws SQLException {
         var rows = new ArrayList<String>();
         try (answer) {
@@ -88,7 +88,7 @@ class MetadataTest {
     }
 
     @Test
-    void keysAreToldInTheirOrder() throws SQLException {
+    void keyColumnsAreReportedInOrder() throws SQLException {
         var primary = rows(metadata.getPrimaryKeys(null, "public", "sales"), "COLUMN_NAME", "KEY_SEQ", "PK_NAME");
         assertEquals(List.of("shop|1|sales_pkey", "number|2|sales_pkey"), primary);
         var own = rows(metadata.getPrimaryKeys(null, null, "wallet_states"), "COLUMN_NAME", "KEY_SEQ");
@@ -105,7 +105,7 @@ class MetadataTest {
     }
 
     @Test
-    void indexesSayWhatIsUnique() throws SQLException {
+    void indexesReportUniqueness() throws SQLException {
         var indexes = rows(
                 metadata.getIndexInfo(null, "public", "sales", false, true),
                 "INDEX_NAME", "NON_UNIQUE", "ORDINAL_POSITION", "COLUMN_NAME");
@@ -116,7 +116,7 @@ class MetadataTest {
     }
 
     @Test
-    void typesSchemasAndTheRestAreAnswered() throws SQLException {
+    void otherMetadataQueriesSucceed() throws SQLException {
         var types = rows(metadata.getTypeInfo(), "TYPE_NAME");
         assertTrue(types.containsAll(List.of("int8", "numeric", "timestamptz", "uuid", "jsonb")), types.toString());
         var schemas = rows(metadata.getSchemas(), "TABLE_SCHEM");
@@ -133,9 +133,9 @@ class MetadataTest {
         assertTrue(metadata.getSQLKeywords().contains("ilike"), metadata.getSQLKeywords());
     }
 
-    /** The same questions that DBeaver asks when a schema is opened. */
+    /** Runs the queries that DBeaver sends when it opens a schema. */
     @Test
-    void aTreeOfObjectsCanBeFilled() throws SQLException {
+    void schemaBrowserQueriesSucceed() throws SQLException {
         long schema = number("SELECT n.oid, n.* FROM pg_catalog.pg_namespace n WHERE n.nspname = 'public'", "oid");
         var relations = prepared(
                 "SELECT c.oid, c.*, d.description FROM pg_catalog.pg_class c"

@@ -61,7 +61,7 @@ class SpringTest {
         int reprice(BigDecimal factor, String names);
     }
 
-    /** Rows and money in one transaction. */
+    /** Changes rows and pays in one transaction. */
     static class Shop {
         private final JdbcTemplate jdbc;
         private final Products products;
@@ -71,7 +71,7 @@ class SpringTest {
             this.products = products;
         }
 
-        /** Pays a product and marks it sold; both or neither. */
+        /** Atomically pays for a product and marks it as sold. */
         @Transactional
         public void buy(long id, boolean fails) {
             var product = products.findById(id).orElseThrow();
@@ -149,7 +149,7 @@ class SpringTest {
     }
 
     @Test
-    void aRepositoryKeepsWhatItIsGiven() {
+    void repositoryRoundTripsEntities() {
         var saved = products.save(product("lamp", "12.50"));
         assertEquals(saved, products.findById(saved.id()).orElseThrow());
         assertEquals(List.of(saved), products.findByCode(saved.code()));
@@ -175,7 +175,7 @@ class SpringTest {
     }
 
     @Test
-    void aBatchIsWrittenAtOnce() {
+    void batchInsertWritesAllRows() {
         var rows = IntStream.range(0, 500).mapToObj(at -> new Object[] {"batch " + at, at}).toList();
         var counts = jdbc.batchUpdate("INSERT INTO counters (name, value) VALUES (?, ?)", rows);
         assertEquals(500, counts.length);
@@ -184,7 +184,7 @@ class SpringTest {
     }
 
     @Test
-    void aFailedTransactionLeavesNothing() {
+    void failedTransactionRollsBack() {
         var id = products.save(product("bicycle", "7.25")).id();
         var before = balance();
         assertThrows(IllegalStateException.class, () -> shop.buy(id, true));
@@ -192,7 +192,7 @@ class SpringTest {
         assertEquals(before, balance());
         shop.buy(id, false);
         assertTrue(products.findById(id).orElseThrow().sold());
-        // An amount has as many places as it needs.
+        // Amounts have a variable scale.
         assertEquals(0, balance().compareTo(before.add(new BigDecimal("7.25"))));
     }
 
@@ -202,7 +202,7 @@ class SpringTest {
     }
 
     @Test
-    void brokenConstraintsAreTheExceptionsOfSpring() {
+    void constraintViolationsMapToSpringExceptions() {
         products.save(product("once", "1.00"));
         assertThrows(DuplicateKeyException.class, () -> insert("once", "1.00"));
         assertThrows(DataIntegrityViolationException.class, () -> insert("free", "0.00"));
@@ -215,9 +215,9 @@ class SpringTest {
                 UUID.randomUUID(), name, new BigDecimal(price));
     }
 
-    /** Who loses a race is told so, tries again, and no update is lost. */
+    /** A transaction that hits a serialization failure is retried, and no update is lost. */
     @Test
-    void racesAreRepeatedAndNothingIsLost() throws Exception {
+    void conflictsAreRetriedWithoutLostUpdates() throws Exception {
         jdbc.update("INSERT INTO counters VALUES ('race', 0)");
         var work = new ArrayList<Callable<Integer>>();
         for (var client = 0; client < 4; client++) {
