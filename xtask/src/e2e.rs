@@ -48,7 +48,8 @@ pub fn run_suites(only: Option<Suite>) -> Result<()> {
             test.args(["--package", "kanjo-sim", suite.prefix()]).env("KANJO_SIM_SEEDS", "300");
         } else {
             test.args(PROCESS_PACKAGES.iter().flat_map(|package| ["--package", package]));
-            // Each test loads the whole machine. Cargo builds the selected packages' binaries first.
+            // Each test loads the whole machine. Cargo builds the selected packages' binaries
+            // first.
             test.args([suite.prefix(), "--", "--ignored", "--test-threads", "1"]);
             test.env("KANJO_PREBUILT", "1");
         }

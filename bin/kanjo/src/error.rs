@@ -162,7 +162,7 @@ fn hint_for_policy_code(code: &str) -> Option<&'static str> {
             "see who holds the role: kanjo token show SYMBOL; sign as one of them: --as USER"
         }
         "approval_needed" => {
-            "propose it with --reason CODE; the other holders approve it with 'kanjo action approve'"
+            "propose it with --reason CODE; the other holders then run 'kanjo action approve'"
         }
         "policy_forbids" => "see what the token permits: kanjo token show SYMBOL",
         "against_charter" => "see the limits set by the charter: kanjo token show SYMBOL",

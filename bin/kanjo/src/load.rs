@@ -1,4 +1,5 @@
-//! The load generator of the demo, the benchmarks, the drills, the chaos runs and the process tests.
+//! The load generator of the demo, the benchmarks, the drills, the chaos runs and the process
+//! tests.
 //!
 //! [`drive`] is the core: it runs concurrent connections, numbers their requests and paces them.
 //! [`run`] uses it to send prepared requests and measure their latency. Fault tests call [`drive`]

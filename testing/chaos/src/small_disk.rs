@@ -69,7 +69,8 @@ impl SmallDisk {
         Ok(Self { holder, dir: dir.to_owned(), has_user_namespace: !is_root })
     }
 
-    /// Returns the options with which `nsenter` runs a program in the namespace of this file system.
+    /// Returns the options with which `nsenter` runs a program in the namespace of this file
+    /// system.
     pub(crate) fn nsenter_args(&self) -> Vec<OsString> {
         let holder = self.holder.id().to_string();
         let mut args = vec!["--target", &holder, "--mount"];

@@ -2,8 +2,8 @@
 //!
 //! Each target takes arbitrary bytes and asserts two properties: the parser never panics, and an
 //! accepted value re-encodes to the same bytes (canonical encoding). Targets do not depend on a
-//! fuzzer: `tests/it/bounded.rs` runs all of [`TARGETS`] on mutated valid encodings, and `fuzz/` wraps
-//! each one for libFuzzer.
+//! fuzzer: `tests/it/bounded.rs` runs all of [`TARGETS`] on mutated valid encodings, and `fuzz/`
+//! wraps each one for libFuzzer.
 //!
 //! # Adding a target
 //! 1. Write a `pub fn name(data: &[u8])` in a module of this crate.

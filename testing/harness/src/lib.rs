@@ -1,4 +1,5 @@
-//! Harness for tests that run Kanjo's binaries as processes and drive them through the command line.
+//! Harness for tests that run Kanjo's binaries as processes and drive them through the command
+//! line.
 //!
 //! It wraps [`kanjo::launch`] and [`kanjo::load`] in functions that panic instead of returning
 //! errors. It is separate from `kanjo-testing` because it depends on `kanjo`, which the tests of

@@ -299,9 +299,7 @@ fn netting_operation_text(operation: &Operation, labels: &Labels<'_>) -> String 
             match max_amount {
                 Some(max_amount) => {
                     let max_amount = labels.money(*token, *max_amount);
-                    format!(
-                        "limit net payments from {from} to {to} to {max_amount} when payments are netted"
-                    )
+                    format!("limit net payments from {from} to {to} to {max_amount} in nettings")
                 }
                 None => format!("remove the limit on net payments from {from} to {to}"),
             }

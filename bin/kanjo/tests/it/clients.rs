@@ -1,6 +1,6 @@
-//! Compatibility tests with unmodified PostgreSQL clients. The suites are in `testing/pg-clients`, and
-//! each runs against its own development ledger. `cargo xtask e2e clients` installs their dependencies;
-//! nothing is downloaded here.
+//! Compatibility tests with unmodified PostgreSQL clients. The suites are in `testing/pg-clients`,
+//! and each runs against its own development ledger. `cargo xtask e2e clients` installs their
+//! dependencies; nothing is downloaded here.
 
 #![cfg(feature = "sql")]
 

@@ -92,7 +92,8 @@ fn main() {
         let percentile =
             |per_mille: usize| latencies.get(latencies.len() * per_mille / 1_000).copied();
         println!(
-            "durable every {counter_sync_heights:>2} heights, batch {batch:>2}: {rate:>9.0} votes/s; \
+            "durable every {counter_sync_heights:>2} heights, batch {batch:>2}: \
+            {rate:>9.0} votes/s; \
              a batch takes p50 {:?}, p99 {:?}",
             percentile(500).unwrap_or_default(),
             percentile(990).unwrap_or_default(),

@@ -16,9 +16,9 @@
 //! - The record is written before the counter advances, so after a crash the record is equal or one
 //!   ahead (more if a power failure lost unsynced increments). A record that is behind was restored
 //!   from an old copy and is rejected permanently.
-//! - With `counter_sync_heights` = 1, a run writes only one record per count, and every start advances the
-//!   count. So a record that was written but never signed for (a crash between the two writes)
-//!   cannot be restored after another one was signed for.
+//! - With `counter_sync_heights` = 1, a run writes only one record per count, and every start
+//!   advances the count. So a record that was written but never signed for (a crash between the two
+//!   writes) cannot be restored after another one was signed for.
 //! - With `counter_sync_heights` = n > 1, the counter is durable only every n signed heights, so a
 //!   rollback can get up to n − 1 heights signed twice. The `software` attestor increments without
 //!   syncing in between, so the attack needs a power failure and a copy taken since the last

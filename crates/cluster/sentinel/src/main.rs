@@ -196,7 +196,7 @@ fn run(args: Run) -> CliResult {
     }
     let counter_sync_heights = opened.settings.counter_sync_heights;
     if counter_sync_heights > NonZeroU64::MIN {
-        info!(%counter_sync_heights, "rollbacks since the last durable increment may go undetected");
+        info!(%counter_sync_heights, "rollbacks since the last counter sync may go undetected");
     }
     let options = Options {
         socket: args.socket.clone(),

@@ -141,8 +141,8 @@ pub enum BusError {
     Closed,
 }
 
-/// A [`Handler`]'s rejection of a request. Only its text crosses the wire, so a handler converts its
-/// own errors to this type last, and leaves out anything that the peer must not learn.
+/// A [`Handler`]'s rejection of a request. Only its text crosses the wire, so a handler converts
+/// its own errors to this type last, and leaves out anything that the peer must not learn.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Rejection(String);

@@ -124,7 +124,7 @@ impl Operation {
             // Verifying a settlement needs curve arithmetic, which is outside this crate.
             | Self::SettleNetting { .. } => Ok(()),
             Self::ChangeMembership { change } => Ok(change.check()?),
-            Self::CreateNetting { members, timeouts: times, .. } => Ok(check_netting(members, times)?),
+            Self::CreateNetting { members, timeouts, .. } => Ok(check_netting(members, timeouts)?),
             Self::PayIntoNetting { amount, .. } | Self::PayOutOfNetting { amount, .. } => {
                 Ok(check_positive(amount)?)
             }

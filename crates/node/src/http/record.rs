@@ -178,9 +178,9 @@ fn parse_row_cursor(text: &str) -> Result<RowLocation, ApiError> {
 }
 
 /// Lists the rows that involve a user, wallet or token, newest first, each in its newest version.
-/// Supported tables: `pending_payments`, `bundles`, `schedules`, `authorities`, `actions`, `terms`, `freezes`,
-/// `reversals`, `claims`, `attributes`, `nettings`, `netting_accounts`, `netting_limits`. A page
-/// may be short; continue with its `next_cursor`.
+/// Supported tables: `pending_payments`, `bundles`, `schedules`, `authorities`, `actions`, `terms`,
+/// `freezes`, `reversals`, `claims`, `attributes`, `nettings`, `netting_accounts`,
+/// `netting_limits`. A page may be short; continue with its `next_cursor`.
 #[utoipa::path(get, path = "/v1/records/{table}", tag = "records",
     params(("table" = String, Path), ("of" = String, Query), ("cursor" = Option<String>, Query),
         ("limit" = Option<usize>, Query)),

@@ -1,5 +1,5 @@
-//! Short fault-injection runs against a multi-process cluster under load. `cargo xtask e2e chaos` is
-//! the long run, and [`kanjo_chaos`] documents the invariants.
+//! Short fault-injection runs against a multi-process cluster under load. `cargo xtask e2e chaos`
+//! is the long run, and [`kanjo_chaos`] documents the invariants.
 
 use kanjo_chaos::{Fault, Options, run};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The signing task. Models the node's `cluster/commit/signing.rs`, with an in-process sentinel whose
-//! double-sign guard is on the node's disk.
+//! The signing task. Models the node's `cluster/commit/signing.rs`, with an in-process sentinel
+//! whose double-sign guard is on the node's disk.
 
 use super::{Event, Member};
 use crate::context::{InjectedBug, NodeSettings, SimContext};

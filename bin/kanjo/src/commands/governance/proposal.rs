@@ -101,7 +101,8 @@ fn audit(ctx: &Context, args: &AuditArgs) -> CliResult {
     outcome.print(ctx, &session, &done)
 }
 
-/// Maximum width of an action's description in a list, in characters. `action show` prints it in full.
+/// Maximum width of an action's description in a list, in characters. `action show` prints it in
+/// full.
 const WIDTH_MAX: usize = 72;
 
 fn show_list(ctx: &Context, list: &ListArgs, open: bool) -> CliResult {

@@ -134,7 +134,8 @@ fn reversal_records(
     Ok(found)
 }
 
-/// Returns the claims that the action `action` created, searching only the token's most recent claims.
+/// Returns the claims that `action` created, searching only the token's most recent
+/// claims.
 fn claims_of(session: &Session, token: TokenId, action: ActionId) -> CliResult<Vec<ClaimRecord>> {
     let page =
         session.client.records(Table::Claims, Subject::Token(token), CLAIMS_SEARCHED_MAX, None)?;

@@ -29,7 +29,8 @@ use std::time::Duration;
 pub enum BundleCommand {
     /// Write a bundle of payments to a file for all parties to sign.
     #[command(after_help = "Example:\n  \
-        kanjo bundle new --leg \"alice pays 100 JPY to bob\" --leg \"bob pays 1 VSM to alice\" \\\n    \
+        kanjo bundle new --leg \"alice pays 100 JPY to bob\" \
+        --leg \"bob pays 1 VSM to alice\" \\\n    \
         --out swap.json\n  \
         kanjo bundle sign swap.json --key alice\n  \
         kanjo bundle sign swap.json --key bob\n  \

@@ -33,9 +33,9 @@ pub enum ScheduleCommand {
     /// Net queued payments: settle as many as possible together, so that each wallet pays only its
     /// net amount. Any user may do this.
     ///
-    /// A payment is queued if it was scheduled with '--on-insufficient-funds wait' and could not be paid.
-    /// Every node computes which ones settle: higher priorities first, and oldest first within a
-    /// priority.
+    /// A payment is queued if it was scheduled with '--on-insufficient-funds wait' and could not be
+    /// paid. Every node computes which ones settle: higher priorities first, and oldest first
+    /// within a priority.
     #[command(
         after_help = "Example:\n  kanjo schedule net JPY\n  kanjo schedule net JPY kjs1… kjs1…"
     )]
@@ -86,7 +86,8 @@ pub struct NewArgs {
     times: Option<u32>,
     /// Behaviour when a payment cannot be made: skip (this date), stop (permanently), wait or
     /// wait:PRIORITY (queue for netting; 0 to 255), or retry:AFTER:TIMES.
-    #[arg(long, value_name = "MODE", value_parser = parse_on_insufficient_funds, default_value = "skip")]
+    #[arg(long, value_name = "MODE", value_parser = parse_on_insufficient_funds,
+        default_value = "skip")]
     on_insufficient_funds: OnInsufficientFunds,
     /// Payment reference, at most 64 bytes. It is public and permanent: do not include personal
     /// data.
@@ -256,7 +257,8 @@ fn net(ctx: &Context, args: &NetArgs) -> CliResult {
     };
     if schedules.is_empty() {
         let message = format!("there are no queued payments in {}", args.token);
-        let next = "a payment is queued if it was scheduled with '--on-insufficient-funds wait' and could not be paid";
+        let next = "a payment is queued if it was scheduled with '--on-insufficient-funds wait' \
+            and could not be paid";
         return Err(CliError::new("nothing_settles", message).hint(next));
     }
     let candidates: Vec<_> = session.book.users.values().copied().collect();

@@ -1,9 +1,9 @@
 //! Pre-resolved reads: look-ups that run on any thread before execution and are carried with the
 //! transaction.
 //!
-//! Users and wallets rarely change, and in a large ledger they are [spilled to disk](crate::state::spill).
-//! The single execution thread therefore reuses the earlier look-ups as long as no user or wallet
-//! has changed since.
+//! Users and wallets rarely change, and in a large ledger they are [spilled to
+//! disk](crate::state::spill). The single execution thread therefore reuses the earlier look-ups as
+//! long as no user or wallet has changed since.
 //!
 //! # Invariants
 //! - A ledger gets a new [`Generation`] whenever an existing user or wallet changes or is removed.

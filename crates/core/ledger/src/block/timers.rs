@@ -2,8 +2,8 @@
 //!
 //! System transactions have the author [`LEDGER`] and no signatures. Those fired by timers come
 //! first in their block (member notices, which are submitted from outside, may appear anywhere; see
-//! [`crate::ops::governance::membership`]). They are a function of the state and the block time alone, so all nodes
-//! produce the same ones and an audit can recompute them.
+//! [`crate::ops::governance::membership`]). They are a function of the state and the block time
+//! alone, so all nodes produce the same ones and an audit can recompute them.
 
 use crate::execute::TransactionParts;
 use crate::execute::context::ExecutionContext;

@@ -40,8 +40,9 @@ impl Ledger {
         black_box(rows.fold(0, |all, row| all ^ read(row)));
     }
 
-    /// Prefetches what these payments need beyond their [pre-resolved reads](crate::admission::resolved): their
-    /// wallet states and their entries in the deduplication window.
+    /// Prefetches what these payments need beyond their [pre-resolved
+    /// reads](crate::admission::resolved): their wallet states and their entries in the
+    /// deduplication window.
     pub(crate) fn prefetch_payments(&self, payments: &[&VerifiedTransaction]) {
         let states = payments.iter().flat_map(|payment| payment.state_slots()).flatten();
         // A state spans two cache lines, and each of them holds one of these fields.

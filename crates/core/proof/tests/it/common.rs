@@ -449,7 +449,8 @@ impl Ledger {
         Proof::Block(BlockProof { at: self.blocks[height].signed.clone(), within })
     }
 
-    /// Returns a proof that the action `action` reversed the transaction at this height and position.
+    /// Returns a proof that the action `action` reversed the transaction at this height and
+    /// position.
     pub fn reversal_proof(
         &self,
         height: usize,

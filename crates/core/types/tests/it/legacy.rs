@@ -1,7 +1,8 @@
 //! Checks that JSON with the former field and variant names is still read, as old proof and genesis
 //! files require.
 //!
-//! `legacy.jsonl` holds format vectors exactly as they were before the renaming. Never regenerate it.
+//! `legacy.jsonl` holds format vectors exactly as they were before the renaming. Never regenerate
+//! it.
 
 use borsh::BorshSerialize;
 use kanjo_types::codec::to_bytes;

@@ -268,7 +268,8 @@ fn fixtures() -> Vec<Fixture> {
     samples().into_iter().map(of).collect()
 }
 
-/// Digest of the bytes of all blocks in `spec/vectors/blocks.json`. It changes only with the format.
+/// Digest of the bytes of all blocks in `spec/vectors/blocks.json`. It changes only with the
+/// format.
 const PINNED: &str = "097385a7527650798c2d36b390f1bc8b07f43661d708bbff10a223e5d736a675";
 
 #[test]

@@ -2,8 +2,8 @@
 //! batches.
 //!
 //! Single and batch verification must agree on every input, or a crafted signature could fork the
-//! ledger. Regenerate `spec/vectors/zip215.json` with `cargo test --release -p kanjo-types --test types
-//! zip215 -- --ignored`.
+//! ledger. Regenerate `spec/vectors/zip215.json` with `cargo test --release -p kanjo-types --test
+//! types zip215 -- --ignored`.
 #![allow(
     missing_docs,
     clippy::expect_used,

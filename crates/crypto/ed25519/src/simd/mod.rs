@@ -252,8 +252,8 @@ fn has_avx2() -> bool {
     is_x86_feature_detected!("avx2") && is_x86_feature_detected!("fma")
 }
 
-/// Returns whether the CPU supports AVX-512 F and DQ. Code compiled for them also uses AVX2 and FMA,
-/// which a hypervisor can mask separately.
+/// Returns whether the CPU supports AVX-512 F and DQ. Code compiled for them also uses AVX2 and
+/// FMA, which a hypervisor can mask separately.
 fn has_avx512() -> bool {
     has_avx2() && is_x86_feature_detected!("avx512f") && is_x86_feature_detected!("avx512dq")
 }

@@ -300,8 +300,8 @@ impl<'a> TableBuilder<'a> {
                         already records the hash of the transaction that wrote it"
                 }
                 _ => {
-                    "a foreign key can reference users, wallets, tokens, pending_payments, bundles, \
-                    schedules, actions and claims"
+                    "a foreign key can reference users, wallets, tokens, pending_payments, \
+                    bundles, schedules, actions and claims"
                 }
             };
             return Err(SqlError::not_supported(message).hint(hint));

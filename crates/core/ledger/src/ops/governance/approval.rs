@@ -10,7 +10,8 @@
 //! key recovery: enough guardians ──▶ Waiting ──delay, finish──▶ Done
 //!                                      └── the user, a guardian or the maker ──▶ Rejected
 //! ```
-//! The effects of approved actions are implemented in [`crate::ops::governance::admin`] and [`crate::ops::money::reversal`].
+//! The effects of approved actions are implemented in [`crate::ops::governance::admin`] and
+//! [`crate::ops::money::reversal`].
 
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;

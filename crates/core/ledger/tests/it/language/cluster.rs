@@ -107,8 +107,8 @@ impl ScenarioState {
         (notice, statements)
     }
 
-    /// Applies `notice: 1 leaves`, or `notice: 1 leaves; 2 leaves` in one block. Returns `applied` or the
-    /// error for each notice.
+    /// Applies `notice: 1 leaves`, or `notice: 1 leaves; 2 leaves` in one block. Returns `applied`
+    /// or the error for each notice.
     pub fn apply_notices(&mut self, who: &str, text: &str) -> String {
         let notices: Vec<_> = text.split(';').map(|one| self.notice(who, one)).collect();
         let time_ms = self.time_ms;
