@@ -260,18 +260,18 @@ pub fn print_action_status(
                 holders.iter().partition(|user| record.approved_by.contains(user));
             let count = agreed.len();
             let role = record.action.role().name();
-            say!("  agreed  {count} of {threshold} required: {}", names(&record.approved_by));
+            say!("  signers {count} of {threshold} required: {}", names(&record.approved_by));
             say!("  needs   another {role} by {}: {}", utc(record.expires_ms), names(&open));
             let first = open.first().map(|user| session.user_label(*user));
             Ok(first.map(|first| format!("action approve {id} --as {first}")))
         }
         ActionStatus::Waiting(ready_ms) => {
-            say!("  agreed  {}", names(&record.approved_by));
+            say!("  signers {}", names(&record.approved_by));
             say!("  waits   until {}; after that anyone can finish it", utc(ready_ms));
             Ok(Some(format!("action finish {id}")))
         }
         ActionStatus::Done | ActionStatus::Rejected => {
-            say!("  agreed  {}", names(&record.approved_by));
+            say!("  signers {}", names(&record.approved_by));
             Ok(None)
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! | module | decides |
 //! |---|---|
-//! | `conduct` | failover, leadership transfer, leaving, rejoining and ejection |
+//! | `failover` | failover, leadership transfer, leaving, rejoining and ejection |
 //! | `production` | whether this replica produces blocks |
 //! | `finality` | how a committed Raft entry becomes a final block |
 //! | `effective_membership` | which members are in the log but not yet in the ledger |

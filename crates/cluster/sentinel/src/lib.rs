@@ -15,13 +15,14 @@
 //!
 //! # Role in consensus
 //! A leader has each proposal signed before it is appended anywhere. A replica has the header it
-//! computed signed after Raft has committed the block. Both go through the [`guard`]. The modules
-//! [`measure`], [`attestor`] and [`evidence`] attest to which binary was running at the time.
+//! computed signed after Raft has committed the block. Both go through the [`double_sign_guard`].
+//! The modules [`measure`], [`attestor`] and [`evidence`] attest to which binary was running at the
+//! time.
 //!
 //! # Invariants
 //! - A vote key signs at most one header per ledger and height, and at most one proposal per (term,
 //!   height). This holds across crashes and restores from an old copy, within the limits of the
-//!   attestor's monotonic counter (see [`guard`]).
+//!   attestor's monotonic counter (see [`double_sign_guard`]).
 //! - A signature is released only after the record that covers it is durable.
 //! - The vote key is used only in [`signing`].
 //!

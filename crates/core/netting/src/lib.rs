@@ -3,13 +3,13 @@
 //!
 //! - [`obligation`]: payment obligations and net positions (receivables minus payables).
 //! - [`ring`]: netting by passing a running total around a ring, plain or masked, as in patent JP
-//!   6971127. The order is configured, or drawn by commit-reveal ([`coin`]). [`circuit`] runs a
+//!   6971127. The order is configured, or drawn by commit-reveal ([`shuffle`]). [`ring::protocol`] runs a
 //!   ring between terminals.
-//! - [`chain`], [`terminal`], [`round`]: the default, confidential protocol. Each pair of banks
+//! - [`bilateral`], [`terminal`], [`round`]: the default, confidential protocol. Each pair of banks
 //!   signs its obligations and a commitment to their total. A round sums the commitments, and each
 //!   bank proves that it can pay. The result is a publicly verifiable [`settlement`].
 //! - [`gridlock`]: selects the payments to defer when not all can be paid (Bech and Soramäki 2001).
-//! - [`hidden`]: Pedersen commitments and range proofs.
+//! - [`commitment`]: Pedersen commitments and range proofs.
 //!
 //! # Data flow
 //! ```text

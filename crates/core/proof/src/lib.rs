@@ -3,7 +3,7 @@
 //! - [`merkle`]: RFC 6962 trees (SHA-256) over transactions, receipts, record versions and headers.
 //! - [`state`]: the indexed Merkle trees (BLAKE3) that commit to every row of the ledger. [`path`]
 //!   is the Merkle path from one row to the state root of a header.
-//! - [`trust`]: the light client, which starts from a genesis and verifies signed headers.
+//! - [`light_client`]: starts from a genesis and verifies signed headers.
 //! - [`proof`] and [`ranges`]: the proofs that a node produces and a verifier checks. [`statement`]
 //!   describes the proven fact, [`file`](mod@file) is the JSON format, and [`error`] lists the
 //!   verification errors.

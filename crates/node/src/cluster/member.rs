@@ -248,7 +248,7 @@ pub(crate) fn start_member(
     let transport_key = TransportKey::read(&data::transport_key_path(&dir))
         .map_err(|error| StartError::Member(error.to_string()))?;
     let raft_runtime = runtime("kanjo-engine", 1)?;
-    let transport_runtime = runtime("kanjo-links", 2)?;
+    let transport_runtime = runtime("kanjo-transport", 2)?;
     let router = Arc::new(Router::default());
     let own = newest.member(me).map(|member| member.certificate.address.clone());
     let listen = match options.peer_listen {

@@ -7,8 +7,9 @@
 //!                                              ▼
 //!                                         the payee's terminal ──▶ its state machine and journal
 //! ```
-//! - [`arrangement`]: the configuration: participants, addresses, keys and currency.
-//! - [`desk`]: a deterministic, event-sourced state machine on top of [`kanjo_netting::terminal`].
+//! - [`config`]: the configuration: participants, addresses, keys and currency.
+//! - [`state_machine`]: a deterministic, event-sourced state machine on top of
+//!   [`kanjo_netting::terminal`].
 //! - [`journal`]: the write-ahead log of its events.
 //! - [`rounds`]: participation in netting rounds on a [`ledger`], subject to the bank's limits
 //!   ([`limits`]).

@@ -32,13 +32,19 @@ pub struct RingArgs {
     #[arg(long)]
     plain: bool,
     /// Id of a ring in which each bank's successor is set manually. Use the same id at every bank.
-    #[arg(long, value_name = "N", requires = "place")]
+    #[arg(long, value_name = "N", requires = "successor")]
     id: Option<u64>,
     /// With --id: the next bank in the ring.
-    #[arg(long, value_name = "BANK", group = "place", requires = "id")]
+    #[arg(long, value_name = "BANK", group = "successor", requires = "id")]
     next: Option<String>,
     /// With --id and --plain: this bank is the last one.
-    #[arg(long, group = "place", requires = "id", requires = "plain", conflicts_with = "begin")]
+    #[arg(
+        long,
+        group = "successor",
+        requires = "id",
+        requires = "plain",
+        conflicts_with = "begin"
+    )]
     last: bool,
     /// With --id: this bank starts the ring. Run this command after those of all other banks.
     #[arg(long, requires = "id")]

@@ -13,7 +13,7 @@
 //!
 //! # Invariants
 //! - No I/O and no timers; randomness is an argument. A message that arrives before its
-//!   prerequisites is rejected as [early](CircuitError::Early) and must be resent.
+//!   prerequisites is rejected as [early](RingSessionError::Early) and must be resent.
 //! - Duplicate messages have no effect.
 
 use crate::obligation::Party;

@@ -13,7 +13,8 @@
 //!
 //! # Invariants
 //! - Only definitions are read, as of one height, and never the rows of a table.
-//! - Object identifiers ([`oid`]) are derived from numbers and names on the ledger, so they are the
+//! - Object identifiers ([`tables::oid`]) are derived from numbers and names on the ledger, so they
+//!   are the
 //!   same on every node and across restarts.
 //! - Every query terminates: its steps and memory are bounded, and it polls for cancellation.
 

@@ -8,7 +8,7 @@
 //!     │                  ├─ kanjo verify ──┐
 //!     │                  └─ node, queried ─┴▶ outcome.rs: refused, found, healed, missed, …
 //!     ├─ forger.rs    deliberately modified blocks with valid checksums
-//!     ├─ rollback.rs     rollback to older copies, which the files alone cannot reveal
+//!     ├─ rollback.rs  rollback to older copies, which the files alone cannot reveal
 //!     └─ proofs.rs    flips in every byte of a proof, and deliberately forged proofs
 //! ```
 

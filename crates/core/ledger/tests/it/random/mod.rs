@@ -1,8 +1,8 @@
 //! Generator of random histories that cover the ledger's money and administrative operations.
 //!
 //! A plan describes an operation only roughly. The details are filled in at execution time
-//! ([`make`]) from the current state: which pending payments are open, who holds a role, and which
-//! transactions can be reversed.
+//! ([`operations`]) from the current state: which pending payments are open, who holds a role, and
+//! which transactions can be reversed.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod actions;
