@@ -61,25 +61,14 @@ pub fn run_suites(only: Option<Suite>) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::lint::rust_files;
     use crate::process::workspace_root;
-    use std::path::{Path, PathBuf};
-
-    fn rust_files(dir: &Path, files: &mut Vec<PathBuf>) {
-        for entry in std::fs::read_dir(dir).unwrap() {
-            let path = entry.unwrap().path();
-            if path.is_dir() && !path.ends_with("target") && !path.ends_with("node_modules") {
-                rust_files(&path, files);
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
-                files.push(path);
-            }
-        }
-    }
 
     #[test]
     fn every_slow_test_is_selected_by_its_suite() {
         let mut files = Vec::new();
         for dir in ["bin", "crates", "testing"] {
-            rust_files(&workspace_root().join(dir), &mut files);
+            files.extend(rust_files(&workspace_root().join(dir)).unwrap());
         }
         let mut selected = Vec::new();
         for file in files {

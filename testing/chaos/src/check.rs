@@ -82,7 +82,7 @@ impl<'a> HistoryClient<'a> {
         &self,
         history_log: &ClientHistory,
     ) -> (Violations, BTreeMap<TransactionId, Inclusion>) {
-        let mut findings = Violations::default();
+        let mut violations = Violations::default();
         let mut unknown = BTreeMap::new();
         let chunk_size = history_log.sent.len().div_ceil(THREADS).max(1);
         std::thread::scope(|scope| {
@@ -92,44 +92,44 @@ impl<'a> HistoryClient<'a> {
             for thread in threads {
                 match thread.join() {
                     Ok((some, recorded)) => {
-                        findings.merge(some);
+                        violations.merge(some);
                         unknown.extend(recorded);
                     }
-                    Err(_) => findings.add("check", "a thread panicked".to_owned()),
+                    Err(_) => violations.add("check", "a thread panicked".to_owned()),
                 }
             }
         });
-        (findings, unknown)
+        (violations, unknown)
     }
 
     fn check_chunk(
         &self,
         sent: &[crate::load::SentPayment],
     ) -> (Violations, BTreeMap<TransactionId, Inclusion>) {
-        let (mut findings, mut unknown) = (Violations::default(), BTreeMap::new());
+        let (mut violations, mut unknown) = (Violations::default(), BTreeMap::new());
         let name = self.name;
         for one in sent {
             let id = one.id;
             match (self.find(id), &one.outcome) {
-                (Err(error), _) => findings.add("no response", format!("{name}, {id}: {error}")),
+                (Err(error), _) => violations.add("no response", format!("{name}, {id}: {error}")),
                 (Ok(Lookup::Recorded(inclusion)), ClientOutcome::Recorded(acknowledged))
                     if inclusion == *acknowledged => {}
                 (Ok(Lookup::Recorded(inclusion)), ClientOutcome::Recorded(acknowledged)) => {
                     let what = format!(
                         "{name}, {id}: {inclusion:?}, but the client received {acknowledged:?}"
                     );
-                    findings.add("acknowledgement mismatch", what);
+                    violations.add("acknowledgement mismatch", what);
                 }
                 (Ok(Lookup::Missing), ClientOutcome::Recorded(acknowledged)) => {
                     let what =
                         format!("{name} does not have {id}, acknowledged as {acknowledged:?}");
-                    findings.add("ACKNOWLEDGED AND LOST", what);
+                    violations.add("ACKNOWLEDGED AND LOST", what);
                 }
                 (Ok(Lookup::Recorded(inclusion)), ClientOutcome::Refused(code)) => {
                     unknown.insert(id, inclusion);
                     let what =
                         format!("{name}, {id}: {inclusion:?}, but the client received '{code}'");
-                    findings.add("refused but recorded", what);
+                    violations.add("refused but recorded", what);
                 }
                 (Ok(Lookup::Recorded(inclusion)), ClientOutcome::Unknown(_)) => {
                     unknown.insert(id, inclusion);
@@ -137,7 +137,7 @@ impl<'a> HistoryClient<'a> {
                 (Ok(Lookup::Missing), ClientOutcome::Refused(_) | ClientOutcome::Unknown(_)) => {}
             }
         }
-        (findings, unknown)
+        (violations, unknown)
     }
 
     /// Returns the hashes of all blocks up to height `to`, oldest first.
@@ -197,7 +197,7 @@ pub(crate) fn check(
     cluster: &Cluster,
     accounts: &Accounts,
     history_log: &ClientHistory,
-    findings: &mut Violations,
+    violations: &mut Violations,
 ) -> Result<CheckStats, HarnessError> {
     let executors: Vec<_> = cluster.nodes.iter().filter(|node| node.member.is_executor()).collect();
     let height = cluster.heights().into_iter().flatten().min().unwrap_or(0);
@@ -207,9 +207,9 @@ pub(crate) fn check(
         let reader = HistoryClient::connect(node.member.name(), node.member.api())?;
         wait_for_index(&reader, history_log);
         let (found, unknown) = reader.check_payments(history_log);
-        findings.merge(found);
+        violations.merge(found);
         if recorded.get_or_insert_with(|| unknown.clone()) != &unknown {
-            findings.add(
+            violations.add(
                 "replicas differ",
                 format!("{} disagrees on the payments with unknown outcome", node.member.name()),
             );
@@ -217,10 +217,10 @@ pub(crate) fn check(
         let own = reader.history(height).map_err(|error| HarnessError::new("blocks", error))?;
         if own.len() as u64 != height + 1 {
             let what = format!("{} lists {} blocks up to {height}", node.member.name(), own.len());
-            findings.add("history", what);
+            violations.add("history", what);
         }
         if history.get_or_insert_with(|| own.clone()) != &own {
-            findings
+            violations
                 .add("DIVERGENT HISTORIES", format!("{} has different blocks", node.member.name()));
         }
     }
@@ -239,7 +239,7 @@ pub(crate) fn check(
         balances(
             &HistoryClient::connect(node.member.name(), node.member.api())?,
             &expected,
-            findings,
+            violations,
         );
     }
     if let Some(node) = executors.first() {
@@ -247,7 +247,7 @@ pub(crate) fn check(
             &HistoryClient::connect(node.member.name(), node.member.api())?,
             height,
             &expected,
-            findings,
+            violations,
         );
     }
     Ok(CheckStats { height, unknown_recorded: recorded.len() as u64 })
@@ -266,7 +266,7 @@ fn wait_for_index(reader: &HistoryClient<'_>, history_log: &ClientHistory) {
     }
 }
 
-fn balances(reader: &HistoryClient<'_>, expected: &ExpectedState, findings: &mut Violations) {
+fn balances(reader: &HistoryClient<'_>, expected: &ExpectedState, violations: &mut Violations) {
     let name = reader.name;
     let mut sum = 0u128;
     for (wallet, held) in &expected.balances {
@@ -278,15 +278,15 @@ fn balances(reader: &HistoryClient<'_>, expected: &ExpectedState, findings: &mut
                 if balance != *held {
                     let what =
                         format!("{name}, {wallet}: {balance}, but the responses imply {held}");
-                    findings.add("BALANCE", what);
+                    violations.add("BALANCE", what);
                 }
             }
-            Err(error) => findings.add("no response", format!("{name}, {wallet}: {error}")),
+            Err(error) => violations.add("no response", format!("{name}, {wallet}: {error}")),
         }
     }
     let all = INITIAL_BALANCE.saturating_mul(expected.balances.len() as u128);
     if sum != all {
-        findings.add("SUM", format!("{name} holds {sum} in all wallets, but {all} were paid in"));
+        violations.add("SUM", format!("{name} holds {sum} in all wallets, but {all} were paid in"));
     }
 }
 
@@ -295,7 +295,7 @@ fn check_exactly_once(
     reader: &HistoryClient<'_>,
     height: u64,
     expected: &ExpectedState,
-    findings: &mut Violations,
+    violations: &mut Violations,
 ) {
     let mut seen_ids = BTreeSet::new();
     for height in 1..=height {
@@ -303,15 +303,15 @@ fn check_exactly_once(
             Ok(block) => {
                 for id in block.transactions {
                     if !seen_ids.insert(id) {
-                        findings.add("TWICE", format!("{id}, again at height {height}"));
+                        violations.add("TWICE", format!("{id}, again at height {height}"));
                     }
                 }
             }
-            Err(error) => findings.add("no response", format!("block {height}: {error}")),
+            Err(error) => violations.add("no response", format!("block {height}: {error}")),
         }
     }
     let lost = expected.payments.difference(&seen_ids).count();
     if lost > 0 {
-        findings.add("ACKNOWLEDGED AND LOST", format!("{lost} payments are in no block"));
+        violations.add("ACKNOWLEDGED AND LOST", format!("{lost} payments are in no block"));
     }
 }

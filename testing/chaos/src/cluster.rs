@@ -57,7 +57,7 @@ pub(crate) struct Cluster {
     pub(crate) genesis: Genesis,
     home: PathBuf,
     /// Unexpected exits and other supervision failures.
-    pub(crate) findings: Vec<String>,
+    pub(crate) violations: Vec<String>,
     /// Number of sentinel exits caused by a full disk.
     pub(crate) full_disk_exits: u32,
 }
@@ -93,7 +93,7 @@ impl Cluster {
             nodes.push(Node { member, node, sentinel, disk: None, is_full: false });
         }
         let home = dir.join("home");
-        Ok(Self { nodes, network, genesis, home, findings: Vec::new(), full_disk_exits: 0 })
+        Ok(Self { nodes, network, genesis, home, violations: Vec::new(), full_disk_exits: 0 })
     }
 
     /// Moves each node's directory to its own resizable file system.
@@ -173,7 +173,7 @@ impl Cluster {
                 let output: String =
                     std::iter::from_fn(|| process.next_line(RESTART_AFTER)).collect();
                 let (name, tail) = (process.name(), node.tail(component));
-                self.findings
+                self.violations
                     .push(format!("{name} exited unexpectedly: {status}\n{tail}    {output}"));
             }
         }
@@ -185,7 +185,7 @@ impl Cluster {
         {
             desired.restart_at = None;
             if let Err(error) = node.member.start(component) {
-                self.findings.push(error.message);
+                self.violations.push(error.message);
             }
         }
     }
@@ -306,7 +306,7 @@ impl Cluster {
                 if let Some(mut process) = node.member.process(component).take()
                     && let Err(error) = process.stop(STOP_TIMEOUT)
                 {
-                    self.findings.push(format!("{}\n{}", error.message, node.tail(component)));
+                    self.violations.push(format!("{}\n{}", error.message, node.tail(component)));
                 }
             }
         }

@@ -1,6 +1,7 @@
 //! The kinds of fault, and the order in which they are injected.
 
 use kanjo_store::faults::SeededRng;
+use kanjo_types::invariant::narrow;
 use serde::Serialize;
 
 /// A kind of fault.
@@ -12,7 +13,7 @@ pub enum Fault {
     /// SIGKILL of the leader.
     KillLeader,
     /// Repeated SIGKILL of a node while it restarts.
-    KillAgain,
+    KillRepeatedly,
     /// SIGKILL of a node and its sentinel.
     KillBoth,
     /// SIGSTOP of the leader, then SIGCONT.
@@ -34,9 +35,9 @@ pub enum Fault {
     /// SIGSTOP of a sentinel, then SIGCONT.
     PauseSentinel,
     /// The leader's connections are closed, and new ones are refused.
-    CutLeader,
+    PartitionLeader,
     /// A follower's connections are closed, and new ones are refused.
-    CutFollower,
+    PartitionFollower,
     /// All traffic to and from the leader stalls, while connections stay open.
     StallLeader,
     /// The leader's outgoing traffic stalls.
@@ -45,9 +46,9 @@ pub enum Fault {
     DeafLeader,
     /// Partial partition: a follower and the leader cannot reach each other, but both reach the
     /// rest.
-    CutPair,
+    PartitionPair,
     /// A partition in which no side has a majority.
-    Halves,
+    SplitBrain,
     /// All traffic to and from one node is delayed.
     Slow,
     /// Connections are reset repeatedly.
@@ -55,9 +56,9 @@ pub enum Fault {
     /// Bits are repeatedly flipped in transit.
     Corrupt,
     /// A follower's disk is full.
-    FullFollower,
+    DiskFullFollower,
     /// The leader's disk is full.
-    FullLeader,
+    DiskFullLeader,
 }
 
 /// A group of faults, as selected with `--faults`.
@@ -78,7 +79,7 @@ impl Fault {
     pub const ALL: [(FaultGroup, Self); 25] = [
         (FaultGroup::Kill, Self::KillFollower),
         (FaultGroup::Kill, Self::KillLeader),
-        (FaultGroup::Kill, Self::KillAgain),
+        (FaultGroup::Kill, Self::KillRepeatedly),
         (FaultGroup::Kill, Self::KillBoth),
         (FaultGroup::Kill, Self::PauseLeader),
         (FaultGroup::Kill, Self::PauseFollower),
@@ -89,18 +90,18 @@ impl Fault {
         (FaultGroup::Sentinel, Self::KillSentinel),
         (FaultGroup::Sentinel, Self::KillLeadersSentinel),
         (FaultGroup::Sentinel, Self::PauseSentinel),
-        (FaultGroup::Partition, Self::CutLeader),
-        (FaultGroup::Partition, Self::CutFollower),
+        (FaultGroup::Partition, Self::PartitionLeader),
+        (FaultGroup::Partition, Self::PartitionFollower),
         (FaultGroup::Partition, Self::StallLeader),
         (FaultGroup::Partition, Self::MuteLeader),
         (FaultGroup::Partition, Self::DeafLeader),
-        (FaultGroup::Partition, Self::CutPair),
-        (FaultGroup::Partition, Self::Halves),
+        (FaultGroup::Partition, Self::PartitionPair),
+        (FaultGroup::Partition, Self::SplitBrain),
         (FaultGroup::Partition, Self::Slow),
         (FaultGroup::Partition, Self::Resets),
         (FaultGroup::Partition, Self::Corrupt),
-        (FaultGroup::Disk, Self::FullFollower),
-        (FaultGroup::Disk, Self::FullLeader),
+        (FaultGroup::Disk, Self::DiskFullFollower),
+        (FaultGroup::Disk, Self::DiskFullLeader),
     ];
 
     /// Returns the name used in JSON and with `--only`.
@@ -119,17 +120,17 @@ impl Fault {
             Self::KillLeader
                 | Self::PauseLeader
                 | Self::KillLeadersSentinel
-                | Self::CutLeader
+                | Self::PartitionLeader
                 | Self::StallLeader
                 | Self::MuteLeader
                 | Self::DeafLeader
-                | Self::FullLeader
+                | Self::DiskFullLeader
         )
     }
 
     /// Returns whether a majority stays available during the fault.
     pub(crate) fn leaves_majority(self) -> bool {
-        !matches!(self, Self::KillAll | Self::KillEverything | Self::Halves)
+        !matches!(self, Self::KillAll | Self::KillEverything | Self::SplitBrain)
     }
 
     /// Returns whether a cluster of `nodes` is large enough for the fault.
@@ -163,7 +164,8 @@ impl FaultSequence {
         if !self.is_shuffled {
             return self.remaining.pop();
         }
-        let index = usize::try_from(rng.below(self.remaining.len() as u64)).unwrap_or(0);
+        let index: usize =
+            narrow(rng.below(self.remaining.len() as u64), "the random number is below its bound");
         (index < self.remaining.len()).then(|| self.remaining.swap_remove(index))
     }
 }

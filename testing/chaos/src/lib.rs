@@ -77,19 +77,19 @@ pub struct Report {
     pub height: u64,
     /// Longest gap between acknowledged payments while a majority was available, and when it began,
     /// in milliseconds.
-    pub longest_with_majority_ms: (u64, u64),
+    pub longest_gap_with_majority_ms: (u64, u64),
     /// Longest such gap that overlaps a period without a majority, and when it began.
-    pub longest_without_majority_ms: (u64, u64),
+    pub longest_gap_without_majority_ms: (u64, u64),
     /// Longest time from the end of a fault until all nodes were voting again.
     pub longest_recovery_ms: u64,
     /// Number of full-disk faults that the node reported in its status.
-    pub said_full: u64,
+    pub storage_full_reported: u64,
     /// Number of sentinel exits caused by a full disk.
-    pub sentinels_ended_full: u32,
+    pub sentinel_exits_on_full_disk: u32,
     /// Number of in-memory rollbacks of uncommitted blocks.
-    pub taken_back: u64,
+    pub rollbacks: u64,
     /// Faults that this machine could not inject, with the reason.
     pub not_run: Vec<String>,
     /// Invariant violations.
-    pub findings: Vec<String>,
+    pub violations: Vec<String>,
 }

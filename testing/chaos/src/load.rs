@@ -133,7 +133,7 @@ impl Accounts {
     /// Generates a payment with one to four legs. One in sixteen exceeds the payer's balance.
     fn payment(&self, rng: &mut SeededRng) -> Option<Payment> {
         let from = self.pick(rng)?;
-        let is_too_much = rng.below(16) == 0;
+        let is_excessive = rng.below(16) == 0;
         let legs = if rng.below(8) == 0 { 4 } else { 1 };
         let mut draft = TransactionBuilder::new(self.chain, from.user).valid_for(VALID_FOR);
         let mut transfers = Vec::new();
@@ -144,7 +144,7 @@ impl Accounts {
                 continue;
             }
             let amount =
-                if is_too_much { EXCESSIVE_AMOUNT } else { u128::from(leg + rng.below(500)) };
+                if is_excessive { EXCESSIVE_AMOUNT } else { u128::from(leg + rng.below(500)) };
             draft = draft.operation(Operation::Transfer {
                 token: TOKEN,
                 from: from.wallet,

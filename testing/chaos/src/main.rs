@@ -99,17 +99,17 @@ fn show(report: &Report) {
     println!("  faults                 {:?}", report.faults);
     let gap = |(gap_ms, at_ms): (u64, u64)| format!("{gap_ms} ms (at {} s)", at_ms / 1_000);
     println!("  longest time without an acknowledged payment");
-    println!("    with a majority      {}", gap(report.longest_with_majority_ms));
-    println!("    without              {}", gap(report.longest_without_majority_ms));
+    println!("    with a majority      {}", gap(report.longest_gap_with_majority_ms));
+    println!("    without              {}", gap(report.longest_gap_without_majority_ms));
     println!("  longest recovery       {} ms", report.longest_recovery_ms);
     println!(
         "  full disks             reported {}, sentinel exits {}",
-        report.said_full, report.sentinels_ended_full
+        report.storage_full_reported, report.sentinel_exits_on_full_disk
     );
-    println!("  in-memory rollbacks    {}", report.taken_back);
+    println!("  in-memory rollbacks    {}", report.rollbacks);
     report.not_run.iter().for_each(|what| println!("  NOT RUN {what}"));
-    report.findings.iter().for_each(|what| println!("  ✗ {what}"));
-    if report.findings.is_empty() {
+    report.violations.iter().for_each(|what| println!("  ✗ {what}"));
+    if report.violations.is_empty() {
         println!("  ✓ every acknowledged payment is recorded exactly once on every executor");
     }
 }
@@ -124,7 +124,7 @@ fn main() -> ExitCode {
             } else {
                 show(&report);
             }
-            if report.findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+            if report.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
         Err(why) => {
             eprintln!("{why}");

@@ -11,6 +11,7 @@ use crate::load::{
 use crate::{HarnessError, Report};
 use kanjo::launch::{Binaries, Component};
 use kanjo_store::faults::SeededRng;
+use kanjo_types::invariant::narrow;
 use kanjo_types::membership::MemberStatus;
 use rustix::process::Signal;
 use std::path::Path;
@@ -61,14 +62,14 @@ pub struct Options {
 ///
 /// # Errors
 /// Fails if the cluster cannot be created or started, or if the final checks cannot run. Invariant
-/// violations are reported in [`Report::findings`].
+/// violations are reported in [`Report::violations`].
 pub fn run(options: &Options) -> Result<Report, HarnessError> {
     let dir = tempfile::Builder::new().prefix("kanjo-chaos").tempdir();
     let dir = dir.map_err(|error| HarnessError::new("creating a temporary directory", error))?;
     let mut run = Run::start(options, dir.path())?;
     run.inject_all();
     let report = run.finish()?;
-    if options.keep_data || !report.findings.is_empty() {
+    if options.keep_data || !report.violations.is_empty() {
         eprintln!("logs and data: {}", dir.keep().display());
     }
     Ok(report)
@@ -82,7 +83,7 @@ struct Run<'a> {
     load: Option<LoadGenerator>,
     began: Instant,
     report: Report,
-    findings: Violations,
+    violations: Violations,
     /// Intervals without a majority, in milliseconds since the load began.
     no_majority: Vec<(u64, u64)>,
 }
@@ -97,7 +98,8 @@ impl<'a> Run<'a> {
             genesis_plan()?,
         )?;
         let mut report = Report { seed: options.seed, ..Report::default() };
-        let is_disk = |fault: &Fault| matches!(fault, Fault::FullFollower | Fault::FullLeader);
+        let is_disk =
+            |fault: &Fault| matches!(fault, Fault::DiskFullFollower | Fault::DiskFullLeader);
         if options.faults.iter().any(is_disk)
             && let Err(error) = cluster.mount_small_disks()
         {
@@ -114,7 +116,7 @@ impl<'a> Run<'a> {
         while !cluster.health_problems().is_empty() {
             if Instant::now() > deadline {
                 let mut wrong = cluster.health_problems();
-                wrong.append(&mut cluster.findings);
+                wrong.append(&mut cluster.violations);
                 return Err(HarnessError::new("the cluster did not start", wrong.join("\n")));
             }
             cluster.supervise();
@@ -135,7 +137,7 @@ impl<'a> Run<'a> {
             began: load.started_at(),
             load: Some(load),
             report,
-            findings: Violations::default(),
+            violations: Violations::default(),
             no_majority: Vec::new(),
         })
     }
@@ -181,7 +183,7 @@ impl<'a> Run<'a> {
     }
 
     fn random_index(&mut self, below: usize) -> usize {
-        usize::try_from(self.rng.below(below as u64)).unwrap_or(0)
+        narrow::<usize, _>(self.rng.below(below as u64), "the random number is below its bound")
     }
 
     /// Injects faults one after another, waiting for recovery after each.
@@ -189,7 +191,7 @@ impl<'a> Run<'a> {
         let nodes = self.cluster.nodes.len();
         let has_small_disks = self.cluster.nodes.iter().all(|node| node.disk.is_some());
         let is_possible = |fault: &Fault| {
-            let needs_small_disk = matches!(fault, Fault::FullFollower | Fault::FullLeader);
+            let needs_small_disk = matches!(fault, Fault::DiskFullFollower | Fault::DiskFullLeader);
             fault.fits(nodes) && (has_small_disks || !needs_small_disk)
         };
         let kinds = self.options.faults.iter().copied().filter(is_possible).collect();
@@ -217,14 +219,14 @@ impl<'a> Run<'a> {
         if !is_healthy {
             let wrong = self.cluster.health_problems().join("; ");
             self.log(&format!("unhealthy after {after}: {wrong}"));
-            self.findings.add("UNHEALTHY", format!("60 s after {after}: {wrong}"));
+            self.violations.add("UNHEALTHY", format!("60 s after {after}: {wrong}"));
             return false;
         }
         let deadline = Instant::now() + RECOVERY_TIMEOUT;
         while self.load.as_ref().map_or(0, LoadGenerator::count) == paid {
             if Instant::now() > deadline {
                 self.log(&format!("after {after}, no payment in 60 s"));
-                self.findings.add("NO PAYMENTS", format!("in 60 s after {after}"));
+                self.violations.add("NO PAYMENTS", format!("in 60 s after {after}"));
                 return false;
             }
             self.wait(POLL_INTERVAL);
@@ -261,7 +263,7 @@ impl<'a> Run<'a> {
             Fault::KillSentinel | Fault::KillLeadersSentinel => {
                 self.kill(victim, &[Component::Sentinel], hold);
             }
-            Fault::KillAgain => self.kill_again(victim),
+            Fault::KillRepeatedly => self.kill_repeatedly(victim),
             Fault::KillAll => self.kill_all(&[Component::Node], hold / 4),
             Fault::KillEverything => {
                 self.kill_all(&[Component::Sentinel, Component::Node], hold / 4)
@@ -270,7 +272,7 @@ impl<'a> Run<'a> {
             Fault::PauseLeader | Fault::PauseFollower => self.pause(victim, Component::Node, hold),
             Fault::PauseSentinel => self.pause(victim, Component::Sentinel, hold),
             Fault::Leave => self.leave(victim, hold),
-            Fault::FullFollower | Fault::FullLeader => {
+            Fault::DiskFullFollower | Fault::DiskFullLeader => {
                 self.fill(victim, FULL_DISK_MIN + hold * 2);
             }
             _ => self.inject_network_fault(fault, victim, hold),
@@ -290,7 +292,7 @@ impl<'a> Run<'a> {
     }
 
     /// Kills a node repeatedly while it starts and catches up.
-    fn kill_again(&mut self, victim: usize) {
+    fn kill_repeatedly(&mut self, victim: usize) {
         for _ in 0..4 {
             self.cluster.kill(victim, Component::Node);
             let downtime = self.random_duration(0, 1_500);
@@ -335,7 +337,7 @@ impl<'a> Run<'a> {
             self.wait(hold);
             self.cluster.start(second, Component::Node);
         } else {
-            self.findings.add(
+            self.violations.add(
                 "NOT EJECTED",
                 format!("a killed member was still in the quorum after {EJECTED_WITHIN:?}"),
             );
@@ -355,7 +357,7 @@ impl<'a> Run<'a> {
         let has_ended =
             self.wait_until(within, |cluster| cluster.has_ended(victim, Component::Node));
         if !has_ended {
-            self.findings.add("NOT STOPPED", format!("{within:?} after SIGTERM"));
+            self.violations.add("NOT STOPPED", format!("{within:?} after SIGTERM"));
             self.cluster.kill(victim, Component::Node);
         }
         self.wait(hold);
@@ -394,7 +396,7 @@ impl<'a> Run<'a> {
             None if is_executor => self.log("  did not report storage_full"),
             None => {}
         }
-        self.report.said_full += u64::from(reported_after.is_some());
+        self.report.storage_full_reported += u64::from(reported_after.is_some());
         let leader = self.cluster.leader();
         let heights = self.cluster.heights();
         self.log(&format!("  heights {heights:?}, leader {leader:?}; restoring disk space"));
@@ -407,7 +409,7 @@ impl<'a> Run<'a> {
         let done = if full { disk.fill() } else { disk.restore() };
         node.is_full = full;
         if let Err(error) = done {
-            self.findings.add("disk", error.to_string());
+            self.violations.add("disk", error.to_string());
             return false;
         }
         true
@@ -421,7 +423,7 @@ impl<'a> Run<'a> {
         let leader = self.cluster.leader().unwrap_or(0);
         let network = &self.cluster.network;
         match fault {
-            Fault::CutLeader | Fault::CutFollower => {
+            Fault::PartitionLeader | Fault::PartitionFollower => {
                 others.iter().for_each(|other| network.partition(victim, *other));
             }
             Fault::StallLeader => others.iter().for_each(|other| {
@@ -430,8 +432,8 @@ impl<'a> Run<'a> {
             }),
             Fault::MuteLeader => others.iter().for_each(|other| network.stall(victim, *other)),
             Fault::DeafLeader => others.iter().for_each(|other| network.stall(*other, victim)),
-            Fault::CutPair => network.partition(victim, leader),
-            Fault::Halves => {
+            Fault::PartitionPair => network.partition(victim, leader),
+            Fault::SplitBrain => {
                 // The victim and one other node form one side. With an odd number of nodes, every
                 // node is isolated.
                 let with = others.first().copied().filter(|_| nodes.is_multiple_of(2));
@@ -501,22 +503,22 @@ impl<'a> Run<'a> {
             cluster.health_problems().is_empty() && is_same(cluster)
         }) {
             let (heights, wrong) = (self.cluster.heights(), self.cluster.health_problems());
-            self.findings.add("UNHEALTHY", format!("at the end: {heights:?}, {wrong:?}"));
+            self.violations.add("UNHEALTHY", format!("at the end: {heights:?}, {wrong:?}"));
         }
         self.compare()?;
-        let checked = check(&self.cluster, &self.accounts, &history, &mut self.findings)?;
+        let checked = check(&self.cluster, &self.accounts, &history, &mut self.violations)?;
         self.report.height = checked.height;
         self.report.unknown_recorded = checked.unknown_recorded;
         self.log("all payments checked");
         self.cluster.stop();
         self.verify()?;
         self.log("all data verified");
-        self.report.sentinels_ended_full = self.cluster.full_disk_exits;
-        self.report.taken_back = self.cluster.rollback_count();
-        self.log(&format!("blocks were rolled back {} times", self.report.taken_back));
-        let mut lines = std::mem::take(&mut self.findings).lines();
-        lines.append(&mut self.cluster.findings);
-        self.report.findings = lines;
+        self.report.sentinel_exits_on_full_disk = self.cluster.full_disk_exits;
+        self.report.rollbacks = self.cluster.rollback_count();
+        self.log(&format!("blocks were rolled back {} times", self.report.rollbacks));
+        let mut lines = std::mem::take(&mut self.violations).lines();
+        lines.append(&mut self.cluster.violations);
+        self.report.violations = lines;
         Ok(std::mem::take(&mut self.report))
     }
 
@@ -546,9 +548,9 @@ impl<'a> Run<'a> {
             let lacks_majority =
                 self.no_majority.iter().any(|(from, to)| *from < time && *to > before);
             let longest = if lacks_majority {
-                &mut report.longest_without_majority_ms
+                &mut report.longest_gap_without_majority_ms
             } else {
-                &mut report.longest_with_majority_ms
+                &mut report.longest_gap_with_majority_ms
             };
             if gap > longest.0 {
                 *longest = (gap, before);
@@ -561,7 +563,7 @@ impl<'a> Run<'a> {
         let (done, output) = self.cluster.run_cli(0, &["cluster", "compare"])?;
         let is_identical = output.get("identical").and_then(serde_json::Value::as_bool);
         if !done || is_identical != Some(true) {
-            self.findings.add("COMPARE", output.to_string());
+            self.violations.add("COMPARE", output.to_string());
         }
         Ok(())
     }
@@ -576,7 +578,7 @@ impl<'a> Run<'a> {
                 (node.member.name().to_owned(), node.member.dir.display().to_string());
             let (done, output) = self.cluster.run_cli(place, &["verify", "--data", &data])?;
             if !done {
-                self.findings.add("VERIFY", format!("{name}: {output}"));
+                self.violations.add("VERIFY", format!("{name}: {output}"));
             }
         }
         Ok(())

@@ -6,6 +6,7 @@ use kanjo_transport::frame::{
     Assembler, FrameDecoder, PLAINTEXT_MAX, RECORD_MAX, TAG_LEN, frame_head,
 };
 use kanjo_transport::wire::Item;
+use kanjo_types::invariant::narrow;
 
 /// Maximum message size in these targets.
 const MESSAGE_MAX: usize = 1 << 20;
@@ -65,7 +66,7 @@ fn drain_frames(
 
 /// Splits a message into frames, as a sender must.
 fn to_frames(message: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(message.len()).unwrap_or(u32::MAX);
+    let length: u32 = narrow(message.len(), "fuzz inputs are small");
     let plain = [&length.to_le_bytes(), message].concat();
     let frame = |piece: &[u8]| {
         let head = frame_head(piece.len() + TAG_LEN).unwrap_or_default();

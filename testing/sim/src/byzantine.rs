@@ -174,7 +174,7 @@ pub(crate) async fn run(member: Arc<Member>, behaviour: ByzantineBehaviour) {
 
 fn random_hash(rng: &SimRng) -> Hash {
     let mut bytes = [0; 32];
-    bytes.iter_mut().for_each(|byte| *byte = u8::try_from(rng.below(256)).unwrap_or(0));
+    bytes.iter_mut().for_each(|byte| *byte = rng.below_as(256));
     Hash(bytes)
 }
 
@@ -185,7 +185,7 @@ async fn forge(member: &Member) {
     let voter = if rng.below(2) == 0 { member.me } else { other };
     let (height, header) = (member.next_final() + rng.below(3), random_hash(rng));
     let mut signature = [0; 64];
-    signature.iter_mut().for_each(|byte| *byte = u8::try_from(rng.below(256)).unwrap_or(0));
+    signature.iter_mut().for_each(|byte| *byte = rng.below_as(256));
     let vote = Vote { voter, answer: random_hash(rng), signature };
     let vote = SignedVote { epoch: member.membership().epoch, height, header, vote };
     member.publish(Topic::Votes, &encode_votes(&[vote]));
@@ -195,7 +195,7 @@ async fn forge(member: &Member) {
         if let Some(leader_id) = forged.get_mut(8..10) {
             leader_id.copy_from_slice(&member.me.to_le_bytes());
         }
-        let at = usize::try_from(rng.between(56, 130)).unwrap_or(0);
+        let at = 56 + rng.below_as::<usize>(75);
         if let Some(byte) = forged.get_mut(at) {
             *byte ^= 1;
         }

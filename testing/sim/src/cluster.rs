@@ -2,12 +2,14 @@
 
 use crate::clients::Clients;
 use crate::context::{NodeSettings, SimContext};
+use crate::error::RequestError;
 use crate::fixtures;
 use crate::member::{self, ExitReason, ManagerMessage, Member};
 use crate::plan::{Fault, Plan};
 use crate::rng::SimRng;
 use crate::time::{clock_ms, ms, since_start, sleep, spawn, timeout};
 use kanjo_store::faults::FaultyDisk;
+use kanjo_types::invariant::narrow;
 use kanjo_types::membership::{MemberKind, MemberStatus, MembershipChange};
 use kanjo_types::{Hash, Operation};
 use std::collections::BTreeSet;
@@ -31,7 +33,7 @@ struct Node {
     /// When the node loses power, if its disk is set to fail mid-write.
     dies_at: Option<Duration>,
     /// Signals completion while the node is leaving the quorum.
-    leave_result: Option<oneshot::Receiver<Result<(), String>>>,
+    leave_result: Option<oneshot::Receiver<Result<(), RequestError>>>,
     /// Whether the node hit a fatal error and must not be restarted.
     failed: bool,
     failed_starts: u32,
@@ -283,7 +285,7 @@ impl Cluster {
 
     /// Has the governors admit a new node, which starts with an empty disk.
     fn admit(&mut self) {
-        let number = u16::try_from(self.nodes.len()).unwrap_or(u16::MAX);
+        let number: u16 = narrow(self.nodes.len(), "a simulated cluster is small");
         let Some(clients) = self.clients.clone().filter(|_| self.admitted < 2) else { return };
         // Member numbers are assigned in order of admission, so admit one node at a time.
         let members = self.sim.checker.membership().map_or(0, |known| known.members.len());

@@ -34,7 +34,7 @@ impl InjectedBug {
         (Self::GuardOff, "guard-off"),
         (Self::QuorumOfOne, "quorum-of-one"),
         (Self::AcknowledgeEarly, "acknowledge-early"),
-        (Self::NoRollback, "no-rewind"),
+        (Self::NoRollback, "no-rollback"),
     ];
 }
 

@@ -26,6 +26,7 @@ pub mod clients;
 pub mod cluster;
 pub mod context;
 mod equivocator;
+pub mod error;
 pub mod fixtures;
 mod gateway;
 pub mod member;

@@ -1,4 +1,4 @@
-//! Command line of the simulator: `kanjo-sim --seeds N [--seed S] [--broken BUG] [--json]`.
+//! Command line of the simulator: `kanjo-sim --seeds N [--seed S] [--inject-bug BUG] [--json]`.
 
 use clap::Parser;
 use kanjo_sim::{InjectedBug, Options, Report, simulate};
@@ -18,12 +18,12 @@ struct Arguments {
     /// Duration of the fault phase in simulated milliseconds (default: derived from the seed).
     #[arg(long)]
     faults_ms: Option<u64>,
-    /// Inject a deliberate bug: guard-off, quorum-of-one, acknowledge-early or no-rewind.
+    /// Inject a deliberate bug: guard-off, quorum-of-one, acknowledge-early or no-rollback.
     #[arg(long)]
-    broken: Option<String>,
-    /// Run the scenario for --broken without the bug, as a control.
-    #[arg(long, requires = "broken")]
-    mended: bool,
+    inject_bug: Option<String>,
+    /// Run the scenario for --inject-bug without the bug, as a control.
+    #[arg(long, requires = "inject_bug")]
+    control: bool,
     /// Print events as they happen, to debug a run that does not finish.
     #[arg(long)]
     live: bool,
@@ -42,7 +42,7 @@ fn show(report: &Report, arguments: &Arguments, millis: u128) {
     if arguments.json {
         let value = serde_json::json!({
             "seed": report.seed,
-            "findings": report.violations,
+            "violations": report.violations,
             "plan": format!("{:?}", report.plan),
             "events": report.events,
             "hash": report.hash.to_string(),
@@ -60,7 +60,8 @@ fn show(report: &Report, arguments: &Arguments, millis: u128) {
         return println!("{value}");
     }
     println!(
-        "seed {:>6}: {:>4} heights, {:>4} acknowledged, epoch {:>2}, {:>5} ms simulated, recovery {:>5} ms, {millis} ms, {}",
+        "seed {:>6}: {:>4} heights, {:>4} acknowledged, epoch {:>2}, {:>5} ms simulated, \
+            recovery {:>5} ms, {millis} ms, {}",
         report.seed,
         report.heights,
         report.acknowledged,
@@ -84,18 +85,18 @@ fn main() -> ExitCode {
         let show = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
         show.without_time().with_ansi(false).init();
     }
-    let broken = match &arguments.broken {
+    let injected_bug = match &arguments.inject_bug {
         None => None,
         Some(name) => match InjectedBug::ALL.iter().find(|(_, known)| known == name) {
-            Some((broken, _)) => Some(*broken),
+            Some((bug, _)) => Some(*bug),
             None => {
-                eprintln!("unknown bug '{name}' for --broken");
+                eprintln!("unknown bug '{name}' for --inject-bug");
                 return ExitCode::FAILURE;
             }
         },
     };
-    let Arguments { faults_ms, lines, live, mended, .. } = arguments;
-    let options = Options { injected_bug: broken, faults_ms, lines, live, is_control: mended };
+    let Arguments { faults_ms, lines, live, control, .. } = arguments;
+    let options = Options { injected_bug, faults_ms, lines, live, is_control: control };
     let begin = Instant::now();
     let (mut failed_seeds, mut acknowledged, mut heights) = (Vec::new(), 0u64, 0u64);
     for seed in arguments.seed..arguments.seed.saturating_add(arguments.seeds) {

@@ -175,7 +175,7 @@ impl Net {
             let answer = member.handle_request(from, topic, body).await;
             let Some(delay) = self.delay(to, from) else { return std::future::pending().await };
             sleep(delay).await;
-            answer.map_err(BusError::Refused)
+            answer.map_err(|error| BusError::Refused(error.to_string()))
         };
         timeout(ttl, call).await.unwrap_or(Err(BusError::Timeout))
     }

@@ -4,6 +4,7 @@ use crate::byzantine::ByzantineBehaviour;
 use crate::context::{InjectedBug, NodeSettings};
 use crate::net::NetworkConditions;
 use crate::rng::SimRng;
+use kanjo_types::invariant::narrow;
 use kanjo_types::membership::MemberKind;
 
 /// A kind of fault.
@@ -89,12 +90,12 @@ impl Plan {
             Some(_) => None,
             None => byzantine,
         };
-        let number = u16::try_from(rng.below(3)).unwrap_or(0);
+        let number: u16 = rng.below_as(3);
         let severity = rng.below(3);
         let network = NetworkConditions {
-            loss_ppm: u32::try_from(rng.below(30_000 * severity + 1)).unwrap_or(0),
-            duplicate_ppm: u32::try_from(rng.below(30_000 * severity + 1)).unwrap_or(0),
-            slow_ppm: u32::try_from(rng.below(100_000 * severity + 1)).unwrap_or(0),
+            loss_ppm: rng.below_as(30_000 * severity + 1),
+            duplicate_ppm: rng.below_as(30_000 * severity + 1),
+            slow_ppm: rng.below_as(100_000 * severity + 1),
             slow_max_us: rng.between(2_000, 60_000),
         };
         let mut faults: Vec<Fault> = Fault::ALL.into_iter().filter(|_| rng.below(2) == 0).collect();
@@ -130,8 +131,8 @@ impl Plan {
             .byzantine_node
             .filter(|(byzantine_node, _)| *byzantine_node == number)
             .map(|(_, byzantine)| byzantine);
-        let ahead = i64::try_from(rng.below(self.skew_ms * 2 + 1)).unwrap_or(0);
-        let skew_ms = ahead - i64::try_from(self.skew_ms).unwrap_or(0);
+        let ahead: i64 = rng.below_as(self.skew_ms * 2 + 1);
+        let skew_ms = ahead - narrow::<i64, _>(self.skew_ms, "the skew is small");
         NodeSettings { kind, skew_ms, byzantine }
     }
 }

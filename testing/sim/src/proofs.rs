@@ -1,5 +1,6 @@
 //! Builds wallet proofs from a replica as a node does, and verifies them as a client does.
 
+use crate::error::WalletProofError::{self, Missing};
 use crate::fixtures;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::table::{Row, Slot, Table};
@@ -21,10 +22,10 @@ impl ProofBuilder<'_> {
         kind: record::Table,
         table: &Table<R>,
         slot: Slot,
-    ) -> Result<ProvenLeaf, String> {
-        let leaf = table.leaf(slot).ok_or("a slot without a leaf")?;
+    ) -> Result<ProvenLeaf, WalletProofError> {
+        let leaf = table.leaf(slot).ok_or(Missing("the leaf of a slot"))?;
         let path = self.trees.path(kind, slot.partition, slot.slot, &table.leaf_group(slot));
-        let path = path.ok_or("a leaf without a path")?;
+        let path = path.ok_or(Missing("the path of a leaf"))?;
         Ok(ProvenLeaf { leaf, path })
     }
 
@@ -33,10 +34,12 @@ impl ProofBuilder<'_> {
         kind: record::Table,
         table: &Table<R>,
         slot: Slot,
-    ) -> Result<ProvenRow, String> {
+    ) -> Result<ProvenRow, WalletProofError> {
         let ProvenLeaf { leaf, path } = self.leaf(kind, table, slot)?;
-        let record =
-            self.records.get(&leaf.row).ok_or("a row version that no final block created")?;
+        let record = self
+            .records
+            .get(&leaf.row)
+            .ok_or(Missing("a final block that created a row version"))?;
         Ok(ProvenRow { record: record.clone(), next: leaf.next, path })
     }
 }
@@ -44,7 +47,7 @@ impl ProofBuilder<'_> {
 /// Builds the proof of an account's wallet and verifies it from the genesis.
 ///
 /// # Errors
-/// Returns a description of why the proof could not be built or verified.
+/// Fails if the proof cannot be built or verified.
 pub fn check_wallet(
     genesis: &Genesis,
     (ledger, trees): (&Ledger, &StateTree),
@@ -52,11 +55,11 @@ pub fn check_wallet(
     memberships: &[MembershipProof],
     records: &BTreeMap<Hash, Record>,
     account: u64,
-) -> Result<(), String> {
+) -> Result<(), WalletProofError> {
     use record::Table::{WalletStates, Wallets};
     let builder = ProofBuilder { trees, records };
-    let id = fixtures::wallet(genesis, account).ok_or("no such account")?;
-    let slot = ledger.wallets().find(&id).ok_or("the wallet is not in the ledger")?;
+    let id = fixtures::wallet(genesis, account).ok_or(Missing("the account"))?;
+    let slot = ledger.wallets().find(&id).ok_or(Missing("the wallet"))?;
     let table = ledger.states();
     let low = table.floor(RowKey::wallet_state(id, TokenId(0)).partition(), &(id, TokenId(0)));
     let mut states = Vec::new();
@@ -73,5 +76,7 @@ pub fn check_wallet(
     };
     let bundle = ProofBundle { memberships: memberships.to_vec(), proof: Proof::Wallet(proof) };
     let bytes = codec::to_bytes(&bundle);
-    kanjo_proof::check_bytes(&bytes, genesis).map(drop).map_err(|error| error.to_string())
+    kanjo_proof::check_bytes(&bytes, genesis)
+        .map(drop)
+        .map_err(|error| WalletProofError::Rejected(error.into()))
 }

@@ -1,6 +1,7 @@
 //! The seeded random number generator from which all randomness in a run derives.
 
 use kanjo_store::faults::SeededRng;
+use kanjo_types::invariant::narrow;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +33,12 @@ impl SimRng {
     #[must_use]
     pub fn below(&self, bound: u64) -> u64 {
         self.0.lock().below(bound)
+    }
+
+    /// Works like [`Self::below`] for a narrower type, which must hold every number below `bound`.
+    #[must_use]
+    pub fn below_as<T: TryFrom<u64>>(&self, bound: u64) -> T {
+        narrow(self.below(bound), "the type holds every number below the bound")
     }
 
     /// Returns a number in `min..=max`.

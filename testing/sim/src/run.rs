@@ -121,8 +121,8 @@ async fn run_scenario(seed: u64, options: Options) -> Report {
     let genesis = fixtures::genesis(plan.executors, plan.witnesses, plan.accounts);
     let trace = Arc::new(Trace::new(options.lines.unwrap_or(LINES_RETAINED), options.live));
     let checker = InvariantChecker::new(genesis.clone(), trace);
-    let broken = options.injected_bug.filter(|_| !options.is_control);
-    let sim = Arc::new(SimContext::new(genesis, checker, &rng, broken));
+    let injected_bug = options.injected_bug.filter(|_| !options.is_control);
+    let sim = Arc::new(SimContext::new(genesis, checker, &rng, injected_bug));
     sim.trace.record(format!("{plan:?}"));
     let mut cluster = Cluster::new(sim.clone(), plan.clone());
     let clients = Clients::start(&sim, plan.accounts, plan.accounts);

@@ -10,17 +10,18 @@ mod swtpm;
 pub use swtpm::Swtpm;
 
 use std::net::{Ipv4Addr, TcpListener};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU16, Ordering};
 
 /// Returns a free loopback port below the kernel's ephemeral range. An ephemeral port could be
 /// taken by an outgoing connection before the caller binds it.
 #[must_use]
 pub fn free_port() -> u16 {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
+    static NEXT: AtomicU16 = AtomicU16::new(0);
+    // Concurrent test processes start at different ports.
+    let [low, high, ..] = std::process::id().wrapping_mul(97).to_le_bytes();
+    let first = u16::from_le_bytes([low, high]);
     loop {
-        let next =
-            NEXT.fetch_add(1, Ordering::Relaxed).wrapping_add(std::process::id().wrapping_mul(97));
-        let port = u16::try_from(10_000 + next % 20_000).unwrap_or(10_000);
+        let port = 10_000 + NEXT.fetch_add(1, Ordering::Relaxed).wrapping_add(first) % 20_000;
         if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
             return port;
         }

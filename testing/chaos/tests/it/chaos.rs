@@ -27,8 +27,8 @@ fn a_paused_leader_rolls_back_uncommitted_blocks_in_memory() {
     let faults = vec![Fault::PauseLeader; 4];
     let hold_max = Duration::from_secs(8);
     let report = run(&Options { hold_max, ..options(faults) }).expect("a cluster");
-    assert!(report.findings.is_empty(), "{}", report.findings.join("\n"));
-    assert!(report.taken_back > 0, "{report:?}");
+    assert!(report.violations.is_empty(), "{}", report.violations.join("\n"));
+    assert!(report.rollbacks > 0, "{report:?}");
 }
 
 #[test]
@@ -38,13 +38,13 @@ fn acknowledged_payments_survive_kills_partitions_and_full_disks() {
         Fault::KillLeader,
         Fault::KillLeadersSentinel,
         Fault::MuteLeader,
-        Fault::FullLeader,
+        Fault::DiskFullLeader,
         Fault::KillEverything,
         Fault::Corrupt,
         Fault::Leave,
     ];
     let report = run(&options(faults.clone())).expect("a cluster");
-    assert!(report.findings.is_empty(), "{}", report.findings.join("\n"));
+    assert!(report.violations.is_empty(), "{}", report.violations.join("\n"));
     assert!(report.acknowledged > 0, "{report:?}");
     // If this machine cannot create small disks, that fault is reported as not run. All others must
     // have run.

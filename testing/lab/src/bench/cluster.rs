@@ -92,7 +92,7 @@ pub fn run(
 
     let clients = if args.all_to_one { vec![first] } else { all.clone() };
     let mut trial = ClusterRun { members: &members, clients, phases: Vec::new() };
-    let connections = usize::try_from(args.connections).unwrap_or(1);
+    let connections = args.connections;
     if shape.batch_size.is_some() {
         trial.run_phase("batches", &*requests, connections, None)?;
     } else {

@@ -74,7 +74,7 @@ impl PhaseResults {
         let payments = phase.payments;
         let us = |seconds| format::us_per_item(seconds, payments);
         let member = |(name, used): (&String, &CpuUsage)| {
-            json!({ "name": name, "node": us(used.node), "of_it_certificates": us(used.certificate),
+            json!({ "name": name, "node": us(used.node), "node_certificates": us(used.certificate),
                 "sentinel": us(used.sentinel) })
         };
         let total = self.sum(|used| format::sum(used.node, used.sentinel));

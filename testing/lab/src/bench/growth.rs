@@ -53,8 +53,8 @@ pub struct GrowthArgs {
     batch: Option<u64>,
     /// Connections, each with one request in flight.
     #[arg(long, value_name = "N", default_value_t = 16,
-        value_parser = clap::value_parser!(u64).range(1..=256))]
-    connections: u64,
+        value_parser = super::count(1, 256))]
+    connections: usize,
     /// Directory for the ledgers (default: a temporary directory).
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
@@ -142,7 +142,7 @@ impl<'a> Ledger<'a> {
         };
         Ok(Self {
             ctx,
-            connections: usize::try_from(args.connections).unwrap_or(1),
+            connections: args.connections,
             data: data.to_owned(),
             bench: Workload::new(&genesis, operator, &shape)?,
             node: node::start(data, &[])?,
@@ -320,7 +320,7 @@ impl SizeResult {
     fn to_json(&self) -> Value {
         json!({
             "accounts": self.accounts,
-            "payments_so_far": self.history,
+            "payments_total": self.history,
             "payments_measured": self.payments,
             "payments_per_second": self.per_second,
             "latency_ms": {

@@ -56,7 +56,7 @@ pub enum BenchCommand {
     Growth(growth::GrowthArgs),
     /// Compare decentralised netting (ring, masked ring, hidden round) with a central solver.
     #[command(after_help = "Example:\n  kanjo bench netting\n  \
-        kanjo bench netting --banks 32 --obligations 40000 --lost 3 --json\n\n\
+        kanjo bench netting --banks 32 --obligations 40000 --dropouts 3 --json\n\n\
         All banks are simulated on this machine's cores, without a network.\n\
         Obligations are signed by both banks before a round begins.")]
     Netting(netting::NettingArgs),
@@ -89,10 +89,10 @@ pub struct EmoneyArgs {
     file: Option<PathBuf>,
     /// Approximate number of payments per request.
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = to(65_536))]
-    frame: u64,
+    request_size: u64,
     /// Connections, each with one request in flight.
-    #[arg(long, value_name = "N", default_value_t = 4, value_parser = to(256))]
-    connections: u64,
+    #[arg(long, value_name = "N", default_value_t = 4, value_parser = count(1, 256))]
+    connections: usize,
     /// Number of receiving wallets.
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = to(8_000))]
     receivers: u64,
@@ -144,7 +144,7 @@ fn emoney(ctx: &Context, args: &EmoneyArgs) -> CliResult {
         payments: args.payments.unwrap_or(args.accounts),
         times: args.times,
         batch_size: args.batch.map(u64::from),
-        payments_per_request: args.frame,
+        payments_per_request: args.request_size,
         receivers: args.receivers,
     };
     if shape.payments > shape.accounts {
@@ -188,7 +188,7 @@ fn measure(
     let before = MetricsSample::fetch_from_child(&client, &node)?;
     let load_before = metrics::own_cpu();
     let bar = self::bar(ctx, "Payments", shape.total_payments());
-    let connections = usize::try_from(args.connections).unwrap_or(1);
+    let connections = args.connections;
     let sending = LoadOptions { clients: std::slice::from_ref(&client), connections, pace: None };
     let outcome = load::run(&sending, &*requests, &|answered| bar.set_position(answered.total));
     bar.finish_and_clear();

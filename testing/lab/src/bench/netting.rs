@@ -21,6 +21,7 @@ use kanjo_netting::obligation::{Saving, positions};
 use kanjo_netting::round::{Message, MessageError, Phase, Round, Timeouts};
 use kanjo_netting::{Obligation, Party, ring};
 use kanjo_types::codec;
+use kanjo_types::invariant::narrow;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 use serde_json::{Value, json};
@@ -40,16 +41,17 @@ pub struct NettingArgs {
         value_parser = clap::value_parser!(u16).range(2..=2_000))]
     banks: Vec<u16>,
     /// Number of obligations, one value for each value of --banks.
-    #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [1_000, 40_000, 1_000_000],
+    #[arg(long, value_name = "N", value_delimiter = ',',
+        default_values_t = [1_000, 40_000, 1_000_000],
         value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     obligations: Vec<u64>,
     /// Number of obligations to one bank that are signed as a batch.
     #[arg(long, value_name = "N", default_value_t = 10,
         value_parser = clap::value_parser!(u16).range(1..=10_000))]
-    together: u16,
+    batch: u16,
     /// Number of banks that drop out of a second round after posting what they owe.
     #[arg(long, value_name = "N", default_value_t = 1)]
-    lost: u16,
+    dropouts: u16,
 }
 
 /// Results for one netting protocol.
@@ -78,7 +80,8 @@ struct NettingResults {
 pub fn run(ctx: &Context, args: &NettingArgs) -> CliResult {
     if args.banks.len() != args.obligations.len() {
         return Err(CliError::usage(
-            "--banks and --obligations must have the same number of values, such as 4,32 and 1000,40000",
+            "--banks and --obligations must have the same number of values, \
+            such as 4,32 and 1000,40000",
         ));
     }
     let mut all = Vec::new();
@@ -116,7 +119,7 @@ fn measure(ctx: &Context, args: &NettingArgs, banks: u16, count: u64) -> CliResu
     // Fund each bank with exactly its net debit.
     let fund = |party| {
         let position = positions.get(&Party(party)).copied().unwrap_or(0);
-        u64::try_from(-position.min(0)).unwrap_or(u64::MAX)
+        narrow::<u64, _>(-position.min(0), "obligations are few and small")
     };
     let funds: Vec<u64> = (0..banks).map(fund).collect();
     let mut protocols = vec![measure_central(&obligations, &funds)?];
@@ -126,10 +129,10 @@ fn measure(ctx: &Context, args: &NettingArgs, banks: u16, count: u64) -> CliResu
     }
     let network = Banks::new(&funds)?;
     let signing = Instant::now();
-    sign(ctx, &network, &obligations, usize::from(args.together))?;
+    sign(ctx, &network, &obligations, usize::from(args.batch))?;
     let signed_per_second = per_second(count, signing.elapsed());
     protocols.push(measure_hidden_round(&network)?);
-    let recovery = measure_dropout(&network, args.lost)?;
+    let recovery = measure_dropout(&network, args.dropouts)?;
     let saving = Saving::of(&obligations);
     Ok(NettingResults { banks, obligations: count, saving, signed_per_second, protocols, recovery })
 }
@@ -261,7 +264,7 @@ impl NettingResults {
         );
         say!("  {} obligations per second signed by both banks", grouped(self.signed_per_second));
         let mut table = Table::new(&[
-            ("way", Align::Left),
+            ("protocol", Align::Left),
             ("steps", Align::Right),
             ("sent per bank", Align::Right),
             ("ms", Align::Right),
@@ -283,10 +286,10 @@ impl NettingResults {
     fn to_json(&self) -> Value {
         let protocol = |protocol: &ProtocolResult| {
             json!({
-                "way": protocol.name,
+                "protocol": protocol.name,
                 "steps": protocol.steps,
-                "bytes_a_bank": protocol.bytes_per_bank,
-                "us": u64::try_from(protocol.time.as_micros()).unwrap_or(u64::MAX),
+                "bytes_per_bank": protocol.bytes_per_bank,
+                "duration_us": u64::try_from(protocol.time.as_micros()).unwrap_or(u64::MAX),
             })
         };
         json!({
@@ -294,9 +297,9 @@ impl NettingResults {
             "obligations": self.obligations,
             "gross": self.saving.gross.to_string(),
             "net": self.saving.net.to_string(),
-            "efficiency_thousandths": self.saving.efficiency(),
+            "efficiency_permille": self.saving.efficiency(),
             "signed_per_second": self.signed_per_second,
-            "ways": self.protocols.iter().map(protocol).collect::<Vec<_>>(),
+            "protocols": self.protocols.iter().map(protocol).collect::<Vec<_>>(),
             "recovery_seconds": seconds(self.recovery),
         })
     }

@@ -56,7 +56,7 @@ impl NodeResults {
         &self,
         ctx: &Context,
         shape: &WorkloadConfig,
-        connections: u64,
+        connections: usize,
         data: Option<&Path>,
     ) -> CliResult {
         let sum_ok = self.received == shape.sum();
@@ -80,7 +80,7 @@ impl NodeResults {
         Err(CliError::new(if ctx.json { ALREADY_REPORTED } else { "bench" }, message))
     }
 
-    fn to_json(&self, shape: &WorkloadConfig, connections: u64, sum_ok: bool) -> Value {
+    fn to_json(&self, shape: &WorkloadConfig, connections: usize, sum_ok: bool) -> Value {
         let outcome = &self.outcome;
         let cpu: Map<String, Value> =
             self.cpu_us().into_iter().map(|(stage, us)| (stage, json!(us))).collect();
@@ -120,7 +120,7 @@ impl NodeResults {
         })
     }
 
-    fn print(&self, shape: &WorkloadConfig, connections: u64, sum_ok: bool, data: Option<&Path>) {
+    fn print(&self, shape: &WorkloadConfig, connections: usize, sum_ok: bool, data: Option<&Path>) {
         let outcome = &self.outcome;
         let rate = grouped(format::per_second(outcome.payments, outcome.elapsed));
         say!();

@@ -18,7 +18,7 @@ use kanjo::error::CliResult;
 pub enum DrillCommand {
     /// Repeat the 2016 e-money experiment of Sakura Internet and Tech Bureau, with node failures.
     #[command(after_help = "Example:\n  kanjo drill sakura --accounts 108000 --duration 60s\n  \
-        kanjo drill sakura --report docs/reports/sakura.md\n  \
+        kanjo drill sakura --report sakura.md\n  \
         kanjo drill sakura --only one --unpaced --report killed.md\n\n\
         Starts three nodes and a witness. N accounts hold 1 … N, and each pays its whole balance,\n\
         signed with its own key. The first pass spreads payments over all nodes; the second, on a\n\

@@ -1,4 +1,4 @@
-//! The report of `kanjo drill sakura`, as terminal output, JSON and Markdown for `docs/reports`.
+//! The report of `kanjo drill sakura`, as terminal output, JSON and Markdown.
 
 use super::common::DrillReport;
 use super::plot;
@@ -158,13 +158,13 @@ impl PassResult {
             "failed": self.outcome.failed,
             "seconds": seconds(self.outcome.elapsed),
             "per_second": self.average(),
-            "per_second_least": self.min_rate(),
-            "per_second_most": self.max_rate(),
+            "per_second_min": self.min_rate(),
+            "per_second_max": self.max_rate(),
             "per_second_before_degraded_after": [before, degraded, after],
             "p50_ms": us_to_ms(self.outcome.latency_at(0.5)),
             "p99_ms": us_to_ms(self.outcome.latency_at(0.99)),
-            "gone_seconds": seconds(self.outage_duration()),
-            "back_after_seconds": seconds(self.outage.recovery_time),
+            "offline_seconds": seconds(self.outage_duration()),
+            "recovery_seconds": seconds(self.outage.recovery_time),
             "received": self.received.iter().map(u128::to_string).collect::<Vec<_>>(),
             "expected": self.expected.to_string(),
             "state_root": self.tables.state_root,
@@ -185,7 +185,7 @@ pub struct Report {
     /// The pass selected with `--only`, if any.
     pub only: Option<&'static str>,
     /// Maximum number of in-flight requests.
-    pub connections: u64,
+    pub connections: usize,
     /// The result of each pass.
     pub passes: Vec<PassResult>,
 }
@@ -304,7 +304,7 @@ impl Report {
         });
         // If the nodes' tables differ, the drill fails before it writes a report.
         row("tables of all nodes", "identical", "", &|_| "identical".to_owned());
-        row("`kanjo verify` of the whole ledger", "", "", &|pass| word(pass.verified, "right"));
+        row("`kanjo verify` of the whole ledger", "", "", &|pass| word(pass.verified, "passed"));
         row("disk usage of all members", "", "", &|pass| bytes(pass.disk_bytes));
     }
 }

@@ -91,8 +91,8 @@ pub struct SakuraArgs {
     only: Option<PassKind>,
     /// Connections, each with one request in flight.
     #[arg(long, value_name = "N", default_value_t = 12,
-        value_parser = clap::value_parser!(u64).range(1..=256))]
-    connections: u64,
+        value_parser = crate::bench::count(1, 256))]
+    connections: usize,
     /// Write the report to FILE (Markdown), with a chart of each pass next to it.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
@@ -154,7 +154,8 @@ fn check_disk_space(accounts: u64, clusters: u64, free: u64) -> CliResult {
         "{} accounts need {needed} of disk space, but only {free} are free",
         grouped(accounts)
     );
-    let next = "use fewer --accounts, or another disk: set TMPDIR=DIR, or pass --data DIR to keep the data";
+    let next = "use fewer --accounts, or another disk: set TMPDIR=DIR, \
+            or pass --data DIR to keep the data";
     Err(CliError::new("disk", message).hint(next))
 }
 
@@ -259,7 +260,7 @@ impl PassRunner<'_> {
         // Accounts are generated in chunks, so requests are somewhat smaller than the nominal size.
         let each = requests.request(0)?.map_or(PAYMENTS_PER_REQUEST, |first| first.payments);
         let pace = schedule.rate.map(|rate| Pace { rate, each });
-        let connections = usize::try_from(args.connections).unwrap_or(1);
+        let connections = args.connections;
         let sending = LoadOptions { clients: &clients, connections, pace };
         let paid = bar(ctx, "Payments", schedule.accounts);
         let (heights, is_over) = (members.heights()?, AtomicBool::new(false));

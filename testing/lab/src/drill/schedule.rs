@@ -34,15 +34,17 @@ pub struct ScheduleArgs {
     outage: Option<u64>,
 }
 
+/// A duration that a drill cannot use.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected whole seconds from 1s to 1d, such as 60s or 6m")]
+struct InvalidDuration;
+
 /// Parses a duration into whole seconds. A bare number means seconds.
-fn parse_seconds(text: &str) -> Result<u64, String> {
-    let length = text
-        .parse()
-        .map(Duration::from_secs)
-        .or_else(|_| parse_duration(text))
-        .map_err(|error| error.to_string())?;
+fn parse_seconds(text: &str) -> Result<u64, InvalidDuration> {
+    let length = text.parse().map(Duration::from_secs).or_else(|_| parse_duration(text));
+    let length = length.map_err(|_| InvalidDuration)?;
     if length.subsec_nanos() > 0 || !(1..=LENGTH_S_MAX).contains(&length.as_secs()) {
-        return Err("expected whole seconds from 1s to 1d, such as 60s or 6m".to_owned());
+        return Err(InvalidDuration);
     }
     Ok(length.as_secs())
 }

@@ -36,8 +36,8 @@ fn the_batched_benchmark_on_a_cluster_conserves_money() {
 fn the_netting_benchmark_includes_the_hidden_round() {
     let dir = tempfile::tempdir().expect("a directory");
     let json = bench(dir.path(), &["netting", "--banks", "5", "--obligations", "60"]);
-    let ways = json["netting"][0]["ways"].as_array().expect("ways");
-    assert_eq!(ways.last().expect("one")["way"], "hidden round");
+    let protocols = json["netting"][0]["protocols"].as_array().expect("protocols");
+    assert_eq!(protocols.last().expect("one")["protocol"], "hidden round");
 }
 
 #[test]

@@ -14,15 +14,15 @@ const ATTACKS: [&str; 12] = [
     "oversized",
     "malformed",
     "slow",
-    "silent",
+    "idle",
     "signatures",
-    "look-ups",
-    "links",
+    "large-queries",
+    "cluster-port",
     "equivocate",
 ];
 
 fn texts<'a>(attack: &'a Value, field: &str) -> Vec<&'a str> {
-    let responses = attack["met"].as_array().expect("a list of responses").iter();
+    let responses = attack["responses"].as_array().expect("a list of responses").iter();
     responses.map(|one| one[field].as_str().expect("text")).collect()
 }
 
@@ -51,7 +51,7 @@ fn every_attack_is_refused_and_honest_payments_go_through() {
     }
     let responses = |name: &str| {
         let attack = attacks.iter().find(|attack| attack["name"] == name).expect("it is there");
-        texts(attack, "met")
+        texts(attack, "response")
     };
     assert!(responses("forge").contains(&"refused: bad_signature"), "{json:#}");
     assert!(responses("forge").contains(&"refused: invalid_keys"), "{json:#}");

@@ -47,7 +47,7 @@ fn no_change_of_files_blocks_or_proofs_goes_unnoticed() {
     ] {
         assert!(files.contains(file), "{file} is not among {files:?}");
     }
-    for outcome in ["refused_at_start", "found_by_verify", "healed", "without_effect"] {
+    for outcome in ["refused_at_start", "found_by_verify", "healed", "no_effect"] {
         assert!(sum(data, outcome) > 0, "{outcome}: {data:?}");
     }
     assert_eq!(sum(data, "flips"), data.len() as u64);
@@ -63,9 +63,9 @@ fn no_change_of_files_blocks_or_proofs_goes_unnoticed() {
     assert_eq!(sum(parts, "found"), sum(parts, "flips"));
 
     // The files alone cannot reveal a rollback to an older copy, but a retained proof can.
-    let older = items(&json["older_copies"]);
+    let older = items(&json["rollbacks"]);
     assert!(older.iter().any(|older| older["verify"].is_null() && older["start"].is_null()));
-    assert!(older.iter().all(|older| older["kept_proof"].is_string()), "{older:?}");
+    assert!(older.iter().all(|older| older["retained_proof"].is_string()), "{older:?}");
 
     let proofs = items(&json["proofs"]["bytes"]);
     assert_eq!(sum(proofs, "flips"), sum(proofs, "bytes"));

@@ -4,6 +4,7 @@
 use super::sequencer::SequencerMessage;
 use super::signer::SignRequest;
 use super::{Event, Member};
+use crate::error::RequestError;
 use crate::time::{Rt, ms, since_start, sleep, timeout};
 use bytes::Bytes;
 use kanjo_consensus::raft::{RaftNode, RaftStatus, Role};
@@ -36,7 +37,7 @@ pub(crate) enum ManagerMessage {
     Request {
         from: u16,
         body: Bytes,
-        reply: oneshot::Sender<Result<Bytes, String>>,
+        reply: oneshot::Sender<Result<Bytes, RequestError>>,
     },
     SubmitNotice(Notice),
     /// The membership changed.
@@ -44,7 +45,7 @@ pub(crate) enum ManagerMessage {
     /// Transfer leadership to another member, as is done when that member has more capacity.
     TransferLeadership(u16),
     /// Leave the quorum before a planned stop.
-    Leave(oneshot::Sender<Result<(), String>>),
+    Leave(oneshot::Sender<Result<(), RequestError>>),
     Stop,
 }
 
@@ -364,23 +365,21 @@ impl Manager {
         let _ = self.member.inboxes.sequencer.send(SequencerMessage::Notice(notice, statements));
     }
 
-    async fn sign(&self, epoch: u64, notice: &Notice) -> Result<NoticeSignature, String> {
+    async fn sign(&self, epoch: u64, notice: &Notice) -> Result<NoticeSignature, RequestError> {
         let (reply, answer) = oneshot::channel();
         let asked = SignRequest::Notice { epoch, notice: Box::new(notice.clone()), reply };
-        let stopping = || "stopping".to_owned();
-        self.member.inboxes.signer.send(asked).map_err(|_| stopping())?;
-        answer.await.map_err(|_| stopping())?
+        self.member.inboxes.signer.send(asked).map_err(|_| RequestError::Stopping)?;
+        answer.await.map_err(|_| RequestError::Stopping)?
     }
 
-    async fn answer(&mut self, from: u16, body: &[u8]) -> Result<Bytes, String> {
-        match codec::from_bytes(body).map_err(|error| error.to_string())? {
+    async fn answer(&mut self, from: u16, body: &[u8]) -> Result<Bytes, RequestError> {
+        match codec::from_bytes(body).map_err(|error| RequestError::Malformed(error.into()))? {
             MembershipRequest::Submit { notice, signatures } => {
                 if self.raft.status().role != Role::Leader {
-                    return Err("this node is not the leader".to_owned());
+                    return Err(RequestError::NotLeader);
                 }
                 let (membership, reachable) = (self.member.membership(), self.member.reachable());
-                failover::check_notice(&notice, &membership, self.member.me, &reachable)
-                    .map_err(|error| error.to_string())?;
+                failover::check_notice(&notice, &membership, self.member.me, &reachable)?;
                 self.member.log(format!("notice from n{from}"));
                 let _ = self
                     .member
@@ -391,8 +390,7 @@ impl Manager {
             }
             MembershipRequest::Eject { epoch, members } => {
                 let membership = self.member.membership();
-                failover::check_ejection(epoch, &members, &membership, &self.down())
-                    .map_err(|error| error.to_string())?;
+                failover::check_ejection(epoch, &members, &membership, &self.down())?;
                 let statement = self.sign(epoch, &Notice::Eject { members }).await?;
                 Ok(Bytes::from(codec::to_bytes(&statement)))
             }
@@ -436,7 +434,7 @@ impl Manager {
         }
     }
 
-    async fn leave(&mut self) -> Result<(), String> {
+    async fn leave(&mut self) -> Result<(), RequestError> {
         self.leaving = true;
         let left = self.leave_quorum().await;
         if self.member.membership().member(self.member.me).is_some_and(|me| me.votes()) {
@@ -445,7 +443,7 @@ impl Manager {
         left
     }
 
-    async fn leave_quorum(&mut self) -> Result<(), String> {
+    async fn leave_quorum(&mut self) -> Result<(), RequestError> {
         let deadline = since_start() + PAUSE_MAX * 2;
         while since_start() < deadline && self.member.is_alive() {
             let membership = self.member.membership();
@@ -468,6 +466,6 @@ impl Manager {
                 sleep(TICK).await;
             }
         }
-        Err("the cluster did not record the leave notice in time".to_owned())
+        Err(RequestError::LeaveTimeout)
     }
 }

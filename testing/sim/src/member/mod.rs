@@ -30,6 +30,7 @@ pub use start::start;
 use crate::byzantine::ByzantineBehaviour;
 use crate::context::SimContext;
 use crate::equivocator;
+use crate::error::RequestError;
 use crate::rng::SimRng;
 use crate::time::{self, Rt};
 use block_verifier::VerifierMessage;
@@ -384,42 +385,42 @@ impl Member {
         from: u16,
         topic: Topic,
         body: Bytes,
-    ) -> BoxFuture<'static, Result<Bytes, String>> {
+    ) -> BoxFuture<'static, Result<Bytes, RequestError>> {
         if !self.is_alive() {
-            return Box::pin(async { Err("this node is stopping".to_owned()) });
+            return Box::pin(async { Err(RequestError::Stopping) });
         }
         match topic {
             Topic::Append | Topic::Elect | Topic::Transfer | Topic::Snapshot => {
                 self.sim.adversary.intercept(self.me, topic, &body);
                 self.last_heard.lock().insert(from, time::since_start());
                 Box::pin(async move {
-                    let Some(raft) = self.raft() else { return Err("starting".to_owned()) };
+                    let Some(raft) = self.raft() else { return Err(RequestError::Starting) };
                     if topic == Topic::Append {
                         // Simulate disk latency.
                         time::sleep(self.sim.disk_latency(self.me)).await;
                     }
-                    raft.handle(from, topic, body).await.map_err(|error| error.to_string())
+                    raft.handle(from, topic, body)
+                        .await
+                        .map_err(|error| RequestError::Raft(error.into()))
                 })
             }
             Topic::Fetch => Box::pin(async move { self.certificates_from(&body) }),
             Topic::Notices => Box::pin(async move {
                 let (reply, answer) = oneshot::channel();
                 let asked = ManagerMessage::Request { from, body, reply };
-                let stopping = || "this node is stopping".to_owned();
-                self.inboxes.manager.send(asked).map_err(|_| stopping())?;
-                answer.await.map_err(|_| stopping())?
+                self.inboxes.manager.send(asked).map_err(|_| RequestError::Stopping)?;
+                answer.await.map_err(|_| RequestError::Stopping)?
             }),
-            other => {
-                Box::pin(async move { Err(format!("topic {other} does not accept requests")) })
-            }
+            other => Box::pin(async move { Err(RequestError::OneWayTopic(other)) }),
         }
     }
 
-    fn certificates_from(&self, body: &[u8]) -> Result<Bytes, String> {
+    fn certificates_from(&self, body: &[u8]) -> Result<Bytes, RequestError> {
         if self.behaves_as(ByzantineBehaviour::Withholder) {
-            return Err("no".to_owned());
+            return Err(RequestError::Withheld);
         }
-        let from: u64 = codec::from_bytes(body).map_err(|error| error.to_string())?;
+        let from: u64 =
+            codec::from_bytes(body).map_err(|error| RequestError::Malformed(error.into()))?;
         let to = self.next_final().min(from.saturating_add(CERTIFICATES_MAX));
         let signed: Vec<SignedHeader> =
             (from..to).map_while(|height| self.final_header(height)).collect();

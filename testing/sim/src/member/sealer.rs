@@ -10,6 +10,7 @@ use kanjo_ledger::block::roots;
 use kanjo_ledger::{BlockContext, BlockEffects};
 use kanjo_proof::merkle::Frontier;
 use kanjo_types::block::HEADER_VERSION;
+use kanjo_types::invariant::narrow;
 use kanjo_types::membership::Membership;
 use kanjo_types::stored::{Entry, append_entry, append_head, append_tail, is_stored_as};
 use kanjo_types::{Certificate, Hash, Header};
@@ -122,7 +123,7 @@ impl Sealer {
             parents: vec![sealed.last.hash()],
             time_ms: context.time_ms,
             producer,
-            transactions: u32::try_from(entries.len()).unwrap_or(u32::MAX),
+            transactions: narrow(entries.len(), "a block holds a bounded number of transactions"),
             transactions_root: roots.transactions,
             receipts_root: roots.receipts,
             state_root,

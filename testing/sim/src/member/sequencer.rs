@@ -10,6 +10,7 @@ use kanjo_ledger::block::chain::CommittedHeader;
 use kanjo_ledger::block::validate::{CheckedBlock, reexecute};
 use kanjo_ledger::{BlockContext, BlockEffects, VerifiedTransaction, prepare, verify_one};
 use kanjo_replica::production::{Mode, ProductionState};
+use kanjo_types::invariant::narrow;
 use kanjo_types::membership::{Membership, Notice, NoticeSignature};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::Entry;
@@ -256,7 +257,8 @@ impl Sequencer {
         let member = self.member.clone();
         let mut replica = member.replica.lock();
         let Some(context) = self.context(&mut replica) else { return };
-        let position = u32::try_from(self.open.entries.len()).unwrap_or(u32::MAX);
+        let position: u32 =
+            narrow(self.open.entries.len(), "a block holds a bounded number of transactions");
         match replica.ledger.apply_notice(context, position, notice, statements) {
             Ok(entry) => self.open.entries.push(entry),
             Err(error) => member.log(format!("a notice was rejected: {error}")),
@@ -312,7 +314,7 @@ impl Sequencer {
         }
     }
 
-    /// Returns the lower bound for block times. It keeps the `no-rewind` bug from tripping the
+    /// Returns the lower bound for block times. It keeps the `no-rollback` bug from tripping the
     /// ledger's own assertion.
     fn min_time_ms(&self) -> u64 {
         if has_bug(&self.member, InjectedBug::NoRollback) { self.last_time_ms } else { 0 }
@@ -343,7 +345,8 @@ impl Sequencer {
         let member = self.member.clone();
         let mut replica = member.replica.lock();
         let Some(context) = self.context(&mut replica) else { return };
-        let position = u32::try_from(self.open.entries.len()).unwrap_or(u32::MAX);
+        let position: u32 =
+            narrow(self.open.entries.len(), "a block holds a bounded number of transactions");
         let recorded = run_one(&mut replica, &member, context, position, raw);
         let outcome = match recorded {
             Ok(entry) => {

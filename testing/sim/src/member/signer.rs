@@ -4,6 +4,7 @@
 use super::{Event, Member};
 use crate::context::{InjectedBug, NodeSettings, SimContext};
 use crate::equivocator;
+use crate::error::{Cause, RequestError, StartError};
 use crate::fixtures;
 use crate::time::{ms, sleep, timeout};
 use kanjo_consensus::traits::{self, ProposalRequest, ProposalSignerError};
@@ -50,7 +51,7 @@ pub(crate) enum SignRequest {
     Notice {
         epoch: u64,
         notice: Box<Notice>,
-        reply: oneshot::Sender<Result<NoticeSignature, String>>,
+        reply: oneshot::Sender<Result<NoticeSignature, RequestError>>,
     },
     /// No new request: retry the pending votes.
     Retry,
@@ -72,8 +73,8 @@ pub(crate) struct Unguarded {
     certificate: Hash,
 }
 
-fn text(error: impl std::fmt::Display) -> String {
-    error.to_string()
+fn cannot_open(error: impl Into<Cause>) -> StartError {
+    StartError::Sentinel(error.into())
 }
 
 impl Sentinel {
@@ -82,18 +83,18 @@ impl Sentinel {
         me: u16,
         disk: &FaultyDisk,
         settings: NodeSettings,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, StartError> {
         let certificate = fixtures::certificate(me, settings.kind);
         let vote_seed = fixtures::vote_seed(me);
         // Only the Byzantine member loses its guard, since one such sentinel is enough for a fork.
         if sim.injected_bug == Some(InjectedBug::GuardOff) && settings.byzantine.is_some() {
-            let key = SecretKey::from_seed(KeyKind::Ed25519, vote_seed).map_err(text)?;
+            let key = SecretKey::from_seed(KeyKind::Ed25519, vote_seed).map_err(cannot_open)?;
             let (chain, certificate) = (sim.chain, certificate.hash(sim.chain));
             return Ok(Self::Unguarded(Box::new(Unguarded { key, chain, certificate })));
         }
         let slot = |name: &str| {
             let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-            SlotFile::open(disk, &Path::new("/sentinel").join(name)).map_err(text)
+            SlotFile::open(disk, &Path::new("/sentinel").join(name)).map_err(cannot_open)
         };
         let (guard, record) = slot("guard")?;
         let (counter, count) = slot("counter")?;
@@ -106,7 +107,7 @@ impl Sentinel {
             counter_sync_heights: NonZeroU64::MIN.saturating_add(63),
         };
         let signer = LocalSigner::open(parts, sim.chain, &certificate, fixtures::BINARY_HASH);
-        signer.map(|signer| Self::Guarded(Box::new(signer))).map_err(text)
+        signer.map(|signer| Self::Guarded(Box::new(signer))).map_err(cannot_open)
     }
 
     fn votes(&mut self, me: u16, requests: &[VoteRequest]) -> Result<Vec<Vote>, SignerError> {
@@ -224,11 +225,11 @@ impl SigningTask {
                 let _ = reply.send(signed.map_err(to_proposal_error));
             }
             SignRequest::Notice { reply, .. } if self.is_unavailable() => {
-                let _ = reply.send(Err("the sentinel is unavailable".to_owned()));
+                let _ = reply.send(Err(RequestError::SentinelUnavailable));
             }
             SignRequest::Notice { epoch, notice, reply } => {
                 let signed = self.sentinel.notice(self.member.me, epoch, &notice);
-                let _ = reply.send(signed.map_err(text));
+                let _ = reply.send(signed.map_err(RequestError::from));
             }
         }
     }

@@ -11,6 +11,7 @@ use super::signer::{Sentinel, SigningTask};
 use super::{Event, ExitReason, Inboxes, Member, Replica, SealedState};
 use crate::byzantine::{ByzantineBehaviour, MemberBus};
 use crate::context::{InjectedBug, NodeSettings, SimContext};
+use crate::error::StartError;
 use crate::fixtures;
 use crate::time::{Rt, spawn};
 use bytes::Bytes;
@@ -28,6 +29,7 @@ use kanjo_store::disk::Disk;
 use kanjo_store::faults::FaultyDisk;
 use kanjo_store::log::{BlockLog, LogOptions};
 use kanjo_transport::bus::BoxFuture;
+use kanjo_types::invariant::narrow;
 use kanjo_types::membership::MemberKind;
 use kanjo_types::signature::verify;
 use kanjo_types::stored::{Block, decode_block};
@@ -57,35 +59,33 @@ struct RecoveredState {
     history: Vec<Hash>,
 }
 
-fn text(error: impl std::fmt::Display) -> String {
-    error.to_string()
-}
-
-fn open_log(disk: &FaultyDisk, sim: &SimContext, name: &str) -> Result<BlockLog, String> {
+fn open_log(disk: &FaultyDisk, sim: &SimContext, name: &str) -> Result<BlockLog, StartError> {
     let options = LogOptions { segment_bytes: SEGMENT_BYTES, first_height: 0 };
     let path = Path::new("/node").join(name);
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let opened = BlockLog::open(disk, &path, sim.chain.0.0, options);
-    opened.map(|(log, _)| log).map_err(|error| format!("{name}: {error}"))
+    opened.map(|(log, _)| log).map_err(|error| StartError::Log(error.into()))
 }
 
 /// Recovers the state up to the last certificate on disk.
-fn open(disk: &FaultyDisk, sim: &SimContext) -> Result<RecoveredState, String> {
+fn open(disk: &FaultyDisk, sim: &SimContext) -> Result<RecoveredState, StartError> {
     let log = open_log(disk, sim, "log")?;
     let certificates = open_log(disk, sim, "certificates")?;
     let (entries, end) = (log.next_height(), certificates.next_height());
     if entries < end {
-        return Err(format!(
-            "the log ends below height {entries}, but certificates go up to {end}"
-        ));
+        return Err(StartError::LogTooShort { entries, certificates: end });
     }
     let (genesis, mut ledger, _) = genesis_block(&sim.genesis);
     let certificate = kanjo_types::Certificate::no_votes();
     let mut last = SignedHeader { header: genesis.header, certificate };
     let mut history = vec![last.header.hash()];
     for height in 0..end {
-        let bytes = certificates.read(height).map_err(text)?.unwrap_or_default();
-        let signed: SignedHeader = codec::from_bytes(&bytes).map_err(text)?;
+        let bytes = certificates
+            .read(height)
+            .map_err(|error| StartError::Log(error.into()))?
+            .unwrap_or_default();
+        let signed: SignedHeader =
+            codec::from_bytes(&bytes).map_err(|error| StartError::Corrupt(error.into()))?;
         if height > 0 {
             history.push(signed.header.hash());
             ledger.redo(&stored_block(&log, sim, &signed)?, |_| true);
@@ -96,19 +96,26 @@ fn open(disk: &FaultyDisk, sim: &SimContext) -> Result<RecoveredState, String> {
 }
 
 /// Reads a final block from the Raft log.
-fn stored_block(log: &BlockLog, sim: &SimContext, signed: &SignedHeader) -> Result<Block, String> {
+fn stored_block(
+    log: &BlockLog,
+    sim: &SimContext,
+    signed: &SignedHeader,
+) -> Result<Block, StartError> {
     let SignedHeader { header, certificate } = signed.clone();
     let height = header.height;
-    let bytes = log.read(height).map_err(text)?.unwrap_or_default();
-    let entry = Entry::decode(height, Bytes::from(bytes)).map_err(text)?;
+    let bytes =
+        log.read(height).map_err(|error| StartError::Log(error.into()))?.unwrap_or_default();
+    let entry = Entry::decode(height, Bytes::from(bytes))
+        .map_err(|error| StartError::Corrupt(error.into()))?;
     if let Content::Block(content) = entry.content()
         && header.transactions > 0
     {
-        let block = decode_block(content, sim.chain).map_err(text)?;
+        let block =
+            decode_block(content, sim.chain).map_err(|error| StartError::Corrupt(error.into()))?;
         if block.header == header {
             return Ok(Block { certificate, ..block });
         }
-        return Err(format!("the log holds a different block at height {height}"));
+        return Err(StartError::DifferentBlock(height));
     }
     Ok(Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new() })
 }
@@ -117,7 +124,7 @@ fn stored_block(log: &BlockLog, sim: &SimContext, signed: &SignedHeader) -> Resu
 /// whose re-execution differed from the leader's result.
 ///
 /// # Errors
-/// Returns a description of why the member cannot start.
+/// Fails if the disk cannot be read or its contents are inconsistent.
 #[allow(clippy::too_many_lines)] // Splitting this would hide the start-up order.
 pub async fn start(
     sim: &Arc<SimContext>,
@@ -125,7 +132,7 @@ pub async fn start(
     disk: &FaultyDisk,
     settings: NodeSettings,
     void: BTreeSet<(u64, Hash)>,
-) -> Result<Arc<Member>, String> {
+) -> Result<Arc<Member>, StartError> {
     let RecoveredState { log, certificates, ledger, last, history } = open(disk, sim)?;
     let membership = ledger.membership().clone();
     let is_witness = settings.kind == MemberKind::Witness;
@@ -208,7 +215,7 @@ pub async fn start(
     spawn(BlockVerifier { member: member.clone() }.run(verifier_out));
     spawn(SigningTask { member: member.clone(), sentinel }.run(signer_out));
     spawn(CertificateWriter { member: member.clone(), log: certificates }.run(writer_out));
-    let genesis_voters = u16::try_from(sim.genesis.voters.len()).unwrap_or(u16::MAX);
+    let genesis_voters: u16 = narrow(sim.genesis.voters.len(), "a simulated cluster is small");
     let parts = RaftParts {
         id: me,
         genesis_voters,
@@ -228,7 +235,7 @@ pub async fn start(
     };
     let raft = RaftNode::<Rt>::start(raft_config(is_witness), parts).await.map_err(|error| {
         member.kill();
-        text(error)
+        StartError::Raft(error.into())
     })?;
     *member.raft.lock() = Some(raft.clone());
     spawn(propose(member.clone(), raft.clone(), proposals_out));

@@ -27,6 +27,7 @@ use kanjo::error::{ALREADY_REPORTED, CliError, CliResult};
 use kanjo::launch::Process;
 use kanjo_client::keys::{KeyFile, KeyStore, Protection};
 use kanjo_client::{Client, Limits};
+use kanjo_types::invariant::narrow;
 use kanjo_types::signature::KeyKind;
 use postgres::{Binaries, Postgres};
 use report::{CaseResult, Report};
@@ -61,7 +62,7 @@ pub struct SqlArgs {
     rounds: u64,
     /// Benchmark only the node, even if PostgreSQL is installed.
     #[arg(long)]
-    alone: bool,
+    no_postgres: bool,
 }
 
 /// Runs `kanjo bench sql`.
@@ -98,7 +99,7 @@ pub fn run(ctx: &Context, args: &SqlArgs) -> CliResult {
     let session = Session::open(&kanjo.config)?;
     kanjo.fill(&session)?;
     kanjo.update_items(&session)?;
-    let binaries = if args.alone { None } else { Binaries::find() };
+    let binaries = if args.no_postgres { None } else { Binaries::find() };
     let server = binaries.map(|binaries| Postgres::start(&binaries, &dir.join("postgresql")));
     let server = server.transpose()?;
     let other = match &server {
@@ -161,7 +162,7 @@ fn load_postgres(ctx: &Context, side: &Target<'_>) -> CliResult {
     let session = Session::open(&side.config)?;
     session.run(target::LEDGER_SCHEMA)?;
     let bar = bar(ctx, "Wallets", side.wallets);
-    let each = usize::try_from(WALLETS_PER_COPY).unwrap_or(1);
+    let each: usize = narrow(WALLETS_PER_COPY, "a small constant");
     for from in (1..=side.wallets).step_by(each) {
         let to = (from + WALLETS_PER_COPY - 1).min(side.wallets);
         let rows = (from..=to).map(|number| format!("{}\t1\t{number}\n", (side.wallet)(number)));

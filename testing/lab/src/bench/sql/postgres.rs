@@ -75,7 +75,7 @@ impl RunAs {
                 "postgresql",
                 "PostgreSQL refuses to run as root, and there is no other user",
             )
-            .hint("run this command as another user, or add --alone")
+            .hint("run this command as another user, or add --no-postgres")
         })?;
         Ok(Some(found))
     }

@@ -55,8 +55,8 @@ fn summary_json(rounds: &Rounds) -> Value {
             "p50_ms": format::us_to_ms(figure.p50_us),
             "p99_ms": format::us_to_ms(figure.p99_us),
             "per_second": figure.per_second,
-            "per_second_least": figure.min_rate,
-            "per_second_most": figure.max_rate,
+            "per_second_min": figure.min_rate,
+            "per_second_max": figure.max_rate,
         })
     })
 }
@@ -80,19 +80,19 @@ impl Report {
             json!({
                 "name": work.name(),
                 "clients": clients,
-                "counts": work.unit(),
+                "unit": work.unit(),
                 "kanjo": summary_json(&measured.kanjo),
                 "postgresql": summary_json(&measured.postgresql),
             })
         });
         json!({
-            "lines": lines.collect::<Vec<Value>>(),
+            "cases": lines.collect::<Vec<Value>>(),
             "wallet_states": self.wallets,
             "rounds": self.rounds,
-            "seconds_each": self.seconds,
+            "seconds_per_round": self.seconds,
             "postgresql": self.postgresql,
-            "a_commit": { "kanjo": KANJO_COMMITS, "postgresql": POSTGRESQL_COMMITS },
-            "begun_again": { "kanjo": self.retries.0, "postgresql": self.retries.1 },
+            "commit_guarantees": { "kanjo": KANJO_COMMITS, "postgresql": POSTGRESQL_COMMITS },
+            "retries": { "kanjo": self.retries.0, "postgresql": self.retries.1 },
             "sum_ok": self.sum_ok,
         })
     }

@@ -2,6 +2,7 @@
 
 use super::client::Session;
 use kanjo::error::CliResult;
+use kanjo_types::invariant::narrow;
 use std::sync::atomic::AtomicU64;
 use tokio_postgres::Config;
 
@@ -88,7 +89,7 @@ impl<'a> Target<'a> {
         for (table, count, values) in
             [("items", ITEMS, "x, 'item ' || x, 0"), ("invoices", INVOICES, "x, false, NULL")]
         {
-            for from in (1..=count).step_by(usize::try_from(ROWS_PER_INSERT).unwrap_or(1)) {
+            for from in (1..=count).step_by(narrow(ROWS_PER_INSERT, "a small constant")) {
                 let to = (from + ROWS_PER_INSERT - 1).min(count);
                 let rows = format!("SELECT {values} FROM generate_series({from}, {to}) a(x)");
                 session.run(&format!("INSERT INTO {table} {rows}"))?;

@@ -4,6 +4,7 @@ use super::client::{Session, to_cli_error};
 use super::target::{INVOICES, ITEMS, PAST_ITEMS, Target};
 use futures_util::SinkExt as _;
 use kanjo::error::{CliError, CliResult};
+use kanjo_types::invariant::narrow;
 use std::io::Cursor;
 use std::sync::atomic::Ordering;
 use tokio_postgres::{Error, Statement};
@@ -191,7 +192,7 @@ impl<'a> Worker<'a> {
     /// Makes one attempt. Returns `false` if the result is wrong.
     async fn attempt(&self, number: u64) -> Result<bool, Error> {
         let client = &self.session.client;
-        let id = i64::try_from(number).unwrap_or(i64::MAX);
+        let id: i64 = narrow(number, "a run has far fewer than 2^63 operations");
         match self.work {
             WorkKind::Select => {
                 let item = scatter(number, ITEMS);
@@ -241,9 +242,9 @@ impl<'a> Worker<'a> {
         let client = &self.session.client;
         // The richer half of the wallets pays, one base unit at a time.
         let half = self.side.wallets / 2;
-        let payer = (self.side.wallet)(half + u64::try_from(scatter(number, half)).unwrap_or(1));
-        let payee = (self.side.wallet)(u64::try_from(scatter(!number, half)).unwrap_or(1));
-        let invoice = i64::try_from(number % INVOICES + 1).unwrap_or(1);
+        let payer = (self.side.wallet)(half + scatter(number, half).unsigned_abs());
+        let payee = (self.side.wallet)(scatter(!number, half).unsigned_abs());
+        let invoice: i64 = narrow(number % INVOICES + 1, "INVOICES is small");
         client.batch_execute("BEGIN").await?;
         let ordered = client.execute(self.statement(0), &[&id, &scatter(number, ITEMS)]).await?;
         let paid = client.query(self.statement(1), &[&payer, &payee]).await?.len();
@@ -263,7 +264,7 @@ fn scatter(number: u64, count: u64) -> i64 {
     let mixed = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     let mixed = mixed ^ (mixed >> 31);
-    i64::try_from(mixed % count.max(1) + 1).unwrap_or(1)
+    narrow(mixed % count.max(1) + 1, "counts are limited by --rows")
 }
 
 #[cfg(test)]

@@ -91,7 +91,7 @@ pub static ALL: [Attack; 12] = [
         vector: AttackVector::External(slow::senders),
     },
     Attack {
-        name: "silent",
+        name: "idle",
         title: "Hundreds of idle connections",
         defence: "An idle connection costs the node some memory but no thread, and is closed after \
             60 seconds. A node holds at most 4,096 connections, so an attacker who keeps \
@@ -110,14 +110,14 @@ pub static ALL: [Attack; 12] = [
         vector: AttackVector::External(expensive::signatures),
     },
     Attack {
-        name: "look-ups",
+        name: "large-queries",
         title: "Queries with the largest responses",
         defence: "These queries are allowed and are answered. A page is limited to 1,000 items and \
             a proof to 4,096 rows. The log is read on threads that payments do not use.",
         vector: AttackVector::External(expensive::large_queries),
     },
     Attack {
-        name: "links",
+        name: "cluster-port",
         title: "Unauthenticated peers on the cluster port",
         defence: "Nodes communicate only after mutual authentication with keys listed in the \
             ledger. A handshake times out after 3 seconds, and at most 64 may be in flight; \

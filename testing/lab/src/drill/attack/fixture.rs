@@ -11,6 +11,7 @@ use kanjo::load::{PreparedRequest, on_all_cores};
 use kanjo_api::{SubmitOutcome, frames};
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_node::member;
+use kanjo_types::invariant::narrow;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::transaction::OPERATIONS_MAX;
 use kanjo_types::{
@@ -281,7 +282,7 @@ impl Fixture {
     }
 
     fn honest(&self, number: u64) -> CliResult<SignedTransaction> {
-        let index = usize::try_from(number % PAYERS).unwrap_or(0);
+        let index: usize = narrow(number % PAYERS, "PAYERS is small");
         let payer = self.payers.get(index).ok_or_else(|| CliError::new("load", "no such payer"))?;
         let operation = transfer(payer.wallet(0), self.receiver(number), 1);
         let draft = TransactionBuilder::new(self.chain, payer.user)

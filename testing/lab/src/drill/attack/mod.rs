@@ -39,13 +39,13 @@ use tally::{StopSignal, Tally};
 use traffic::{RESPONSE_TIMEOUT, Traffic, TrafficStats};
 
 /// Help text with examples.
-pub const HELP: &str = "Example:\n  kanjo drill attack --report docs/reports/attack.md\n  \
+pub const HELP: &str = "Example:\n  kanjo drill attack --report attack.md\n  \
     kanjo drill attack --only replay --only double-spend --seconds 2\n\n\
     Starts three nodes with their sentinels, sends honest payments throughout, and runs these\n\
-    attacks: forge, replay, reorder, double-spend, oversized, malformed, slow, silent,\n\
-    signatures, look-ups, links, equivocate. Reports the responses to each attack, whether it\n\
-    changed the ledger, and its impact on honest payments. Fails if an attack succeeded or an\n\
-    honest payment was lost.";
+    attacks: forge, replay, reorder, double-spend, oversized, malformed, slow, idle,\n\
+    signatures, large-queries, cluster-port, equivocate. Reports the responses to each attack,\n\
+    whether it changed the ledger, and its impact on honest payments. Fails if an attack\n\
+    succeeded or an honest payment was lost.";
 
 /// Number of executors.
 const NODES: usize = 3;

@@ -1,4 +1,4 @@
-//! The report of `kanjo drill attack`, as terminal output, JSON and Markdown for `docs/reports`.
+//! The report of `kanjo drill attack`, as terminal output, JSON and Markdown.
 
 use super::catalogue::Attack;
 use super::tally::Tally;
@@ -62,20 +62,22 @@ impl AttackResult {
     }
 
     fn to_json(&self, baseline: &TrafficStats) -> Value {
-        let met = &self.tally.responses;
-        let met = met
+        let responses = &self.tally.responses;
+        let responses = responses
             .iter()
-            .map(|((sent, met), count)| json!({ "sent": sent, "met": met, "count": count }));
+            .map(|((sent, response), count)| {
+ json!({ "sent": sent, "response": response, "count": count })
+ });
         json!({
             "name": self.attack.name,
             "sent": self.tally.sent(),
             "bytes": self.tally.bytes,
-            "met": met.collect::<Vec<_>>(),
+            "responses": responses.collect::<Vec<_>>(),
             "breaches": self.tally.breaches,
             "ledger_changes": self.changes,
             "notes": self.tally.notes,
             "honest": honest_json(&self.honest),
-            "harm": self.honest.impact(baseline),
+            "impact": self.honest.impact(baseline),
             "ok": self.passed(),
         })
     }
@@ -94,12 +96,12 @@ fn format_stats(honest: &TrafficStats) -> String {
 
 fn honest_json(honest: &TrafficStats) -> Value {
     json!({
-        "asked": honest.attempted,
+        "attempted": honest.attempted,
         "payments": honest.paid,
         "per_second": honest.rate(),
         "p50_ms": us_to_ms(honest.p50_us),
         "p99_ms": us_to_ms(honest.p99_us),
-        "trouble": honest.error,
+        "error": honest.error,
     })
 }
 
@@ -129,7 +131,7 @@ impl DrillReport for Report {
         json!({
             "rate": self.rate,
             "seconds": self.seconds,
-            "base": honest_json(&self.baseline),
+            "baseline": honest_json(&self.baseline),
             "attacks": results.collect::<Vec<_>>(),
             "verified": self.verified,
             "ok": self.passed(),

@@ -8,6 +8,7 @@ use kanjo_store::BlockRef;
 use kanjo_store::disk::RealDisk;
 use kanjo_store::log::{BlockLog, LogOptions};
 use kanjo_types::block::vote_digest;
+use kanjo_types::invariant::narrow;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::{Block, Entry, decode_block, decode_signed, encode_block};
 use kanjo_types::{ChainId, Hash, SignedTransaction, codec};
@@ -114,7 +115,8 @@ impl BlockHistory {
         for (height, block) in self.blocks.iter_mut().enumerate() {
             if height >= self.target {
                 block.header.height = height as u64;
-                block.header.transactions = u32::try_from(block.entries.len()).unwrap_or(u32::MAX);
+                block.header.transactions =
+                    narrow(block.entries.len(), "a block holds a bounded number of transactions");
                 // Decoding recomputes the ids, positions and hash links that derive from the
                 // content.
                 if let Ok(read) = decode_block(&encode_block(block), self.chain) {

@@ -40,7 +40,7 @@ use world::TestLedger;
 
 /// Trailing help text of `kanjo help drill tamper`.
 pub const HELP: &str = "Example:\n  kanjo drill tamper\n  \
-    kanjo drill tamper --report docs/reports/tamper.md\n  \
+    kanjo drill tamper --report tamper.md\n  \
     kanjo drill tamper --flips 1 --payments 200 --json\n\n\
     Creates a small temporary ledger. For each kind of field in each kind of file, flips some\n\
     bits, each in a fresh copy, then verifies the copy and starts a node on it. Also forges\n\

@@ -155,7 +155,7 @@ impl Query {
             match self.send(client) {
                 Ok(answer) => return QueryReply::Response(answer),
                 Err(error) if error.is_not_found() => {
-                    return QueryReply::Response(json!({ "there_is_none": error.code() }));
+                    return QueryReply::Response(json!({ "not_found": error.code() }));
                 }
                 Err(error)
                     if error.code() == Some("index_behind") && start.elapsed() < INDEX_TIMEOUT => {}

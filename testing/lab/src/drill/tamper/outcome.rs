@@ -35,7 +35,7 @@ impl Outcome {
             Self::FoundByVerify => "found_by_verify",
             Self::RefusedWhenRead => "refused_when_read",
             Self::Healed => "healed",
-            Self::NoEffect => "without_effect",
+            Self::NoEffect => "no_effect",
             Self::Missed => "missed",
         }
     }

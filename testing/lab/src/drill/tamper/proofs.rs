@@ -54,8 +54,8 @@ impl Verdict {
             Self::InvalidCertificate => "votes",
             Self::HashMismatch => "hashes",
             Self::Inconsistent => "contradiction",
-            Self::SameStatement => "says_the_same",
-            Self::DifferentQuery => "answers_another_question",
+            Self::SameStatement => "same_statement",
+            Self::DifferentQuery => "different_query",
             Self::Missed => "missed",
         }
     }

@@ -1,4 +1,4 @@
-//! The report of `kanjo drill tamper`, as terminal output, JSON and Markdown for `docs/reports`.
+//! The report of `kanjo drill tamper`, as terminal output, JSON and Markdown.
 
 use super::data::FieldResult;
 use super::forger::ForgeryResults;
@@ -52,11 +52,11 @@ impl DrillReport for Report {
             "seconds": seconds(self.elapsed),
             "data": self.data.iter().map(field_json).collect::<Vec<_>>(),
             "forger": self.forged_json(),
-            "older_copies": self.rollbacks.iter().map(|older| json!({
+            "rollbacks": self.rollbacks.iter().map(|older| json!({
                 "change": older.what,
                 "verify": older.verify,
                 "start": older.start,
-                "kept_proof": older.retained,
+                "retained_proof": older.retained,
             })).collect::<Vec<_>>(),
             "proofs": self.proofs_json(),
         })
@@ -149,7 +149,7 @@ impl Report {
         let changes = self.forged.changes.iter().map(|forged| {
             let by = forged.detections.iter().map(|caught| {
                 let (how, message) = caught.found.clone().unzip();
-                (caught.forger.key().to_owned(), json!({ "how": how, "message": message }))
+                (caught.forger.key().to_owned(), json!({ "detection": how, "message": message }))
             });
             let by = by.collect::<Map<String, Value>>();
             json!({ "change": forged.what, "forger": by, "node_starts": forged.starts })

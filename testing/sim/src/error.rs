@@ -1,0 +1,85 @@
+//! Errors of a simulated member. They end up in the trace or in a violation.
+
+use kanjo_replica::failover::Objection;
+use kanjo_sentinel::client::SignerError;
+use kanjo_transport::bus::Topic;
+
+/// The underlying error, where one step can fail in several libraries.
+pub type Cause = Box<dyn std::error::Error + Send + Sync>;
+
+/// The reason a member cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// One of the member's logs cannot be opened or read.
+    #[error("cannot read the log: {0}")]
+    Log(Cause),
+    /// A stored entry, block or certificate does not decode.
+    #[error("the log is corrupt: {0}")]
+    Corrupt(Cause),
+    /// There are certificates for blocks that the log lacks.
+    #[error("the log ends below height {entries}, but certificates go up to {certificates}")]
+    LogTooShort {
+        /// Number of entries in the log.
+        entries: u64,
+        /// Number of certificates.
+        certificates: u64,
+    },
+    /// The block at this height is not the one that was certified.
+    #[error("the log holds a different block at height {0}")]
+    DifferentBlock(u64),
+    /// The sentinel cannot load its key or state.
+    #[error("cannot open the sentinel: {0}")]
+    Sentinel(Cause),
+    /// Raft cannot start.
+    #[error("cannot start Raft: {0}")]
+    Raft(Cause),
+}
+
+/// The reason a member does not fulfil a request from a peer or an operator.
+#[derive(Debug, thiserror::Error)]
+pub enum RequestError {
+    /// The member has not started Raft yet.
+    #[error("this node is starting")]
+    Starting,
+    /// The member is shutting down.
+    #[error("this node is stopping")]
+    Stopping,
+    /// Only the leader handles the request.
+    #[error("this node is not the leader")]
+    NotLeader,
+    /// A Byzantine member withholds the answer.
+    #[error("the answer is withheld")]
+    Withheld,
+    /// The topic carries only one-way messages.
+    #[error("topic {0} does not accept requests")]
+    OneWayTopic(Topic),
+    /// The request does not decode.
+    #[error("malformed request: {0}")]
+    Malformed(Cause),
+    /// Raft rejects the request.
+    #[error("{0}")]
+    Raft(Cause),
+    /// The member does not support the membership change.
+    #[error(transparent)]
+    Objection(#[from] Objection),
+    /// The sentinel is suspended.
+    #[error("the sentinel is unavailable")]
+    SentinelUnavailable,
+    /// The sentinel refuses to sign.
+    #[error(transparent)]
+    Sentinel(#[from] SignerError),
+    /// The member is still in the quorum at the deadline.
+    #[error("the cluster did not record the leave notice in time")]
+    LeaveTimeout,
+}
+
+/// The reason a wallet cannot be proved.
+#[derive(Debug, thiserror::Error)]
+pub enum WalletProofError {
+    /// The replica lacks this part of the proof.
+    #[error("the replica lacks {0}")]
+    Missing(&'static str),
+    /// The verifier rejects the proof.
+    #[error(transparent)]
+    Rejected(Cause),
+}
