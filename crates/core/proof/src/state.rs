@@ -315,8 +315,9 @@ impl StateTree {
     fn refresh_top(&mut self, trees: Vec<usize>) {
         let mut dirty = trees;
         for position in &mut dirty {
-            let (table, number) = tree_location(*position);
+            // The positions of unused tables have no tree.
             let root = self.partitions.get(*position).map_or(Hash::ZERO, |partition| {
+                let (table, number) = tree_location(*position);
                 partition_root(table, number, partition.leaves, &partition.root())
             });
             *position += TREES;
