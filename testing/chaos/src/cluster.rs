@@ -240,7 +240,7 @@ impl Cluster {
                 let how = itself.map(|itself| itself.status);
                 wrong.push(format!("{} is {how:?}, {:?}", node.member.name(), status.role));
             }
-            if status.sentinel.state != "answers" {
+            if status.sentinel.state != "available" {
                 let why = status.sentinel.reason.unwrap_or_default();
                 wrong.push(format!(
                     "{}: sentinel {} {why}",

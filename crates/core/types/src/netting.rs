@@ -206,7 +206,7 @@ pub(crate) fn check_netting(members: &[NettingMember], times: &NettingTimeouts) 
     let fits =
         gathering_ms > 0 && proving_ms > 0 && minimum.is_some_and(|minimum| minimum <= round_ms);
     if !fits || round_ms > ROUND_MAX_MS {
-        return invalid("times");
+        return invalid("timeouts");
     }
     Ok(())
 }
